@@ -56,7 +56,6 @@ use self::absences::Absences;
 pub use self::answers::LocalRead;
 use self::answers::refusal;
 use self::calls::Programs;
-pub(crate) use self::calls::handle_call;
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 use self::confirmations::Confirmations;
@@ -127,13 +126,13 @@ pub struct Owner {
     marking: Marking,
     /// Records that were set aside, until the shell saves them.
     set_aside: Vec<Copied>,
-    /// Hosts that pass their requests on to this one, and that its view does not name.
+    /// Hosts that forward their requests to this one, although its view does not name them.
     forwarders: BTreeSet<NodeName>,
     sweep: Sweep,
     /// The number of the core's requests at its last timeout.
     requests_seen: u64,
-    /// A wait ends so long before the client's own deadline, which then gets the reason and not a bare
-    /// timeout.
+    /// A wait ends this long before the client's deadline, so that the client gets the reason and not a
+    /// bare timeout.
     margin: Duration,
     counters: Counters,
     commit_times: CommitTimes,
@@ -247,7 +246,7 @@ impl Owner {
         self.recover_with(files, None);
     }
 
-    /// The same for a log that may be encrypted.
+    /// Like [`Owner::recover`], for a log that may be encrypted.
     pub fn recover_with(&mut self, files: &[FoundFile], encryption: Option<Encryption>) {
         if let Some(log) = self.config.log {
             if files.is_empty() {
@@ -267,7 +266,7 @@ impl Owner {
         }
     }
 
-    /// Spares the requests that can only read their confirmation.
+    /// Sets whether requests that can only read need no confirmation.
     pub(crate) const fn set_local_reads(&mut self, is_local: bool) {
         self.reads_locally = is_local;
     }
@@ -347,8 +346,8 @@ impl Owner {
             && self.serves(|| slot)
     }
 
-    /// Whether the ring names this host for a slot. Until it has claimed the slot, it passes
-    /// requests on.
+    /// Whether a host may forward its requests for a slot here: the ring names it, and it has yet
+    /// to claim.
     pub(super) fn may_forward(&self, host: &NodeName, slot: Slot) -> bool {
         let named = self.view.closest_following(&slot.position(), |_| true);
         named.is_some_and(|named| named.name() == host) || self.forwarders.contains(host)
@@ -396,7 +395,7 @@ impl Owner {
         )
     }
 
-    /// The same with the slot of the key, which only a node that is alone and has one core may leave out.
+    /// Finds a key by its slot, which only a node that is alone and has one core may leave out.
     #[inline(always)]
     pub(super) fn locate_in(&self, slot: Option<Slot>, key: &Key) -> Located {
         let prepared = match slot {
@@ -424,7 +423,8 @@ impl Owner {
     }
 
     /// The fast path of a read. It succeeds if this core has the key's slot, no write of the key
-    /// waits for the disk, and reads need no confirmation. `prepared` is the result of [`Owner::prepare`] in the same turn.
+    /// waits for the disk, and reads need no confirmation. `prepared` is the result of
+    /// [`Owner::prepare`] in the same turn.
     #[inline(always)]
     pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
         match prepared {
@@ -452,7 +452,7 @@ impl Owner {
         self.can_run(request, self.shard.prepare(&request.key), now)
     }
 
-    /// The same for a key that is prepared.
+    /// Like [`Owner::can_change`], for a key that is prepared.
     #[inline(always)]
     pub(super) fn can_run(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
         let key = &request.key;
@@ -553,13 +553,12 @@ impl Owner {
             self.replica.end_merge(&mut self.shard, now);
         }
         self.replica.handle_timeout(&mut self.shard, now);
-        self.marking
-            .look_at_distrust(&self.replica, &self.shard, now);
+        self.marking.check_distrust(&self.replica, &self.shard, now);
         self.marking
             .handle_timeout(Slot::new(self.config.core.into()), &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
         if self.evictor.is_on() {
-            eviction::handle_timeout(self, now);
+            self.handle_eviction_timeout(now);
         }
         if self.sweep.begin(usize::MAX, now.mono) {
             self.end_overdue(now);
@@ -631,7 +630,7 @@ impl Owner {
         } else if may_wait && !self.has_room(request.held_bytes()) {
             Some(failure(FailureCode::Overloaded))
         } else if self.replica.is_in_doubt(|| request.key.slot()) {
-            doubt::refusal(&self.replica, &self.shard, request, now)
+            self.refusal_in_doubt(request, now)
         } else {
             None
         }
@@ -768,7 +767,7 @@ impl Owner {
         self.conclude((terms, request, true), &mut reply, trace, now)
     }
 
-    /// Whether the lack of a record means that the key is absent.
+    /// Whether a missing record means that the key is absent.
     fn is_known(&self, key: &Key) -> bool {
         !self.replica.protocol().may_doubt() || self.serves(|| key.slot())
     }

@@ -1,8 +1,7 @@
-//! Leadership: whether this host claims or serves a slot, in which term, and whether the slot is
-//! known.
+//! The claim of a slot: whether this host claims or serves it, in which term, and whether it is known.
 //!
 //! ```text
-//! Holder -> CatchingUp -> Claiming -> Known | InDoubt | Unmarked -> Holder
+//! Replica -> CatchingUp -> Claiming -> Known | InDoubt | Unmarked -> Replica
 //! ```
 
 pub(crate) mod catch_up;
@@ -47,22 +46,22 @@ pub(crate) struct Leadership {
     floor: u64,
     /// Whether the next claim begins without catching up.
     is_caught_up: bool,
-    /// Whether the serving host has stopped for this one, whose claim must not wait then.
-    is_heir: bool,
+    /// Whether the owner has stopped for this one, whose claim must not wait then.
+    is_successor: bool,
     /// Whether another host may serve the slot, although this one has not heard of it.
     has_rival: bool,
     /// Claims that were refused in a row.
     refused: u32,
-    /// When a holder may claim, and when a serving host reminds the one that the ring names.
+    /// When a replica may claim, and when an owner reminds the one that the ring names.
     due: Option<Duration>,
-    /// It outlasts the claims that do not end it.
+    /// The doubt lasts until a claim ends it.
     doubt: Option<Box<Doubt>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 enum Role {
     #[default]
-    Holder,
+    Replica,
     CatchingUp(Box<CatchUp>),
     Claiming(Box<Evidence>),
     /// Serves in a ring that keeps no marks.
@@ -78,7 +77,7 @@ struct Doubt {
     half_since: Option<Duration>,
     /// When the last claim was judged.
     judged_at: Duration,
-    /// Whether clients hear of it. At first they wait, because most doubts end at once.
+    /// Whether clients hear of the doubt. At first they wait, because most doubts end at once.
     is_declared: bool,
     accepts_loss: bool,
     /// The hosts of the group that the last claim has missed.
@@ -92,8 +91,8 @@ impl Leadership {
         self.is_named
     }
 
-    pub(crate) const fn is_holder(&self) -> bool {
-        matches!(self.role, Role::Holder | Role::CatchingUp(_))
+    pub(crate) const fn is_replica(&self) -> bool {
+        matches!(self.role, Role::Replica | Role::CatchingUp(_))
     }
 
     pub(crate) const fn is_claiming(&self) -> bool {
@@ -102,7 +101,7 @@ impl Leadership {
 
     /// Whether the claim has ended. Clients may still have to wait.
     pub(crate) const fn is_leading(&self) -> bool {
-        !self.is_holder() && !self.is_claiming()
+        !self.is_replica() && !self.is_claiming()
     }
 
     /// Whether this host leads, and its copy may be sent to others as complete.
@@ -196,7 +195,7 @@ impl Leadership {
             Role::CatchingUp(catch_up) => Some(catch_up.next_due()),
             Role::Known(group) => group
                 .awaited()
-                .map(|(_, since)| since + host.patience())
+                .map(|(_, since)| since + host.timeout())
                 .min(),
             Role::InDoubt(_) => self
                 .doubt
@@ -224,18 +223,18 @@ impl Leadership {
         self.seen = self.seen.max(term.counter);
     }
 
-    /// Becomes a holder, which claims again if it is still meant to serve.
+    /// Becomes a replica, which claims again if it is still meant to serve.
     pub(crate) fn stop(&mut self) {
-        (self.role, self.due) = (Role::Holder, None);
+        (self.role, self.due) = (Role::Replica, None);
     }
 
     /// Another host is to serve the slot.
     pub(crate) fn resign(&mut self) {
         self.stop();
-        (self.is_caught_up, self.is_heir, self.doubt) = (false, false, None);
+        (self.is_caught_up, self.is_successor, self.doubt) = (false, false, None);
     }
 
-    /// Claims again after a pause. `at_once` spares the first claims in a row the pause.
+    /// Claims again after a pause. With `at_once`, the first two retries need no pause.
     pub(crate) fn postpone(&mut self, at_once: bool, now: Duration) {
         let pause = CLAIM_PAUSE_MIN * (1 << self.refused);
         self.due = (!at_once || self.refused > 1).then_some(now + pause);
@@ -247,7 +246,7 @@ impl Leadership {
         (self.has_rival, self.is_caught_up) = (true, false);
     }
 
-    /// The same, and earlier refusals no longer lengthen its pauses.
+    /// Another host may serve the slot, so the next claim catches up first and forgets earlier refusals.
     pub(crate) const fn expect_rival(&mut self) {
         self.catch_up_first();
         self.refused = 0;
@@ -261,7 +260,7 @@ impl Leadership {
         self.refused > 0
     }
 
-    /// Whether claims were refused for longer than it takes a holder to notice a dead host.
+    /// Whether claims were refused for longer than it takes a replica to notice a dead host.
     pub(crate) const fn is_rejected(&self) -> bool {
         self.refused >= REJECTED_CLAIMS
     }
@@ -295,7 +294,7 @@ impl Leadership {
     }
 
     /// Whether another claim may end the doubt: a time is over, or the ring has a new host.
-    pub(crate) fn has_hope(&self, cx: &Context<'_>) -> bool {
+    pub(crate) fn should_retry_claim(&self, cx: &Context<'_>) -> bool {
         self.doubtful()
             .zip(self.doubt.as_ref())
             .is_some_and(|(evidence, doubt)| {
@@ -312,7 +311,7 @@ impl Leadership {
         }
     }
 
-    /// Lets the next verdict go by the hosts in reach.
+    /// Lets the hosts in reach suffice for the next verdict.
     pub(crate) fn accept_loss(&mut self) {
         if let Some(doubt) = &mut self.doubt {
             doubt.accepts_loss = true;
@@ -324,29 +323,28 @@ impl Leadership {
         if !self.is_caught_up && self.catch_up().is_none() {
             let source = next_source(hint, &[], cx);
             if cx.admit(Work::Background, &source) {
-                self.approach(hint, false, cx);
+                self.begin_catch_up(hint, false, cx);
             }
         }
         !self.is_caught_up
     }
 
     /// Asks a host to serve the slot until this one has the records.
-    pub(crate) fn approach(
+    pub(crate) fn begin_catch_up(
         &mut self,
         host: Option<&NodeName>,
         is_full: bool,
         cx: &mut Context<'_>,
     ) {
-        assert!(self.is_holder(), "a host catches up before it claims");
+        assert!(self.is_replica(), "a host catches up before it claims");
         let catch_up = CatchUp::begin(host, is_full, cx);
         self.is_caught_up = catch_up.is_none();
         self.role = catch_up
             .map(Box::new)
-            .map_or(Role::Holder, Role::CatchingUp);
+            .map_or(Role::Replica, Role::CatchingUp);
     }
 
-    /// Lets `goes_on` handle news of the host from which this one catches up. The claim begins if
-    /// it returns false.
+    /// Passes news of the catch-up's source to `goes_on`. The claim begins if that returns false.
     pub(crate) fn hear_source(
         &mut self,
         from: &NodeName,
@@ -356,7 +354,7 @@ impl Leadership {
             && catch_up.source() == from
             && !goes_on(catch_up)
         {
-            (self.role, self.is_caught_up, self.is_heir) = (Role::Holder, true, true);
+            (self.role, self.is_caught_up, self.is_successor) = (Role::Replica, true, true);
         }
     }
 
@@ -368,9 +366,9 @@ impl Leadership {
         repair: &mut Repair,
         cx: &mut Context<'_>,
     ) -> bool {
-        assert!(self.is_holder(), "one claim at a time");
+        assert!(self.is_replica(), "one claim at a time");
         let host = &*cx.host;
-        let mut hosts: BTreeSet<_> = cx.holders().iter().cloned().collect();
+        let mut hosts: BTreeSet<_> = cx.replicas().iter().cloned().collect();
         if !planted::is(Bug::ClaimAsksFew) {
             let most = if host.protocol().asks_nearest_first() {
                 host.placement.copies().max(ASKED_FIRST_MIN)
@@ -393,8 +391,8 @@ impl Leadership {
                 .chain(witnesses)
                 .cloned(),
         );
-        // A holder that the ring does not name would forget its claim while it waits.
-        let may_wait = self.is_named && !std::mem::take(&mut self.is_heir);
+        // A replica that the ring does not name would forget its claim while it waits.
+        let may_wait = self.is_named && !std::mem::take(&mut self.is_successor);
         if may_wait && !cx.admit(Work::Urgent, &hosts) {
             return false;
         }
@@ -481,7 +479,7 @@ impl Leadership {
         let Role::Claiming(evidence) = &mut self.role else {
             return true;
         };
-        // The rank of the own copy is known when the disk has all its records.
+        // This host's copy has a final rank only when the disk has all its records.
         let is_ready = !self.protocol.ranks_copies() || repair.has_committed(cx.copies.committed());
         if repair.is_between_sources() && is_ready && !take_copies(evidence, criteria, repair, cx) {
             return false;
@@ -537,7 +535,7 @@ impl Leadership {
         (self.is_caught_up, self.has_rival) = (false, false);
     }
 
-    /// Makes the first mark of a slot that had none. A serving host goes on without a claim.
+    /// Makes the first mark of a slot that had none. An owner goes on without a claim.
     pub(crate) fn found(&mut self, origin: u64, cx: &mut Context<'_>) {
         let standing = cx.standing();
         let counter = standing.term.counter + u64::from(standing.term != Term::default());
@@ -637,5 +635,5 @@ fn skip_stale(
 const CLAIM_PAUSE_MIN: Duration = Duration::from_millis(50);
 const CLAIM_PAUSE_DOUBLINGS: u32 = 4;
 const REJECTED_CLAIMS: u32 = 3;
-/// A claim first goes to one successor more than the holders, and to at least so many.
+/// A claim first asks one successor more than the replicas, and at least this many.
 const ASKED_FIRST_MIN: usize = 3;

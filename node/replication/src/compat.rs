@@ -31,7 +31,7 @@ impl Replica {
         self.handle_ranked_ask(from, to, slot, (ask, None), copies, now);
     }
 
-    /// The same with the rank of its [`Effect`].
+    /// Handles such a message with the rank of its [`Effect`].
     pub fn handle_ranked_ask(
         &mut self,
         from: &NodeName,
@@ -58,7 +58,7 @@ impl Replica {
         self.handle_ranked_reply(from, slot, round, (reply, None), copies, now);
     }
 
-    /// The same with the rank of its [`Effect`].
+    /// Handles such a message with the rank of its [`Effect`].
     pub fn handle_ranked_reply(
         &mut self,
         from: &NodeName,
@@ -89,7 +89,8 @@ impl Replica {
         self.poll_effect().map(|it| it.output)
     }
 
-    /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and [`Replica::poll_verdict`].
+    /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and
+    /// [`Replica::poll_verdict`].
     #[inline]
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.pop_output().map(Effect::of)

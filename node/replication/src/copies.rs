@@ -146,7 +146,7 @@ pub trait Copies {
     }
 
     /// Makes this the record of its key, whatever version that has, or leaves the key without one if it
-    /// is a [`Record::forget`]. It takes memory like [`Copies::apply_beyond_cap`] if `is_bound`.
+    /// is a [`Record::forget`]. It takes memory like [`Copies::apply_beyond_cap`] if `is_beyond_cap`.
     fn replace(
         &mut self,
         _record: &Record<'_>,
@@ -268,10 +268,10 @@ impl Copies for Shard {
         &mut self,
         record: &Record<'_>,
         slot: Slot,
-        is_bound: bool,
+        is_beyond_cap: bool,
         now: Now,
     ) -> Result<(), WriteError> {
-        storage::shard::replace(self, record, slot, is_bound, now)
+        self.replace_record(record, slot, is_beyond_cap, now)
     }
 
     fn standings_synced(&self) -> u64 {

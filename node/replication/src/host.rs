@@ -90,14 +90,14 @@ impl Host {
     }
 
     /// The time that a host has for an answer for which no client waits.
-    pub(crate) fn patience(&self) -> Duration {
-        (self.config.reach_timeout + self.reach.slack.0) * PATIENCE
+    pub(crate) fn timeout(&self) -> Duration {
+        (self.config.reach_timeout + self.reach.slack.0) * TIMEOUT_FACTOR
     }
 
-    /// The same if clients may wait. The failure detector notices a silent host much sooner, so this
-    /// concerns one whose disk or core hangs.
-    pub(crate) fn urgent_patience(&self) -> Duration {
-        self.patience() / 2
+    /// The time that a host has for an answer for which clients may wait. The failure detector
+    /// notices a silent host much sooner, so this concerns a host whose disk or core hangs.
+    pub(crate) fn urgent_timeout(&self) -> Duration {
+        self.timeout() / 2
     }
 
     pub(crate) fn ask(&mut self, to: &NodeName, slot: Slot, round: Round, request: Request) {
@@ -112,4 +112,4 @@ impl Host {
     }
 }
 
-const PATIENCE: u32 = 8;
+const TIMEOUT_FACTOR: u32 = 8;

@@ -42,7 +42,7 @@ pub(crate) struct Repair {
     /// Hosts that have answered the claim with a lost copy, and are not mirrored yet.
     lost: Vec<NodeName>,
     /// Comparisons in a row that found a difference, and when another one may begin.
-    unlike: u32,
+    mismatches: u32,
     rest_until: Option<Duration>,
     /// The last lsn of the records that this host has taken from others.
     taken: Option<Lsn>,
@@ -66,7 +66,7 @@ impl Repair {
         };
     }
 
-    /// The same at the start of a claim.
+    /// Forgets all other copies, because a claim begins.
     pub(crate) fn begin_claim(&mut self, protocol: Protocol) {
         self.reset();
         (self.is_claim, self.protocol) = (true, protocol);
@@ -128,12 +128,12 @@ impl Repair {
         let session = self.begin(host, Lsn(0), false);
         session.stage = Stage::Claimed {
             at,
-            is_patient: cx.host.is_new,
+            has_long_timeout: cx.host.is_new,
         };
         (session.at_ms, session.is_repeated) = (at_ms, is_repeated);
         let round = Some(session.round.0);
         let request = Request::Claim {
-            vnode: cx.member(),
+            vnode: cx.vnode(),
             mandate,
             clock: cx.copies.stamp(),
             at_ms,
@@ -348,13 +348,13 @@ impl Repair {
     }
 
     /// Continues the session with a host after its answer. The error says why this host cannot
-    /// take the records in it. `is_bound` says that it takes them even above its memory cap.
+    /// take the records in it. `is_beyond_cap` says that it takes them even above its memory cap.
     pub(crate) fn handle_response(
         &mut self,
         from: &NodeName,
         response: &Response,
         sending: Sending,
-        is_bound: bool,
+        is_beyond_cap: bool,
         cx: &mut Context<'_>,
     ) -> Result<(), WriteError> {
         let Some(place) = self.sessions.iter().position(|it| it.host == *from) else {
@@ -362,13 +362,13 @@ impl Repair {
         };
         let way = self.sessions[place].way;
         match (self.sessions[place].stage, response) {
-            (Stage::Comparing, Response::Compared { is_same: true, .. }) => self.unlike = 0,
+            (Stage::Comparing, Response::Compared { is_same: true, .. }) => self.mismatches = 0,
             (Stage::Comparing, Response::Compared { is_same: false, .. }) => {
                 self.in_sync.retain(|host| host != from);
                 // Copies that never become equal, for example in a full memory, must not be
                 // compared all the time.
-                self.rest(cx.now.mono + UNLIKE_PAUSE * ((1 << self.unlike) - 1));
-                self.unlike = UNLIKE_MAX.min(self.unlike + 1);
+                self.rest(cx.now.mono + MISMATCH_PAUSE * ((1 << self.mismatches) - 1));
+                self.mismatches = MISMATCHES_MAX.min(self.mismatches + 1);
             }
             (Stage::Fetching, Response::Fetched { records }) if !records.is_empty() => {
                 let (forgotten, new): (Vec<_>, _) = records
@@ -379,7 +379,7 @@ impl Repair {
                         .iter()
                         .filter_map(|it| floors::tombstone_of(&record_of(it))),
                 );
-                self.take((from, way), &new, is_bound, cx)?;
+                self.take((from, way), &new, is_beyond_cap, cx)?;
                 if !self.is_claim {
                     cx.pace(records);
                 }
@@ -388,14 +388,14 @@ impl Repair {
         }
         self.sessions[place].handle_response(response, sending, cx);
         let tombstones = std::mem::take(&mut self.sessions[place].to_store);
-        self.take((from, way), &Vec::from_iter(&tombstones), is_bound, cx)
+        self.take((from, way), &Vec::from_iter(&tombstones), is_beyond_cap, cx)
     }
 
     fn take(
         &mut self,
         (from, way): (&NodeName, Way),
         records: &[&Copied],
-        is_bound: bool,
+        is_beyond_cap: bool,
         cx: &mut Context<'_>,
     ) -> Result<(), WriteError> {
         if records.is_empty() {
@@ -405,14 +405,14 @@ impl Repair {
             mirror::begin_change(0, cx)?;
         }
         if way != Way::Merge {
-            let replaced = mirror::replace(records.iter().copied(), is_bound, cx);
+            let replaced = mirror::replace(records.iter().copied(), is_beyond_cap, cx);
             self.taken = Some(cx.copies.appended());
             return replaced;
         }
         let is_repeated = self.were_dropped(from, records, cx);
         for copied in records {
             cx.copies.observe(copied.entry.version.stamp);
-            match is_bound {
+            match is_beyond_cap {
                 true => cx
                     .copies
                     .apply_beyond_cap(&record_of(copied), cx.slot, cx.now)?,
@@ -425,7 +425,7 @@ impl Repair {
             if is_repeated {
                 others.for_each(|it| it.pass_on(records));
             } else {
-                // The other holders may lack these records.
+                // The other replicas may lack these records.
                 self.in_sync.clear();
                 others.for_each(|it| it.is_outdated = true);
             }
@@ -434,7 +434,7 @@ impl Repair {
     }
 
     /// Whether these are tombstones that this host has had before, and that hide none of its values.
-    /// At the cap, each comparison brings some: as news, they would keep the copies out of sync for ever.
+    /// At the memory cap each comparison brings some, which would otherwise keep the copies out of sync.
     fn were_dropped(&self, from: &NodeName, records: &[&Copied], cx: &Context<'_>) -> bool {
         // The value of a third host may be on its way to the disk while the session is outdated.
         self.has_merged(from, None)
@@ -448,7 +448,7 @@ impl Repair {
             })
     }
 
-    /// Records that this host has appended for another one count like those of its claim.
+    /// Makes the claim wait until the disk has the records that this host stored as a replica.
     pub(crate) fn wait_for_disk(&mut self, cx: &Context<'_>) {
         self.taken = Some(cx.copies.appended());
     }
@@ -504,7 +504,7 @@ impl Repair {
     /// Returns whether records of other hosts were among them.
     pub(crate) fn handle_dropped(&mut self, kept: Lsn, has_lost_writes: bool) -> bool {
         if has_lost_writes {
-            // The holders may have these writes, and the tombstones among them end some day.
+            // The replicas may have these writes, and the tombstones among them end some day.
             self.in_sync.clear();
             self.merged.clear();
         }
@@ -533,5 +533,5 @@ impl Repair {
 
 /// The pause after two comparisons in a row that found a difference. It doubles with each further
 /// one.
-const UNLIKE_PAUSE: Duration = Duration::from_millis(5);
-const UNLIKE_MAX: u32 = 8;
+const MISMATCH_PAUSE: Duration = Duration::from_millis(5);
+const MISMATCHES_MAX: u32 = 8;

@@ -1,25 +1,5 @@
-//! The copies of a core's slots, and which host serves each slot.
-//!
-//! For each slot one host serves: the live host nearest to the slot's position. It keeps copies on
-//! the hosts after it. A host that begins to serve first *claims* the slot: each host that it can
-//! reach hands over the records that the claimant lacks, and follows it from then on. The *marks*
-//! in the answers tell whether a complete copy was among them. If not, the slot is *in doubt*.
-//!
-//! Each slot has these machines, which `slot` connects:
-//!
-//! - `leadership` claims the slot. `catch_up`, `evidence` and `group` are its stages, and
-//!   `follower` is its other side.
-//! - `repair` makes copies equal, with a `session` for each other host. With ranks, a claim
-//!   makes a `choice` of one copy, and the others `mirror` it. A holder's `tip` finds gaps.
-//! - `stream` sends the writes, and counts the hosts that have them. `writes` has their way,
-//!   through `senders` and `receipts`, which all slots share. `reads` and `prober` confirm the
-//!   answers that have written nothing.
-//!
-//! This file passes each input to the slots that it concerns. The slots
-//! share `reach` (the other hosts), `scheduler` (the pace of their work) and `outbox`.
-//!
-//! After any call that takes `&mut self`, call [`Replica::pop_output`] until it returns `None`,
-//! then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
+//! The replica of a core: it passes each input to the slots that it concerns, and collects their
+//! outputs.
 
 mod leaving;
 mod queries;
@@ -45,7 +25,7 @@ use crate::copies::Copies;
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::placement::Placement;
-use crate::host::reach::{LOOK_PAUSE, PROBE_PAUSE};
+use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
 use crate::host::scheduler::Scheduler;
 use crate::message::{Request, Response, Round};
 use crate::output::Output;
@@ -62,6 +42,9 @@ pub mod message {
 }
 
 /// The copies of a core's slots.
+///
+/// After any call that takes `&mut self`, call [`Replica::pop_output`] until it returns `None`, and then
+/// [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Replica {
     host: Host,
@@ -70,15 +53,15 @@ pub struct Replica {
     /// Whether this host has left the ring on purpose, and whether it had no records then.
     is_retired: bool,
     was_empty: bool,
-    /// It leaves when its writes are answered, and at this time at the latest.
+    /// This host leaves when its writes are answered, and at this time at the latest.
     leaves_by: Option<Duration>,
     /// Hosts that were told that this one leaves, and those of them that have not confirmed it.
     told: BTreeSet<NodeName>,
     untold: BTreeSet<NodeName>,
-    /// When the hosts are tried next that slots in doubt wait for, or that a full host may yield to.
-    probe_at: Option<Duration>,
+    /// When to ping the hosts that slots in doubt wait for, and to ask for room if the disk is full.
+    recheck_at: Option<Duration>,
     /// No slot has anything to do before this time.
-    next_look: Option<Duration>,
+    timer_at: Option<Duration>,
     steps: Unhashed<u64>,
 }
 
@@ -103,8 +86,8 @@ impl Replica {
             leaves_by: None,
             told: BTreeSet::new(),
             untold: BTreeSet::new(),
-            probe_at: None,
-            next_look: None,
+            recheck_at: None,
+            timer_at: None,
             steps: Unhashed(0),
         }
     }
@@ -146,8 +129,8 @@ impl Replica {
         }
     }
 
-    /// The disk may have lost acknowledged writes, so no copy counts for a majority until it is mirrored.
-    /// Call this before any message.
+    /// The disk may have lost acknowledged writes, so no copy counts for a majority until it is
+    /// mirrored. Call this before any message.
     pub fn distrust(&mut self, copies: &mut impl Copies, now: Now) {
         self.step_each(self.slots.all(), copies, now, |_, cx| {
             if cx.protocol().ranks_copies()
@@ -158,7 +141,7 @@ impl Replica {
         });
     }
 
-    /// Keeps no marks any more, because the ring has given way to one with old nodes.
+    /// Ends the marks, because the ring has given way to one with old nodes.
     pub fn end_marks(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.rules.set_marks(None);
         self.step_each(self.slots.all(), copies, now, SlotState::end_marks);
@@ -206,7 +189,7 @@ impl Replica {
             host.is_leaving = false;
             self.told.clear();
         }
-        self.expect(self.places().next_given_up());
+        self.wake_by(self.places().next_given_up());
         if self.host.is_leaving {
             self.tell_leaving();
         }
@@ -275,7 +258,7 @@ impl Replica {
         {
             self.advance_all(copies, now);
         }
-        // After many joins at once, the serving host is not among the successors of its other slots either.
+        // After many joins at once, the claims of other slots in doubt may have missed the sender too.
         if request == Request::Remind
             && !self.slots.doubtful.is_empty()
             && self.host.reach.reminding.insert(from.clone())
@@ -324,7 +307,7 @@ impl Replica {
         let is_refusal = response == Response::Failed && state.leadership.is_leading();
         if is_refusal {
             self.host.reach.refuse(slot, from, now.mono);
-            self.expect(self.host.reach.retry_at());
+            self.wake_by(self.host.reach.retry_at());
         }
         let is_back = self.host.reach.hear(from);
         match response {
@@ -397,7 +380,7 @@ impl Replica {
         let was_alone = self.lacks_hosts() && self.protocol().catches_up_first();
         let slots = self
             .slots
-            .select(|it| !it.leadership.is_holder() && (was_alone || it.leadership.has_doubt()));
+            .select(|it| !it.leadership.is_replica() && (was_alone || it.leadership.has_doubt()));
         self.host.is_merging |= !slots.is_empty();
         self.step_each(slots, copies, now, SlotState::give_way);
         self.host.is_merging
@@ -452,14 +435,14 @@ impl Replica {
     }
 
     /// This core did not run for longer than [`ReplicaConfig::pause_max`], so that others may have
-    /// begun to serve its slots. Claims these again before it answers anybody.
+    /// begun serving its slots. It claims them again before it answers any request.
     pub fn handle_pause(&mut self, copies: &mut impl Copies, now: Now) {
         if self.has_partners() && !planted::is(Bug::SleeperAnswers) {
             self.step_each(self.slots.all(), copies, now, SlotState::handle_pause);
         }
     }
 
-    /// Other hosts have taken this one for down, and may have begun to serve its slots.
+    /// Other hosts have taken this one for down, and may have begun serving its slots.
     #[doc(hidden)]
     pub fn handle_given_up(&mut self, copies: &mut impl Copies, now: Now) {
         if !planted::is(Bug::SleeperAnswers) {
@@ -494,9 +477,9 @@ impl Replica {
             && copies.is_full()
             && self.host.room.note_own(true, now.mono)
         {
-            self.probe_at = Some(now.mono);
-            self.probe(copies, now);
-            self.expect(self.probe_at);
+            self.recheck_at = Some(now.mono);
+            self.recheck_hosts(copies, now);
+            self.wake_by(self.recheck_at);
         }
     }
 
@@ -519,14 +502,14 @@ impl Replica {
         for slot in self.slots.select(|it| it.leadership.is_leading()) {
             self.slots.get_mut(slot).compare_at = Some(now.mono);
             self.slots.plan(slot, now.mono);
-            self.expect(Some(now.mono));
+            self.wake_by(Some(now.mono));
         }
     }
 
     /// When [`Replica::handle_timeout`] is due, in monotonic time.
     #[must_use]
     pub const fn poll_timeout(&self) -> Option<Duration> {
-        match (self.next_look, self.host.scheduler.sweep_at()) {
+        match (self.timer_at, self.host.scheduler.sweep_at()) {
             (Some(look), Some(sweep)) if sweep.as_nanos() < look.as_nanos() => Some(sweep),
             (None, sweep) => sweep,
             (look, _) => look,
@@ -541,12 +524,13 @@ impl Replica {
     /// Call this at the time given by [`Replica::poll_timeout`].
     pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
         self.sweep(copies, now);
-        if self.next_look.take_if(|at| *at <= now.mono).is_some() {
-            self.look(copies, now);
+        if self.timer_at.take_if(|at| *at <= now.mono).is_some() {
+            self.run_timers(copies, now);
         }
     }
 
-    /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and [`Replica::poll_verdict`].
+    /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and
+    /// [`Replica::poll_verdict`].
     #[inline]
     #[doc(hidden)]
     pub fn pop_output(&mut self) -> Option<Output> {
@@ -595,7 +579,7 @@ impl Replica {
         input(state, &mut cx);
         state.advance(&mut cx);
         self.host.scheduler.note_step(slot);
-        self.refile(slot, copies, now);
+        self.reindex(slot, copies, now);
         if self.is_whole() && !was_whole {
             self.host.reach.reminding.clear();
             self.host.is_new = false;
@@ -606,10 +590,10 @@ impl Replica {
         while let Some(slot) = self.host.scheduler.next(now.mono) {
             self.step_alone(slot, copies, now, |_, _| {});
         }
-        self.expect(self.host.scheduler.next_due(now.mono));
+        self.wake_by(self.host.scheduler.next_due(now.mono));
     }
 
-    /// The same for the slots that are meant, and not idle.
+    /// Passes an input to each active slot that `is_meant`, and steps it.
     fn step_all(
         &mut self,
         is_meant: impl Fn(&SlotState) -> bool,
@@ -649,7 +633,7 @@ impl Replica {
         self.sweep(copies, now);
     }
 
-    /// Passes an input to the slots that are meant. Those at rest take their next steps in a sweep.
+    /// Passes an input to these slots. Those at rest take their next steps in a sweep.
     fn tell_each(
         &mut self,
         slots: Vec<Slot>,
@@ -690,31 +674,31 @@ impl Replica {
         self.step_each(portion, copies, now, |_, _| {});
     }
 
-    fn refile(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
+    fn reindex(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
         let due = self
             .slots
-            .refile(slot, &mut self.host, copies.committed(), now.mono);
-        self.expect(due.map(|at| {
+            .reindex(slot, &mut self.host, copies.committed(), now.mono);
+        self.wake_by(due.map(|at| {
             if at < now.mono {
-                now.mono + LOOK_PAUSE
+                now.mono + TIMER_PAUSE
             } else {
                 at
             }
         }));
-        self.expect(
+        self.wake_by(
             self.host
                 .setting_aside
                 .first()
-                .map(|_| now.mono + LOOK_PAUSE),
+                .map(|_| now.mono + TIMER_PAUSE),
         );
-        if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
-            self.probe_at = Some(now.mono + PROBE_PAUSE);
-            self.expect(self.probe_at);
+        if self.recheck_at.is_none() && !self.slots.doubtful.is_empty() {
+            self.recheck_at = Some(now.mono + RECHECK_PAUSE);
+            self.wake_by(self.recheck_at);
         }
     }
 
-    fn expect(&mut self, due: Option<Duration>) {
-        self.next_look = self.next_look.into_iter().chain(due).min();
+    fn wake_by(&mut self, due: Option<Duration>) {
+        self.timer_at = self.timer_at.into_iter().chain(due).min();
     }
 
     /// Goes on with the hand-overs and the departure that have waited for the answers to writes.
@@ -739,7 +723,7 @@ impl Replica {
             .for_each(|it| self.host.outbox.prober.give_up(it));
         self.host.reach.detours.0.lose(host);
         let retry_at = self.host.reach.lose(host, now.mono);
-        self.expect(Some(retry_at));
+        self.wake_by(Some(retry_at));
         // Each send to a dead host ends here, which must not cost a pass over all slots.
         let slots = match (loss == Loss::Link)
             .then(|| self.host.reach.take_askers(host))
@@ -758,15 +742,15 @@ impl Replica {
     }
 
     /// After a change of the ring, asks each followed host about one slot, and each host of a group
-    /// that is no holder any more. Nothing else would tell that such a host is gone.
+    /// that is not a replica any more. Nothing else would tell that such a host is gone.
     fn check_partners(&mut self, copies: &mut dyn Copies, now: Now) {
         let mut asked = BTreeMap::new();
         for (slot, state) in self.slots.iter_active() {
-            let holders = state
+            let replicas = state
                 .leadership
                 .group()
-                .map(|_| self.places().holders(slot));
-            let is_former = |it: &&NodeName| holders.as_ref().is_some_and(|all| !all.contains(it));
+                .map(|_| self.places().replicas(slot));
+            let is_former = |it: &&NodeName| replicas.as_ref().is_some_and(|all| !all.contains(it));
             let in_sync = state.repair.in_sync().iter();
             for host in in_sync.filter(is_former).chain(state.followed()) {
                 if !asked.contains_key(host) {

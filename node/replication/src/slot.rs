@@ -38,9 +38,9 @@ pub struct SlotState {
     pub(crate) stream: Stream,
     pub(crate) follower: Follower,
     pub(crate) learners: Learners,
-    /// When a serving host compares the copies again.
+    /// When an owner compares the copies again.
     pub(crate) compare_at: Option<Duration>,
-    /// The turn of this slot in the repair after a loss. New holders get no older records before.
+    /// The turn of this slot in the repair after a loss. New replicas get no older records before.
     pub(crate) repair_at: Option<Duration>,
 }
 
@@ -80,9 +80,9 @@ impl SlotState {
         self.follower.is_live()
     }
 
-    /// The other hosts that get the writes: the holders, the rest of the group, and the learners.
+    /// The other hosts that get the writes: the replicas, the rest of the group, and the learners.
     pub(crate) fn targets(&self, slot: Slot, host: &Host) -> Arc<[NodeName]> {
-        let mut targets = host.placement.holders(slot);
+        let mut targets = host.placement.replicas(slot);
         let keepers = self.leadership.group().into_iter().flat_map(Group::keepers);
         for other in keepers.chain(self.learners.hosts()) {
             if other != host.name() && !targets.contains(other) {
@@ -92,7 +92,7 @@ impl SlotState {
         targets
     }
 
-    /// Whether no other host has a part in the slot, apart from the holders.
+    /// Whether no other host has a part in the slot, apart from the replicas.
     pub(crate) fn is_private(&self) -> bool {
         self.learners.is_empty()
             && self
@@ -101,18 +101,18 @@ impl SlotState {
                 .is_none_or(|it| it.mark().group.len() == 1)
     }
 
-    /// Whether all holders are in sync and in the group, and no other host may have newer records.
-    pub(crate) fn is_level(&self, holders: &[NodeName], committed: Lsn) -> bool {
+    /// Whether all replicas are in sync and in the group, and no other host may have newer records.
+    pub(crate) fn is_in_sync(&self, replicas: &[NodeName], committed: Lsn) -> bool {
         let is_asking = self.repair.sessions().iter().any(|it| !it.pushes)
             || !self.repair.has_committed(committed);
         let is_marked = self
             .leadership
             .group()
-            .is_none_or(|it| it.is_settled(holders));
+            .is_none_or(|it| it.is_settled(replicas));
         self.leadership.is_known()
             && !is_asking
             && is_marked
-            && holders.iter().all(|it| self.repair.is_in_sync(it))
+            && replicas.iter().all(|it| self.repair.is_in_sync(it))
     }
 
     /// Whether a step waits for this host's disk.
@@ -127,7 +127,7 @@ impl SlotState {
         let leadership = &self.leadership;
         let is_settled = match leadership.group() {
             Some(group) => group.is_settled(&[]),
-            None => leadership.is_holder() && leadership.catch_up().is_none(),
+            None => leadership.is_replica() && leadership.catch_up().is_none(),
         };
         is_settled
             && self.stream.is_empty()
@@ -146,13 +146,13 @@ impl SlotState {
             || self.learners.lack_records()
     }
 
-    /// Whether there may be something to do after a change of the ring.
+    /// Whether a change of the ring may give this slot work.
     pub(crate) fn is_of_interest(&self) -> bool {
         let leadership = &self.leadership;
         let was_named = leadership.catch_up().is_some() || leadership.awaited().is_some();
         leadership.is_named()
             || was_named
-            || !leadership.is_holder()
+            || !leadership.is_replica()
             || self.follower.next_due().is_none()
     }
 
@@ -210,27 +210,27 @@ impl SlotState {
         self.learners.expire(cx.now.mono);
         self.repair_at.take_if(|at| *at <= cx.now.mono);
         self.follower.flush(cx);
-        if !self.leadership.is_holder() && !cx.protocol().continues(self.leadership.protocol()) {
+        if !self.leadership.is_replica() && !cx.protocol().continues(self.leadership.protocol()) {
             self.claim_again(cx);
         }
         if self.stream.is_drained(cx.now.mono) {
             self.stop(cx.host);
         }
-        if self.leadership.has_hope(cx) || self.lacks_majority(cx.host) {
+        if self.leadership.should_retry_claim(cx) || self.lacks_majority(cx.host) {
             self.reclaim(cx);
         }
         if cx.host.room.is_lacking() {
             self.step_aside(cx);
         }
-        if self.leadership.is_holder() {
-            self.aspire(cx);
+        if self.leadership.is_replica() {
+            self.try_claim(cx);
         }
         if self.leadership.is_claiming() {
             self.advance_claim(cx);
         }
         if self.leadership.is_leading() {
             self.lead(cx);
-        } else if self.leadership.is_holder() {
+        } else if self.leadership.is_replica() {
             self.follower.plan(self.is_meant(), cx);
         }
         if !self.repair.sessions().is_empty() {
@@ -241,14 +241,14 @@ impl SlotState {
         }
         self.hand_over(cx);
 
-        let is_holder = self.leadership.is_holder();
+        let is_replica = self.leadership.is_replica();
         assert!(
-            is_holder || self.followed().is_none(),
-            "only a holder follows"
+            is_replica || self.followed().is_none(),
+            "only a replica follows"
         );
         assert!(
-            !is_holder || self.repair.sessions().is_empty(),
-            "a holder has no sessions"
+            !is_replica || self.repair.sessions().is_empty(),
+            "a replica has no sessions"
         );
         assert!(
             self.leadership.is_leading() || self.stream.is_empty(),
@@ -256,7 +256,7 @@ impl SlotState {
         );
     }
 
-    /// Tells the learners to claim that have the records. A serving host first finishes its writes,
+    /// Tells the learners that have the records to claim. An owner first finishes its writes,
     /// and takes no more until the claim has had its time.
     fn hand_over(&mut self, cx: &mut Context<'_>) {
         let (is_complete, repair) = (self.leadership.is_complete(), &self.repair);
@@ -302,7 +302,7 @@ impl SlotState {
         if self.stream.is_empty() && cx.admit(Work::Urgent, [&deputy]) {
             self.stop(cx.host);
             self.learners.refer(&deputy, cx.host);
-            self.leadership.approach(Some(&deputy), true, cx);
+            self.leadership.begin_catch_up(Some(&deputy), true, cx);
         } else {
             // Writes wait for the deputy, instead of failing here.
             let until = cx.now.mono + cx.host.config.reach_timeout;
@@ -323,8 +323,8 @@ impl SlotState {
         group.is_some_and(|it| !it.is_majority(host.name(), |it| !host.reach.is_lost(it)))
     }
 
-    /// Takes a holder's next step towards serving, if it is meant to serve.
-    fn aspire(&mut self, cx: &mut Context<'_>) {
+    /// Takes a replica's next step towards serving, if it is meant to serve.
+    fn try_claim(&mut self, cx: &mut Context<'_>) {
         if !self.is_meant() {
             return self.leadership.resign();
         }
@@ -337,7 +337,7 @@ impl SlotState {
                 .nearer_than(cx.host.placement.own_distance(cx.slot))
                 .is_some()
         {
-            // The ring does not tell of that host yet, or not any more.
+            // The ring does not list that nearer host yet, or no longer.
             return self.follower.check(cx);
         }
         // Even a host with all records lets the serving one finish its writes.
@@ -376,7 +376,7 @@ impl SlotState {
         self.claim(cx);
     }
 
-    /// The same after the requests in progress.
+    /// Claims the slot anew once the requests in progress are answered.
     fn claim_again(&mut self, cx: &mut Context<'_>) {
         match self.stream.is_empty() {
             true => self.reclaim(cx),
@@ -384,7 +384,8 @@ impl SlotState {
         }
     }
 
-    /// The same, and asks a further host. With ranks, only a claim takes records of other copies.
+    /// Claims the slot anew, and also asks this host. With ranks, only a claim takes records of
+    /// other copies.
     fn claim_with(&mut self, host: &NodeName, cx: &mut Context<'_>) {
         cx.host.reach.reminding.insert(host.clone());
         self.claim_again(cx);
@@ -392,7 +393,7 @@ impl SlotState {
 
     fn advance_claim(&mut self, cx: &mut Context<'_>) {
         if !self.leadership.advance_claim(&mut self.repair, cx) {
-            return self.retreat(cx);
+            return self.back_off(cx);
         }
         if self.leadership.is_claiming() {
             return;
@@ -428,13 +429,13 @@ impl SlotState {
             if let Some(group) = self.leadership.group_mut() {
                 group.advance(&self.repair, stamps, |it| learners.contains(it), cx);
                 if group.is_open() {
-                    self.follower.enliven();
+                    self.follower.mark_live();
                 }
             }
             let (slot, sending) = (cx.slot, self.sending(cx.host));
             let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
             let may_wait = |other: &NodeName, host: &Host| {
-                // A write that began before the host was a holder waits for it.
+                // A write that began before the host was a replica waits for it.
                 let is_needed = self.stream.has_missed(host.outbox.senders.find(other))
                     || learners.contains(other)
                     || group.is_some_and(|it| it.involves(other));
@@ -490,7 +491,7 @@ impl SlotState {
         }
     }
 
-    /// Becomes a holder. The outcomes of the writes in progress are unknown.
+    /// Becomes a replica. The outcomes of the writes in progress are unknown.
     pub(crate) fn stop(&mut self, host: &mut Host) {
         self.leadership.stop();
         self.repair.reset();
@@ -505,7 +506,7 @@ impl SlotState {
     }
 
     /// Stops, and claims again after a pause.
-    fn retreat(&mut self, cx: &mut Context<'_>) {
+    fn back_off(&mut self, cx: &mut Context<'_>) {
         self.stop(cx.host);
         self.leadership.postpone(false, cx.now.mono);
         if cx.host.room.is_lacking() {
@@ -599,19 +600,19 @@ impl SlotState {
     pub(crate) fn handle_dropped(&mut self, kept: Lsn, cx: &mut Context<'_>) {
         self.follower.handle_dropped(kept, cx.host);
         let has_lost_writes = self.stream.handle_dropped(kept);
-        // The holders may have the lost writes, and the next ones would get the same ranks.
+        // The replicas may have the lost writes, and the next ones would get the same ranks.
         let has_forked = has_lost_writes
             && self.leadership.protocol().ranks_copies()
             && !planted::takes(Shortcut::GoesOnAfterDrop);
         if self.repair.handle_dropped(kept, has_lost_writes) || has_forked {
             // This host lacks the records of others again, so it has to ask for them again.
-            self.retreat(cx);
+            self.back_off(cx);
         }
     }
 
     /// This core has not run for so long that the others may have gone on without it.
     pub(crate) fn handle_pause(&mut self, cx: &mut Context<'_>) {
-        if !self.leadership.is_holder() {
+        if !self.leadership.is_replica() {
             self.stop(cx.host);
         } else if self.is_live() {
             self.follower.offer_by(cx.now.mono + RETRY);
@@ -633,8 +634,7 @@ impl SlotState {
         self.drain(cx);
     }
 
-    /// The ring begins to keep marks. The serving host vouches for its copy, and a founder for
-    /// all.
+    /// The ring begins to keep marks. An owner marks the slots that it serves, and a founder marks all.
     pub(crate) fn begin_marks(&mut self, founding: Option<u64>, floor: u64, cx: &mut Context<'_>) {
         if self.leadership.is_leading() || founding.is_some() {
             self.leadership.found(founding.unwrap_or_default(), cx);
@@ -660,12 +660,12 @@ impl SlotState {
         let (host, now) = (&*cx.host, cx.now.mono);
         let mut stalled = Vec::new();
         if !self.stream.is_empty()
-            && let Some(since) = now.checked_sub(host.urgent_patience())
+            && let Some(since) = now.checked_sub(host.urgent_timeout())
         {
             stalled = if host.protocol().writes_need_majority() {
                 self.targets(cx.slot, host)
             } else {
-                cx.holders()
+                cx.replicas()
             }
             .to_vec();
             stalled.retain(|it| {
@@ -676,12 +676,12 @@ impl SlotState {
                 self.stream.extend_waits(since, now);
             }
         }
-        let lately = now.saturating_sub(host.urgent_patience());
+        let lately = now.saturating_sub(host.urgent_timeout());
         let late = self
             .overdue(host, now)
             .filter(|it| !host.reach.has_answered(it, lately));
         stalled.extend(
-            late.chain(self.overdue(host, now.saturating_sub(host.patience())))
+            late.chain(self.overdue(host, now.saturating_sub(host.timeout())))
                 .cloned(),
         );
         stalled
@@ -695,7 +695,7 @@ impl SlotState {
             .iter()
             .filter(move |it| it.until(host).is_some_and(|until| until <= at));
         let members = self.leadership.group().into_iter().flat_map(Group::awaited);
-        let members = members.filter(move |(_, since)| *since + host.patience() <= at);
+        let members = members.filter(move |(_, since)| *since + host.timeout() <= at);
         let source = self.leadership.catch_up().and_then(|it| it.silent(at));
         let others = sessions.map(|it| &it.host).chain(members.map(|(it, _)| it));
         others.chain(source).chain(self.follower.silent(at))
@@ -718,7 +718,7 @@ impl SlotState {
             cx.ask(&host, None, Request::Remind);
         }
         self.follower
-            .handle_timeout(self.is_meant() || !self.leadership.is_holder(), cx);
+            .handle_timeout(self.is_meant() || !self.leadership.is_replica(), cx);
         if self.compare_at.take_if(|at| *at <= cx.now.mono).is_none() {
             return;
         }

@@ -41,11 +41,12 @@ pub(crate) struct Stream {
     route: Unhashed<Option<Arc<Route>>>,
     /// Whether the slot is in `Outbox::unsynced`.
     is_unsynced: Unhashed<bool>,
-    /// The writes up to this number were sent before this host last stopped to serve.
+    /// The writes up to this number were sent before this host last stopped serving.
     closed_at: Unhashed<u64>,
     /// No further write is taken, and those in progress have until then.
     drains_until: Option<Duration>,
-    /// The same for a hand-over. The slot is served again then, unless the heir has claimed it.
+    /// No write is taken until then, because of a hand-over. The slot is served again afterwards,
+    /// unless the successor has claimed it.
     yields_until: Option<Duration>,
     stamps: Stamps,
     priming: Unhashed<Option<Box<Priming>>>,
@@ -53,7 +54,7 @@ pub(crate) struct Stream {
 
 /// The version stamps of a slot with `minority = refuse`.
 ///
-/// A host that is cut off goes on to append writes that are never answered. By its clock they could
+/// A host that is partitioned keeps appending writes that are never answered. By its clock they could
 /// beat the answered writes of its successor. So it stamps only up to a bound that a majority has
 /// logged, and every later claimant begins above that bound.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -149,7 +150,7 @@ impl Stream {
         });
         let streamed = Streamed {
             slot,
-            member: route.member,
+            member: route.vnode,
             mandate,
             entry: entry_of(record),
             expiry_ms: record.expiry_ms,
@@ -240,7 +241,7 @@ impl Stream {
         self.is_unsynced.0 = false;
     }
 
-    /// This host stops to serve when the writes in progress are answered. There is a rival, so they
+    /// This host stops serving when the writes in progress are answered. There is a rival, so they
     /// need the whole `write_quorum`, however few hosts are in reach.
     pub(crate) fn drain(&mut self, config: &ReplicaConfig, outbox: &Outbox, now: Duration) {
         self.drains_until
@@ -252,7 +253,7 @@ impl Stream {
         self.drains_until.is_some()
     }
 
-    /// Takes no further write until this time, so that none is in progress when the heir claims.
+    /// Takes no further write until this time, so that none is in progress when the successor claims.
     pub(crate) const fn yield_until(&mut self, until: Option<Duration>) {
         self.yields_until = until;
     }
@@ -275,7 +276,7 @@ impl Stream {
             .is_some_and(|at| at <= now || self.is_empty())
     }
 
-    /// This host stops to serve. The outcomes of the writes in progress are unknown.
+    /// This host stops serving. The outcomes of the writes in progress are unknown.
     pub(crate) fn close(&mut self, outbox: &mut Outbox) {
         let Self {
             unanswered, reads, ..
@@ -357,7 +358,7 @@ impl Stream {
         self.unanswered.front().into_iter().for_each(prefetch_whole);
     }
 
-    /// Notes that a holder has the write with this number on its disk.
+    /// Notes that a replica has the write with this number on its disk.
     #[inline]
     pub(crate) fn confirm(&mut self, peer: PeerId, number: u64) {
         if let Ok(place) = self
@@ -368,7 +369,7 @@ impl Stream {
         }
     }
 
-    /// Notes that a holder has all records up to `covers` on its disk.
+    /// Notes that a replica has all records up to `covers` on its disk.
     pub(crate) fn confirm_all(&mut self, peer: PeerId, covers: Lsn) {
         for write in self.unanswered.iter_mut().filter(|it| it.lsn <= covers) {
             write.confirm(peer);

@@ -23,7 +23,7 @@ pub struct WireRequest {
     pub rank: Option<Rank>,
 }
 
-/// The same for an answer, whose request id already has the round.
+/// An answer as it is encoded. Its request id already has the round.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the names are those of the codec")]
 pub struct WireResponse {

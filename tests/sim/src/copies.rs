@@ -29,7 +29,7 @@
 //! - A host forgets a record only if it has ended by the clocks of all hosts.
 //!
 //! With ranks, all states that clients can have seen lie on one history, and each whole copy is one
-//! of its states. After the healing all copies are whole, and any one of three holders may be lost.
+//! of its states. After the healing all copies are whole, and any one of three replicas may be lost.
 //!
 //! # Limits
 //!

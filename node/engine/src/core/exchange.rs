@@ -19,7 +19,6 @@ use crate::dispatch::Detour;
 use crate::gateway::{GatewayOutput, Wanted};
 use crate::ids::{Seeker, TAG_COPIES, TAG_ROSTER};
 use crate::operators::{AdminAnswer, OperatorsOutput};
-use crate::owner::handle_call;
 use crate::request::{Asker, Taker, Terms, failure};
 use crate::scan::{ScanError, ScanOutput};
 
@@ -124,7 +123,10 @@ impl Core {
     fn try_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> bool {
         let is_ring_new =
             self.now.mono < self.ring_changed_at + 20 * self.config.copies.reach_timeout;
-        match handle_call(&mut self.owner, terms, request, is_ring_new, self.now) {
+        match self
+            .owner
+            .handle_call(terms, request, is_ring_new, self.now)
+        {
             Ok(Some(answer)) => self.outbox.answer(terms.asker, answer),
             Ok(None) => self.tell_later(terms.asker, request),
             Err(_) => return false,

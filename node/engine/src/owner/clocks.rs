@@ -1,5 +1,5 @@
 //! Compares the clocks of other hosts with that of this one. Hosts give versions to writes by their
-//! clocks, so that a host whose clock is behind may lose writes after a crash or a cut.
+//! clocks, so that a host whose clock is behind may lose writes after a crash or a partition.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -54,7 +54,7 @@ impl Owner {
         if is_followed || is_apart || self.settling.due().is_some_and(|at| at <= now.mono) {
             return self.follow_view(now);
         }
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// Sets the number of this host's virtual nodes.
@@ -65,7 +65,7 @@ impl Owner {
         }
     }
 
-    /// A request cannot be served now.
+    /// Speeds up the claim of a slot for which a request waits.
     pub(crate) fn hasten(&mut self, slot: Slot, now: Now) {
         self.settling.hasten();
         self.replica.hurry(slot, &mut self.shard, now);
@@ -98,13 +98,13 @@ impl Owner {
             self.settling.begin_merge(now.mono);
         }
         self.replica.handle_up(host, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// Other hosts have taken this one for down.
     pub(crate) fn handle_given_up(&mut self, now: Now) {
         self.replica.handle_given_up(&mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// Handles a request of another host about the copies of a slot.
@@ -128,7 +128,7 @@ impl Owner {
         }
         self.replica
             .handle_request(from, to, slot, request, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     pub(crate) fn handle_copy_response(
@@ -146,7 +146,7 @@ impl Owner {
         }
         self.replica
             .handle_response(from, slot, round, response, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// See [`Replica::handle_streams`].
@@ -191,7 +191,7 @@ impl Owner {
             );
             span.first += batch.len() as u64;
         }
-        self.look_around();
+        self.update_is_alone();
     }
 
     pub(crate) fn handle_missed(&mut self, to: ReplyTo, span: Span, slots: Vec<Slot>) {
@@ -200,7 +200,7 @@ impl Owner {
 
     pub(crate) fn handle_ack(&mut self, from: &NodeName, ack: &Ack, now: Now) {
         self.replica.handle_ack(from, ack, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     pub(crate) fn handle_probes(&mut self, to: ReplyTo, probes: &Probes) -> Confirmed {
@@ -210,7 +210,7 @@ impl Owner {
     pub(crate) fn handle_confirmed(&mut self, from: &NodeName, confirmed: &Confirmed, now: Now) {
         self.replica
             .handle_confirmed(from, confirmed, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     pub(crate) fn poll_probes(&mut self) -> Option<(&NodeName, Probes)> {
@@ -218,7 +218,7 @@ impl Owner {
     }
 
     pub(crate) fn handle_evict(&mut self, from: &NodeName, core: u8, evict: Evict, now: Now) {
-        super::eviction::handle_demand(self, from, core, evict, now);
+        self.handle_demand(from, core, evict, now);
     }
 
     pub(crate) fn poll_demand(&mut self) -> Option<(NodeName, Slot, Evict)> {
@@ -244,14 +244,14 @@ impl Owner {
         self.may_evict = level.writes_format_3();
         self.marking
             .handle_level(level, &mut self.replica, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// All hosts of the ring know ranks, or no longer.
     pub(crate) fn handle_ranks(&mut self, knows_ranks: bool, now: Now) {
         self.marking
             .handle_ranks(knows_ranks, &mut self.replica, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// The log may lack acknowledged writes: see [`Replica::distrust`]. Call this before any input.
@@ -264,7 +264,7 @@ impl Owner {
         self.marking.has_distrusted(&self.shard)
     }
 
-    /// Takes the requests that a host passes on.
+    /// Accepts the requests that a host forwards.
     pub(crate) fn add_forwarder(&mut self, host: NodeName) {
         self.forwarders.insert(host);
     }
@@ -275,7 +275,7 @@ impl Owner {
 
     pub(crate) fn accept_loss(&mut self, now: Now) {
         self.replica.accept_loss(&mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     pub(crate) fn poll_set_aside(&mut self) -> Option<Vec<Copied>> {
@@ -286,25 +286,25 @@ impl Owner {
     pub fn handle_unreachable(&mut self, host: &NodeName, now: Now) {
         self.broker.handle_unreachable(host);
         self.replica.handle_unreachable(host, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// Notes the zone of a host.
     pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, now: Now) {
         self.replica.handle_zone(host, zone, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     pub(crate) fn handle_replication(&mut self, host: &NodeName, copies: usize, now: Now) {
         self.replica
             .handle_replication(host, copies, &mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// This core did not run for some time: see [`Replica::handle_pause`].
     pub fn handle_pause(&mut self, now: Now) {
         self.replica.handle_pause(&mut self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// A host is about to leave the ring.
@@ -312,11 +312,11 @@ impl Owner {
         self.replica.handle_leaving(host, &mut self.shard, now);
     }
 
-    /// Stops to serve, because this node is about to leave the ring: for good, or until it starts
+    /// Stops serving, because this node is about to leave the ring: for good, or until it starts
     /// again.
     pub fn retire(&mut self, is_for_good: bool, now: Now) {
         self.replica.retire(is_for_good, &self.shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// A host knows that this node leaves.
@@ -368,7 +368,7 @@ impl Owner {
         );
         if std::mem::replace(&mut self.committed, committed) != committed {
             self.replica.handle_committed(&mut self.shard, now);
-            self.look_around();
+            self.update_is_alone();
         }
 
         loop {
@@ -403,11 +403,11 @@ impl Owner {
         );
         let shard = &mut self.shard;
         self.replica.handle_view(&self.view, shard, now);
-        self.look_around();
+        self.update_is_alone();
     }
 
     /// Notes whether this node is the only one in the ring and serves every slot.
-    pub(super) fn look_around(&mut self) {
+    pub(super) fn update_is_alone(&mut self) {
         let view = &self.view;
         self.is_alone = view.hops.is_empty() && view.is_serving() && self.replica.is_plain();
     }

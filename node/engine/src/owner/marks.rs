@@ -20,8 +20,8 @@ pub(super) struct Marking {
     /// Whether the log may lack acknowledged writes, and the ticket of the ranks that say so.
     pub(super) distrusts: bool,
     distrust_ticket: u64,
-    /// When to look again whether such a log has caught up in a ring without ranks.
-    distrust_look_at: Option<Duration>,
+    /// When to check again whether such a log has caught up in a ring without ranks.
+    distrust_check_at: Option<Duration>,
     /// A random number of this process.
     tie: u64,
     /// Whether this host has founded the ring. It logs the marks only when it meets another host,
@@ -83,15 +83,15 @@ impl Marking {
             replica.distrust(shard, now);
             (self.distrusts, self.distrust_ticket) = (false, replica.ticket());
         }
-        self.distrust_look_at = self.distrusts.then_some(now.mono + DISTRUST_LOOK_PAUSE);
+        self.distrust_check_at = self.distrusts.then_some(now.mono + DISTRUST_CHECK_PAUSE);
     }
 
     /// Without ranks, the copies are merged with those of the other hosts. A later upgrade can trust them.
-    pub(super) fn look_at_distrust(&mut self, replica: &Replica, shard: &Shard, now: Now) {
-        if self.distrust_look_at.is_some_and(|at| at <= now.mono) {
+    pub(super) fn check_distrust(&mut self, replica: &Replica, shard: &Shard, now: Now) {
+        if self.distrust_check_at.is_some_and(|at| at <= now.mono) {
             let report = replica.report(shard);
             self.distrusts = report.served == 0 || report.unserved + report.incomplete() > 0;
-            self.distrust_look_at = self.distrusts.then_some(now.mono + DISTRUST_LOOK_PAUSE);
+            self.distrust_check_at = self.distrusts.then_some(now.mono + DISTRUST_CHECK_PAUSE);
         }
     }
 
@@ -120,7 +120,7 @@ impl Marking {
     fn apply(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
         let before = self.applied.replace(self.level);
         let has_marks = self.level.refuses_old();
-        // A founder that has joined an older ring vouches for nothing at its upgrade, and neither
+        // A founder that has joined an older ring marks no slots at its upgrade, and neither
         // does a host that knew no level.
         let is_own_ring = self.level == Level::New || before == Some(Level::Founding);
         let founds = self.is_founder && is_own_ring && !shard.has_marks();
@@ -159,7 +159,7 @@ impl Marking {
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
         self.heartbeat_at
             .into_iter()
-            .chain(self.distrust_look_at)
+            .chain(self.distrust_check_at)
             .min()
     }
 
@@ -171,4 +171,4 @@ impl Marking {
 /// The heartbeats within `tombstone_age`.
 const HEARTBEATS: u64 = 16;
 const HEARTBEAT_MS_MIN: u64 = 500;
-const DISTRUST_LOOK_PAUSE: Duration = Duration::from_secs(1);
+const DISTRUST_CHECK_PAUSE: Duration = Duration::from_secs(1);

@@ -1,6 +1,7 @@
-//! A host that the ring names copies a slot before it claims it. Meanwhile the old host goes on to
-//! serve, sends the records, and gets the requests. That also lasts while the named host has no room.
-//! The old host finishes its writes before it tells the named one to claim, so none ends as unknown.
+//! A host that the ring names copies a slot before it claims it. Meanwhile the old host keeps
+//! serving, sends the records, and gets the requests. That also lasts while the named host has no
+//! room. The old host finishes its writes before it tells the named one to claim, so none ends as
+//! unknown.
 
 use std::time::Duration;
 
@@ -103,18 +104,18 @@ impl CatchUp {
         if self.is_asked || self.due > cx.now.mono {
             return;
         }
-        let is_patient = cx.host.is_new || self.is_served;
-        let timeout = if is_patient {
-            cx.host.patience()
+        let has_long_timeout = cx.host.is_new || self.is_served;
+        let timeout = if has_long_timeout {
+            cx.host.timeout()
         } else {
-            cx.host.urgent_patience()
+            cx.host.urgent_timeout()
         };
         (self.is_asked, self.due) = (true, cx.now.mono + timeout);
         let has_room = !cx.host.room.is_lacking() && !cx.copies.is_full();
         self.is_full |= !has_room;
         let (at_ms, is_full) = (cx.now.wall_ms, self.is_full);
         let request = Request::CatchUp {
-            vnode: cx.member(),
+            vnode: cx.vnode(),
             digest: has_room.then(|| cx.digest(at_ms)),
             at_ms,
             is_full,
@@ -136,22 +137,22 @@ pub(crate) fn next_source(
         .cloned()
 }
 
-/// The side of the serving host: the hosts that catch up. They get all writes.
+/// The side of the owner: the hosts that catch up. They get all writes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Learners(Vec<Learner>);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Learner {
     host: NodeName,
-    /// Its request, until it is told to claim.
+    /// The learner's request, until it is told to claim.
     to: Option<Unhashed<ReplyTo>>,
     is_full: bool,
     lacks: Lack,
-    /// It is forgotten then, unless it asks again.
+    /// The learner is forgotten then, unless it asks again.
     until: Duration,
 }
 
-/// The thing that a learner needs before it claims.
+/// A learner's need before it claims.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Lack {
     Nothing,

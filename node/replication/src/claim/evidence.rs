@@ -106,7 +106,7 @@ impl Evidence {
             .filter(|host| !self.answers.contains_key(host))
     }
 
-    /// The hosts that the answers name, and that were not asked yet. After a cut, live hosts of
+    /// The hosts that the answers name, and that were not asked yet. After a partition, live hosts of
     /// another group than the newest have records as well.
     pub(crate) fn unasked(&self) -> BTreeSet<NodeName> {
         let live = self.answers.values().filter(|it| it.is_live);

@@ -1,4 +1,4 @@
-//! The group of a known slot, as its serving host keeps it: sends out the first mark, adds hosts
+//! The group of a known slot, as its owner keeps it. The owner sends out the first mark, adds hosts
 //! that are in sync, and removes those that are away or replaced. One change ends before the next
 //! one begins.
 
@@ -138,10 +138,10 @@ impl Group {
         self.ticket.is_some()
     }
 
-    /// Whether the group has all `holders`, and every host has confirmed the mark.
-    pub(crate) fn is_settled(&self, holders: &[NodeName]) -> bool {
+    /// Whether the group has all `replicas`, and every host has confirmed the mark.
+    pub(crate) fn is_settled(&self, replicas: &[NodeName]) -> bool {
         let is_idle = self.is_open && self.ticket.is_none() && self.former.is_none();
-        let has_all = holders
+        let has_all = replicas
             .iter()
             .all(|host| self.mark.names(host) && self.counts(host));
         is_idle && has_all && !self.members.iter().any(Member::is_awaited)
@@ -184,7 +184,8 @@ impl Group {
         confirmed.is_some_and(|(_, copy)| copy == CopyState::InSync)
     }
 
-    /// Whether a host was told that its copy is in sync. From then on it has to refuse a write after a gap.
+    /// Whether a host was told that its copy is in sync. From then on it has to refuse a write
+    /// after a gap.
     pub(crate) fn relies_on(&self, host: &NodeName) -> bool {
         self.find(host).is_some_and(Member::is_relied_on)
     }
@@ -209,7 +210,7 @@ impl Group {
         }
     }
 
-    /// A host has shown a mark that names it. It gets the present one.
+    /// A host has shown a mark that names it, so it gets the present mark.
     pub(crate) fn inform(&mut self, host: &NodeName, is_gone: bool) {
         let member = self.member(host);
         member.tenure = match member.tenure {
@@ -252,7 +253,7 @@ impl Group {
 
     /// Sends the marks that are due, and begins the next change. `clock` goes with each mark, and so
     /// does the `position` of a slot with ranks.
-    /// `is_wanted` tells the hosts that stay although they are no holders.
+    /// Hosts that `is_wanted` accepts stay although they are not replicas.
     pub(crate) fn advance(
         &mut self,
         repair: &Repair,
@@ -260,7 +261,7 @@ impl Group {
         is_wanted: impl Fn(&NodeName) -> bool,
         cx: &mut Context<'_>,
     ) {
-        let holders = cx.holders();
+        let replicas = cx.replicas();
         loop {
             self.ticket
                 .take_if(|ticket| *ticket <= cx.copies.standings_synced());
@@ -273,7 +274,7 @@ impl Group {
             }
             let needs_majority = cx.protocol().changes_need_majority();
             for host in repair.in_sync() {
-                let is_candidate = needs_majority && holders.contains(host);
+                let is_candidate = needs_majority && replicas.contains(host);
                 if is_candidate || self.groups().any(|group| group.contains(host)) {
                     let member = self.member(host);
                     if matches!(member.tenure, Tenure::Stays | Tenure::Leaves) {
@@ -293,12 +294,12 @@ impl Group {
             }
             let mark = &self.mark;
             self.members
-                .retain(|it| mark.names(&it.host) || needs_majority && holders.contains(&it.host));
+                .retain(|it| mark.names(&it.host) || needs_majority && replicas.contains(&it.host));
             let hosts = match needs_majority {
-                true => self.change_one(&holders, cx),
+                true => self.change_one(&replicas, cx),
                 false => self
-                    .grown(&holders, repair, cx)
-                    .or_else(|| self.shrunk(&holders, &is_wanted, cx)),
+                    .grown(&replicas, repair, cx)
+                    .or_else(|| self.shrunk(&replicas, &is_wanted, cx)),
             };
             let Some(hosts) = hosts else { return };
             self.change(hosts, cx);
@@ -342,20 +343,17 @@ impl Group {
             self.is_open && self.former.is_none(),
             "one change at a time"
         );
-        assert!(
-            hosts.contains(cx.host.name()),
-            "the serving host keeps the slot"
-        );
+        assert!(hosts.contains(cx.host.name()), "the owner keeps the slot");
         self.former = Some(std::mem::replace(&mut self.mark.group, hosts.into()));
         self.mark.step += 1;
         cx.log_mark(&mut self.mark, true);
         self.ticket = Some(cx.host.ticket);
     }
 
-    /// The group with the holders that are in sync, if it lacks any.
+    /// The group with the replicas that are in sync, if it lacks any.
     fn grown(
         &self,
-        holders: &[NodeName],
+        replicas: &[NodeName],
         repair: &Repair,
         cx: &Context<'_>,
     ) -> Option<Vec<NodeName>> {
@@ -363,7 +361,7 @@ impl Group {
         let is_new = |it: &&NodeName| {
             !self.mark.names(it) && repair.is_in_sync(it) && !host.reach.is_away(cx.slot, it)
         };
-        let new = holders
+        let new = replicas
             .iter()
             .filter(is_new)
             .take(GROUP_HOSTS_MAX - self.mark.group.len());
@@ -375,15 +373,15 @@ impl Group {
     /// be told, if there are any.
     fn shrunk(
         &mut self,
-        holders: &[NodeName],
+        replicas: &[NodeName],
         is_wanted: impl Fn(&NodeName) -> bool,
         cx: &mut Context<'_>,
     ) -> Option<Vec<NodeName>> {
         let (hosts, term) = (Arc::clone(&self.mark.group), self.mark.term);
-        let is_complete = holders.len() + 1 >= cx.host.placement.copies()
-            && holders.iter().all(|it| self.counts(it));
+        let is_complete = replicas.len() + 1 >= cx.host.placement.copies()
+            && replicas.iter().all(|it| self.counts(it));
         for host in hosts.iter() {
-            let is_replaced = is_complete && !holders.contains(host) && !is_wanted(host);
+            let is_replaced = is_complete && !replicas.contains(host) && !is_wanted(host);
             let goes = match self.find(host).map_or(Tenure::Stays, |it| it.tenure) {
                 Tenure::Stays => is_replaced || cx.host.reach.is_away(cx.slot, host),
                 tenure => tenure == Tenure::Leaves,
@@ -407,7 +405,7 @@ impl Group {
     }
 
     /// The group with one host more or less, so that its majorities overlap with the present ones.
-    fn change_one(&self, holders: &[NodeName], cx: &Context<'_>) -> Option<Vec<NodeName>> {
+    fn change_one(&self, replicas: &[NodeName], cx: &Context<'_>) -> Option<Vec<NodeName>> {
         let host = &*cx.host;
         let (me, hosts) = (host.name(), &self.mark.group);
         if planted::is(Bug::ChangeUnconfirmed)
@@ -419,14 +417,14 @@ impl Group {
         let leaves = |it: &NodeName| self.find(it).is_some_and(|it| it.tenure == Tenure::Leaves);
         let mut new = [me]
             .into_iter()
-            .chain(holders)
+            .chain(replicas)
             .filter(|it| !hosts.contains(it) && !leaves(it));
         let may_grow = new.clone().any(|it| !host.reach.is_away(cx.slot, it));
         if let Some(new) = new.find(|it| counts(it) && hosts.len() < GROUP_HOSTS_MAX) {
             return Some(hosts.iter().chain([new]).cloned().collect());
         }
         let is_surplus =
-            |it: &NodeName| hosts.len() > host.placement.copies() && !holders.contains(it);
+            |it: &NodeName| hosts.len() > host.placement.copies() && !replicas.contains(it);
         let going = hosts
             .iter()
             .filter(|it| *it != me && (is_surplus(it) || leaves(it) && !may_grow));

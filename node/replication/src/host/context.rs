@@ -43,13 +43,13 @@ impl Context<'_> {
         self.host.outbox.reply(to, response);
     }
 
-    pub(crate) fn holders(&self) -> Arc<[NodeName]> {
-        self.host.placement.holders(self.slot)
+    pub(crate) fn replicas(&self) -> Arc<[NodeName]> {
+        self.host.placement.replicas(self.slot)
     }
 
     /// The number of this host's virtual node that is nearest to the slot.
-    pub(crate) fn member(&self) -> u16 {
-        self.host.placement.member_number(self.slot)
+    pub(crate) fn vnode(&self) -> u16 {
+        self.host.placement.vnode_number(self.slot)
     }
 
     /// Whether the slot may send requests to these hosts. If not, it takes another step when it may.

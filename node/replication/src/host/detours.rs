@@ -1,8 +1,8 @@
-//! The way to a serving host that the named host cannot reach.
+//! The way to an owner that the named host cannot reach.
 //!
 //! A host takes over the arcs of another one that it cannot reach, if these lie between two of its
-//! own. Holders that still reach the serving host refuse its claims. So the claimant passes its
-//! requests to such a holder, which passes them to the serving host. The same arcs may hide a third
+//! own. Replicas that still reach the owner refuse its claims. So the claimant passes its
+//! requests to such a replica, which passes them to the owner. The same arcs may hide a third
 //! host, which the claimant reaches itself.
 
 use std::collections::BTreeMap;

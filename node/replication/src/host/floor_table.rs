@@ -11,7 +11,8 @@ use crate::copies::Copies;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Floors {
     pub(crate) eviction: Eviction,
-    /// The slots that were live at the last look. Before the first, the log speaks for all of its groups.
+    /// The slots that were live when the floors were last logged. Until then, each group in the log
+    /// counts.
     pub(crate) live: Option<SlotSet>,
     /// The floors that have changed since the start.
     pub(crate) exact: BTreeMap<Slot, u64>,

@@ -23,8 +23,8 @@ pub struct Placement {
     pub name: NodeName,
     params: RingParams,
     view: SharedView,
-    /// For each own member in the view, the first members of the other hosts after it, the nearest
-    /// first.
+    /// For each own virtual node in the view, the first virtual nodes of the other hosts after it,
+    /// the nearest first.
     after: Vec<Vec<Peer>>,
     /// The number of hosts that should have a copy of a slot: the largest one in `wanted`.
     copies: usize,
@@ -32,7 +32,7 @@ pub struct Placement {
     wanted: BTreeMap<NodeName, usize>,
     /// The zones of hosts that have one, as far as they are known.
     zones: BTreeMap<NodeName, Zone>,
-    /// Members of other hosts that the ring has lost, each with the time until which no other host
+    /// Virtual nodes of other hosts that the ring has lost, each with the time until which no other host
     /// gets copies in its place.
     lost: Vec<(Peer, Duration)>,
     /// Hosts that have left for good, each with the time until which that is remembered. Old
@@ -41,9 +41,9 @@ pub struct Placement {
     found: Found,
 }
 
-/// The known members cut the ring into arcs, and all slots of an arc have the same hosts. These are
-/// computed when they are first needed. They follow from the rest of the state, so they make no
-/// difference between two places.
+/// The known virtual nodes divide the ring into arcs, and all slots of an arc have the same hosts.
+/// These are computed when they are first needed. They follow from the rest of the state, so they
+/// make no difference between two places.
 #[derive(Clone, Default, Debug)]
 struct Found(OnceCell<Vec<Stretch>>);
 
@@ -51,7 +51,7 @@ struct Found(OnceCell<Vec<Stretch>>);
 struct Stretch {
     /// The highest 64 bits of the position at which the arc ends.
     end: u64,
-    holders: OnceCell<Arc<[NodeName]>>,
+    replicas: OnceCell<Arc<[NodeName]>>,
     regulars: OnceCell<Option<Vec<NodeName>>>,
 }
 
@@ -84,13 +84,13 @@ impl Placement {
         }
     }
 
-    /// Takes over a new view. The places of lost members are kept until `kept_until`. Returns
+    /// Takes over a new view. The places of lost virtual nodes are kept until `kept_until`. Returns
     /// whether the neighbours of this host have changed.
     pub(crate) fn set_view(&mut self, view: &SharedView, kept_until: Duration) -> bool {
         let has_changed = view.own != self.view.own;
         if has_changed {
             let lost = lost_members(&self.view.own, &view.own);
-            // A member that is back keeps its entry, because it returns to the lists one by one.
+            // A virtual node that is back keeps its entry, because it returns to the lists one by one.
             self.lost.retain(|(peer, _)| !lost.contains(peer));
             for peer in lost {
                 let is_gone = self.gone.contains_key(peer.name());
@@ -135,7 +135,7 @@ impl Placement {
         self.view.owner_of(&slot.position()).is_some()
     }
 
-    /// The nearest member of another host for which `is_meant` returns true.
+    /// The nearest virtual node of another host for which `is_meant` returns true.
     pub(crate) fn other(&self, slot: Slot, is_meant: impl Fn(&Peer) -> bool) -> Option<&Peer> {
         self.view.closest_following(&slot.position(), is_meant)
     }
@@ -146,22 +146,22 @@ impl Placement {
         !self.view.hops.is_empty()
     }
 
-    /// The number of this host's member that is nearest to a slot.
-    pub(crate) fn member_number(&self, slot: Slot) -> u16 {
+    /// The number of this host's virtual node that is nearest to a slot.
+    pub(crate) fn vnode_number(&self, slot: Slot) -> u16 {
         let member = self.view.member_after(&slot.position());
         member.map_or(0, |member| member.me.vnode())
     }
 
-    /// The distance from a slot to a member of a host. `None` if the ring allows no member with
-    /// this number.
-    pub(crate) fn distance(&self, slot: Slot, host: &NodeName, member: u16) -> Option<Id> {
-        let peer = Peer::derive(&self.params, host, member)?;
+    /// The distance from a slot to a virtual node of a host. `None` if the ring allows no virtual
+    /// node with this number.
+    pub(crate) fn distance(&self, slot: Slot, host: &NodeName, vnode: u16) -> Option<Id> {
+        let peer = Peer::derive(&self.params, host, vnode)?;
         Some(slot.position().distance_to(&peer.id()))
     }
 
-    /// The distance from a slot to this host's nearest member.
+    /// The distance from a slot to this host's nearest virtual node.
     pub(crate) fn own_distance(&self, slot: Slot) -> Option<Id> {
-        self.distance(slot, &self.name, self.member_number(slot))
+        self.distance(slot, &self.name, self.vnode_number(slot))
     }
 
     /// Notes the zone of a host. Returns whether it has changed.
@@ -201,11 +201,11 @@ impl Placement {
     }
 
     /// The hosts that should have a copy, besides this one.
-    pub(crate) fn holders(&self, slot: Slot) -> Arc<[NodeName]> {
+    pub(crate) fn replicas(&self, slot: Slot) -> Arc<[NodeName]> {
         Arc::clone(
             self.stretch(slot)
-                .holders
-                .get_or_init(|| self.find_holders(slot).into()),
+                .replicas
+                .get_or_init(|| self.find_replicas(slot).into()),
         )
     }
 
@@ -236,7 +236,7 @@ impl Placement {
         &stretches[stretches.partition_point(|it| it.end < position)]
     }
 
-    fn find_holders(&self, slot: Slot) -> Vec<NodeName> {
+    fn find_replicas(&self, slot: Slot) -> Vec<NodeName> {
         if planted::is(Bug::NearerCounted) {
             let hosts = self.after_member(slot).iter().map(Peer::name);
             return hosts.take(self.copies - 1).cloned().collect();
@@ -310,13 +310,13 @@ impl Placement {
         has_any
     }
 
-    /// Does not keep places any longer than until now. Returns whether any was kept.
+    /// Gives up the places whose time is over. Returns whether any was kept.
     pub(crate) fn give_up_overdue(&mut self, now: Duration) -> bool {
         self.gone.retain(|_, until| *until > now);
         self.give_up(|(_, until)| *until <= now)
     }
 
-    /// The members whose places are kept.
+    /// The virtual nodes whose places are kept.
     pub(crate) fn lost(&self) -> impl Iterator<Item = &Peer> {
         self.lost.iter().map(|(peer, _)| peer)
     }
@@ -340,7 +340,7 @@ impl Placement {
         self.after_member(slot).iter().filter(is_after)
     }
 
-    /// The first members of other hosts after the own member that is nearest to the slot.
+    /// The first virtual nodes of other hosts after the own virtual node that is nearest to the slot.
     fn after_member(&self, slot: Slot) -> &[Peer] {
         let member = self.view.member_after(&slot.position());
         let place = member.and_then(|it| {
@@ -382,7 +382,7 @@ pub fn choose_hosts<H: Copy, Z: PartialEq>(
     chosen
 }
 
-/// Whether a member is among the neighbours of a member of this host.
+/// Whether a virtual node is among the neighbours of a virtual node of this host.
 fn is_listed(peer: &Peer, own: &OwnMember) -> bool {
     own.successors
         .iter()
@@ -424,7 +424,7 @@ mod tests {
 
     use super::*;
 
-    /// A ring of hosts with one member each, in ascending order of their ids.
+    /// A ring of hosts with one virtual node each, in ascending order of their ids.
     struct World {
         params: RingParams,
         peers: Vec<Peer>,
@@ -484,11 +484,11 @@ mod tests {
             Slot::all().find(is_own).expect("its arc has a slot")
         }
 
-        /// The holders that have a copy only because another host was lost.
+        /// The replicas that have a copy only because another host was lost.
         fn substitutes(&self, places: &Placement, slot: Slot) -> Vec<usize> {
-            let mut holders = places.holders(slot).to_vec();
-            holders.retain(|host| places.is_substitute(slot, host));
-            self.numbers(&holders)
+            let mut replicas = places.replicas(slot).to_vec();
+            replicas.retain(|host| places.is_substitute(slot, host));
+            self.numbers(&replicas)
         }
     }
 
@@ -498,11 +498,11 @@ mod tests {
     fn copies_go_to_other_zones_first() {
         let world = World::new(5);
         let (mut places, slot) = (world.places(&[1, 2, 3, 4]), world.slot());
-        assert_eq!(world.numbers(&places.holders(slot)), [1, 2]);
+        assert_eq!(world.numbers(&places.replicas(slot)), [1, 2]);
         let mut set = |at: usize, zone: &str| {
             let zone = Zone::parse(zone).expect("valid");
             assert!(places.set_zone(world.peers[at].name(), zone));
-            world.numbers(&places.holders(slot))
+            world.numbers(&places.replicas(slot))
         };
         assert_eq!(set(0, "a"), [1, 2], "the other zones are not known yet");
         assert_eq!(set(1, "a"), [2, 3]);
@@ -521,13 +521,13 @@ mod tests {
         let (mut places, slot) = (world.places(&[1, 2, 3, 4, 5]), world.slot());
         assert!(world.substitutes(&places, slot).is_empty());
         places.set_view(&world.view(&[1, 3, 4, 5]), UNTIL);
-        assert_eq!(world.numbers(&places.holders(slot)), [1, 3]);
+        assert_eq!(world.numbers(&places.replicas(slot)), [1, 3]);
         assert_eq!(world.substitutes(&places, slot), [3]);
         assert!(!places.give_up_overdue(UNTIL / 2));
         assert_eq!(places.next_given_up(), Some(UNTIL));
         places.set_view(&world.view(&[1, 2, 3, 4, 5]), UNTIL * 2);
         assert_eq!(
-            world.numbers(&places.holders(slot)),
+            world.numbers(&places.replicas(slot)),
             [1, 2],
             "the host is back"
         );
@@ -557,7 +557,7 @@ mod tests {
                 .all(|it| ahead < slot.position().distance_to(&it.id()))
         };
         let slot = Slot::all().find(is_inherited).expect("its arc has a slot");
-        assert_eq!(world.numbers(&places.holders(slot)), [1, 2]);
+        assert_eq!(world.numbers(&places.replicas(slot)), [1, 2]);
         assert_eq!(world.substitutes(&places, slot), [2]);
     }
 

@@ -14,16 +14,16 @@ use crate::unhashed::Unhashed;
 pub(crate) struct Reach {
     /// Hosts that could not be reached. From time to time one slot tries again.
     away: BTreeSet<NodeName>,
-    /// For those of them without a link: the slots that have asked them since the last attempt failed.
+    /// For each such host without a link: the slots that have asked them since the last attempt failed.
     askers: Unhashed<BTreeMap<NodeName, BTreeSet<Slot>>>,
     /// Grows with each change of `away`.
     epoch: Unhashed<u64>,
     /// Hosts that have refused records of a slot. They keep their other slots.
     refusing: BTreeSet<(Slot, NodeName)>,
-    /// The last of these that was tried again, and whether any has refused since.
+    /// The last refusal that was retried, and whether any host has refused since.
     retried: Option<(Slot, NodeName)>,
     has_refused: bool,
-    /// The number of them that were tried again last time.
+    /// The number of refusals that were retried last time.
     retried_count: usize,
     retry_at: Option<Duration>,
     /// When other hosts last answered any request.
@@ -79,7 +79,7 @@ impl Reach {
         self.retry_at.get_or_insert(now + RETRY);
     }
 
-    /// A host has answered a new claim of a slot, so what it has refused before counts no longer.
+    /// A host has answered a new claim of a slot, so its earlier refusal no longer counts.
     pub(crate) fn end_refusal(&mut self, slot: Slot, host: &NodeName) {
         if !self.refusing.is_empty() {
             self.refusing.remove(&(slot, host.clone()));
@@ -126,7 +126,7 @@ impl Reach {
         self.claimed_at.values().any(|at| now < *at + RETRY)
     }
 
-    /// The same for one host.
+    /// Whether this host has lately claimed a slot that the local one served.
     pub(crate) fn is_claiming(&self, host: &NodeName, now: Duration) -> bool {
         self.claimed_at
             .get(host)
@@ -181,8 +181,8 @@ pub(crate) const HAND_OVER_PAUSE: Duration = Duration::from_millis(100);
 /// The time between attempts to reach a host, and between reminders.
 pub(crate) const RETRY: Duration = Duration::from_secs(1);
 /// The time between two questions whether a missing host is back, or whether a host has room.
-pub(crate) const PROBE_PAUSE: Duration = Duration::from_millis(400);
-/// The least time between two looks at all slots for what is due.
-pub(crate) const LOOK_PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const RECHECK_PAUSE: Duration = Duration::from_millis(400);
+/// The least time between two runs of the timers.
+pub(crate) const TIMER_PAUSE: Duration = Duration::from_millis(20);
 const RETRIED_SLOTS: usize = 32;
 const RETRIED_GROWTH: usize = 24;

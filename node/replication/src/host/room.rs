@@ -23,7 +23,7 @@ impl Room {
         self.writable.contains(host)
     }
 
-    /// Notes the state of the own disk. Returns whether it has just become full.
+    /// Notes the state of this host's disk. Returns whether it has just become full.
     pub(crate) fn note_own(&mut self, is_full: bool, now: Duration) -> bool {
         if !is_full && self.full_at.is_some_and(|at| now >= at + ROOM_TIME) {
             *self = Self::default();
@@ -31,7 +31,7 @@ impl Room {
         is_full && self.full_at.replace(now).is_none()
     }
 
-    /// Notes whether another host has room. Returns whether that is good news.
+    /// Notes whether another host has room. Returns whether this full host can now use it.
     pub(crate) fn note_other(&mut self, host: &NodeName, has_room: bool) -> bool {
         if !has_room {
             self.writable.remove(host);

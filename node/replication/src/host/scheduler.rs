@@ -149,7 +149,7 @@ impl Scheduler {
         self.sweep_at.get_or_insert(now);
     }
 
-    /// The next portion of the sweep, if that is due. It leaves out the slots that are not meant.
+    /// The next portion of the sweep, if that is due. It has only slots that `is_meant` accepts.
     pub(crate) fn take_portion(
         &mut self,
         is_meant: impl Fn(Slot) -> bool,
@@ -158,7 +158,7 @@ impl Scheduler {
         if self.sweep_at.is_none_or(|at| at > now) {
             return Vec::new();
         }
-        // It goes round, or the last slots would wait for as long as news keeps coming.
+        // The sweep wraps around, or the last slots would wait for as long as news keeps coming.
         let (all, swept) = (|| self.unswept.iter(), self.swept);
         let later = all().skip_while(|it| Some(*it) <= swept);
         let (mut visited, mut portion) = (Vec::new(), Vec::new());
@@ -256,14 +256,14 @@ const CREDIT: usize = 128;
 /// The least and the most slots in a portion of the sweep. A portion takes a fraction of a millisecond.
 const PORTION_MIN: usize = 8;
 const PORTION_MAX: usize = 64;
-/// The pause between two portions, and the same while the core has clients. A portion causes work on
+/// The pauses between two portions, without and with clients. A portion causes work on
 /// several hosts, which must leave time for requests.
 const PAUSE_IDLE: Duration = Duration::from_millis(1);
 const PAUSE_BUSY: Duration = Duration::from_millis(6);
 /// A core has clients for so long after a request.
 const BUSY_TIME: Duration = Duration::from_millis(500);
 
-/// Records may be sent ahead of the rate limit by this time, because a core looks after its slots
+/// Records may be sent ahead of the rate limit by this time, because a core runs the timers of its slots
 /// only every 20 ms.
 const BURST: Duration = Duration::from_millis(50);
 

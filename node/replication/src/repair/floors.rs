@@ -63,7 +63,8 @@ pub(crate) fn has_forgotten(record: &Record<'_>, cx: &Context<'_>) -> bool {
     })
 }
 
-/// Tombstones for the own values that a copy with this floor has forgotten. Both lists cover the same keys.
+/// Tombstones for the own values that a copy with this floor has forgotten. Both lists cover the
+/// same keys.
 pub(crate) fn forgotten_by(
     floor: u64,
     listed: &[Entry],

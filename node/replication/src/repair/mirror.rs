@@ -48,7 +48,7 @@ pub(crate) fn changes_value(copied: &Copied, cx: &Context<'_>) -> bool {
 /// Makes these the records of their keys, and sets diverged values aside for the operator.
 pub(crate) fn replace<'a>(
     records: impl IntoIterator<Item = &'a Copied>,
-    is_bound: bool,
+    is_beyond_cap: bool,
     cx: &mut Context<'_>,
 ) -> Result<(), WriteError> {
     let (mut result, mut removed) = (Ok(()), Vec::new());
@@ -66,7 +66,7 @@ pub(crate) fn replace<'a>(
             diverged = (is_diverged && !is_cache).then(|| copy_of(own));
         });
         cx.copies.observe(record.version.stamp);
-        match cx.copies.replace(&record, cx.slot, is_bound, cx.now) {
+        match cx.copies.replace(&record, cx.slot, is_beyond_cap, cx.now) {
             Ok(()) => removed.extend(diverged),
             error => result = error,
         }

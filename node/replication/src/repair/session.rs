@@ -52,7 +52,7 @@ pub(crate) struct SyncSession {
     range: (Option<Key>, Option<Key>),
     /// The pages in the next range. It grows after an equal range, and shrinks after another one.
     span: usize,
-    /// The keys of the present page whose records this host lacks, and the other one.
+    /// The keys of the present page whose records this host lacks, and those that the other one lacks.
     wanted: Vec<Key>,
     owed: Vec<Key>,
     /// The floor of the other host's copy.
@@ -64,11 +64,11 @@ pub(crate) struct SyncSession {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Stage {
-    /// A claim was sent at this time. A claimant that has just joined the ring is patient: its own
-    /// copy may be old or gone.
+    /// A claim was sent at this time. A claimant that has just joined the ring waits longer, because its
+    /// own copy may be old or gone.
     Claimed {
         at: Duration,
-        is_patient: bool,
+        has_long_timeout: bool,
     },
     /// The own disk does not have all records yet, or the claimant takes another copy first.
     Syncing,
@@ -144,9 +144,12 @@ impl SyncSession {
     /// When the other host counts as stalled, if it does not answer.
     pub(crate) fn until(&self, host: &Host) -> Option<Duration> {
         match self.stage {
-            Stage::Claimed { at, is_patient } if !is_patient => Some(at + host.urgent_patience()),
-            Stage::Claimed { at, .. } => Some(at + host.patience()),
-            _ => self.is_moving().then(|| self.since + host.patience()),
+            Stage::Claimed {
+                at,
+                has_long_timeout,
+            } if !has_long_timeout => Some(at + host.urgent_timeout()),
+            Stage::Claimed { at, .. } => Some(at + host.timeout()),
+            _ => self.is_moving().then(|| self.since + host.timeout()),
         }
     }
 
@@ -179,7 +182,7 @@ impl SyncSession {
         cx: &mut Context<'_>,
     ) {
         match (self.stage, response) {
-            // Such a copy has nothing that this host wants.
+            // A mirror takes nothing back, so the session has no work.
             _ if self.way == Way::Push && !self.pushes => self.stage = Stage::Done,
             (Stage::Comparing, Response::Compared { is_same: true, .. }) => {
                 self.stage = Stage::Done
@@ -207,7 +210,7 @@ impl SyncSession {
         }
     }
 
-    /// Fetches or sends the next records of the page, or turns it.
+    /// Fetches or sends the next records of the page, or goes to the next page.
     pub(crate) fn transfer(&mut self, sending: Sending, cx: &mut Context<'_>) {
         if !self.wanted.is_empty() {
             let keys = self.wanted.iter().take(FETCH_KEYS_MAX).copied().collect();
@@ -360,7 +363,7 @@ impl SyncSession {
     fn authority(&self, mandate: Option<Mandate>, position: u64, cx: &Context<'_>) -> Authority {
         let pushing = mandate.filter(|_| self.way == Way::Push);
         Authority {
-            vnode: cx.member(),
+            vnode: cx.vnode(),
             mandate,
             expected: pushing.map(|it| Rank::expected(it.term, position, self.is_relied_on)),
         }

@@ -1,4 +1,4 @@
-//! This host leaves the ring: it finishes its writes, stops to serve, and tells its neighbours.
+//! This host leaves the ring: it finishes its writes, stops serving, and tells its neighbours.
 
 use proto::time::Now;
 
@@ -19,10 +19,10 @@ impl Replica {
         }
         let until = now.mono + self.host.config.reach_timeout;
         self.leaves_by = Some(until);
-        self.expect(self.leaves_by);
+        self.wake_by(self.leaves_by);
         for slot in self.slots.select(|it| it.leadership.is_leading()) {
             self.slots.get_mut(slot).stream.yield_until(Some(until * 2));
-            self.refile(slot, copies, now);
+            self.reindex(slot, copies, now);
         }
     }
 
@@ -38,7 +38,7 @@ impl Replica {
             self.slots
                 .get_mut(slot)
                 .leave(slot, &mut self.host, copies, now.mono);
-            self.refile(slot, copies, now);
+            self.reindex(slot, copies, now);
         }
         self.tell_leaving();
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::key::Key;
+use proto::message::{Failed, FailureCode};
 use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 use storage::wal::names::Lsn;
@@ -38,6 +39,22 @@ impl Replica {
             .get(slot)
             .and_then(|it| it.leadership.awaited())
             .unwrap_or_default()
+    }
+
+    /// The refusal of a request on a slot in doubt.
+    #[doc(hidden)]
+    pub fn doubt_error(&self, slot: Slot) -> Failed {
+        let hosts = match self.awaited(slot) {
+            [] => "the hosts that keep it".to_owned(),
+            hosts => Vec::from_iter(hosts.iter().map(NodeName::as_str)).join(", "),
+        };
+        Failed {
+            code: FailureCode::TooFewHosts,
+            reason: format!(
+                "slot {} is in doubt, and nothing was changed: it waits for {hosts}; see `chordite ring`",
+                slot.number()
+            ),
+        }
     }
 
     /// The number of steps that the slots have taken, as a measure of work.
@@ -100,7 +117,7 @@ impl Replica {
         self.slots.unserved.is_empty()
     }
 
-    /// Whether these slots are all known, and their writes go only to the holders.
+    /// Whether this host's slots are all known, and their writes go only to the replicas.
     #[must_use]
     pub const fn is_plain(&self) -> bool {
         self.is_whole()
@@ -122,7 +139,7 @@ impl Replica {
     #[must_use]
     pub fn is_single(&self, slot: Slot) -> bool {
         let is_shared = self.slots.shared.contains(slot) || self.protocol().writes_need_majority();
-        !is_shared && (self.host.placement.copies() < 2 || self.places().holders(slot).is_empty())
+        !is_shared && (self.host.placement.copies() < 2 || self.places().replicas(slot).is_empty())
     }
 
     #[doc(hidden)]
@@ -181,7 +198,7 @@ impl Replica {
             || group.is_some_and(|it| it.is_majority(self.host.name(), is_there));
         let hosts = 1 + self
             .places()
-            .holders(slot)
+            .replicas(slot)
             .iter()
             .filter(|it| is_there(it))
             .count();
@@ -212,12 +229,12 @@ impl Replica {
         let state = self
             .slots
             .get(slot)
-            .filter(|it| it.leadership.is_holder() && it.leadership.catch_up().is_none())
+            .filter(|it| it.leadership.is_replica() && it.leadership.catch_up().is_none())
             .filter(|it| !it.leadership.was_refused())?;
         state.followed().or(next)
     }
 
-    /// The members that the ring has lost lately, if their hosts may have served a slot meanwhile.
+    /// The virtual nodes that the ring has lost lately, if their hosts may have served a slot meanwhile.
     #[doc(hidden)]
     pub fn returning(&self, slot: Slot) -> impl Iterator<Item = &Peer> {
         let has_rival = self.share(slot).is_some_and(|it| it.leadership.has_rival());
@@ -306,7 +323,7 @@ impl Replica {
         let mut report = CopiesReport::default();
         for (slot, state) in self.slots.iter() {
             if self.slots.in_sync.contains(slot) && !self.host.scheduler.is_unswept(slot) {
-                debug_assert!(state.is_level(&self.places().holders(slot), copies.committed()));
+                debug_assert!(state.is_in_sync(&self.places().replicas(slot), copies.committed()));
                 report.served += 1;
                 continue;
             }
@@ -314,7 +331,7 @@ impl Replica {
             if self.is_serving(slot) || self.is_in_doubt(|| slot) {
                 report.served += 1;
                 report.lacking +=
-                    u64::from(!state.is_level(&self.places().holders(slot), copies.committed()));
+                    u64::from(!state.is_in_sync(&self.places().replicas(slot), copies.committed()));
                 report.misplaced += u64::from(!state.leadership.is_named());
             } else if is_excused(state) {
                 report.lacking += 1;

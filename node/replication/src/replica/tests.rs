@@ -1,4 +1,4 @@
-//! Tests of a host that has a copy of a slot, and of what it asks other hosts.
+//! Tests of a host that has a copy of a slot, and of its requests to other hosts.
 
 mod streams;
 
@@ -21,19 +21,19 @@ use super::*;
 use crate::wire::NO_ROUND;
 
 /// A host with a copy of one slot.
-struct Holder {
+struct TestHost {
     replica: Replica,
     records: Shard,
     slot: Slot,
     me: Peer,
     /// The other hosts, the nearest one first.
     others: Vec<NodeName>,
-    /// Their members in the ring, in the same order.
+    /// Their virtual nodes, in the same order.
     peers: Vec<Peer>,
     now: Now,
 }
 
-impl Holder {
+impl TestHost {
     /// Both other hosts are nearer to the slot.
     fn new() -> Self {
         Self::at(2)
@@ -47,7 +47,7 @@ impl Holder {
         peers.sort_by_key(|peer| slot.position().distance_to(&peer.id()));
         let me = peers.remove(nearer);
         let replica = Replica::new(no_copies(), &params, me.name(), vec![slot]);
-        let mut holder = Self {
+        let mut node = Self {
             replica,
             records: Shard::new(shard()),
             slot,
@@ -58,8 +58,8 @@ impl Holder {
         };
         // The hosts after this one come first.
         peers.rotate_left(nearer);
-        holder.see(peers);
-        holder
+        node.see(peers);
+        node
     }
 
     /// The ring consists of this host and these others now.
@@ -157,73 +157,71 @@ impl Holder {
     }
 }
 
-/// Regression: a host asked for a copy that no other one knew, and stopped to serve before it had
-/// the records. The holder followed it for minutes.
+/// Regression: a host asked for a copy that no other one knew, and stopped serving before it had
+/// the records. The replica followed it for minutes.
 #[test]
-fn a_copy_that_was_not_known_is_offered_soon() {
-    let mut holder = Holder::new();
-    holder.store(1);
-    assert_eq!(holder.pass(Duration::from_millis(500)), []);
-    holder.store(1);
-    let asked = holder.pass(Duration::from_millis(600));
+fn a_copy_that_no_owner_has_seen_is_offered_soon() {
+    let mut node = TestHost::new();
+    node.store(1);
+    assert_eq!(node.pass(Duration::from_millis(500)), []);
+    node.store(1);
+    let asked = node.pass(Duration::from_millis(600));
     let hosts: Vec<_> = asked.into_iter().map(|(host, _)| host).collect();
-    assert_eq!(hosts, [holder.others[1].clone()]);
+    assert_eq!(hosts, [node.others[1].clone()]);
 }
 
 /// Regression: the answer of a host that had been out of reach was noted, and nothing followed.
 #[test]
-fn a_holder_asks_the_host_that_one_out_of_reach_has_named() {
-    let mut holder = Holder::new();
-    holder.store(1);
-    let asked = holder.pass(Duration::from_millis(1_100));
+fn a_redirect_from_a_lost_host_is_followed() {
+    let mut node = TestHost::new();
+    node.store(1);
+    let asked = node.pass(Duration::from_millis(1_100));
     let (asked, round) = asked.into_iter().next().expect("the copy is offered");
-    holder.replica.host.reach.lose(&asked, holder.now.mono);
-    let host = holder.others[0].clone();
-    let (reply, slot) = (Reply::Elsewhere { host }, holder.slot);
-    let (records, now) = (&mut holder.records, holder.now);
-    holder
-        .replica
+    node.replica.host.reach.lose(&asked, node.now.mono);
+    let host = node.others[0].clone();
+    let (reply, slot) = (Reply::Elsewhere { host }, node.slot);
+    let (records, now) = (&mut node.records, node.now);
+    node.replica
         .handle_reply(&asked, slot, round, reply, records, now);
-    let asked = holder.pass(Duration::from_millis(100));
-    assert_eq!(asked[0].0, holder.others[0]);
+    let asked = node.pass(Duration::from_millis(100));
+    assert_eq!(asked[0].0, node.others[0]);
 }
 
-/// Regression, found by seeds 304826, 305120 and 335135: during a cut a host served a slot and had
+/// Regression, found by seeds 304826, 305120 and 335135: during a partition a host served a slot and had
 /// a copy here, then it died. The copy had the newest records, and was offered again after minutes.
 #[test]
 fn a_copy_does_not_follow_a_dead_host_for_long() {
-    let mut holder = Holder::new();
-    holder.store(1);
-    let (served, round) = holder.pass(Duration::from_millis(1_100)).remove(0);
-    let (slot, now) = (holder.slot, holder.now);
+    let mut node = TestHost::new();
+    node.store(1);
+    let (served, round) = node.pass(Duration::from_millis(1_100)).remove(0);
+    let (slot, now) = (node.slot, node.now);
     let reply = Reply::Keep {
         is_serving: true,
         has_all: true,
         are_level: true,
     };
-    let records = &mut holder.records;
-    holder
-        .replica
+    let records = &mut node.records;
+    node.replica
         .handle_reply(&served, slot, round, reply, records, now);
-    assert_eq!(holder.pass(Duration::from_secs(10)), []);
-    let named = Peer::derive(&params(), &holder.others[0], 0).expect("a valid number");
-    holder.see(vec![named]);
-    let asked = holder.offers();
+    assert_eq!(node.pass(Duration::from_secs(10)), []);
+    let named = Peer::derive(&params(), &node.others[0], 0).expect("a valid number");
+    node.see(vec![named]);
+    let asked = node.offers();
     assert_eq!(asked[0].0, served, "perhaps it serves no longer");
-    let (records, now) = (&mut holder.records, holder.now);
-    holder.replica.handle_unreachable(&served, records, now);
-    let asked = holder.pass(Duration::from_secs(2));
-    assert_eq!(asked[0].0, holder.others[0], "it is down");
+    let (records, now) = (&mut node.records, node.now);
+    node.replica.handle_unreachable(&served, records, now);
+    let asked = node.pass(Duration::from_secs(2));
+    assert_eq!(asked[0].0, node.others[0], "it is down");
 }
 
-/// Regression, found by seed 11337: the serving host began to take the records of an offered copy,
+/// Regression, found by seed 11337: the owner began to take the records of an offered copy,
 /// and the link broke. Neither host tried again for minutes.
 #[test]
-fn a_copy_is_offered_until_the_serving_host_has_all_of_it() {
-    let mut holder = Holder::new();
-    holder.store(1);
-    let offered = holder.pass(Duration::from_millis(1_100));
-    let answer = |holder: &mut Holder, offers: &[(NodeName, u32)], has_all| {
+fn a_copy_is_offered_until_the_owner_has_all_of_it() {
+    let mut node = TestHost::new();
+    node.store(1);
+    let offered = node.pass(Duration::from_millis(1_100));
+    let answer = |node: &mut TestHost, offers: &[(NodeName, u32)], has_all| {
         let [(served, round)] = offers else {
             panic!("one offer at a time: {offers:?}");
         };
@@ -232,39 +230,38 @@ fn a_copy_is_offered_until_the_serving_host_has_all_of_it() {
             has_all,
             are_level: false,
         };
-        let (records, now) = (&mut holder.records, holder.now);
-        holder
-            .replica
-            .handle_reply(served, holder.slot, *round, reply, records, now);
+        let (records, now) = (&mut node.records, node.now);
+        node.replica
+            .handle_reply(served, node.slot, *round, reply, records, now);
     };
-    let compare = |holder: &mut Holder| {
-        let (digest, at_ms) = (0, holder.now.wall_ms);
+    let compare = |node: &mut TestHost| {
+        let (digest, at_ms) = (0, node.now.wall_ms);
         let member = 0;
         let ask = Ask::Compare {
             member,
             digest,
             at_ms,
         };
-        holder.ask(1, ask);
+        node.ask(1, ask);
     };
-    answer(&mut holder, &offered, false);
-    compare(&mut holder);
-    let again = holder.pass(Duration::from_millis(1_100));
+    answer(&mut node, &offered, false);
+    compare(&mut node);
+    let again = node.pass(Duration::from_millis(1_100));
     // The request may come before the answer, which then belongs to an earlier exchange.
-    compare(&mut holder);
-    answer(&mut holder, &again, false);
+    compare(&mut node);
+    answer(&mut node, &again, false);
     let pause = Duration::from_millis(1_100);
-    assert_eq!(holder.pass(pause), [], "the pause grows");
-    let again = holder.pass(Duration::from_secs(1));
-    answer(&mut holder, &again, true);
-    assert_eq!(holder.pass(Duration::from_secs(10)), []);
+    assert_eq!(node.pass(pause), [], "the pause grows");
+    let again = node.pass(Duration::from_secs(1));
+    answer(&mut node, &again, true);
+    assert_eq!(node.pass(Duration::from_secs(10)), []);
 }
 
 /// Regression, found by seed 4770: a host went down while another one claimed its slots. When it
 /// was back, the claimant did not ask for its copy, and served without it for minutes.
 #[test]
 fn a_claimant_asks_a_host_that_is_back_for_its_copy() {
-    let mut holder = Holder::at(0);
+    let mut node = TestHost::at(0);
     let claimed = |replica: &mut Replica| {
         let outputs = std::iter::from_fn(|| replica.poll_output());
         let hosts = outputs.filter_map(|output| match output {
@@ -277,29 +274,29 @@ fn a_claimant_asks_a_host_that_is_back_for_its_copy() {
         });
         hosts.collect::<Vec<_>>()
     };
-    let mut others = holder.others.clone();
+    let mut others = node.others.clone();
     others.sort();
-    assert_eq!(claimed(&mut holder.replica), others);
-    let (back, now) = (holder.others[0].clone(), holder.now);
-    let lose = |holder: &mut Holder| {
-        let records = &mut holder.records;
-        holder.replica.handle_unreachable(&back, records, now);
-        claimed(&mut holder.replica)
+    assert_eq!(claimed(&mut node.replica), others);
+    let (back, now) = (node.others[0].clone(), node.now);
+    let lose = |node: &mut TestHost| {
+        let records = &mut node.records;
+        node.replica.handle_unreachable(&back, records, now);
+        claimed(&mut node.replica)
     };
-    let again = lose(&mut holder);
+    let again = lose(&mut node);
     assert_eq!(
         again.first(),
         Some(&back),
         "perhaps only the link has broken"
     );
-    assert_eq!(lose(&mut holder), []);
+    assert_eq!(lose(&mut node), []);
     let ask = Ask::Spare {
         digest: 5,
         at_ms: now.wall_ms,
         is_gone: false,
     };
-    holder.ask(0, ask);
-    let asked = claimed(&mut holder.replica);
+    node.ask(0, ask);
+    let asked = claimed(&mut node.replica);
     assert_eq!(asked.first(), Some(&back));
 }
 
@@ -307,24 +304,24 @@ fn a_claimant_asks_a_host_that_is_back_for_its_copy() {
 /// afterwards, but went on to refuse writes for lack of hosts.
 #[test]
 fn a_refusal_does_not_outlast_the_next_claim() {
-    let mut holder = Holder::at(0);
-    holder.answer_claims();
-    let (slot, other, now) = (holder.slot, holder.others[0].clone(), holder.now);
-    let (replica, records) = (&mut holder.replica, &mut holder.records);
+    let mut node = TestHost::at(0);
+    node.answer_claims();
+    let (slot, other, now) = (node.slot, node.others[0].clone(), node.now);
+    let (replica, records) = (&mut node.replica, &mut node.records);
     replica.handle_reply(&other, slot, NO_ROUND, Reply::Failed, records, now);
     assert!(replica.host.reach.is_away(slot, &other));
     replica.handle_given_up(records, now);
-    holder.answer_claims();
-    assert!(!holder.replica.host.reach.is_away(slot, &other));
+    node.answer_claims();
+    assert!(!node.replica.host.reach.is_away(slot, &other));
 }
 
 /// Regression: the sender's log had failed, so it restarted with an older mark. The newest mark
 /// named only a host without a copy, and the slot stayed in doubt although all hosts were back.
 #[test]
 fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
-    let mut holder = Holder::new();
-    holder.replica.host.rules.set_marks(Some(1));
-    let (me, term) = (holder.me.name().clone(), |counter| Term { counter, tie: 1 });
+    let mut node = TestHost::new();
+    node.replica.host.rules.set_marks(Some(1));
+    let (me, term) = (node.me.name().clone(), |counter| Term { counter, tie: 1 });
     let mark = Mark {
         term: term(4),
         step: 1,
@@ -338,7 +335,7 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
         is_stale: true,
         ..Standing::BLANK
     };
-    holder.records.set_standing(holder.slot, stale);
+    node.records.set_standing(node.slot, stale);
     let mandate = Mandate {
         term: term(7),
         clock: 0,
@@ -349,10 +346,10 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
         digest: 1,
         at_ms: 0,
     };
-    holder.ask(0, Ask::InTerm(mandate, Box::new(compare)));
-    let standing = holder.records.standing(holder.slot);
+    node.ask(0, Ask::InTerm(mandate, Box::new(compare)));
+    let standing = node.records.standing(node.slot);
     assert!(standing.is_void && standing.is_member(), "{standing:?}");
-    assert!(standing.mark.as_ref().unwrap().names(&holder.others[0]));
+    assert!(standing.mark.as_ref().unwrap().names(&node.others[0]));
 }
 
 /// Records whose last write waits for the disk.
@@ -392,9 +389,9 @@ impl Copies for Unsynced<'_> {
 /// forgot the claim, and the claimant served in the end without its records.
 #[test]
 fn a_claimant_hears_that_a_host_does_not_follow_it_any_longer() {
-    let mut holder = Holder::new();
-    let (slot, now) = (holder.slot, holder.now);
-    let (claimant, mut records) = (&holder.others[0], Unsynced(&mut holder.records));
+    let mut node = TestHost::new();
+    let (slot, now) = (node.slot, node.now);
+    let (claimant, mut records) = (&node.others[0], Unsynced(&mut node.records));
     let to = ReplyTo {
         core: 0,
         link: 7,
@@ -405,7 +402,7 @@ fn a_claimant_hears_that_a_host_does_not_follow_it_any_longer() {
         clock: 1,
         at_ms: now.wall_ms,
     };
-    let replica = &mut holder.replica;
+    let replica = &mut node.replica;
     let answers = |replica: &mut Replica| {
         let outputs = std::iter::from_fn(|| replica.poll_output());
         let answers = outputs.filter_map(|output| match output {
@@ -421,32 +418,32 @@ fn a_claimant_hears_that_a_host_does_not_follow_it_any_longer() {
     assert_eq!(answers(replica), [(to, Reply::Follows { host })]);
 }
 
-/// Regression: a holder kept the distance that it had guessed for its offer. A further host won a claim
-/// there, and the serving host learned of that only when a write failed.
+/// Regression: a replica kept the distance that it had guessed for its offer. A further host won a claim
+/// there, and the owner learned of that only when a write failed.
 #[test]
-fn a_holder_follows_the_member_that_the_serving_host_names() {
-    let mut holder = Holder::new();
+fn a_replica_follows_the_virtual_node_that_the_owner_names() {
+    let mut node = TestHost::new();
     let distance = |host: &NodeName, member| {
-        let placement = &holder.replica.host.placement;
-        placement.distance(holder.slot, host, member)
+        let placement = &node.replica.host.placement;
+        placement.distance(node.slot, host, member)
     };
     let pairs = (0..2).flat_map(|owner| (0..16).map(move |it| (owner, it / 4, it % 4)));
     let (owner, member, rival_member) = { pairs }
         .find(|(owner, member, rival_member)| {
-            let (owner, rival) = (&holder.others[*owner], &holder.others[1 - owner]);
+            let (owner, rival) = (&node.others[*owner], &node.others[1 - owner]);
             let rival = distance(rival, *rival_member);
             distance(owner, *member) < rival && rival < distance(owner, 0)
         })
         .unwrap();
-    let at_ms = holder.now.wall_ms;
+    let at_ms = node.now.wall_ms;
     let compare = |member| Ask::Compare {
         member,
         digest: 0,
         at_ms,
     };
-    holder.ask(owner, compare(0));
-    holder.ask(owner, compare(member));
-    holder.ask(
+    node.ask(owner, compare(0));
+    node.ask(owner, compare(member));
+    node.ask(
         1 - owner,
         Ask::Claim {
             member: rival_member,
@@ -454,63 +451,63 @@ fn a_holder_follows_the_member_that_the_serving_host_names() {
             at_ms,
         },
     );
-    let followed = holder.replica.slots.get_mut(holder.slot).followed();
-    assert_eq!(followed, Some(&holder.others[owner]));
+    let followed = node.replica.slots.get_mut(node.slot).followed();
+    assert_eq!(followed, Some(&node.others[owner]));
 }
 
 /// Regression, found by seed 11680: a host that had claimed a slot kept the longer time until a
-/// holder compares its copy, and missed for four intervals that another copy lacked a record.
+/// replica compares its copy, and missed for four intervals that another copy lacked a record.
 #[test]
 fn a_host_that_has_claimed_a_slot_compares_the_copies_within_two_intervals() {
-    let mut holder = Holder::at(0);
-    holder.answer_claims();
-    let share = holder.replica.slots.get(holder.slot);
+    let mut node = TestHost::at(0);
+    node.answer_claims();
+    let share = node.replica.slots.get(node.slot);
     let next = share.and_then(|share| share.compare_at);
     let next = next.expect("the copies are compared again");
-    let bound = holder.now.mono + no_copies().compare_interval * 2;
+    let bound = node.now.mono + no_copies().compare_interval * 2;
     assert!(next < bound, "{next:?}");
 }
 
 /// Regression, found by seed 3396: a host was reminded to serve while it waited for the answer of
 /// the one that it followed. Later it never reminded another host to take the slot over.
 #[test]
-fn a_host_that_was_reminded_reminds_others_later() {
-    let mut holder = Holder::at(1);
-    let farther = holder.peers[1].clone();
+fn a_host_that_was_reminded_to_claim_still_sends_reminders() {
+    let mut node = TestHost::at(1);
+    let farther = node.peers[1].clone();
     let claim = Ask::Claim {
         member: 0,
         clock: 1,
-        at_ms: holder.now.wall_ms,
+        at_ms: node.now.wall_ms,
     };
-    holder.ask(1, claim);
-    holder.see(vec![farther]);
-    assert_eq!(holder.offers().len(), 1, "it asks the host that it follows");
-    holder.ask(1, Ask::Remind);
-    holder.answer_claims();
-    holder.see(vec![holder.peers[1].clone(), holder.peers[0].clone()]);
-    let (mut asked, end) = (Vec::new(), holder.now.mono + Duration::from_secs(2));
-    while holder.wait(end) {
-        asked.extend(holder.asked());
+    node.ask(1, claim);
+    node.see(vec![farther]);
+    assert_eq!(node.offers().len(), 1, "it asks the host that it follows");
+    node.ask(1, Ask::Remind);
+    node.answer_claims();
+    node.see(vec![node.peers[1].clone(), node.peers[0].clone()]);
+    let (mut asked, end) = (Vec::new(), node.now.mono + Duration::from_secs(2));
+    while node.wait(end) {
+        asked.extend(node.asked());
     }
     let reminded = asked.iter().find(|(_, _, ask)| *ask == Ask::Remind);
     let reminded = reminded.map(|(to, _, _)| to);
-    assert_eq!(reminded, holder.others.first());
+    assert_eq!(reminded, node.others.first());
 }
 
-/// An answer to an earlier offer may come after the link to the serving host was broken. The copy
+/// An answer to an earlier offer may come after the link to the owner was broken. The copy
 /// may have changed since then.
 #[test]
 fn a_late_answer_does_not_release_a_copy() {
-    let mut holder = Holder::new();
-    holder.store(0);
-    let (served, old) = holder.pass(Duration::from_millis(1_100)).remove(0);
-    let (records, now) = (&mut holder.records, holder.now);
-    holder.replica.handle_unreachable(&served, records, now);
-    let again = holder.pass(Duration::from_millis(1_100)).remove(0);
+    let mut node = TestHost::new();
+    node.store(0);
+    let (served, old) = node.pass(Duration::from_millis(1_100)).remove(0);
+    let (records, now) = (&mut node.records, node.now);
+    node.replica.handle_unreachable(&served, records, now);
+    let again = node.pass(Duration::from_millis(1_100)).remove(0);
     assert_eq!(again.0, served);
     let mut is_released = |round| {
-        let (slot, records, now) = (holder.slot, &mut holder.records, holder.now);
-        let replica = &mut holder.replica;
+        let (slot, records, now) = (node.slot, &mut node.records, node.now);
+        let replica = &mut node.replica;
         replica.handle_reply(&served, slot, round, Reply::Release, records, now);
         let mut outputs = std::iter::from_fn(|| replica.poll_output());
         outputs.any(|output| matches!(output, ReplicaOutput::Drop { .. }))
@@ -522,37 +519,33 @@ fn a_late_answer_does_not_release_a_copy() {
 /// Regression: in a busy ring, each host that was given up made the others answer later still.
 #[test]
 fn a_host_that_answers_other_requests_gets_more_time_but_not_for_ever() {
-    let mut holder = Holder::at(0);
-    let (start, patience) = (holder.now.mono, holder.replica.host.patience());
+    let mut node = TestHost::at(0);
+    let (start, timeout) = (node.now.mono, node.replica.host.timeout());
     let mut lost_after = |time| {
-        while holder.now.mono < start + time
-            && !holder.replica.host.reach.is_lost(&holder.others[0])
-        {
-            holder
-                .replica
+        while node.now.mono < start + time && !node.replica.host.reach.is_lost(&node.others[0]) {
+            node.replica
                 .host
                 .reach
-                .note_answer(&holder.others[0], holder.now.mono);
-            holder.wait(holder.now.mono + LOOK_PAUSE);
+                .note_answer(&node.others[0], node.now.mono);
+            node.wait(node.now.mono + TIMER_PAUSE);
         }
         [0, 1].map(|at| {
-            holder
-                .replica
-                .share(holder.slot)
-                .is_some_and(|it| it.repair.session(&holder.others[at]).is_none())
+            node.replica
+                .share(node.slot)
+                .is_some_and(|it| it.repair.session(&node.others[at]).is_none())
         })
     };
-    assert_eq!(lost_after(patience * 3 / 2), [false, true]);
-    assert_eq!(lost_after(patience * 5 / 2), [true, true]);
+    assert_eq!(lost_after(timeout * 3 / 2), [false, true]);
+    assert_eq!(lost_after(timeout * 5 / 2), [true, true]);
 }
 
-/// Regression, found by seed 19475: two holders sent an offer to each other without end.
+/// Regression, found by seed 19475: two replicas sent an offer to each other without end.
 #[test]
 fn an_offer_is_not_sent_on_to_a_farther_host() {
-    let mut holder = Holder::at(1);
-    holder.store(1);
-    holder.asked();
-    holder.ask(
+    let mut node = TestHost::at(1);
+    node.store(1);
+    node.asked();
+    node.ask(
         0,
         Ask::Spare {
             digest: 5,
@@ -560,7 +553,7 @@ fn an_offer_is_not_sent_on_to_a_farther_host() {
             is_gone: false,
         },
     );
-    let output = holder.replica.poll_output();
+    let output = node.replica.poll_output();
     assert!(
         matches!(
             output,
@@ -580,13 +573,13 @@ fn an_offer_is_not_sent_on_to_a_farther_host() {
 /// for its records.
 #[test]
 fn a_claimant_that_gives_way_offers_its_copy_soon() {
-    let mut holder = Holder::at(1);
-    holder.store(1);
-    let [nearer, farther] = [0, 1].map(|at| holder.peers[at].clone());
-    holder.see(vec![farther.clone()]);
-    holder.see(vec![farther, nearer]);
-    holder.asked();
-    holder.ask(
+    let mut node = TestHost::at(1);
+    node.store(1);
+    let [nearer, farther] = [0, 1].map(|at| node.peers[at].clone());
+    node.see(vec![farther.clone()]);
+    node.see(vec![farther, nearer]);
+    node.asked();
+    node.ask(
         0,
         Ask::Claim {
             member: 0,
@@ -594,10 +587,7 @@ fn a_claimant_that_gives_way_offers_its_copy_soon() {
             at_ms: 0,
         },
     );
-    assert_eq!(
-        holder.pass(Duration::from_millis(1_100))[0].0,
-        holder.others[0]
-    );
+    assert_eq!(node.pass(Duration::from_millis(1_100))[0].0, node.others[0]);
 }
 
 /// The name of a node.

@@ -11,28 +11,32 @@ use super::Replica;
 use crate::claim::evidence::Evidence;
 use crate::copies::Copies;
 use crate::host::context::Context;
-use crate::host::reach::{LOOK_PAUSE, PROBE_PAUSE};
+use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
 use crate::message::Request;
 use crate::slot::{Loss, SlotState};
 
 impl Replica {
-    /// Does all that is due, and plans the next look.
-    pub(super) fn look(&mut self, copies: &mut impl Copies, now: Now) {
+    /// Does all that is due, and sets the next timer.
+    pub(super) fn run_timers(&mut self, copies: &mut impl Copies, now: Now) {
         self.retry_away(copies, now);
-        self.probe(copies, now);
+        self.recheck_hosts(copies, now);
         self.replace_lost(copies, now);
         if let Some(slot) = self.host.setting_aside.pop_first() {
             self.step(slot, copies, now, |state, cx| {
                 // A claim may need the copy after all, and merge other records into it.
-                if cx.standing().is_stale && state.leadership.is_holder() {
+                if cx.standing().is_stale && state.leadership.is_replica() {
                     cx.set_aside();
                 }
             });
         }
-        let patience = self.host.urgent_patience();
+        let timeout = self.host.urgent_timeout();
         let (most, pause) = self.host.scheduler.timer_portion(now.mono);
-        let due = self.slots.take_due(most, patience, now.mono);
-        let pause = if due.len() == most { pause } else { LOOK_PAUSE };
+        let due = self.slots.take_due(most, timeout, now.mono);
+        let pause = if due.len() == most {
+            pause
+        } else {
+            TIMER_PAUSE
+        };
         let mut stalled = BTreeSet::from_iter(self.check_streams(copies, now));
         for &slot in &due {
             let cx = Context {
@@ -49,21 +53,21 @@ impl Replica {
         self.step_each(due, copies, now, SlotState::handle_timeout);
         self.after_answers(copies, now);
         let next = [
-            self.slots.next_due(patience),
+            self.slots.next_due(timeout),
             self.host
                 .outbox
                 .senders
                 .waiting()
-                .map(|(_, since)| since + self.host.patience())
+                .map(|(_, since)| since + self.host.timeout())
                 .min(),
             self.host.reach.retry_at(),
             self.places().next_given_up(),
             self.host.scheduler.next_due(now.mono),
-            self.probe_at,
+            self.recheck_at,
             self.leaves_by,
             self.host.setting_aside.first().map(|_| now.mono),
         ];
-        self.next_look = next
+        self.timer_at = next
             .into_iter()
             .flatten()
             .min()
@@ -97,8 +101,8 @@ impl Replica {
 
     /// Tries to reach the hosts that the claims of slots in doubt have missed. A full host asks its
     /// neighbours whether they have room.
-    pub(super) fn probe(&mut self, copies: &dyn Copies, now: Now) {
-        if self.probe_at.take_if(|at| *at <= now.mono).is_none() {
+    pub(super) fn recheck_hosts(&mut self, copies: &dyn Copies, now: Now) {
+        if self.recheck_at.take_if(|at| *at <= now.mono).is_none() {
             return;
         }
         let mut missing = BTreeMap::new();
@@ -119,7 +123,7 @@ impl Replica {
             self.host.room.note_own(copies.is_full(), now.mono);
         }
         if self.host.room.is_lacking() {
-            self.probe_at = Some(now.mono + PROBE_PAUSE);
+            self.recheck_at = Some(now.mono + RECHECK_PAUSE);
             let hosts = BTreeSet::from_iter(self.places().neighbours());
             let slot = self.slots.iter().next().map(|(slot, _)| slot);
             asked.extend(
@@ -130,7 +134,7 @@ impl Replica {
         }
         for (host, slot, request) in asked {
             self.host.ask(&host, slot, None, request);
-            self.probe_at = Some(now.mono + PROBE_PAUSE);
+            self.recheck_at = Some(now.mono + RECHECK_PAUSE);
         }
     }
 
@@ -145,7 +149,7 @@ impl Replica {
         self.host.reach.void_routes();
         let slots = self.slots.select(SlotState::is_of_interest);
         self.tell_each(slots, copies, now, |state, cx| {
-            if !state.is_urgent() && !cx.holders().iter().all(|it| state.repair.is_in_sync(it)) {
+            if !state.is_urgent() && !cx.replicas().iter().all(|it| state.repair.is_in_sync(it)) {
                 let turn = u32::from(cx.slot.number()) % REPAIR_PORTIONS;
                 // A slot that still waits for its turn after an earlier loss keeps it.
                 state.repair_at.get_or_insert(now.mono + portion * turn);

@@ -1,4 +1,4 @@
-//! The way of a write or a probe from the serving host to the holders, and of its answer back. While
+//! The way of a write or a probe from the owner to the replicas, and of its answer back. While
 //! nothing else happens to a slot, its machines take no step for that.
 
 use proto::key::Key;
@@ -16,7 +16,7 @@ use super::Replica;
 use crate::copies::Copies;
 use crate::message::{Authority, Response};
 use crate::slot::Loss;
-use crate::slot::follower::Asker;
+use crate::slot::follower::Requester;
 use crate::stream::priming::Priming;
 use crate::stream::route::{PeerId, Peers};
 use crate::stream::senders::Sent;
@@ -71,7 +71,7 @@ impl Replica {
                 .is_single
     }
 
-    /// Sends a write to the holders. This host serves the slot, and has appended the record with
+    /// Sends a write to the replicas. This host serves the slot, and has appended the record with
     /// this lsn. Ends in a [`crate::Output::Stored`] or [`crate::Output::Unknown`].
     #[inline(always)]
     pub fn write(
@@ -91,7 +91,7 @@ impl Replica {
             self.slots.waiting.insert(slot);
         }
         self.answer_writes(slot, copies.committed());
-        self.expect(Some(now.mono + self.host.urgent_patience()));
+        self.wake_by(Some(now.mono + self.host.urgent_timeout()));
     }
 
     /// Like [`Replica::write`], for the records of a transaction.
@@ -109,8 +109,8 @@ impl Replica {
         }
     }
 
-    /// Stores records of a stream. `span` has the position of the first one. `ranks` has the rank that the
-    /// sender expects before each record, if the ring keeps ranks.
+    /// Stores records of a stream. `span` has the position of the first one. `ranks` has the rank
+    /// that the sender expects before each record, if the ring keeps ranks.
     pub fn handle_ranked_append(
         &mut self,
         (from, to): (&NodeName, ReplyTo),
@@ -182,7 +182,7 @@ impl Replica {
             .flush(copies.committed(), &mut self.host.outbox.outputs);
     }
 
-    /// Handles a holder's answer to records of a stream.
+    /// Handles a replica's answer to records of a stream.
     pub fn handle_ack(&mut self, from: &NodeName, ack: &Ack, copies: &mut impl Copies, now: Now) {
         self.host.reach.note_answer(from, now.mono);
         let (peer, is_back) = (
@@ -230,7 +230,7 @@ impl Replica {
         self.host.outbox.senders.streams_len(host).max(1)
     }
 
-    /// The number of the last write that was sent to holders.
+    /// The number of the last write that was sent to replicas.
     #[doc(hidden)]
     pub const fn last_sent(&self) -> u64 {
         self.host.outbox.number
@@ -242,7 +242,7 @@ impl Replica {
         self.host.outbox.senders.is_lagging(host, upto)
     }
 
-    /// No answer may say that a copy is live once it lacks a record.
+    /// Notes that the copy of a slot lacks a record, so that no answer calls it live.
     pub(super) fn lapse(&mut self, slot: Slot) {
         if self.slots.get(slot).is_some() {
             let follower = &mut self.slots.get_mut(slot).follower;
@@ -251,10 +251,10 @@ impl Replica {
         }
     }
 
-    /// A holder that no write waits for must not fall behind without end. One that answers loses the
-    /// slots of its overdue writes. Returns the others.
+    /// Bounds the lag of replicas for which no write waits. A slow replica loses only the slots of its
+    /// overdue writes. Returns the replicas that do not answer at all.
     pub(super) fn check_streams(&mut self, copies: &mut impl Copies, now: Now) -> Vec<NodeName> {
-        let Some(by) = now.mono.checked_sub(self.host.patience()) else {
+        let Some(by) = now.mono.checked_sub(self.host.timeout()) else {
             return Vec::new();
         };
         let behind = self
@@ -287,7 +287,7 @@ impl Replica {
             && !self.host.reach.is_refusing(slot, host)
         {
             self.host.reach.refuse(slot, host, now.mono);
-            self.expect(self.host.reach.retry_at());
+            self.wake_by(self.host.reach.retry_at());
             self.step(slot, copies, now, |state, cx| {
                 state.lose(host, Loss::Refusal, cx);
             });
@@ -329,7 +329,7 @@ impl Replica {
     #[inline]
     fn store(
         &mut self,
-        (from, to): Asker<'_>,
+        (from, to): Requester<'_>,
         peer: PeerId,
         (group, expected): (&[Streamed<'_>], Option<Rank>),
         copies: &mut impl Copies,
@@ -364,18 +364,18 @@ impl Replica {
             return true;
         }
         // The reason for a refusal goes to the sender's slot.
-        let (asker, mut is_stored) = ((from, wire::about_slot(to, slot)), false);
+        let (requester, mut is_stored) = ((from, wire::about_slot(to, slot)), false);
         let authority = Authority {
             vnode: streamed.member,
             mandate,
             expected,
         };
         self.step(slot, copies, now, |state, cx| {
-            if state.admit_stream(asker, authority, cx) {
+            if state.admit_stream(requester, authority, cx) {
                 is_stored = !is_admitted && apply(cx.copies, &record, group, stamp, now);
                 match is_stored {
                     true => state.follower.tip.note_write(position()),
-                    false => state.refuse_record(asker, cx),
+                    false => state.refuse_record(requester, cx),
                 }
             }
         });
@@ -391,7 +391,7 @@ impl Replica {
 
 /// The way of a probe.
 impl Replica {
-    /// Lets a request on a slot that this host serves wait for a majority. It ends with the same
+    /// Makes a request on a slot that this host serves wait for a majority. It ends with the same
     /// `ticket` in [`Replica::poll_verdict`].
     #[inline]
     pub fn confirm_read(&mut self, slot: Slot, ticket: u32, copies: &impl Copies, now: Now) {
@@ -400,7 +400,7 @@ impl Replica {
         let (reads, route) = state.stream.reads();
         reads.add(ticket, slot, route, &mut self.host.outbox, now.mono);
         self.answer_writes(slot, copies.committed());
-        self.expect(Some(now.mono + self.host.urgent_patience()));
+        self.wake_by(Some(now.mono + self.host.urgent_timeout()));
     }
 
     /// Call this after [`Replica::confirm_read`]. If too few hosts count for a majority, their
@@ -433,8 +433,8 @@ impl Replica {
         Some((outbox.senders.name(peer), probes))
     }
 
-    /// Answers the probes of an owner, which passes the result to [`Replica::handle_confirmed`]. Its
-    /// slots that have a later term here get that as their answer.
+    /// Answers the probes of an owner, which passes the result to [`Replica::handle_confirmed`]. A
+    /// slot that has a later term here is answered with that term.
     pub fn handle_probes(
         &mut self,
         to: ReplyTo,
@@ -455,7 +455,7 @@ impl Replica {
         Confirmed { round, slots }
     }
 
-    /// Handles a holder's answer to probes.
+    /// Handles a replica's answer to probes.
     pub fn handle_confirmed(
         &mut self,
         from: &NodeName,

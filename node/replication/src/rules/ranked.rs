@@ -235,7 +235,8 @@ impl Tip {
             && (expected.is_whole() || copy == CopyState::InSync && !self.has_followed(expected))
     }
 
-    /// Whether the stream has brought all writes up to this rank that the last comparison does not cover.
+    /// Whether the stream has brought all writes up to this rank that the last comparison does not
+    /// cover.
     fn has_followed(&self, expected: Rank) -> bool {
         self.compared_at.is_none_or(|covered| {
             let mut run = self.run.iter().filter(|it| it.term == expected.term);

@@ -34,7 +34,7 @@ pub(crate) struct Follower {
     nearest: Option<NodeName>,
     /// Whether this host has had all records, and has been sent every write since.
     is_live: bool,
-    /// Whether this host has claimed the slot, and no later serving host is known to have its records.
+    /// Whether this host has claimed the slot, and no later owner is known to have its records.
     has_led: bool,
     /// The term in which it has last shown its copy, unless it may have missed a record since.
     shown_in: Option<Term>,
@@ -55,7 +55,7 @@ pub(crate) struct Follower {
     offers: u32,
     /// Whether the copy is released, and records are left to be removed.
     is_dropping: bool,
-    /// Whether this host leaves, and the next serving host may lack records.
+    /// Whether this host leaves, and the next owner may lack records.
     is_owing: bool,
     /// Whether this host leaves, and some host that should have a copy may lack records.
     is_needed: bool,
@@ -92,7 +92,7 @@ pub(crate) enum Answer {
 }
 
 /// The sender of a request, and where the answer goes.
-pub(crate) type Asker<'a> = (&'a NodeName, ReplyTo);
+pub(crate) type Requester<'a> = (&'a NodeName, ReplyTo);
 
 impl Follower {
     pub(crate) fn followed(&self) -> Option<&NodeName> {
@@ -132,7 +132,7 @@ impl Follower {
         self.is_checked || self.checked_until.is_some()
     }
 
-    /// Whether no serving host is known to have seen this copy.
+    /// Whether no owner is known to have seen this copy.
     pub(crate) const fn is_loose(&self) -> bool {
         self.followed.is_none() || self.is_offered || self.has_led
     }
@@ -178,7 +178,7 @@ impl Follower {
     }
 
     /// This host serves the slot as known.
-    pub(crate) const fn enliven(&mut self) {
+    pub(crate) const fn mark_live(&mut self) {
         self.is_live = true;
     }
 
@@ -221,15 +221,15 @@ impl Follower {
 
     /// Follows a host that sends records or compares them. Returns false if the ring allows no
     /// such virtual node.
-    pub(crate) fn follow(&mut self, host: &NodeName, member: u16, cx: &Context<'_>) -> bool {
+    pub(crate) fn follow(&mut self, host: &NodeName, vnode: u16, cx: &Context<'_>) -> bool {
         let soon = cx.now.mono + RETRY;
-        let Some(distance) = cx.host.placement.distance(cx.slot, host, member) else {
+        let Some(distance) = cx.host.placement.distance(cx.slot, host, vnode) else {
             return false;
         };
         // An offer only guesses the distance. With that guess, a further host could win a claim here.
         let before = self.followed.replace((host.clone(), distance));
         if before.is_none_or(|(it, _)| it != *host) {
-            // Perhaps no other host knows of this copy, and this one stops to serve before it has
+            // Perhaps no other host knows of this copy, and this one stops serving before it has
             // the records.
             self.offer_at = Some(soon);
         } else if self.is_offered {
@@ -272,14 +272,16 @@ impl Follower {
         is_admitted
     }
 
-    /// Takes records that an owner pushes to make this copy equal to its own. Returns false if it cannot.
+    /// Takes records that an owner pushes to make this copy equal to its own. Returns false if it
+    /// cannot.
     pub(crate) fn mirror(
         &mut self,
         records: &[Copied],
         expected: Rank,
         cx: &mut Context<'_>,
     ) -> bool {
-        // Copies of one rank differ in the tombstones that they have dropped, and a list may be out of date.
+        // Copies of one rank differ in the tombstones that they have dropped, and a list may be out
+        // of date.
         let is_in_sync = self.tip.is_at(expected);
         let is_new = |it: &&Copied| {
             !is_in_sync
@@ -305,7 +307,7 @@ impl Follower {
     /// Logs a mark. A host gets its first one only when it has all records.
     pub(crate) fn take_mark(
         &mut self,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         mut mark: Mark,
         mut copy: CopyState,
         expected: Option<Rank>,
@@ -321,8 +323,8 @@ impl Follower {
             cx.log_rank(Some(Rank::whole(mark.term, 0)));
         }
         if copy == CopyState::InSync && !has_shown {
-            // The serving host means the copy before a restart, a pause or a refusal.
-            cx.reply(asker.1, Response::Failed);
+            // The owner means the copy before a restart, a pause or a refusal.
+            cx.reply(requester.1, Response::Failed);
             copy = CopyState::Merged;
         }
         let is_in_sync = copy == CopyState::InSync;
@@ -340,7 +342,7 @@ impl Follower {
             let is_member = mark.names(cx.host.name());
             self.is_live = is_member && (self.is_live || is_in_sync);
             if is_member && is_in_sync && !cx.host.is_leaving {
-                // The serving host has seen the copy, and needs it.
+                // The owner has seen the copy, and needs it.
                 (self.offer_at, self.offers) = (None, 0);
             } else if !is_member && cx.copies.has_records(cx.slot) {
                 self.offer_by(cx.now.mono + RETRY);
@@ -352,18 +354,23 @@ impl Follower {
         if let Some(rank) = rank {
             self.tip.make_whole(rank, cx.copies.appended());
         }
-        // The log may still drop records that are on their way, and would keep the rank behind them.
+        // Log the rank only after pending records commit, or it could cover records that the log drops.
         if let Some(rank) = rank.take_if(|_| !cx.copies.is_storing(cx.slot)) {
             log_whole(rank, cx);
         }
-        self.defer(asker, Answer::Marked(mark.term, mark.step, copy), cx);
+        self.defer(requester, Answer::Marked(mark.term, mark.step, copy), cx);
         if let Some(last) = self.deferred.back_mut() {
             last.rank = rank;
         }
     }
 
     /// Answers once this host's disk has everything that is appended now.
-    pub(crate) fn defer(&mut self, (host, to): Asker<'_>, answer: Answer, cx: &mut Context<'_>) {
+    pub(crate) fn defer(
+        &mut self,
+        (host, to): Requester<'_>,
+        answer: Answer,
+        cx: &mut Context<'_>,
+    ) {
         let (is_early, ticket) = match answer {
             Answer::Stored { .. } => (planted::is(Bug::StoredBeforeDisk), 0),
             Answer::Held { .. } => (planted::is(Bug::HeldBeforeDisk), cx.host.ticket),
@@ -391,7 +398,7 @@ impl Follower {
         });
     }
 
-    /// Sends the answers whose time has come.
+    /// Sends the answers for which the disk has everything.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_>) {
         while let Some(first) = self.deferred.front_mut()
             && first.lsn <= cx.copies.committed()
@@ -514,7 +521,7 @@ impl Follower {
         }
     }
 
-    /// Sets what this host has to hand over before it may end.
+    /// Sets the hand-overs that this host must finish before it may stop.
     pub(crate) fn owe(&mut self, is_owing: bool, is_needed: bool, now: Duration) {
         (self.is_owing, self.is_needed) = (is_owing, is_needed);
         self.offer_at = is_needed.then_some(now + HAND_OVER_PAUSE);
@@ -524,7 +531,7 @@ impl Follower {
         self.offer_at = Some(self.offer_at.map_or(at, |planned| planned.min(at)));
     }
 
-    /// The serving host may lack records of this copy, and the link may break while it takes them.
+    /// The owner may lack records of this copy, and the link may break while it takes them.
     fn offer_again(&mut self, now: Duration) {
         self.offer_by(now + RETRY * (1 << self.offers));
         self.offers = OFFER_DOUBLINGS.min(self.offers + 1);
@@ -560,7 +567,7 @@ impl Follower {
         if self.followed.is_none()
             && let Some(host) = self.nearest(cx)
         {
-            // It may have a nearer member, which does no harm: its next message tells.
+            // The host may have a nearer virtual node. Its next message corrects the distance.
             let distance = cx.host.placement.distance(cx.slot, &host, 0);
             self.followed = distance.map(|distance| (host, distance));
         }
@@ -594,11 +601,11 @@ impl Follower {
     }
 
     fn send_offer(&mut self, cx: &mut Context<'_>) {
-        self.answer_by = cx.now.mono + cx.host.urgent_patience();
+        self.answer_by = cx.now.mono + cx.host.urgent_timeout();
         let Some(host) = self.followed() else { return };
         let (at_ms, is_gone) = (cx.now.wall_ms, cx.host.is_gone);
         // While records are on their way to the disk, the digest differs from that of every copy.
-        // So the serving host compares the records, which waits for the disk, before it releases.
+        // So the owner compares the records, which waits for the disk, before it releases.
         let unseen = cx
             .copies
             .is_storing(cx.slot)
@@ -676,7 +683,7 @@ impl Follower {
     /// The host that the ring names for the slot, as far as this one can tell.
     pub(crate) fn nearest(&mut self, cx: &Context<'_>) -> Option<NodeName> {
         let nearest = self.peek_nearest(cx).cloned();
-        // Another host's word counts only once: it may be out of date.
+        // Another host's hint is used only once, because it may be out of date.
         self.nearest = None;
         nearest
     }
@@ -700,5 +707,5 @@ fn log_whole(rank: Rank, cx: &mut Context<'_>) {
 
 /// The pause before the next offer of a copy doubles up to this many times.
 const OFFER_DOUBLINGS: u32 = 7;
-/// The rounds of offers stay below those with a special meaning.
+/// The rounds of offers stay below those that `wire` reserves.
 const ROUNDS: u32 = 1 << 31;

@@ -11,7 +11,7 @@ use proto::planted::{self, Bug};
 use proto::rank::RankState;
 
 use super::SlotState;
-use super::follower::{Answer, Asker};
+use super::follower::{Answer, Requester};
 use crate::claim::catch_up::Lack;
 use crate::host::context::Context;
 use crate::host::reach::RETRY;
@@ -21,11 +21,11 @@ use crate::repair::{floors, records};
 impl SlotState {
     pub(crate) fn handle_request(
         &mut self,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         mut request: Request,
         cx: &mut Context<'_>,
     ) {
-        let (from, to) = asker;
+        let (from, to) = requester;
         if !cx.protocol().checks_terms() {
             request.remove_term();
         }
@@ -42,7 +42,7 @@ impl SlotState {
             } => {
                 if let Some(distance) = cx.host.placement.distance(cx.slot, from, vnode) {
                     cx.copies.observe(clock);
-                    self.take_claim(asker, distance, mandate, at_ms, cx);
+                    self.take_claim(requester, distance, mandate, at_ms, cx);
                 }
             }
             Request::Store {
@@ -50,8 +50,8 @@ impl SlotState {
                 write,
                 records,
             } => {
-                if self.admit(asker, authority, cx) {
-                    self.store(asker, authority, write, &records, cx);
+                if self.admit(requester, authority, cx) {
+                    self.store(requester, authority, write, &records, cx);
                 }
             }
             Request::Compare {
@@ -59,8 +59,8 @@ impl SlotState {
                 digest,
                 at_ms,
             } => {
-                if self.admit(asker, authority, cx) {
-                    self.compare(asker, authority, digest, at_ms, cx);
+                if self.admit(requester, authority, cx) {
+                    self.compare(requester, authority, digest, at_ms, cx);
                 }
             }
             Request::CompareRange {
@@ -82,7 +82,7 @@ impl SlotState {
                 let (records, _) = records::fetch(cx.slot, &keys, |_| None, cx.copies);
                 cx.reply(to, Response::Fetched { records });
             }
-            Request::Remind => self.take_reminder(asker, cx),
+            Request::Remind => self.take_reminder(requester, cx),
             Request::Offer {
                 copy,
                 at_ms,
@@ -91,7 +91,7 @@ impl SlotState {
                 let response = self.take_offer(from, &copy, at_ms, is_gone, cx);
                 cx.reply(to, response);
             }
-            Request::Mark { .. } | Request::Dismiss(_) if !self.leadership.is_holder() => {
+            Request::Mark { .. } | Request::Dismiss(_) if !self.leadership.is_replica() => {
                 cx.reply(to, follows_itself(cx));
             }
             Request::Mark {
@@ -102,7 +102,7 @@ impl SlotState {
             } => {
                 cx.copies.observe(clock);
                 if accept_term(mark.term, to, cx) {
-                    self.follower.take_mark(asker, mark, copy, expected, cx);
+                    self.follower.take_mark(requester, mark, copy, expected, cx);
                 }
             }
             Request::Dismiss(term) => {
@@ -118,7 +118,7 @@ impl SlotState {
                 is_full,
             } => {
                 if let Some(response) =
-                    self.take_learner(asker, vnode, (digest, at_ms), is_full, cx)
+                    self.take_learner(requester, vnode, (digest, at_ms), is_full, cx)
                 {
                     cx.reply(to, response);
                 }
@@ -135,7 +135,7 @@ impl SlotState {
 
     fn compare(
         &mut self,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         Authority {
             mandate, expected, ..
         }: Authority,
@@ -152,11 +152,11 @@ impl SlotState {
         let origin = cx.standing().mark.as_ref().map(|it| it.origin);
         let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
         // A mirror brings back no deleted value, so a stale copy may stay.
-        if is_useless || expected.is_none() && !freshen(asker.0, mandate, cx) {
-            return cx.reply(asker.1, Response::Failed);
+        if is_useless || expected.is_none() && !clear_stale(requester.0, mandate, cx) {
+            return cx.reply(requester.1, Response::Failed);
         }
         self.follower.defer(
-            asker,
+            requester,
             Answer::Compared {
                 digest,
                 at_ms,
@@ -169,7 +169,7 @@ impl SlotState {
     /// Follows a host that wants to serve the slot, unless this one knows a nearer host.
     fn take_claim(
         &mut self,
-        (from, to): Asker<'_>,
+        (from, to): Requester<'_>,
         distance: Id,
         mandate: Option<Mandate>,
         at_ms: u64,
@@ -185,7 +185,7 @@ impl SlotState {
         match mandate {
             Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.standing().term => {}
             Some(it) if !accept_term(it.term, to, cx) => return,
-            // The claimant hears of the upgrade soon.
+            // The claimant has not heard of the upgrade yet, and retries when it has.
             None if cx.protocol().checks_terms() => return cx.reply(to, follows_itself(cx)),
             _ => {}
         }
@@ -205,7 +205,7 @@ impl SlotState {
         if self.leadership.is_leading() {
             cx.host.reach.note_claim(from, cx.now.mono);
         }
-        if !self.leadership.is_holder() {
+        if !self.leadership.is_replica() {
             // If the claimant does not serve in the end, another host needs the records.
             self.follower.offer_by(cx.now.mono + RETRY);
         }
@@ -226,7 +226,7 @@ impl SlotState {
         if cx.host.is_leaving {
             return None;
         }
-        if !self.leadership.is_holder() {
+        if !self.leadership.is_replica() {
             return (cx.host.placement.own_distance(cx.slot)? < distance)
                 .then(|| cx.host.name().clone());
         }
@@ -242,7 +242,7 @@ impl SlotState {
             return (catch_up.is_served() && catch_up.source() != from)
                 .then(|| catch_up.source().clone());
         }
-        if !self.leadership.is_holder() || self.is_meant() {
+        if !self.leadership.is_replica() || self.is_meant() {
             return None;
         }
         // Each host names one that is nearer to the slot, so that `from` is not sent in a circle.
@@ -262,7 +262,7 @@ impl SlotState {
     /// Whether the sender may store and compare records here. If not, it is told why.
     fn admit(
         &mut self,
-        (from, to): Asker<'_>,
+        (from, to): Requester<'_>,
         Authority { vnode, mandate, .. }: Authority,
         cx: &mut Context<'_>,
     ) -> bool {
@@ -270,7 +270,7 @@ impl SlotState {
         let is_later = mandate
             .is_some_and(|it| it.origin.is_some() && it.term > cx.standing().term)
             && !cx.standing().is_member();
-        let other = match self.leadership.is_holder() {
+        let other = match self.leadership.is_replica() {
             true => self
                 .followed()
                 .filter(|host| *host != from && !cx.host.is_leaving && !is_later),
@@ -291,7 +291,7 @@ impl SlotState {
 
     fn store(
         &mut self,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         authority: Authority,
         write: Option<u64>,
         records: &[Copied],
@@ -299,36 +299,36 @@ impl SlotState {
     ) {
         let is_stored = match authority.expected {
             Some(expected) if write.is_none() => self.follower.mirror(records, expected, cx),
-            _ => self.is_willing(asker.0, authority, cx) && self.follower.store(records, cx),
+            _ => self.is_willing(requester.0, authority, cx) && self.follower.store(records, cx),
         };
         if let Some(last) = records.last().filter(|_| is_stored && write.is_some()) {
             self.follower.tip.note_write(last.entry.version.stamp);
         }
         if !is_stored {
-            self.note_full(asker.0);
+            self.note_full(requester.0);
         }
         // A claim shares its records if it can, and must not fail because of that.
         let is_claim = write.is_none() && authority.mandate.is_some_and(|it| it.origin.is_none());
         if is_stored || is_claim {
-            return self.follower.defer(asker, Answer::Stored { write }, cx);
+            return self.follower.defer(requester, Answer::Stored { write }, cx);
         }
         self.follower.lapse();
-        cx.reply(asker.1, Response::Failed);
+        cx.reply(requester.1, Response::Failed);
     }
 
     /// Whether a record of a stream may be stored. If not, the sender is told why.
     pub(crate) fn admit_stream(
         &mut self,
-        asker: Asker<'_>,
+        requester: Requester<'_>,
         authority: Authority,
         cx: &mut Context<'_>,
     ) -> bool {
-        if !self.admit(asker, authority, cx) {
+        if !self.admit(requester, authority, cx) {
             return false;
         }
-        let is_willing = self.is_willing(asker.0, authority, cx);
+        let is_willing = self.is_willing(requester.0, authority, cx);
         if !is_willing {
-            self.refuse_record(asker, cx);
+            self.refuse_record(requester, cx);
         }
         is_willing
     }
@@ -342,13 +342,13 @@ impl SlotState {
             None => {
                 (!cx.host.is_leaving || cx.protocol().stores_while_leaving())
                     && !has_rank(cx)
-                    && freshen(from, authority.mandate, cx)
+                    && clear_stale(from, authority.mandate, cx)
             }
         }
     }
 
     /// This host cannot store a record of a stream.
-    pub(crate) fn refuse_record(&mut self, (from, to): Asker<'_>, cx: &mut Context<'_>) {
+    pub(crate) fn refuse_record(&mut self, (from, to): Requester<'_>, cx: &mut Context<'_>) {
         self.note_full(from);
         self.follower.lapse();
         cx.reply(to, Response::Failed);
@@ -362,7 +362,7 @@ impl SlotState {
     }
 
     /// Handles the reminder of a host that serves a slot of this one.
-    fn take_reminder(&mut self, (from, to): Asker<'_>, cx: &mut Context<'_>) {
+    fn take_reminder(&mut self, (from, to): Requester<'_>, cx: &mut Context<'_>) {
         cx.host.reach.reminding.insert(from.clone());
         self.follower.end_check();
         self.leadership.set_due(None);
@@ -376,8 +376,8 @@ impl SlotState {
     /// Answers a host that wants the records before it claims.
     fn take_learner(
         &mut self,
-        (from, to): Asker<'_>,
-        member: u16,
+        (from, to): Requester<'_>,
+        vnode: u16,
         (digest, at_ms): (Option<u64>, u64),
         is_full: bool,
         cx: &mut Context<'_>,
@@ -399,15 +399,15 @@ impl SlotState {
         };
         let placement = &cx.host.placement;
         let is_nearer =
-            || placement.distance(cx.slot, from, member) < placement.own_distance(cx.slot);
+            || placement.distance(cx.slot, from, vnode) < placement.own_distance(cx.slot);
         let progress = if let Some(lacks) = lacks.filter(|_| is_nearer()) {
             self.learners.add((from, to), lacks, is_full, cx.now.mono);
             if lacks == Lack::Nothing && self.stream.is_empty() {
-                // It is told to claim in this very step.
+                // This step already tells the learner to claim.
                 return None;
             }
             Progress::Wait
-        } else if self.leadership.is_holder() && !cx.standing().is_member() {
+        } else if self.leadership.is_replica() && !cx.standing().is_member() {
             Progress::Stranger
         } else {
             Progress::Ready
@@ -416,7 +416,7 @@ impl SlotState {
         Some(Response::Progress(term, progress))
     }
 
-    /// Tells whether another host may drop its copy, and takes what is newer there.
+    /// Decides whether another host may drop its copy, and takes its newer records.
     fn take_offer(
         &mut self,
         from: &NodeName,
@@ -476,7 +476,7 @@ impl SlotState {
         let tries_again =
             self.is_meant() && self.leadership.was_refused() && !self.leadership.is_rejected();
         Response::Keep {
-            is_serving: !self.leadership.is_holder() || tries_again,
+            is_serving: !self.leadership.is_replica() || tries_again,
             has_all,
             are_in_sync: false,
         }
@@ -490,7 +490,7 @@ impl SlotState {
         is_gone: bool,
         cx: &Context<'_>,
     ) -> Response {
-        let (holders, host) = (cx.holders(), &*cx.host);
+        let (replicas, host) = (cx.replicas(), &*cx.host);
         let has_all = is_merged
             && self.leadership.is_known()
             && self.repair.has_committed(cx.copies.committed());
@@ -498,7 +498,7 @@ impl SlotState {
             // The copy may be newer: another host may have served the slot meanwhile.
             self.repair.distrust(from);
             // A substitute gets no old records yet, but may have newer ones.
-            if !holders.contains(from)
+            if !replicas.contains(from)
                 || host.placement.is_substitute(cx.slot, from)
                 || host.reach.is_away(cx.slot, from)
             {
@@ -506,7 +506,7 @@ impl SlotState {
                 self.repair.note_digest(from, holding.digest);
             }
         }
-        let mut is_surplus = !holders.contains(from) && !self.learners.contains(from);
+        let mut is_surplus = !replicas.contains(from) && !self.learners.contains(from);
         if let Some(group) = self.leadership.group_mut() {
             let is_member = group.mark().names(from);
             if is_member
@@ -520,21 +520,22 @@ impl SlotState {
             if has_all && (is_member || holding.standing.is_member()) {
                 group.inform(from, is_gone);
             }
-            is_surplus &= !is_member && !holding.standing.is_member() && group.is_settled(&holders);
+            is_surplus &=
+                !is_member && !holding.standing.is_member() && group.is_settled(&replicas);
         }
-        let is_level = |it: &NodeName| {
+        let is_in_sync = |it: &NodeName| {
             self.repair.is_in_sync(it)
                 && !host
                     .outbox
                     .senders
                     .is_lagging(it, host.outbox.number_at_change)
         };
-        // A holder that has confirmed the present mark has the writes that were sent before it.
+        // A replica that has confirmed the present mark has the writes that were sent before it.
         let is_drained = self.stream.is_empty()
             || host.protocol().logs_marks() && holding.standing.mark.is_some();
-        let are_in_sync = is_surplus && has_all && is_drained && holders.iter().all(is_level);
+        let are_in_sync = is_surplus && has_all && is_drained && replicas.iter().all(is_in_sync);
         let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
-        if (are_in_sync || is_early) && holders.len() + 1 == host.placement.copies() {
+        if (are_in_sync || is_early) && replicas.len() + 1 == host.placement.copies() {
             return Response::Release;
         }
         Response::Keep {
@@ -596,7 +597,7 @@ fn has_rank(cx: &Context<'_>) -> bool {
 
 /// Sets a stale copy aside if the sender's slot is known without it. Returns whether the copy may
 /// be merged now.
-fn freshen(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
+fn clear_stale(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
     if !cx.standing().is_stale {
         return true;
     }

@@ -22,7 +22,7 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         let is_current = round.is_some_and(|it| self.is_awaited(from, it));
-        if self.leadership.is_holder() {
+        if self.leadership.is_replica() {
             if is_current
                 && self.leadership.is_named()
                 && matches!(
@@ -50,17 +50,18 @@ impl SlotState {
             Response::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
                 self.abort_session(from, false, cx);
             }
-            // The other holders may still store the writes in progress, as if this answer came later.
+            // The other replicas may still store the writes in progress, as if this answer came later.
             Response::Follows { .. } if !self.stream.is_empty() => {
                 self.drain(cx);
             }
-            // It was told to claim, and a claim of this host would cross that one.
+            // The learner was told to claim, and a claim of this host would cross its claim.
             Response::Follows { .. } if !is_claiming && self.learners.contains(from) => {
-                self.retreat(cx);
+                self.back_off(cx);
             }
             // The host has followed another one since it answered the claim, or before.
             Response::Follows { .. } if !is_claiming => self.stop(cx.host),
-            // The host without room has to turn to that other one. At first the answer may be out of date.
+            // The host without room has to turn to that other one. At first the answer may be out
+            // of date.
             Response::Follows { host }
                 if is_current
                     && !self.leadership.is_named()
@@ -73,7 +74,7 @@ impl SlotState {
                 if self.leadership.is_rejected() {
                     cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
                 }
-                self.retreat(cx);
+                self.back_off(cx);
             }
             Response::Elsewhere { host } if host == *cx.host.name() => {}
             Response::Elsewhere { host } if !is_claiming => {
@@ -121,8 +122,8 @@ impl SlotState {
             })
     }
 
-    /// Whether a host may have given a later term its majority before it lost its disk. Together with it,
-    /// this host would then be a second majority.
+    /// Whether a host may have given a later term its majority before it lost its disk. Together
+    /// with it, this host would then be a second majority.
     fn may_have_voted(&self, host: &NodeName) -> bool {
         let mut groups = self.leadership.group().into_iter().flat_map(Group::groups);
         groups.any(|it| it.contains(host))
@@ -226,13 +227,13 @@ impl SlotState {
 
     fn continue_session(&mut self, from: &NodeName, response: &Response, cx: &mut Context<'_>) {
         // A host of the group lacks few records, so it takes them even above its memory cap.
-        let is_bound = match self.leadership.evidence() {
+        let is_beyond_cap = match self.leadership.evidence() {
             Some(evidence) => evidence.is_keeper(cx.host.name()) || self.learners.has_full(),
             None => cx.protocol().repairs_beyond_cap(),
         };
         match self
             .repair
-            .handle_response(from, response, self.sending(cx.host), is_bound, cx)
+            .handle_response(from, response, self.sending(cx.host), is_beyond_cap, cx)
         {
             Ok(()) => drop(self.end_sessions(cx)),
             // The slot is known without these records, and another claim would not make room.
@@ -240,7 +241,7 @@ impl SlotState {
                 self.repair.abort(from);
                 self.repair.rest(cx.now.mono + RETRY);
             }
-            Err(WriteError::Log(AppendError::Busy)) => self.retreat(cx),
+            Err(WriteError::Log(AppendError::Busy)) => self.back_off(cx),
             Err(_) => self.delegate(from, cx),
         }
     }
@@ -258,10 +259,10 @@ impl SlotState {
                     hosts.find(|it| evidence.is_keeper(it) && !cx.host.reach.left.contains(it));
                 keeper.unwrap_or(source).clone()
             });
-        self.retreat(cx);
+        self.back_off(cx);
         self.learners.refer(source, cx.host);
         if deputy.is_some() && self.leadership.is_named() {
-            self.leadership.approach(deputy.as_ref(), true, cx);
+            self.leadership.begin_catch_up(deputy.as_ref(), true, cx);
         }
     }
 }

@@ -16,7 +16,7 @@ impl SlotState {
             .route()
             .is_none_or(|it| it.epoch != host.reach.epoch())
         {
-            // The sweep may not have reached this slot, and a former holder misses the next write.
+            // The sweep may not have reached this slot, and a former replica misses the next write.
             let targets = self.targets(slot, host);
             self.repair.keep_targets(&targets);
             if let Some(group) = self.leadership.group_mut() {
@@ -31,7 +31,7 @@ impl SlotState {
     }
 
     fn find_route(&self, slot: Slot, host: &mut Host) -> Route {
-        let (targets, holders) = (self.targets(slot, host), host.placement.holders(slot));
+        let (targets, replicas) = (self.targets(slot, host), host.placement.replicas(slot));
         let group = self.leadership.group();
         let needs_majority = host.protocol().writes_need_majority();
         let mandate = self.leadership.mandate(0, host);
@@ -64,12 +64,12 @@ impl SlotState {
         let checks_gaps = self.leadership.protocol().checks_gaps();
         let relied_on =
             checks_gaps.then(|| ids(&targets, &|host| group.is_some_and(|it| it.relies_on(host))));
-        let reached = ids(&holders, &is_there);
+        let reached = ids(&replicas, &is_there);
         let has_majority =
             !needs_majority || group.is_some_and(|it| it.is_majority(&placement.name, is_there));
         Route {
             epoch: reach.epoch(),
-            member: placement.member_number(slot),
+            vnode: placement.vnode_number(slot),
             mandate: mandate.map(|it| (it.term, it.origin)),
             targets: ids(&targets, &|it| {
                 is_there(it)
@@ -79,10 +79,10 @@ impl SlotState {
             }),
             quorum: config.write_quorum.min(1 + reached.len()),
             has_hosts: has_majority && 1 + reached.len() >= config.write_quorum_min,
-            holders: reached,
+            replicas: reached,
             majorities,
             relied_on,
-            is_single: self.is_private() && !needs_majority && holders.is_empty(),
+            is_single: self.is_private() && !needs_majority && replicas.is_empty(),
             is_repairing: !self.repair.sessions().is_empty(),
         }
     }

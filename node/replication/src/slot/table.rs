@@ -32,17 +32,17 @@ pub(crate) struct Slots {
     admitted: Unhashed<Vec<Option<(PeerId, Term)>>>,
     /// The slots in which a step waits for this host's disk.
     pub(crate) waiting: BTreeSet<Slot>,
-    /// Every request asks for these, and the states do not fit into the processor's cache.
+    /// Each request reads these two sets, because the states do not fit into the processor's cache.
     pub(crate) known: Tally,
     pub(crate) in_doubt: Tally,
     /// The slots in doubt, also those whose requests still wait.
     pub(crate) doubtful: Tally,
     /// The slots that the ring names this host for, and that it does not serve.
     pub(crate) unserved: Tally,
-    /// The slots whose writes go to other hosts even if there are no holders.
+    /// The slots whose writes go to other hosts even if there are no replicas.
     pub(crate) shared: Tally,
-    /// The slots that were served, named and in sync after their last steps. That spares a report the
-    /// look at them.
+    /// The slots that were served, named and in sync after their last steps. A report need not read
+    /// their states.
     pub(crate) in_sync: Tally,
     /// The slots that are not idle. In a large ring these are few.
     pub(crate) active: SlotSet,
@@ -93,7 +93,7 @@ impl Slots {
     }
 
     /// Brings the indexes up to date after a step of a slot. Returns when its next step is due.
-    pub(crate) fn refile(
+    pub(crate) fn reindex(
         &mut self,
         slot: Slot,
         host: &mut Host,
@@ -117,7 +117,7 @@ impl Slots {
         let is_in_sync = is_known
             && leadership.is_named()
             && state.is_at_rest()
-            && state.is_level(&host.placement.holders(slot), committed);
+            && state.is_in_sync(&host.placement.replicas(slot), committed);
         self.in_sync.set(slot, is_in_sync);
         self.shared.set(slot, !state.is_private());
         self.active.set(slot, !state.is_idle());
@@ -133,7 +133,7 @@ impl Slots {
         due.inspect(|at| self.plan(slot, *at))
     }
 
-    /// See the field. `None` if the slot belongs to another core.
+    /// The host and the term whose records a slot admits. `None` if the slot belongs to another core.
     #[inline]
     pub(crate) fn admitted(&mut self, slot: Slot) -> Option<&mut Option<(PeerId, Term)>> {
         self.place(slot).map(|place| &mut self.admitted.0[place])
@@ -180,12 +180,11 @@ impl Slots {
         std::mem::take(&mut self.waiting)
     }
 
-    /// The first slots that may have something to do by now, `most` at most. They have to be planned
-    /// again.
-    pub(crate) fn take_due(&mut self, most: usize, patience: Duration, now: Duration) -> Vec<Slot> {
-        let timeouts = self.write_timeouts(patience);
+    /// The first slots that may have something to do by now, up to `most`. The caller plans them again.
+    pub(crate) fn take_due(&mut self, most: usize, timeout: Duration, now: Duration) -> Vec<Slot> {
+        let timeouts = self.write_timeouts(timeout);
         let late: Vec<_> = timeouts.filter(|(at, _)| *at <= now).collect();
-        // By way of the plans, each slot is taken only once.
+        // Late slots pass through the plans, so that each is taken only once.
         late.into_iter().for_each(|(at, slot)| self.plan(slot, at));
         let mut due = Vec::new();
         while due.len() < most
@@ -200,20 +199,20 @@ impl Slots {
     }
 
     /// When a slot may have something to do next.
-    pub(crate) fn next_due(&self, patience: Duration) -> Option<Duration> {
+    pub(crate) fn next_due(&self, timeout: Duration) -> Option<Duration> {
         let next = self
-            .write_timeouts(patience)
+            .write_timeouts(timeout)
             .chain(self.plans.first().copied());
         next.map(|(at, _)| at).min()
     }
 
     /// For each slot with unanswered writes, when the oldest of them has waited too long.
-    fn write_timeouts(&self, patience: Duration) -> impl Iterator<Item = (Duration, Slot)> {
+    fn write_timeouts(&self, timeout: Duration) -> impl Iterator<Item = (Duration, Slot)> {
         let since = |slot: Slot| Some((self.get(slot)?.stream.waiting_since()?, slot));
         self.writing
             .iter()
             .filter_map(since)
-            .map(move |(since, slot)| (since + patience, slot))
+            .map(move |(since, slot)| (since + timeout, slot))
     }
 
     /// The place of a slot in the table. If the slots are evenly spread, as those of a core are,
@@ -232,7 +231,7 @@ impl Slots {
         self.place(slot).map(|place| &self.states[place])
     }
 
-    /// The same, to change it. The core must have the slot.
+    /// This host's part in a slot that the core must have.
     pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut SlotState {
         let place = self.place(slot).expect("the core has the slot");
         &mut self.states[place]

@@ -18,9 +18,9 @@ pub(crate) struct Outbox {
     pub(crate) outputs: VecDeque<Output>,
     pub(crate) senders: Senders,
     pub(crate) prober: Prober,
-    /// The number of the last write that was sent to holders. The first one is 1.
+    /// The number of the last write that was sent to replicas. The first one is 1.
     pub(crate) number: u64,
-    /// The same when the holders last changed. A host that is no holder has no later write.
+    /// The value of `number` when the replicas last changed. A former replica has no later write.
     pub(crate) number_at_change: u64,
     /// The slots whose next answer to a write waits only for this host's disk.
     pub(crate) unsynced: Unhashed<Vec<Slot>>,

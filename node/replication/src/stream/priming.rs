@@ -1,5 +1,6 @@
 //! Decides whether a change may travel as a delta. A copy that is not in sync may lack its base. So
-//! while a slot has such a copy, the first write of each long value is whole, and the later ones are deltas.
+//! while a slot has such a copy, the first write of each long value is whole, and the later ones
+//! are deltas.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! The probes of all slots on their way to other hosts. Those of a turn share one frame for each core
-//! of each holder.
+//! of each replica.
 
 use std::collections::VecDeque;
 

@@ -95,7 +95,7 @@ impl Reads {
         count > 0
     }
 
-    /// This host stops to serve, so no wait can be confirmed.
+    /// This host stops serving, so no wait can be confirmed.
     pub(crate) fn close(self, outbox: &mut Outbox) {
         let ended = self.waiting.into_iter().map(|(ticket, _)| (ticket, false));
         outbox.prober.verdicts.extend(ended);

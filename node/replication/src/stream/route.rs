@@ -12,14 +12,14 @@ use storage::wal::names::Lsn;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Route {
-    /// The route is void when `Reach::epoch` is another one.
+    /// The route is void once `Reach::epoch` has changed.
     pub(crate) epoch: u64,
-    pub(crate) member: u16,
+    pub(crate) vnode: u16,
     /// The term and the origin, if the ring keeps marks.
     pub(crate) mandate: Option<(Term, Option<u64>)>,
     pub(crate) targets: Peers,
-    /// The holders in reach, and how many hosts must have a write, this one included.
-    pub(crate) holders: Peers,
+    /// The replicas in reach, and how many hosts must have a write, this one included.
+    pub(crate) replicas: Peers,
     pub(crate) quorum: usize,
     /// For each group whose majority must have a write: the others that count, and how many it takes.
     pub(crate) majorities: Vec<(Peers, usize)>,
@@ -33,7 +33,7 @@ pub(crate) struct Route {
     pub(crate) is_repairing: bool,
 }
 
-/// A core's number for another host. It is never given again.
+/// A core's number for another host. It is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct PeerId(pub(crate) u32);
 
@@ -47,7 +47,7 @@ impl Route {
         let hosts = 1 + if planted::is(Bug::SurplusCounted) {
             confirmed.len()
         } else {
-            count(&self.holders)
+            count(&self.replicas)
         };
         (hosts >= self.quorum && self.is_majority(|it| confirmed.contains(it))).then_some(hosts)
     }
@@ -76,17 +76,17 @@ impl Route {
 /// A write that is not answered yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Write {
-    /// Its number in messages. Lsns may be given again.
+    /// Its number in messages. Lsns may be reused.
     pub(crate) number: u64,
     pub(crate) lsn: Lsn,
     pub(crate) key: Key,
     /// The bound of stamps that went with it.
     pub(crate) bound: u64,
-    /// When the holders were asked, or when one of them was last given up.
+    /// When the replicas were asked, or when one of them was last given up.
     pub(crate) since: Duration,
-    /// The holders that were asked to store it.
+    /// The replicas that were asked to store it.
     pub(crate) asked: Peers,
-    /// The holders that have it on their disks, in ascending order.
+    /// The replicas that have it on their disks, in ascending order.
     pub(crate) confirmed: Peers,
 }
 

@@ -1,5 +1,5 @@
 //! The sending side of the streams of writes: numbers the peers, fills a frame for each core of
-//! each holder, and remembers the writes that are not acknowledged.
+//! each replica, and remembers the writes that are not acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};

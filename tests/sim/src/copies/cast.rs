@@ -607,7 +607,10 @@ impl Cast {
         let at = writes.rposition(|write| write.host == number && write.lsn == lsn);
         let at = at.expect("only writes are answered");
         let may_count = rules::may_count(self, world, &world.writes[at], hosts);
-        world.check(may_count, "a write has counted a host that is no holder");
+        world.check(
+            may_count,
+            "a write has counted a host that is not a replica",
+        );
         let write = &mut world.writes[at];
         write.hosts = Some(hosts);
         write.needed = self.plan.write_quorum.min(1 + partners);

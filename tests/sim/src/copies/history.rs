@@ -289,14 +289,14 @@ pub(super) fn are_whole(cast: &Cast, world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that the first of the `holders` serves all that clients have seen, and that all of them
+/// Checks that the first of the `replicas` serves all that clients have seen, and that all of them
 /// have its values and its rank.
-pub(super) fn are_level(cast: &Cast, world: &World, holders: &[Number]) -> Result<(), String> {
-    let (history, owner) = (&world.history, holders[0]);
+pub(super) fn are_in_sync(cast: &Cast, world: &World, replicas: &[Number]) -> Result<(), String> {
+    let (history, owner) = (&world.history, replicas[0]);
     let reign = history.reigns[owner].filter(|it| history.leads_to(history.seen, it.tip));
     let reign = reign.ok_or_else(|| format!("{owner} does not serve the history by ranks"))?;
     let wanted = world.hosts[owner].log.rank(cast.slot);
-    for &number in holders {
+    for &number in replicas {
         let log = &world.hosts[number].log;
         let (records, rank) = (records_of(cast, |key| log.held(key)), log.rank(cast.slot));
         if !are_equal(

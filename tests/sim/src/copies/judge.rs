@@ -186,29 +186,29 @@ fn take_all(cast: &Cast, world: &mut World, steps: Vec<Step>) -> Result<(), Stri
     }
 }
 
-/// Checks that a ring with ranks that is in sync goes on without any one of three holders.
+/// Checks that a ring with ranks that is in sync goes on without any one of three replicas.
 fn outlasts_any_loss(cast: &Cast, world: &World) -> Result<(), String> {
-    let holders = Vec::from_iter(members(world).into_iter().take(cast.plan.copies));
-    if cast.plan.ranks.is_none() || holders.len() < 3 {
+    let replicas = Vec::from_iter(members(world).into_iter().take(cast.plan.copies));
+    if cast.plan.ranks.is_none() || replicas.len() < 3 {
         return Ok(());
     }
-    for lost in holders {
+    for lost in replicas {
         let mut world = world.clone();
         retire(cast, &mut world, lost);
-        let heir = members(&world)[0];
+        let successor = members(&world)[0];
         for _ in 0..ROUNDS_MAX {
             let steps = cast.healing(&world);
-            if steps.is_empty() && world.hosts[heir].machine.is_serving(cast.slot) {
+            if steps.is_empty() && world.hosts[successor].machine.is_serving(cast.slot) {
                 break;
             }
-            if steps.is_empty() && is_due_soon(&world.hosts[heir]) {
-                cast.tick(&mut world, heir);
+            if steps.is_empty() && is_due_soon(&world.hosts[successor]) {
+                cast.tick(&mut world, successor);
             }
             take_all(cast, &mut world, steps)?;
         }
-        if !world.hosts[heir].machine.is_serving(cast.slot) {
+        if !world.hosts[successor].machine.is_serving(cast.slot) {
             return Err(format!(
-                "{heir} does not serve after the loss of {lost} alone"
+                "{successor} does not serve after the loss of {lost} alone"
             ));
         }
     }
@@ -289,15 +289,15 @@ fn check_copies(cast: &Cast, world: &World) -> Result<(), String> {
         return Err(format!("{serving:?} serve, and not only {first}"));
     }
     if cast.plan.ranks.is_some() {
-        return history::are_level(cast, world, &members[..members.len().min(cast.plan.copies)]);
+        return history::are_in_sync(cast, world, &members[..members.len().min(cast.plan.copies)]);
     }
     if has_ended_record(cast, world) {
         return Ok(());
     }
     let version = |number| lasting(cast, world, number).map(|entry| entry.version);
-    let mut holders = members.iter().take(cast.plan.copies);
-    match holders.find(|holder| version(**holder) != version(first)) {
-        Some(holder) => Err(format!("the copies of {first} and {holder} differ")),
+    let mut replicas = members.iter().take(cast.plan.copies);
+    match replicas.find(|replica| version(**replica) != version(first)) {
+        Some(replica) => Err(format!("the copies of {first} and {replica} differ")),
         None => Ok(()),
     }
 }
@@ -310,10 +310,10 @@ fn check_rest(cast: &Cast, world: &World) -> Result<(), String> {
         return Ok(());
     };
     let kept = lasting(cast, world, first);
-    let (holders, others) = members.split_at(members.len().min(cast.plan.copies));
+    let (replicas, others) = members.split_at(members.len().min(cast.plan.copies));
     let host = &world.hosts[first];
     if cast.plan.marks.is_some() && host.machine.report(&host.log).lacking > 0 {
-        return Err(format!("{first} does not report the slot as level"));
+        return Err(format!("{first} does not report the slot as in sync"));
     }
     for number in members.iter().filter(|_| cast.plan.marks.is_some()) {
         let is_live = world.hosts[*number]
@@ -321,17 +321,17 @@ fn check_rest(cast: &Cast, world: &World) -> Result<(), String> {
             .share(cast.slot)
             .is_some_and(replication::SlotState::is_live);
         let is_member = world.hosts[*number].log.durable_standing().is_member();
-        if [is_live, is_member] != [holders.contains(number); 2] {
+        if [is_live, is_member] != [replicas.contains(number); 2] {
             return Err(format!(
-                "the holders are {holders:?}; {number} is live: {is_live}, in its group: {is_member}"
+                "the replicas are {replicas:?}; {number} is live: {is_live}, in its group: {is_member}"
             ));
         }
     }
     // With ranks, the copies may differ in the tombstones that they have dropped.
     let differs = |it: &&Number| cast.plan.left.sheds == 0 && lasting(cast, world, **it) != kept;
-    if let Some(holder) = holders.iter().find(differs) {
+    if let Some(replica) = replicas.iter().find(differs) {
         return Err(format!(
-            "the copies of {first} and {holder} end at different times"
+            "the copies of {first} and {replica} end at different times"
         ));
     }
     if let Some(spare) = others

@@ -20,11 +20,11 @@ pub(super) fn may_store(cast: &Cast, world: &World, number: Number, from: Number
     !machine.is_serving(cast.slot) && followed.is_none_or(|name| cast.number(name) == from)
 }
 
-/// Whether the answer to a write may name so many hosts. Only the serving host and the holders in
+/// Whether the answer to a write may name so many hosts. Only the serving host and the replicas in
 /// its view of the ring count.
 pub(super) fn may_count(cast: &Cast, world: &World, write: &Written, hosts: usize) -> bool {
-    let holders = world.holders(write.host, cast.plan.copies);
-    let counted = 1 + count_disks(cast, world, holders, write.version) + write.lost;
+    let replicas = world.replicas(write.host, cast.plan.copies);
+    let counted = 1 + count_disks(cast, world, replicas, write.version) + write.lost;
     hosts <= counted || is_over(cast, world, write)
 }
 

@@ -101,7 +101,7 @@ fn each_rule_of_ranks_prevents_its_counter_example() {
     }
 }
 
-/// Regression: the write was answered with hosts 0 and 3. Host 1 counted as level although it had
+/// Regression: the write was answered with hosts 0 and 3. Host 1 counted as in sync although it had
 /// not confirmed the write, so host 3 was told to drop its copy.
 #[test]
 fn a_copy_stays_until_all_holders_have_confirmed_the_last_write() {

@@ -241,12 +241,12 @@ impl World {
     pub(super) fn count_partners(&self, number: Number, copies: usize) -> usize {
         let host = &self.hosts[number];
         let is_partner = |other: &Number| host.partners[*other] && !self.hosts[*other].is_leaving;
-        self.holders(number, copies).filter(is_partner).count()
+        self.replicas(number, copies).filter(is_partner).count()
     }
 
     /// The other hosts that should have a copy, in the view of a serving host. A host that is
     /// nearer to the slot has to claim it first.
-    pub(super) fn holders(&self, number: Number, copies: usize) -> impl Iterator<Item = Number> {
+    pub(super) fn replicas(&self, number: Number, copies: usize) -> impl Iterator<Item = Number> {
         let view = &self.hosts[number].view;
         let after = number + 1..self.hosts.len();
         after.filter(|other| view[*other]).take(copies - 1)

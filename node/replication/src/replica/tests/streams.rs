@@ -1,4 +1,4 @@
-//! The traps of the streams of writes, between a serving host and one holder.
+//! Tests of the stream of writes between an owner and one replica.
 
 use std::iter;
 
@@ -9,9 +9,9 @@ use proto::message::stream::{Ack, Span};
 
 use super::*;
 
-/// The host that serves the slot. Each write needs its one holder.
-fn server(cores: u8) -> Holder {
-    let mut host = Holder::at(0);
+/// The host that serves the slot. Each write needs its one replica.
+fn owner(cores: u8) -> TestHost {
+    let mut host = TestHost::at(0);
     let config = ReplicaConfig {
         copies: 2,
         write_quorum: 2,
@@ -27,7 +27,7 @@ fn server(cores: u8) -> Holder {
     host
 }
 
-impl Holder {
+impl TestHost {
     fn outputs(&mut self) -> Vec<ReplicaOutput> {
         iter::from_fn(|| self.replica.poll_output()).collect()
     }
@@ -85,9 +85,9 @@ impl Holder {
             .collect()
     }
 
-    /// Passes on a frame of the serving host, while the disk is behind or not.
+    /// Passes on a frame of the owner, while the disk is behind or not.
     fn append(&mut self, frame: &[u8], is_synced: bool) {
-        let asker = (
+        let requester = (
             &self.others[0],
             ReplyTo {
                 core: 0,
@@ -97,11 +97,12 @@ impl Holder {
         );
         let (span, records) = (read(frame).span, read(frame).records().collect::<Vec<_>>());
         match is_synced {
-            true => self
-                .replica
-                .handle_append(asker, span, &records, &mut self.records, self.now),
+            true => {
+                self.replica
+                    .handle_append(requester, span, &records, &mut self.records, self.now)
+            }
             false => self.replica.handle_append(
-                asker,
+                requester,
                 span,
                 &records,
                 &mut Unsynced(&mut self.records),
@@ -141,27 +142,27 @@ fn read(frame: &[u8]) -> proto::message::stream::Append<'_> {
 }
 
 /// One frame for each of so many writes.
-fn frames<const N: usize>(server: &mut Holder) -> [Vec<u8>; N] {
+fn frames<const N: usize>(owner: &mut TestHost) -> [Vec<u8>; N] {
     std::array::from_fn(|at| {
-        server.write(at as u64 + 10);
-        server.frame()
+        owner.write(at as u64 + 10);
+        owner.frame()
     })
 }
 
 #[test]
 fn a_turn_sends_one_frame_and_a_commit_one_acknowledgement() {
-    let (mut server, mut holder) = (server(4), Holder::at(1));
-    (1..=3).for_each(|stamp| server.write(stamp));
-    let (first, [second]) = (server.frame(), frames(&mut server));
-    holder.append(&first, true);
-    holder.append(&second, true);
-    assert_eq!(holder.acks(), [(0, 4, true)]);
+    let (mut owner, mut node) = (owner(4), TestHost::at(1));
+    (1..=3).for_each(|stamp| owner.write(stamp));
+    let (first, [second]) = (owner.frame(), frames(&mut owner));
+    node.append(&first, true);
+    node.append(&second, true);
+    assert_eq!(node.acks(), [(0, 4, true)]);
     assert_eq!(
-        holder.records.store().record(&record(10).key),
+        node.records.store().record(&record(10).key),
         Some(record(10))
     );
     assert_eq!(
-        server.ack(Span {
+        owner.ack(Span {
             count: 4,
             ..read(&first).span
         }),
@@ -171,14 +172,14 @@ fn a_turn_sends_one_frame_and_a_commit_one_acknowledgement() {
 
 #[test]
 fn a_peer_without_streams_gets_a_store_for_each_write() {
-    let mut server = server(0);
-    server.write(1);
-    let [(_, round, Ask::Store { number, .. })] = server.asked()[..] else {
+    let mut owner = owner(0);
+    owner.write(1);
+    let [(_, round, Ask::Store { number, .. })] = owner.asked()[..] else {
         panic!("one Store")
     };
-    server.hear(round, Reply::Stored { number });
+    owner.hear(round, Reply::Stored { number });
     assert_eq!(
-        server.outputs(),
+        owner.outputs(),
         [ReplicaOutput::Stored {
             lsn: Lsn(1),
             hosts: 2
@@ -189,168 +190,167 @@ fn a_peer_without_streams_gets_a_store_for_each_write() {
 #[test]
 fn after_a_refusal_from_outside_the_group_a_write_needs_its_whole_quorum() {
     for is_stored in [true, false] {
-        let mut server = server(1);
-        server
+        let mut owner = owner(1);
+        owner
             .replica
-            .begin_marks(1, false, &mut server.records, server.now);
-        let [frame] = frames(&mut server);
-        let (lsn, host) = (server.records.appended(), server.others[1].clone());
-        server.hear(NO_ROUND, Reply::Follows { host });
-        assert!(!server.replica.is_serving(server.slot));
+            .begin_marks(1, false, &mut owner.records, owner.now);
+        let [frame] = frames(&mut owner);
+        let (lsn, host) = (owner.records.appended(), owner.others[1].clone());
+        owner.hear(NO_ROUND, Reply::Follows { host });
+        assert!(!owner.replica.is_serving(owner.slot));
         if is_stored {
-            assert_eq!(server.ack(read(&frame).span), [(lsn.0, 2)]);
+            assert_eq!(owner.ack(read(&frame).span), [(lsn.0, 2)]);
         } else {
-            server
+            owner
                 .replica
-                .handle_unreachable(&server.others[0], &mut server.records, server.now);
-            assert!(server.outputs().contains(&ReplicaOutput::Unknown { lsn }));
+                .handle_unreachable(&owner.others[0], &mut owner.records, owner.now);
+            assert!(owner.outputs().contains(&ReplicaOutput::Unknown { lsn }));
         }
     }
 }
 
 #[test]
-fn a_write_goes_on_without_a_holder_that_makes_no_progress() {
-    let mut server = server(1);
-    server.write(1);
-    let (start, timeout) = (server.now.mono, server.replica.host.config.reach_timeout);
+fn a_write_goes_on_without_a_replica_that_makes_no_progress() {
+    let mut owner = owner(1);
+    owner.write(1);
+    let (start, timeout) = (owner.now.mono, owner.replica.host.config.reach_timeout);
     for (timeouts, is_answered) in [(3, false), (5, true)] {
-        while server.wait(start + timeout * timeouts) {}
-        assert_eq!(server.replica.is_quiet(), is_answered);
+        while owner.wait(start + timeout * timeouts) {}
+        assert_eq!(owner.replica.is_quiet(), is_answered);
     }
 }
 
 #[test]
 fn an_acknowledgement_does_not_cover_a_lost_frame() {
-    let (mut server, mut holder) = (server(1), Holder::at(1));
-    let [first, _lost, third] = frames(&mut server);
-    holder.append(&first, true);
-    holder.append(&third, true);
-    assert_eq!(holder.acks(), [(0, 1, true), (2, 1, true)]);
-    assert_eq!(server.ack(read(&first).span), [(1, 2)]);
-    assert_eq!(server.ack(read(&third).span), [(2, 1), (3, 1)]);
-    assert_eq!(server.replica.report(&server.records).lacking, 1);
+    let (mut owner, mut node) = (owner(1), TestHost::at(1));
+    let [first, _lost, third] = frames(&mut owner);
+    node.append(&first, true);
+    node.append(&third, true);
+    assert_eq!(node.acks(), [(0, 1, true), (2, 1, true)]);
+    assert_eq!(owner.ack(read(&first).span), [(1, 2)]);
+    assert_eq!(owner.ack(read(&third).span), [(2, 1), (3, 1)]);
+    assert_eq!(owner.replica.report(&owner.records).lacking, 1);
 }
 
 #[test]
 fn an_acknowledgement_stops_at_a_refusal() {
-    let (mut holder, [first, second]) = (Holder::at(1), frames(&mut server(1)));
-    holder.append(&first, true);
-    holder.replica.retire(false, &holder.records, holder.now);
-    holder.append(&second, true);
-    assert_eq!(holder.acks(), [(0, 1, true), (1, 1, false)]);
+    let (mut node, [first, second]) = (TestHost::at(1), frames(&mut owner(1)));
+    node.append(&first, true);
+    node.replica.retire(false, &node.records, node.now);
+    node.append(&second, true);
+    assert_eq!(node.acks(), [(0, 1, true), (1, 1, false)]);
 }
 
 #[test]
 fn the_acknowledgement_of_a_dropped_write_does_not_count_for_the_next_with_its_lsn() {
-    let mut server = server(1);
-    server
+    let mut owner = owner(1);
+    owner
         .replica
-        .write(server.slot, &record(1), Lsn(1), &server.records, server.now);
-    let dropped = server.frame();
-    server
+        .write(owner.slot, &record(1), Lsn(1), &owner.records, owner.now);
+    let dropped = owner.frame();
+    owner
         .replica
-        .handle_dropped(Lsn(1), &mut server.records, server.now);
-    let [next] = frames(&mut server);
-    assert_eq!(server.ack(read(&dropped).span), []);
-    assert_eq!(server.ack(read(&next).span), [(1, 2)]);
+        .handle_dropped(Lsn(1), &mut owner.records, owner.now);
+    let [next] = frames(&mut owner);
+    assert_eq!(owner.ack(read(&dropped).span), []);
+    assert_eq!(owner.ack(read(&next).span), [(1, 2)]);
 }
 
 #[test]
-fn a_holder_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
-    let mut server = server(1);
-    let [old] = frames(&mut server);
-    let (slot, holder, now) = (server.slot, server.others[0].clone(), server.now);
-    server
+fn a_replica_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
+    let mut owner = owner(1);
+    let [old] = frames(&mut owner);
+    let (slot, node, now) = (owner.slot, owner.others[0].clone(), owner.now);
+    owner
         .replica
-        .handle_unreachable(&holder, &mut server.records, now);
-    server
+        .handle_unreachable(&node, &mut owner.records, now);
+    owner
         .replica
-        .write(slot, &record(20), Lsn(2), &server.records, now);
-    server.outputs();
-    server.replica.handle_streams(&holder, 1);
-    assert_eq!(server.ack(read(&old).span), []);
-    Copies::apply(&mut server.records, &record(20), slot, now).expect("room");
-    server.write(21);
-    let new = server.frame();
-    server.ack(read(&old).span);
+        .write(slot, &record(20), Lsn(2), &owner.records, now);
+    owner.outputs();
+    owner.replica.handle_streams(&node, 1);
+    assert_eq!(owner.ack(read(&old).span), []);
+    Copies::apply(&mut owner.records, &record(20), slot, now).expect("room");
+    owner.write(21);
+    let new = owner.frame();
+    owner.ack(read(&old).span);
     assert!(
-        server
+        owner
             .replica
             .host
             .outbox
             .senders
-            .is_lagging(&holder, u64::MAX),
+            .is_lagging(&node, u64::MAX),
         "the old link's answer has counted"
     );
     assert_eq!(
-        server.ack(read(&new).span),
+        owner.ack(read(&new).span),
         [],
-        "the holder lacks the write before"
+        "the node lacks the write before"
     );
     assert!(
-        !server
+        !owner
             .replica
             .host
             .outbox
             .senders
-            .is_lagging(&holder, u64::MAX)
+            .is_lagging(&node, u64::MAX)
     );
 }
 
 #[test]
-fn a_stale_record_waits_for_the_disk_and_is_refused_with_the_one_that_beat_it() {
+fn a_superseded_record_is_acknowledged_only_when_the_newer_one_is_durable() {
     for is_kept in [true, false] {
-        let (mut holder, [stale, newer]) = (Holder::at(1), frames(&mut server(1)));
-        holder.replica.slots.get_mut(holder.slot).follower.enliven();
-        holder.append(&newer, false);
-        holder.append(&stale, false);
-        assert_eq!(holder.acks(), []);
-        let Holder {
+        let (mut node, [stale, newer]) = (TestHost::at(1), frames(&mut owner(1)));
+        node.replica.slots.get_mut(node.slot).follower.mark_live();
+        node.append(&newer, false);
+        node.append(&stale, false);
+        assert_eq!(node.acks(), []);
+        let TestHost {
             replica,
             records,
             slot,
             now,
             ..
-        } = &mut holder;
+        } = &mut node;
         if is_kept {
             Copies::apply(records, &record(99), *slot, *now).expect("room");
             replica.handle_committed(records, *now);
         } else {
             replica.handle_dropped(records.committed().next(), records, *now);
         }
-        assert_eq!(holder.acks(), [(1, 1, is_kept), (0, 1, is_kept)]);
-        assert_eq!(holder.replica.slots.get_mut(holder.slot).is_live(), is_kept);
+        assert_eq!(node.acks(), [(1, 1, is_kept), (0, 1, is_kept)]);
+        assert_eq!(node.replica.slots.get_mut(node.slot).is_live(), is_kept);
     }
 }
 
 #[test]
 fn a_streamed_record_voids_a_late_release() {
     for is_written in [true, false] {
-        let (mut holder, [first, second]) = (Holder::at(1), frames(&mut server(1)));
-        holder.append(&first, true);
-        let (_, round) = holder.pass(Duration::from_millis(1_100)).remove(0);
+        let (mut node, [first, second]) = (TestHost::at(1), frames(&mut owner(1)));
+        node.append(&first, true);
+        let (_, round) = node.pass(Duration::from_millis(1_100)).remove(0);
         if is_written {
-            holder.append(&second, true);
+            node.append(&second, true);
         }
-        holder.hear(round, Reply::Release);
+        node.hear(round, Reply::Release);
         assert_eq!(
-            holder
-                .outputs()
-                .contains(&ReplicaOutput::Drop { slot: holder.slot }),
+            node.outputs()
+                .contains(&ReplicaOutput::Drop { slot: node.slot }),
             !is_written
         );
     }
 }
 
 #[test]
-fn neither_a_comparison_nor_a_verdict_overtakes_a_write() {
+fn no_other_message_overtakes_a_write() {
     use ReplicaOutput as Out;
-    let mut server = server(1);
-    server.write(1);
-    server.replica.compare_all(server.now);
-    server.wait(server.now.mono);
-    server.write(2);
-    server.ask(
+    let mut owner = owner(1);
+    owner.write(1);
+    owner.replica.compare_all(owner.now);
+    owner.wait(owner.now.mono);
+    owner.write(2);
+    owner.ask(
         1,
         Ask::Spare {
             digest: 0,
@@ -358,7 +358,7 @@ fn neither_a_comparison_nor_a_verdict_overtakes_a_write() {
             is_gone: false,
         },
     );
-    let outputs = server.outputs();
+    let outputs = owner.outputs();
     assert!(
         matches!(
             outputs[..],
@@ -379,15 +379,15 @@ fn neither_a_comparison_nor_a_verdict_overtakes_a_write() {
 
 #[test]
 fn a_stream_has_the_writes_and_no_other_records_of_the_log() {
-    let mut server = server(1);
-    server.write(1);
+    let mut owner = owner(1);
+    owner.write(1);
     let copy = Record {
         key: Key::from_name("other"),
         ..record(2)
     };
-    server.records.apply(&copy, None, server.now).expect("room");
-    server.write(3);
-    let frame = server.frame();
+    owner.records.apply(&copy, None, owner.now).expect("room");
+    owner.write(3);
+    let frame = owner.frame();
     assert_eq!(
         Vec::from_iter(read(&frame).records().map(|it| it.entry.version.stamp)),
         [1, 3]
@@ -395,19 +395,19 @@ fn a_stream_has_the_writes_and_no_other_records_of_the_log() {
 }
 
 #[test]
-fn a_silent_holder_is_given_up_although_no_write_waits_for_it() {
-    let mut server = server(1);
-    server.replica.host.config.write_quorum = 1;
-    frames::<3>(&mut server);
-    let end = server.now.mono + server.replica.host.patience() + LOOK_PAUSE * 2;
-    while server.wait(end) {}
-    assert_eq!(server.replica.report(&server.records).lacking, 1);
-    assert_eq!(server.replica.host.outbox.senders.waiting().count(), 0);
+fn a_silent_replica_is_given_up_although_no_write_waits_for_it() {
+    let mut owner = owner(1);
+    owner.replica.host.config.write_quorum = 1;
+    frames::<3>(&mut owner);
+    let end = owner.now.mono + owner.replica.host.timeout() + TIMER_PAUSE * 2;
+    while owner.wait(end) {}
+    assert_eq!(owner.replica.report(&owner.records).lacking, 1);
+    assert_eq!(owner.replica.host.outbox.senders.waiting().count(), 0);
 }
 
 #[test]
-fn a_frame_with_bytes_too_few_or_too_many_is_malformed() {
-    let [frame] = frames(&mut server(1));
+fn a_truncated_or_overlong_frame_is_malformed() {
+    let [frame] = frames(&mut owner(1));
     let body = &frame[proto::frame::HEADER_BYTES..];
     let is_valid = |body: &[u8]| codec::decode(&params(), codec::kind::APPEND, body).is_ok();
     assert!(is_valid(body) && !is_valid(&[body, body].concat()));
@@ -415,38 +415,36 @@ fn a_frame_with_bytes_too_few_or_too_many_is_malformed() {
 }
 
 #[test]
-fn records_that_a_full_mailbox_drops_are_refused_in_their_turn_and_end_the_live_copy() {
-    let (mut holder, [first, missed]) = (Holder::at(1), frames(&mut server(1)));
+fn dropped_records_are_refused_in_order_and_the_copy_is_no_longer_live() {
+    let (mut node, [first, missed]) = (TestHost::at(1), frames(&mut owner(1)));
     let (slot, to) = (
-        holder.slot,
+        node.slot,
         ReplyTo {
             core: 0,
             link: 0,
             request: RequestId(0),
         },
     );
-    holder.replica.slots.get_mut(slot).follower.enliven();
-    holder.append(&first, false);
-    holder.replica.handle_missed(
+    node.replica.slots.get_mut(slot).follower.mark_live();
+    node.append(&first, false);
+    node.replica.handle_missed(
         to,
         read(&missed).span,
         vec![slot],
-        &Unsynced(&mut holder.records),
+        &Unsynced(&mut node.records),
     );
-    assert!(holder.acks().is_empty() && !holder.replica.slots.get_mut(slot).is_live());
-    Copies::apply(&mut holder.records, &record(99), slot, holder.now).expect("room");
-    holder
-        .replica
-        .handle_committed(&mut holder.records, holder.now);
-    assert_eq!(holder.acks(), [(0, 1, true), (1, 1, false)]);
+    assert!(node.acks().is_empty() && !node.replica.slots.get_mut(slot).is_live());
+    Copies::apply(&mut node.records, &record(99), slot, node.now).expect("room");
+    node.replica.handle_committed(&mut node.records, node.now);
+    assert_eq!(node.acks(), [(0, 1, true), (1, 1, false)]);
 }
 
 #[test]
 fn a_claim_of_another_host_ends_the_admission_of_a_stream() {
-    let (mut holder, [first, second]) = (Holder::new(), frames(&mut server(1)));
-    holder.others.reverse();
-    holder.append(&first, true);
-    holder.ask(
+    let (mut node, [first, second]) = (TestHost::new(), frames(&mut owner(1)));
+    node.others.reverse();
+    node.append(&first, true);
+    node.ask(
         1,
         Ask::Claim {
             member: 0,
@@ -454,24 +452,24 @@ fn a_claim_of_another_host_ends_the_admission_of_a_stream() {
             at_ms: 0,
         },
     );
-    holder.append(&second, true);
-    assert_eq!(holder.acks(), [(0, 1, true), (1, 1, false)]);
+    node.append(&second, true);
+    assert_eq!(node.acks(), [(0, 1, true), (1, 1, false)]);
 }
 
 #[test]
-fn a_holder_that_misses_a_write_before_the_sweep_is_not_in_sync() {
-    let mut server = server(1);
-    let holder = server.others[0].clone();
-    assert!(server.replica.is_in_sync(server.slot, &holder));
+fn a_replica_that_misses_a_write_before_the_sweep_is_not_in_sync() {
+    let mut owner = owner(1);
+    let node = owner.others[0].clone();
+    assert!(owner.replica.is_in_sync(owner.slot, &node));
     let own = OwnMember {
-        successors: server.peers[1..].to_vec(),
-        ..server.replica.places().view().own[0].clone()
+        successors: owner.peers[1..].to_vec(),
+        ..owner.replica.places().view().own[0].clone()
     };
-    let view = Arc::new(RoutingView::new(2, vec![own], server.peers[1..].to_vec()));
-    let host = &mut server.replica.host;
-    host.placement.set_view(&view, server.now.mono);
+    let view = Arc::new(RoutingView::new(2, vec![own], owner.peers[1..].to_vec()));
+    let host = &mut owner.replica.host;
+    host.placement.set_view(&view, owner.now.mono);
     host.reach.void_routes();
-    server.write(1);
-    server.see(server.peers.clone());
-    assert!(!server.replica.is_in_sync(server.slot, &holder));
+    owner.write(1);
+    owner.see(owner.peers.clone());
+    assert!(!owner.replica.is_in_sync(owner.slot, &node));
 }
