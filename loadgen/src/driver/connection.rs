@@ -40,14 +40,14 @@ pub(crate) enum Status {
     Retired,
 }
 
-pub(crate) struct Connection<D: Dialect> {
+pub(crate) struct Connection {
     /// The number of the target in the plan.
     pub(crate) number: usize,
     target: Target,
     /// The target has lost all its slots: it gets no requests and is not dialled.
     pub(crate) is_spare: Cell<bool>,
     status: Cell<Status>,
-    wire: RefCell<Option<Wire<D>>>,
+    wire: RefCell<Option<Wire>>,
     stream: RefCell<Option<Rc<Socket>>>,
     to_write: Signal,
     /// The writer ends once everything is written.
@@ -65,13 +65,13 @@ pub(crate) struct Connection<D: Dialect> {
 }
 
 /// State that exists only while the socket is open.
-struct Wire<D> {
-    dialect: D,
+struct Wire {
+    dialect: Box<dyn Dialect>,
     window: Window,
     out: Vec<u8>,
 }
 
-impl<D: Dialect> Connection<D> {
+impl Connection {
     pub(crate) fn new(number: usize, target: Target, now_ns: u64) -> Self {
         Self {
             number,
@@ -128,7 +128,7 @@ impl<D: Dialect> Connection<D> {
     }
 
     /// Keeps the connection open, reconnecting if needed, until the lane closes or it is retired.
-    pub(crate) async fn keep(self: Rc<Self>, lane: Rc<Lane<D>>) {
+    pub(crate) async fn keep(self: Rc<Self>, lane: Rc<Lane>) {
         let mut backoff = BACKOFF_MIN;
         while !lane.closing.get() {
             if self.is_spare.get() {
@@ -164,7 +164,7 @@ impl<D: Dialect> Connection<D> {
         }
     }
 
-    fn record_fault(&self, lane: &Lane<D>, fault: &Fault, was_up: bool) {
+    fn record_fault(&self, lane: &Lane, fault: &Fault, was_up: bool) {
         let mut recorder = lane.recorder.borrow_mut();
         let is_dial = !was_up && !matches!(fault, Fault::Violation(_));
         if is_dial && self.is_ended(lane) {
@@ -184,7 +184,7 @@ impl<D: Dialect> Connection<D> {
     /// Notes that the target is out of reach, unless one of its connections `works`.
     fn begin_outage(
         &self,
-        lane: &Lane<D>,
+        lane: &Lane,
         since_ns: u64,
         fault: &Fault,
         works: impl Fn(&Self) -> bool,
@@ -207,14 +207,14 @@ impl<D: Dialect> Connection<D> {
     }
 
     /// Whether a run with churn has ended the target itself.
-    fn is_ended(&self, lane: &Lane<D>) -> bool {
+    fn is_ended(&self, lane: &Lane) -> bool {
         let owners = lane.plan.owners.as_ref();
         owners.is_some_and(|owners| owners.is_away(self.number))
     }
 
     /// Sends as many requests as the window has room for. Called whenever there may be room or
     /// work.
-    pub(crate) fn fill(&self, lane: &Lane<D>, now_ns: u64) {
+    pub(crate) fn fill(&self, lane: &Lane, now_ns: u64) {
         if self.is_spare.get() {
             return self.down_since_ns.set(Some(now_ns));
         }
@@ -240,7 +240,7 @@ impl<D: Dialect> Connection<D> {
     }
 
     /// At the end of a closed loop: counts the requests that have waited for this connection.
-    pub(crate) fn strand(&self, lane: &Lane<D>, now_ns: u64) {
+    pub(crate) fn strand(&self, lane: &Lane, now_ns: u64) {
         let is_unused = self.is_spare.get() || self.status() == Status::Retired;
         let Some(since_ns) = self.down_since_ns.get().filter(|_| !is_unused) else {
             return;
@@ -255,14 +255,14 @@ impl<D: Dialect> Connection<D> {
     }
 
     pub(crate) fn has_room(&self, depth: usize) -> bool {
-        let has_room = |wire: &Wire<D>| wire.window.live() < depth;
+        let has_room = |wire: &Wire| wire.window.live() < depth;
         self.status.get() == Status::Up && self.wire.borrow().as_ref().is_some_and(has_room)
     }
 
     /// Times out old requests. Returns the successor of the connection, if it is retired: when the
     /// target sends nothing for another deadline after the first timeout, or owes an answer for too
     /// long.
-    pub(crate) fn sweep(&self, lane: &Lane<D>, now_ns: u64) -> Option<Self> {
+    pub(crate) fn sweep(&self, lane: &Lane, now_ns: u64) -> Option<Self> {
         let deadline_ns = lane.plan.deadline.as_nanos() as u64;
         let mut oldest_ns = None;
         if let Some(wire) = self.wire.borrow_mut().as_mut() {
@@ -302,7 +302,7 @@ impl<D: Dialect> Connection<D> {
         None
     }
 
-    fn retire(&self, lane: &Lane<D>, now_ns: u64) -> Self {
+    fn retire(&self, lane: &Lane, now_ns: u64) -> Self {
         self.status.set(Status::Retired);
         lane.recorder.borrow_mut().counts().reconnects += 1;
         let connections = lane.connections.borrow();
@@ -334,8 +334,8 @@ impl<D: Dialect> Connection<D> {
         }
     }
 
-    async fn live(self: Rc<Self>, lane: &Rc<Lane<D>>, stream: Rc<Socket>) -> Fault {
-        let dialect = match D::open(&lane.setup, &self.target) {
+    async fn live(self: Rc<Self>, lane: &Rc<Lane>, stream: Rc<Socket>) -> Fault {
+        let dialect = match lane.setup.open(&self.target) {
             Ok(dialect) => dialect,
             Err(fault) => return fault,
         };
@@ -379,7 +379,7 @@ impl<D: Dialect> Connection<D> {
         fault
     }
 
-    async fn read(&self, lane: &Lane<D>, stream: &Socket) -> Fault {
+    async fn read(&self, lane: &Lane, stream: &Socket) -> Fault {
         let (mut buffer, mut filled) = (vec![0; READ_BYTES], 0);
         loop {
             if filled == buffer.len() {
@@ -404,7 +404,7 @@ impl<D: Dialect> Connection<D> {
     }
 
     /// Handles received bytes: settles every complete answer, then refills the window.
-    fn took(&self, lane: &Lane<D>, bytes: &[u8], now_ns: u64) -> Result<usize, Fault> {
+    fn took(&self, lane: &Lane, bytes: &[u8], now_ns: u64) -> Result<usize, Fault> {
         lane.activity.set(lane.activity.get() + 1);
         if !bytes.is_empty() {
             self.silent_since_ns.set(None);
@@ -416,7 +416,7 @@ impl<D: Dialect> Connection<D> {
                 return Err(Fault::Closed);
             };
             let window = &mut wire.window;
-            let used = wire.dialect.receive(bytes, |answer| {
+            let used = wire.dialect.receive(bytes, &mut |answer| {
                 self.is_failing.set(false);
                 self.is_second_try.set(false);
                 self.answered_ns.set(now_ns);
@@ -442,7 +442,7 @@ impl<D: Dialect> Connection<D> {
         Ok(used)
     }
 
-    async fn write(self: Rc<Self>, lane: Rc<Lane<D>>, stream: Rc<Socket>) {
+    async fn write(self: Rc<Self>, lane: Rc<Lane>, stream: Rc<Socket>) {
         let mut batch = Vec::new();
         loop {
             self.to_write.wait().await;
@@ -464,7 +464,7 @@ impl<D: Dialect> Connection<D> {
     }
 
     /// Moves the queued bytes to `batch`. The requests in them count as sent from now on.
-    fn next_batch(&self, lane: &Lane<D>, batch: &mut Vec<u8>) -> bool {
+    fn next_batch(&self, lane: &Lane, batch: &mut Vec<u8>) -> bool {
         let mut wire = self.wire.borrow_mut();
         let Some(wire) = wire.as_mut() else {
             return false;
@@ -482,8 +482,8 @@ impl<D: Dialect> Connection<D> {
     }
 }
 
-impl<D: Dialect> Wire<D> {
-    fn ask(&mut self, lane: &Lane<D>, due: &Due, is_held: bool) {
+impl Wire {
+    fn ask(&mut self, lane: &Lane, due: &Due, is_held: bool) {
         let mut pending = Pending::new(due.request, due.intended_ns, due.measured);
         pending.is_repeat = due.is_repeat;
         pending.is_asking = due.is_asking;

@@ -12,12 +12,11 @@ use std::time::Duration;
 use crate::driver::alarm::Alarm;
 use crate::driver::lane::Lane;
 use crate::driver::source::Arrival;
-use crate::protocol::dialect::Dialect;
 use crate::workload::schedule::Schedule;
 
 /// Follows the schedule from `start_ns` to `end_ns`, or until the lane halts.
-pub(crate) async fn dispatch<D: Dialect>(
-    lane: Rc<Lane<D>>,
+pub(crate) async fn dispatch(
+    lane: Rc<Lane>,
     mut schedule: Schedule,
     start_ns: u64,
     end_ns: u64,
@@ -56,7 +55,7 @@ fn next_of(schedule: &mut Schedule) -> u64 {
     schedule.next().expect("a schedule is endless")
 }
 
-fn arrive<D: Dialect>(lane: &Lane<D>, due_ns: u64, now_ns: u64) -> Option<Arrival> {
+fn arrive(lane: &Lane, due_ns: u64, now_ns: u64) -> Option<Arrival> {
     let arrival = lane.source.borrow_mut().arrive(due_ns, now_ns)?;
     let mut recorder = lane.recorder.borrow_mut();
     recorder.counts().intended += u64::from(arrival.due.measured);
@@ -68,7 +67,7 @@ fn arrive<D: Dialect>(lane: &Lane<D>, due_ns: u64, now_ns: u64) -> Option<Arriva
 
 /// Gives the backlog to the next connection that has room, only to this target if one is given. If
 /// none has room, the backlog stays.
-fn hand_over<D: Dialect>(lane: &Lane<D>, turn: &mut usize, target: Option<usize>, now_ns: u64) {
+fn hand_over(lane: &Lane, turn: &mut usize, target: Option<usize>, now_ns: u64) {
     let depth = lane.source.borrow().depth();
     if lane.full.get() {
         return;
@@ -93,7 +92,7 @@ struct Wait {
 }
 
 impl Wait {
-    async fn until<D: Dialect>(&mut self, lane: &Lane<D>, due_ns: u64) -> io::Result<()> {
+    async fn until(&mut self, lane: &Lane, due_ns: u64) -> io::Result<()> {
         let left_ns = due_ns.saturating_sub(lane.clock.now_ns());
         if left_ns > self.spin_ns {
             // Sleep in slices, so that a halted lane is noticed.

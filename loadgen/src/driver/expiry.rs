@@ -11,37 +11,28 @@ use std::time::Duration;
 use super::survey;
 use crate::console::say;
 use crate::plan::{Plan, Protocol, Target};
-use crate::protocol::dialect::{Body, Dialect, Fault};
+use crate::protocol;
+use crate::protocol::dialect::{Body, Fault, Setup};
 use crate::protocol::homes::Call;
-use crate::protocol::memcached::Memcached;
-use crate::protocol::native::Native;
-use crate::protocol::resp::Resp;
-use crate::protocol::tls::Tls;
 use crate::workload::dataset::Dataset;
 
 /// Warns if some keys stay. That does not change the result of the run.
 pub(crate) fn expire_keys(plan: &Plan, data: &Arc<Dataset>) {
-    if plan.keeps_keys || data.written_keys().next().is_none() {
+    // Values of the DHT API always have a lifetime.
+    let is_lasting =
+        data.lasting && !matches!(plan.protocol, Protocol::Dht | Protocol::Echo { .. });
+    if plan.keeps_keys || !is_lasting || data.written_keys().next().is_none() {
         return;
     }
-    let expired = match plan.protocol {
-        // Values of the DHT API always have a lifetime.
-        Protocol::Dht | Protocol::Echo { .. } => return,
-        _ if !data.lasting => return,
-        Protocol::Native { .. } => expire::<Native>(plan, data),
-        Protocol::Resp if plan.tls_ca.is_some() => expire::<Tls<Resp>>(plan, data),
-        Protocol::Resp => expire::<Resp>(plan, data),
-        Protocol::Memcached => expire::<Memcached>(plan, data),
-    };
-    if let Err(why) = expired {
+    if let Err(why) = expire(plan, data) {
         say(why);
     }
 }
 
-fn expire<D: Dialect>(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
-    let setup = &D::prepare(plan, data).map_err(|error| error.0)?;
+fn expire(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
+    let setup = &*protocol::prepare(plan, data).map_err(|error| error.0)?;
     // Slots may have moved during the run. The flag keeps the survey from waiting for an agreement.
-    let survey = || survey::spread::<D>(plan, setup, &AtomicBool::new(true)).ok();
+    let survey = || survey::spread(plan, setup, &AtomicBool::new(true)).ok();
     let spread = plan.is_direct.then(survey).flatten();
     let plan = spread.as_ref().unwrap_or(plan);
     let mut left = Vec::from_iter(data.written_keys());
@@ -60,7 +51,7 @@ fn expire<D: Dialect>(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
             let mut keys;
             (keys, left) = left.into_iter().partition::<Vec<_>, _>(is_here);
             if !keys.is_empty()
-                && let Err(fault) = send::<D>(setup, target, plan, &mut keys)
+                && let Err(fault) = send(setup, target, plan, &mut keys)
             {
                 why = format!("{}: {fault}", target.name);
             }
@@ -78,17 +69,12 @@ fn expire<D: Dialect>(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
 }
 
 /// Removes from `keys` those for which the target has confirmed the lifetime.
-fn send<D: Dialect>(
-    setup: &D::Setup,
-    target: &Target,
-    plan: &Plan,
-    keys: &mut Vec<u64>,
-) -> Result<(), Fault> {
+fn send(setup: &dyn Setup, target: &Target, plan: &Plan, keys: &mut Vec<u64>) -> Result<(), Fault> {
     let ttl_s = if plan.is_incr { 0 } else { LIFETIME_S };
     let mut call = Call::dial_within(target, plan.deadline.max(TIMEOUT_MIN))?;
-    let (mut dialect, mut input) = (D::open(setup, target)?, Vec::new());
+    let (mut dialect, mut input) = (setup.open(target)?, Vec::new());
     while !dialect.is_ready() {
-        call.converse(&mut dialect, Vec::new(), &mut input, |_| Ok(()))?;
+        call.converse(&mut *dialect, Vec::new(), &mut input, &mut |_| Ok(()))?;
     }
     let (mut end, mut refusal) = (keys.len(), None);
     while end > 0 {
@@ -99,7 +85,7 @@ fn send<D: Dialect>(
         let (mut answers, mut refused) = (0, Vec::new());
         while answers < end - start {
             let out = std::mem::take(&mut out);
-            call.converse(&mut dialect, out, &mut input, |answer| {
+            call.converse(&mut *dialect, out, &mut input, &mut |answer| {
                 if let Body::Failed(_, why) = answer.body {
                     let at = answer.id.map_or(answers, |id| id as usize);
                     refused.extend(keys[start..end].get(at).copied());
@@ -112,7 +98,7 @@ fn send<D: Dialect>(
         keys.splice(start..end, refused);
         end = start;
     }
-    call.end(&mut dialect);
+    call.end(&mut *dialect);
     refusal.map_or(Ok(()), Err)
 }
 

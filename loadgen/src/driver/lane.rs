@@ -17,7 +17,7 @@ use crate::driver::slot_map::Tracker;
 use crate::driver::source::{Due, Source};
 use crate::driver::window::{Match, Pending, Window};
 use crate::plan::Plan;
-use crate::protocol::dialect::{Answer, Body, Dialect, Fault};
+use crate::protocol::dialect::{Answer, Body, Fault, Setup};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::resp::redirection;
 use crate::workload::dataset::Dataset;
@@ -41,9 +41,9 @@ impl Clock {
     }
 }
 
-pub(crate) struct Lane<D: Dialect> {
+pub(crate) struct Lane {
     pub(crate) plan: Arc<Plan>,
-    pub(crate) setup: D::Setup,
+    pub(crate) setup: Arc<dyn Setup>,
     pub(crate) io_driver: IoDriver,
     pub(crate) clock: Clock,
     pub(crate) tracker: Option<Tracker>,
@@ -51,7 +51,7 @@ pub(crate) struct Lane<D: Dialect> {
     pub(crate) source: RefCell<Source>,
     pub(crate) recorder: RefCell<Recorder>,
     pub(crate) outages: RefCell<Outages>,
-    pub(crate) connections: RefCell<Vec<Rc<Connection<D>>>>,
+    pub(crate) connections: RefCell<Vec<Rc<Connection>>>,
     /// The run is over or was interrupted: start nothing new.
     pub(crate) halted: Cell<bool>,
     /// The thread is about to end: do not reopen connections.
@@ -69,7 +69,7 @@ pub(crate) struct Lane<D: Dialect> {
     pub(crate) spun_ns: Cell<u64>,
 }
 
-impl<D: Dialect> Lane<D> {
+impl Lane {
     pub(crate) fn fill_all(&self) {
         let now_ns = self.clock.now_ns();
         for connection in self.connections.borrow().iter() {

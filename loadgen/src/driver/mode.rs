@@ -1,7 +1,7 @@
 //! Asks the ring for its routing and mode before a run.
 
 use std::net::SocketAddr;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -10,28 +10,25 @@ use http_client::password::Bearer;
 use serde_json::Value;
 
 use crate::plan::Plan;
-use crate::protocol::dialect::{Dialect, SetupError};
+use crate::protocol::dialect::{Setup, SetupError};
 use crate::protocol::homes::Call;
 use crate::report::RingMode;
 
 /// The mode that the admin port of the plan tells, or else the first target that answers. It is
 /// `None` if no target tells it.
-pub(super) fn ask<D: Dialect>(
-    plan: &Plan,
-    setup: &D::Setup,
-) -> Result<Option<RingMode>, SetupError> {
+pub(super) fn ask(plan: &Plan, setup: &Arc<dyn Setup>) -> Result<Option<RingMode>, SetupError> {
     if let Some(admin) = plan.admin {
         return of_admin(admin).map_err(|error| SetupError(format!("--admin {admin}: {error}")));
     }
     let (tell, told) = mpsc::channel();
     let targets = Vec::from_iter(plan.targets.iter().take(TARGETS_MAX).cloned());
-    let setup = setup.clone();
+    let (tells_mode, setup) = (setup.tells_mode(), setup.clone());
     let ask = move || {
-        let ask = |target| D::mode(&setup, target, Call::dial(target).ok()?).ok();
+        let ask = |target| setup.mode(target, Call::dial(target).ok()?).ok();
         tell.send(targets.iter().find_map(ask).flatten())
     };
     // A silent target must not hold up the run, which reports such targets itself.
-    let is_asked = D::TELLS_MODE && thread::Builder::new().spawn(ask).is_ok();
+    let is_asked = tells_mode && thread::Builder::new().spawn(ask).is_ok();
     Ok(is_asked
         .then(|| told.recv_timeout(PATIENCE).ok()?)
         .flatten())

@@ -22,14 +22,9 @@ use crate::driver::slot_map::Tracker;
 use crate::driver::survey;
 use crate::driver::timeline::Timeline;
 use crate::driver::worker::{Finding, Report, Worker};
-use crate::plan::{Plan, Protocol};
-use crate::protocol::dht::Dht;
-use crate::protocol::dialect::{Dialect, SetupError};
-use crate::protocol::echo::Echo;
-use crate::protocol::memcached::Memcached;
-use crate::protocol::native::Native;
-use crate::protocol::resp::Resp;
-use crate::protocol::tls::Tls;
+use crate::plan::Plan;
+use crate::protocol;
+use crate::protocol::dialect::SetupError;
 use crate::report::RingMode;
 use crate::report::folder::write_page;
 use crate::report::hgrm;
@@ -113,29 +108,11 @@ pub(crate) fn run_on(
     interrupt: &Arc<AtomicBool>,
     begin: impl FnOnce(SystemTime),
 ) -> Result<Outcome, RunError> {
-    let plan = Arc::new(plan);
-    match &plan.protocol {
-        Protocol::Dht => run_with::<Dht>(&plan, data, interrupt, begin),
-        Protocol::Native { .. } => run_with::<Native>(&plan, data, interrupt, begin),
-        Protocol::Resp if plan.tls_ca.is_some() => {
-            run_with::<Tls<Resp>>(&plan, data, interrupt, begin)
-        }
-        Protocol::Resp => run_with::<Resp>(&plan, data, interrupt, begin),
-        Protocol::Memcached => run_with::<Memcached>(&plan, data, interrupt, begin),
-        Protocol::Echo { .. } => run_with::<Echo>(&plan, data, interrupt, begin),
-    }
-}
-
-fn run_with<D: Dialect>(
-    plan: &Arc<Plan>,
-    data: &Arc<Dataset>,
-    interrupt: &Arc<AtomicBool>,
-    begin: impl FnOnce(SystemTime),
-) -> Result<Outcome, RunError> {
+    let plan = &Arc::new(plan);
     open_files::reserve(plan)?;
-    let setup = D::prepare(plan, data)?;
+    let setup = protocol::prepare(plan, data)?;
     let plan = &match plan.is_direct {
-        true => Arc::new(survey::spread::<D>(plan, &setup, interrupt)?),
+        true => Arc::new(survey::spread(plan, &*setup, interrupt)?),
         false => plan.clone(),
     };
     // Create the folder now: an error should come before the run, not after it.
@@ -144,8 +121,8 @@ fn run_with<D: Dialect>(
         .as_deref()
         .map(|dir| make_dir(dir).map(|()| dir))
         .transpose()?;
-    let mode = mode::ask::<D>(plan, &setup)?;
-    let tracker = Tracker::start::<D>(plan, &setup).map_err(RunError::Runtime)?;
+    let mode = mode::ask(plan, &setup)?;
+    let tracker = Tracker::start(plan, &setup).map_err(RunError::Runtime)?;
     let clock = Clock::start();
     let mut progress = Progress::new(plan);
     let (to_intervals, intervals) = mpsc::channel();
@@ -158,6 +135,7 @@ fn run_with<D: Dialect>(
             thread,
             plan: plan.clone(),
             data: data.clone(),
+            setup: setup.clone(),
             clock,
             tracker: tracker.clone(),
             intervals: to_intervals.clone(),
@@ -166,12 +144,8 @@ fn run_with<D: Dialect>(
             interrupt: interrupt.clone(),
         };
         starts.push(start);
-        threads.push(spawn(
-            thread,
-            worker,
-            D::Setup::clone(&setup),
-            Worker::run::<D>,
-        )?);
+        let thread = std::thread::Builder::new().name(format!("loadgen-{thread}"));
+        threads.push(thread.spawn(|| worker.run()).map_err(RunError::Runtime)?);
     }
     drop((to_intervals, to_reports));
     let ready = await_ready(&reports, plan.threads, &mut progress);
@@ -196,18 +170,6 @@ fn run_with<D: Dialect>(
     }
     let findings: Vec<Finding> = findings.into_iter().flatten().collect();
     conclude((plan, mode), timeline?, &findings, started, out)
-}
-
-fn spawn<S: Send + 'static>(
-    thread: u32,
-    worker: Worker,
-    setup: S,
-    run: fn(Worker, S) -> Option<Finding>,
-) -> Result<JoinHandle<Option<Finding>>, RunError> {
-    std::thread::Builder::new()
-        .name(format!("loadgen-{thread}"))
-        .spawn(move || run(worker, setup))
-        .map_err(RunError::Runtime)
 }
 
 fn join(thread: JoinHandle<Option<Finding>>) -> Option<Finding> {

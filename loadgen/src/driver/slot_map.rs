@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::plan::homes::Homes;
 use crate::plan::{Plan, Target};
-use crate::protocol::dialect::Dialect;
+use crate::protocol::dialect::Setup;
 use crate::protocol::homes;
 
 #[derive(Clone, PartialEq)]
@@ -29,11 +29,11 @@ pub(crate) struct SlotMap {
 
 impl SlotMap {
     /// The map as `host` knows it; `None` if it does not answer or leaves a slot without a host.
-    fn renew<D: Dialect>(&self, setup: &D::Setup, host: &Target) -> Option<Self> {
+    fn renew(&self, setup: &dyn Setup, host: &Target) -> Option<Self> {
         let is_native = host.node.is_some();
         let mut targets = self.targets.clone();
         let mut served = vec![Vec::new(); targets.len()];
-        let mut hosts = homes::ask::<D>(setup, host).ok()?;
+        let mut hosts = homes::ask(setup, host).ok()?;
         // Equal answers must give new hosts equal numbers.
         hosts.sort_by(|a, b| a.0.cmp(&b.0));
         for (name, slots) in hosts {
@@ -62,13 +62,13 @@ impl SlotMap {
     }
 
     /// Asks the targets with these numbers at once, so that a silent one does not hold up the rest.
-    fn collect_votes<D: Dialect>(&self, setup: &D::Setup, voters: &[usize]) -> Vec<(usize, Self)> {
+    fn collect_votes(&self, setup: &Arc<dyn Setup>, voters: &[usize]) -> Vec<(usize, Self)> {
         let (cast, votes) = mpsc::channel();
         for &voter in voters {
             let (map, setup, cast) = (self.clone(), setup.clone(), cast.clone());
             // A thread that cannot start, or that is too late, is one vote less.
             let _ = thread::Builder::new().spawn(move || {
-                if let Some(map) = map.renew::<D>(&setup, &map.targets[voter]) {
+                if let Some(map) = map.renew(&*setup, &map.targets[voter]) {
                     let _ = cast.send((voter, map));
                 }
             });
@@ -89,7 +89,7 @@ pub(crate) struct Tracker {
 
 impl Tracker {
     /// `None` without a map, and for separate rings: no host knows the whole of their map.
-    pub(crate) fn start<D: Dialect>(plan: &Plan, setup: &D::Setup) -> io::Result<Option<Self>> {
+    pub(crate) fn start(plan: &Plan, setup: &Arc<dyn Setup>) -> io::Result<Option<Self>> {
         let Some(homes) = plan.homes.clone().filter(|homes| !homes.is_shared) else {
             return Ok(None);
         };
@@ -102,7 +102,7 @@ impl Tracker {
         let (doubts, doubted) = mpsc::sync_channel(1);
         let (importers, admitted) = mpsc::sync_channel(ADMISSIONS_MAX);
         let thread = thread::Builder::new().name("loadgen-slots".to_owned());
-        thread.spawn(move || track::<D>(&setup, &doubted, &admitted, &publish))?;
+        thread.spawn(move || track(&setup, &doubted, &admitted, &publish))?;
         Ok(Some(Self {
             doubts,
             importers,
@@ -130,8 +130,8 @@ impl Tracker {
     }
 }
 
-fn track<D: Dialect>(
-    setup: &D::Setup,
+fn track(
+    setup: &Arc<dyn Setup>,
     doubts: &Receiver<Option<String>>,
     admitted: &Receiver<String>,
     publish: &watch::Sender<SlotMap>,
@@ -151,7 +151,7 @@ fn track<D: Dialect>(
         let others = (turn..turn + hosts).map(|it| it % hosts);
         let others = others.filter(|it| Some(*it) != hint);
         let voters: Vec<_> = hint.into_iter().chain(others).take(VOTERS_MAX).collect();
-        let votes = map.collect_votes::<D>(setup, &voters);
+        let votes = map.collect_votes(setup, &voters);
         if let Some(elected) = elect(&votes, hint, &map.homes, &former)
             && elected.homes != map.homes
         {

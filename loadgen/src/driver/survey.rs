@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use crate::driver::run::RunError;
 use crate::plan::homes::{Homes, Served};
 use crate::plan::{Data, Plan, Target};
-use crate::protocol::dialect::Dialect;
+use crate::protocol;
+use crate::protocol::dialect::Setup;
 use crate::protocol::homes::ask;
-use crate::protocol::native::Native;
 use crate::workload::dataset::Dataset;
 
 /// The names of all nodes that serve slots in the ring of the plan's first target.
@@ -20,25 +20,25 @@ pub(crate) fn nodes(plan: &Plan) -> Result<Vec<String>, RunError> {
         keys: 1,
         ..plan.data.clone()
     };
-    let setup = Native::prepare(plan, &Arc::new(Dataset::new(&unused)))?;
+    let setup = protocol::prepare(plan, &Arc::new(Dataset::new(&unused)))?;
     // Any node of the ring will do, so the user need not know the name that it advertises.
     let entry = Target {
         node: None,
         ..plan.targets[0].clone()
     };
-    let hosts = ask::<Native>(&setup, &entry).map_err(RunError::Unreachable)?;
+    let hosts = ask(&*setup, &entry).map_err(RunError::Unreachable)?;
     Ok(hosts.into_iter().map(|(name, _)| name).collect())
 }
 
 /// Asks the targets of `plan` for all hosts of their rings, and makes these the targets.
-pub(crate) fn spread<D: Dialect>(
+pub(crate) fn spread(
     plan: &Plan,
-    setup: &D::Setup,
+    setup: &dyn Setup,
     interrupt: &AtomicBool,
 ) -> Result<Plan, RunError> {
     let began = Instant::now();
     let (targets, homes) = loop {
-        let found = survey::<D>(&plan.targets, setup).map_err(RunError::Unreachable)?;
+        let found = survey(&plan.targets, setup).map_err(RunError::Unreachable)?;
         if let Some(found) = found {
             break found;
         }
@@ -68,15 +68,12 @@ pub(crate) fn spread<D: Dialect>(
 
 /// All hosts of the rings of these targets, and their slots. `None` if the hosts do not agree about
 /// them.
-fn survey<D: Dialect>(
-    known: &[Target],
-    setup: &D::Setup,
-) -> Result<Option<(Vec<Target>, Homes)>, String> {
+fn survey(known: &[Target], setup: &dyn Setup) -> Result<Option<(Vec<Target>, Homes)>, String> {
     let mut hosts = BTreeMap::<String, Served>::new();
     // Each host is asked once, because it walks the whole ring for its answer.
     let mut answers = BTreeMap::new();
     for target in known {
-        let told = ask::<D>(setup, target)?;
+        let told = ask(setup, target)?;
         hosts.extend(told.iter().cloned());
         answers.insert(&target.name, told);
     }
@@ -85,7 +82,7 @@ fn survey<D: Dialect>(
     let targets: Vec<_> = targets.collect::<Result<_, _>>()?;
     for target in &targets {
         let answer = answers.remove(&target.name);
-        let told = answer.map_or_else(|| ask::<D>(setup, target), Ok)?;
+        let told = answer.map_or_else(|| ask(setup, target), Ok)?;
         if told
             .iter()
             .any(|(name, slots)| hosts.get(name) != Some(slots))

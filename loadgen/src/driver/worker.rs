@@ -25,7 +25,7 @@ use crate::driver::runtime::{IoDriver, Runtime};
 use crate::driver::slot_map::{SlotMap, Tracker};
 use crate::driver::source::{Due, Source, Span};
 use crate::plan::{Load, Plan};
-use crate::protocol::dialect::Dialect;
+use crate::protocol::dialect::Setup;
 use crate::report::Outage;
 use crate::workload::dataset::Dataset;
 use crate::workload::schedule::Schedule;
@@ -34,6 +34,7 @@ pub(crate) struct Worker {
     pub(crate) thread: u32,
     pub(crate) plan: Arc<Plan>,
     pub(crate) data: Arc<Dataset>,
+    pub(crate) setup: Arc<dyn Setup>,
     pub(crate) clock: Clock,
     pub(crate) tracker: Option<Tracker>,
     pub(crate) intervals: Sender<Box<Interval>>,
@@ -73,12 +74,12 @@ pub(crate) struct Finding {
 
 impl Worker {
     /// Runs all phases on the calling thread. Returns `None` if the run failed or was cancelled.
-    pub(crate) fn run<D: Dialect>(self, setup: D::Setup) -> Option<Finding> {
+    pub(crate) fn run(self) -> Option<Finding> {
         let reports = self.reports.clone();
         let result = Runtime::new()
             .map_err(RunError::Runtime)
             .and_then(|runtime| {
-                let lane = Rc::new(self.lane::<D>(setup, runtime.driver()));
+                let lane = Rc::new(self.lane(runtime.driver()));
                 let finding = runtime.block_on(self.phases(lane.clone()));
                 let lane = Rc::into_inner(lane).expect("every task has ended");
                 lane.recorder.into_inner().finish();
@@ -94,7 +95,7 @@ impl Worker {
         }
     }
 
-    fn lane<D: Dialect>(&self, setup: D::Setup, io_driver: IoDriver) -> Lane<D> {
+    fn lane(&self, io_driver: IoDriver) -> Lane {
         let is_open = matches!(self.plan.load, Load::Open { .. });
         let connections = self.plan.connections_of(self.thread);
         let connections = connections.map(|number| {
@@ -103,7 +104,7 @@ impl Worker {
         });
         Lane {
             plan: self.plan.clone(),
-            setup,
+            setup: self.setup.clone(),
             io_driver,
             clock: self.clock,
             tracker: self.tracker.clone(),
@@ -122,7 +123,7 @@ impl Worker {
         }
     }
 
-    async fn phases<D: Dialect>(self, lane: Rc<Lane<D>>) -> Result<Option<Finding>, RunError> {
+    async fn phases(self, lane: Rc<Lane>) -> Result<Option<Finding>, RunError> {
         let connections = lane.connections.borrow().clone();
         let mut tasks: Vec<JoinHandle<()>> = Vec::with_capacity(connections.len() + 1);
         for connection in &connections {
@@ -142,7 +143,7 @@ impl Worker {
         finding
     }
 
-    async fn take_part<D: Dialect>(self, lane: &Rc<Lane<D>>) -> Result<Option<Finding>, RunError> {
+    async fn take_part(self, lane: &Rc<Lane>) -> Result<Option<Finding>, RunError> {
         await_connections(lane).await?;
         if self.plan.preload {
             self.preload(lane).await?;
@@ -156,7 +157,7 @@ impl Worker {
         measure(lane, self.thread, start_ns).await.map(Some)
     }
 
-    async fn preload<D: Dialect>(&self, lane: &Lane<D>) -> Result<(), RunError> {
+    async fn preload(&self, lane: &Lane) -> Result<(), RunError> {
         let (keys, step) = (self.plan.data.keys, u64::from(self.plan.threads));
         let share = keys.saturating_sub(u64::from(self.thread)).div_ceil(step);
         lane.source
@@ -195,7 +196,7 @@ impl Worker {
 }
 
 /// Waits until every connection is up or has failed once. One open connection is enough to go on.
-async fn await_connections<D: Dialect>(lane: &Lane<D>) -> Result<(), RunError> {
+async fn await_connections(lane: &Lane) -> Result<(), RunError> {
     let connections = lane.connections.borrow().clone();
     let settled = || connections.iter().all(|c| c.status() != Status::Opening);
     let is_open = || connections.iter().any(|c| c.status() == Status::Up);
@@ -211,11 +212,7 @@ async fn await_connections<D: Dialect>(lane: &Lane<D>) -> Result<(), RunError> {
     ))
 }
 
-async fn measure<D: Dialect>(
-    lane: &Rc<Lane<D>>,
-    thread: u32,
-    start_ns: u64,
-) -> Result<Finding, RunError> {
+async fn measure(lane: &Rc<Lane>, thread: u32, start_ns: u64) -> Result<Finding, RunError> {
     let plan = &lane.plan;
     let begin_ns = start_ns + plan.warmup.as_nanos() as u64;
     let end_ns = plan
@@ -288,7 +285,7 @@ async fn measure<D: Dialect>(
 }
 
 /// Sends what the targets still take within `grace`, and waits a deadline for the last answers.
-async fn drain<D: Dialect>(lane: &Lane<D>, grace: Duration) {
+async fn drain(lane: &Lane, grace: Duration) {
     let unsent = |now_ns| move |due: &Due| lane.recorder.borrow_mut().unsent(due, now_ns);
     pause_until(grace, || lane.source.borrow().is_sent()).await;
     let now_ns = lane.clock.now_ns();
@@ -303,7 +300,7 @@ async fn drain<D: Dialect>(lane: &Lane<D>, grace: Duration) {
 
 /// Waits until the time is over or, with a limited number of requests, until none is left.
 /// A run that only its number of requests can end gives up when its targets stay away.
-async fn await_end<D: Dialect>(lane: &Lane<D>, end_ns: u64) -> Result<(), String> {
+async fn await_end(lane: &Lane, end_ns: u64) -> Result<(), String> {
     let patience = (lane.plan.deadline * 2).max(PATIENCE_MIN);
     // The nodes of a run with churn come back.
     let may_give_up = lane.plan.duration.is_none() && lane.plan.owners.is_none();
@@ -333,14 +330,14 @@ async fn await_end<D: Dialect>(lane: &Lane<D>, end_ns: u64) -> Result<(), String
 }
 
 /// Whether no target answers, or the remaining requests all wait for a target that is down.
-fn is_stalled<D: Dialect>(lane: &Lane<D>) -> bool {
+fn is_stalled(lane: &Lane) -> bool {
     let is_stranded = lane.source.borrow().is_all_due() && under_way(lane) == 0;
     is_stranded || lane.connections.borrow().iter().all(|it| it.is_stalled())
 }
 
 /// Runs every few milliseconds: times out old requests, hands over completed seconds and checks for
 /// an interrupt and for a new slot map.
-async fn sweep<D: Dialect>(lane: Rc<Lane<D>>, interrupt: Arc<AtomicBool>) {
+async fn sweep(lane: Rc<Lane>, interrupt: Arc<AtomicBool>) {
     let (mut tracker, mut added) = (lane.tracker.clone(), Vec::new());
     while !lane.closing.get() {
         if let Some(map) = tracker.as_mut().and_then(Tracker::poll_map) {
@@ -356,7 +353,7 @@ async fn sweep<D: Dialect>(lane: Rc<Lane<D>>, interrupt: Arc<AtomicBool>) {
         let now_ns = lane.clock.now_ns();
         lane.full.set(false);
         lane.source.borrow_mut().resume();
-        let sweep = |connection: &Rc<Connection<D>>| connection.sweep(&lane, now_ns);
+        let sweep = |connection: &Rc<Connection>| connection.sweep(&lane, now_ns);
         let successors = Vec::from_iter(lane.connections.borrow().iter().filter_map(sweep));
         let mut connections = lane.connections.borrow_mut();
         connections.retain(|connection| !connection.is_gone());
@@ -368,7 +365,7 @@ async fn sweep<D: Dialect>(lane: Rc<Lane<D>>, interrupt: Arc<AtomicBool>) {
 }
 
 /// Routes by a new slot map. A new host gets as many connections as each of the first ones has.
-fn adopt<D: Dialect>(lane: &Rc<Lane<D>>, map: &SlotMap, tasks: &mut Vec<JoinHandle<()>>) {
+fn adopt(lane: &Rc<Lane>, map: &SlotMap, tasks: &mut Vec<JoinHandle<()>>) {
     let each = lane.plan.connections_each();
     lane.source.borrow_mut().reroute(map);
     let mut connections = lane.connections.borrow_mut();
@@ -388,11 +385,11 @@ fn adopt<D: Dialect>(lane: &Rc<Lane<D>>, map: &SlotMap, tasks: &mut Vec<JoinHand
     }
 }
 
-fn open<D: Dialect>(
-    lane: &Rc<Lane<D>>,
-    connection: Connection<D>,
+fn open(
+    lane: &Rc<Lane>,
+    connection: Connection,
     tasks: &mut Vec<JoinHandle<()>>,
-) -> Rc<Connection<D>> {
+) -> Rc<Connection> {
     let connection = Rc::new(connection);
     tasks.push(spawn_local(connection.clone().keep(lane.clone())));
     connection
@@ -406,7 +403,7 @@ async fn join_all(tasks: Vec<JoinHandle<()>>) {
     }
 }
 
-fn under_way<D: Dialect>(lane: &Lane<D>) -> usize {
+fn under_way(lane: &Lane) -> usize {
     lane.connections
         .borrow()
         .iter()
@@ -414,13 +411,13 @@ fn under_way<D: Dialect>(lane: &Lane<D>) -> usize {
         .sum()
 }
 
-fn awaits_answer<D: Dialect>(lane: &Lane<D>) -> bool {
+fn awaits_answer(lane: &Lane) -> bool {
     let connections = lane.connections.borrow();
     connections.iter().any(|it| it.awaits_answer())
 }
 
-async fn sleep_until<D: Dialect>(lane: &Lane<D>, at_ns: u64) {
-    let left = |lane: &Lane<D>| at_ns.saturating_sub(lane.clock.now_ns());
+async fn sleep_until(lane: &Lane, at_ns: u64) {
+    let left = |lane: &Lane| at_ns.saturating_sub(lane.clock.now_ns());
     while left(lane) > 0 && !lane.halted.get() {
         tokio::time::sleep(Duration::from_nanos(left(lane)).min(SWEEP)).await;
     }

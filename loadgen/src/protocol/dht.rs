@@ -10,11 +10,11 @@ use proto::dht_api::{self, Parse};
 use proto::key::Key;
 
 use crate::plan::{Confirm, Plan, Target};
-use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
+use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Setup};
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
-pub(crate) struct Dht {
+struct Dht {
     setup: DhtSetup,
     /// The last PUT, as long as no GET confirms it.
     unconfirmed: Option<Key>,
@@ -28,25 +28,27 @@ pub(crate) struct DhtSetup {
     ttl_s: u16,
 }
 
-impl Dialect for Dht {
-    type Setup = DhtSetup;
-
-    fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<DhtSetup, SetupError> {
-        Ok(DhtSetup {
+impl DhtSetup {
+    pub(crate) fn new(plan: &Plan, data: &Arc<Dataset>) -> Self {
+        Self {
             data: data.clone(),
             confirm: plan.confirm,
             ttl_s: plan.data.ttl_s,
-        })
+        }
     }
+}
 
-    fn open(setup: &DhtSetup, _target: &Target) -> Result<Self, Fault> {
-        Ok(Self {
-            setup: setup.clone(),
+impl Setup for DhtSetup {
+    fn open(&self, _target: &Target) -> Result<Box<dyn Dialect>, Fault> {
+        Ok(Box::new(Dht {
+            setup: self.clone(),
             unconfirmed: None,
             value: Vec::new(),
-        })
+        }))
     }
+}
 
+impl Dialect for Dht {
     fn is_ready(&self) -> bool {
         true
     }
@@ -78,11 +80,7 @@ impl Dialect for Dht {
         true
     }
 
-    fn receive(
-        &mut self,
-        bytes: &[u8],
-        mut each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
-    ) -> Result<usize, Fault> {
+    fn receive(&mut self, bytes: &[u8], each: OnAnswer<'_>) -> Result<usize, Fault> {
         let mut used = 0;
         loop {
             match dht_api::parse_answer(bytes.get(used..).unwrap_or_default()) {

@@ -2,52 +2,43 @@
 //!
 //! A dialect serves one connection, bytes in and bytes out. It knows neither sockets nor clocks.
 
-use std::sync::Arc;
-
 use proto::key::Key;
 use proto::message::Route;
 use proto::peer::Peer;
 use thiserror::Error;
 
-use crate::plan::{Plan, Target};
+use crate::plan::Target;
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{Call, HostOfSlots};
 use crate::report::RingMode;
 use crate::workload::Request;
-use crate::workload::dataset::Dataset;
 
-pub(crate) trait Dialect: Sized + 'static {
-    /// State shared by all connections of a run.
-    type Setup: Clone + Send + 'static;
-
-    fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<Self::Setup, SetupError>;
+/// A protocol with the state that all connections of a run share.
+pub(crate) trait Setup: Send + Sync {
+    /// Creates the protocol state for a new connection to `target`.
+    fn open(&self, target: &Target) -> Result<Box<dyn Dialect>, Fault>;
 
     /// Asks `target` for the hosts of its ring and the slots that each serves.
-    fn hosts(
-        _setup: &Self::Setup,
-        _target: &Target,
-        _call: Call,
-    ) -> Result<Vec<HostOfSlots>, Fault> {
+    fn hosts(&self, _target: &Target, _call: Call) -> Result<Vec<HostOfSlots>, Fault> {
         Err(Fault::violation(
             "this protocol does not tell which host serves a key",
         ))
     }
 
-    /// Whether [`Dialect::mode`] can give an answer.
-    const TELLS_MODE: bool = false;
-
-    /// Asks `target` for the routing and the mode of its ring.
-    fn mode(
-        _setup: &Self::Setup,
-        _target: &Target,
-        _call: Call,
-    ) -> Result<Option<RingMode>, Fault> {
-        Ok(None)
+    /// Whether [`Setup::mode`] can give an answer.
+    fn tells_mode(&self) -> bool {
+        false
     }
 
-    /// Creates the protocol state for a new connection to `target`.
-    fn open(setup: &Self::Setup, target: &Target) -> Result<Self, Fault>;
+    /// Asks `target` for the routing and the mode of its ring.
+    fn mode(&self, _target: &Target, _call: Call) -> Result<Option<RingMode>, Fault> {
+        Ok(None)
+    }
+}
 
+/// The driver calls a dialect through `dyn`. A type parameter would compile its tasks once for each
+/// protocol.
+pub(crate) trait Dialect {
     /// Whether the connection is set up and requests may be sent.
     fn is_ready(&self) -> bool;
 
@@ -69,15 +60,14 @@ pub(crate) trait Dialect: Sized + 'static {
 
     /// Parses received bytes and calls `each` for every complete answer. Returns how many bytes
     /// were consumed. The caller passes the rest again, followed by new bytes.
-    fn receive(
-        &mut self,
-        bytes: &[u8],
-        each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
-    ) -> Result<usize, Fault>;
+    fn receive(&mut self, bytes: &[u8], each: OnAnswer<'_>) -> Result<usize, Fault>;
 
     /// Queues a closing message, if the protocol has one.
     fn close(&mut self) {}
 }
+
+/// Takes one complete answer.
+pub(crate) type OnAnswer<'a> = &'a mut dyn FnMut(Answer<'_>) -> Result<(), Fault>;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Answer<'a> {

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
-use crate::plan::{Plan, Protocol, Target};
-use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
+use crate::plan::Target;
+use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Setup};
 use crate::workload::Request;
 use crate::workload::dataset::Dataset;
 
-pub(crate) struct Echo {
+struct Echo {
     setup: EchoSetup,
 }
 
@@ -20,27 +20,24 @@ pub(crate) struct EchoSetup {
     frame_bytes: usize,
 }
 
-impl Dialect for Echo {
-    type Setup = EchoSetup;
-
-    fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<EchoSetup, SetupError> {
-        match plan.protocol {
-            Protocol::Echo { frame_bytes } => Ok(EchoSetup {
-                data: data.clone(),
-                frame_bytes: frame_bytes as usize,
-            }),
-            Protocol::Dht | Protocol::Resp | Protocol::Memcached | Protocol::Native { .. } => {
-                Err(SetupError("the plan is not for an echo server".to_owned()))
-            }
+impl EchoSetup {
+    pub(crate) fn new(frame_bytes: u32, data: &Arc<Dataset>) -> Self {
+        Self {
+            data: data.clone(),
+            frame_bytes: frame_bytes as usize,
         }
     }
+}
 
-    fn open(setup: &EchoSetup, _target: &Target) -> Result<Self, Fault> {
-        Ok(Self {
-            setup: setup.clone(),
-        })
+impl Setup for EchoSetup {
+    fn open(&self, _target: &Target) -> Result<Box<dyn Dialect>, Fault> {
+        Ok(Box::new(Echo {
+            setup: self.clone(),
+        }))
     }
+}
 
+impl Dialect for Echo {
     fn is_ready(&self) -> bool {
         true
     }
@@ -56,11 +53,7 @@ impl Dialect for Echo {
         false
     }
 
-    fn receive(
-        &mut self,
-        bytes: &[u8],
-        mut each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
-    ) -> Result<usize, Fault> {
+    fn receive(&mut self, bytes: &[u8], each: OnAnswer<'_>) -> Result<usize, Fault> {
         let mut frames = bytes.chunks_exact(self.setup.frame_bytes);
         for frame in &mut frames {
             each(Answer {

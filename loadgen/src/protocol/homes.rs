@@ -9,17 +9,14 @@ use rustls::{ClientConnection, Stream};
 
 use crate::plan::Target;
 use crate::plan::homes::Served;
-use crate::protocol::dialect::{Answer, Dialect, Fault};
+use crate::protocol::dialect::{Dialect, Fault, OnAnswer, Setup};
 
 /// Slots with the name of the host that serves them.
 pub(crate) type HostOfSlots = (String, Served);
 
 /// The hosts and their slots, as one target knows them.
-pub(crate) fn ask<D: Dialect>(
-    setup: &D::Setup,
-    target: &Target,
-) -> Result<Vec<HostOfSlots>, String> {
-    let hosts = Call::dial(target).and_then(|call| D::hosts(setup, target, call));
+pub(crate) fn ask(setup: &dyn Setup, target: &Target) -> Result<Vec<HostOfSlots>, String> {
+    let hosts = Call::dial(target).and_then(|call| setup.hosts(target, call));
     hosts.map_err(|fault| format!("{}: {fault}", target.name))
 }
 
@@ -55,7 +52,7 @@ impl Call {
     }
 
     /// Sends the dialect's closing message. All answers are known, so a failure does not matter.
-    pub(crate) fn end(mut self, dialect: &mut impl Dialect) {
+    pub(crate) fn end(mut self, dialect: &mut dyn Dialect) {
         let mut out = Vec::new();
         dialect.close();
         dialect.flush(&mut out);
@@ -66,10 +63,10 @@ impl Call {
     /// `input` keeps the bytes of an incomplete answer.
     pub(crate) fn converse(
         &mut self,
-        dialect: &mut impl Dialect,
+        dialect: &mut dyn Dialect,
         mut out: Vec<u8>,
         input: &mut Vec<u8>,
-        each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
+        each: OnAnswer<'_>,
     ) -> Result<(), Fault> {
         dialect.flush(&mut out);
         input.append(&mut self.exchange(&out)?);

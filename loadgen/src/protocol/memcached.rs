@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use crate::plan::credentials::Credentials;
 use crate::plan::{Plan, Target};
-use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
+use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Setup};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::login::Login;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
-pub(crate) struct Memcached {
+struct Memcached {
     setup: MemcachedSetup,
     value: Vec<u8>,
 }
@@ -27,24 +27,26 @@ pub(crate) struct MemcachedSetup {
     login: Login,
 }
 
-impl Dialect for Memcached {
-    type Setup = MemcachedSetup;
-
-    fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<MemcachedSetup, SetupError> {
-        Ok(MemcachedSetup {
+impl MemcachedSetup {
+    pub(crate) fn new(plan: &Plan, data: &Arc<Dataset>) -> Self {
+        Self {
             data: data.clone(),
             ttl_s: plan.data.ttl_s,
             login: Login::new(plan.credentials.as_ref().map(auth)),
-        })
+        }
     }
+}
 
-    fn open(setup: &MemcachedSetup, _target: &Target) -> Result<Self, Fault> {
-        Ok(Self {
-            setup: setup.clone(),
+impl Setup for MemcachedSetup {
+    fn open(&self, _target: &Target) -> Result<Box<dyn Dialect>, Fault> {
+        Ok(Box::new(Memcached {
+            setup: self.clone(),
             value: Vec::new(),
-        })
+        }))
     }
+}
 
+impl Dialect for Memcached {
     fn is_ready(&self) -> bool {
         self.setup.login.is_done()
     }
@@ -85,11 +87,7 @@ impl Dialect for Memcached {
         false
     }
 
-    fn receive(
-        &mut self,
-        bytes: &[u8],
-        mut each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
-    ) -> Result<usize, Fault> {
+    fn receive(&mut self, bytes: &[u8], each: OnAnswer<'_>) -> Result<usize, Fault> {
         let mut used = 0;
         while let Some((body, consumed)) = parse(bytes.get(used..).unwrap_or_default())? {
             used += consumed;

@@ -15,15 +15,15 @@ use proto::message::{
 use proto::peer::RingParams;
 use proto::slot::Slot;
 
-use crate::plan::{Plan, Protocol, Target};
-use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
+use crate::plan::{Plan, Target};
+use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Setup, SetupError};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{Call, HostOfSlots};
 use crate::report::RingMode;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
-pub(crate) struct Native {
+struct Native {
     setup: NativeSetup,
     link: Link,
     /// The ring's parameters from the node's hello; known once the link is ready.
@@ -38,30 +38,29 @@ pub(crate) struct NativeSetup {
     ttl_s: u32,
 }
 
-impl Dialect for Native {
-    type Setup = NativeSetup;
-
-    fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<NativeSetup, SetupError> {
-        let Protocol::Native { identity } = &plan.protocol else {
-            return Err(SetupError(
-                "the plan is not for the native protocol".to_owned(),
-            ));
-        };
-        Ok(NativeSetup {
+impl NativeSetup {
+    pub(crate) fn new(
+        identity: &Path,
+        plan: &Plan,
+        data: &Arc<Dataset>,
+    ) -> Result<Self, SetupError> {
+        Ok(Self {
             data: data.clone(),
             link: link_config(identity)?,
             ttl_s: plan.data.ttl_s.into(),
         })
     }
+}
+
+impl Setup for NativeSetup {
+    fn open(&self, target: &Target) -> Result<Box<dyn Dialect>, Fault> {
+        Ok(Box::new(Native::open(self, target)?))
+    }
 
     /// Looks up the owner of the first slot, then that of the first slot after its own ones, and so
     /// on.
-    fn hosts(
-        setup: &NativeSetup,
-        target: &Target,
-        mut call: Call,
-    ) -> Result<Vec<HostOfSlots>, Fault> {
-        let mut node = Self::greet(setup, target, &mut call)?;
+    fn hosts(&self, target: &Target, mut call: Call) -> Result<Vec<HostOfSlots>, Fault> {
+        let mut node = Native::greet(self, target, &mut call)?;
         let mut hosts = BTreeMap::<String, Vec<Slot>>::new();
         let mut slots = Slot::all().peekable();
         while let Some(first) = slots.peek().map(|slot| slot.position()) {
@@ -72,7 +71,7 @@ impl Dialect for Native {
             codec::encode(node.link.outbox(), RequestId(0), &lookup);
             let mut owner = None;
             while owner.is_none() {
-                node.exchange(&mut call, |answer| match answer.body {
+                node.exchange(&mut call, &mut |answer| match answer.body {
                     Body::Owner(_, found) => {
                         owner = Some(found.clone());
                         Ok(())
@@ -92,14 +91,12 @@ impl Dialect for Native {
         Ok(hosts.into_iter().collect())
     }
 
-    const TELLS_MODE: bool = true;
+    fn tells_mode(&self) -> bool {
+        true
+    }
 
-    fn mode(
-        setup: &NativeSetup,
-        target: &Target,
-        mut call: Call,
-    ) -> Result<Option<RingMode>, Fault> {
-        let mut node = Self::greet(setup, target, &mut call)?;
+    fn mode(&self, target: &Target, mut call: Call) -> Result<Option<RingMode>, Fault> {
+        let mut node = Native::greet(self, target, &mut call)?;
         let mode = node
             .link
             .peer_hello()
@@ -107,18 +104,9 @@ impl Dialect for Native {
         call.end(&mut node);
         Ok(mode)
     }
+}
 
-    fn open(setup: &NativeSetup, target: &Target) -> Result<Self, Fault> {
-        let link = Link::dial(&setup.link, target.node.as_ref());
-        let link = link.map_err(|error| Fault::Link(error.to_string()))?;
-        Ok(Self {
-            setup: setup.clone(),
-            link,
-            params: None,
-            value: Vec::new(),
-        })
-    }
-
+impl Dialect for Native {
     fn is_ready(&self) -> bool {
         self.params.is_some()
     }
@@ -164,11 +152,7 @@ impl Dialect for Native {
         false
     }
 
-    fn receive(
-        &mut self,
-        bytes: &[u8],
-        mut each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
-    ) -> Result<usize, Fault> {
+    fn receive(&mut self, bytes: &[u8], each: OnAnswer<'_>) -> Result<usize, Fault> {
         if bytes.is_empty() {
             return Ok(0);
         }
@@ -178,7 +162,7 @@ impl Dialect for Native {
         }
         if let Some(params) = &self.params {
             while let Some(frame) = self.link.poll_frame() {
-                answer(params, &frame, &mut each)?;
+                answer(params, &frame, each)?;
             }
         }
         taken.map_err(|error| Fault::Link(error.to_string()))?;
@@ -191,30 +175,33 @@ impl Dialect for Native {
 }
 
 impl Native {
+    fn open(setup: &NativeSetup, target: &Target) -> Result<Self, Fault> {
+        let link = Link::dial(&setup.link, target.node.as_ref());
+        let link = link.map_err(|error| Fault::Link(error.to_string()))?;
+        Ok(Self {
+            setup: setup.clone(),
+            link,
+            params: None,
+            value: Vec::new(),
+        })
+    }
+
     /// Sets up a link over `call`.
     fn greet(setup: &NativeSetup, target: &Target, call: &mut Call) -> Result<Self, Fault> {
         let mut node = Self::open(setup, target)?;
         while !node.is_ready() {
-            node.exchange(call, |_| Ok(()))?;
+            node.exchange(call, &mut |_| Ok(()))?;
         }
         Ok(node)
     }
 
     /// Sends what is queued, waits for an answer, and passes on what has arrived.
-    fn exchange(
-        &mut self,
-        call: &mut Call,
-        each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+    fn exchange(&mut self, call: &mut Call, each: OnAnswer<'_>) -> Result<(), Fault> {
         call.converse(self, Vec::new(), &mut Vec::new(), each)
     }
 }
 
-fn answer(
-    params: &RingParams,
-    frame: &Frame<'_>,
-    mut each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
-) -> Result<(), Fault> {
+fn answer(params: &RingParams, frame: &Frame<'_>, each: OnAnswer<'_>) -> Result<(), Fault> {
     let id = Some(frame.header.request.0);
     let message = codec::decode(params, frame.header.kind, frame.body)
         .map_err(|error| Fault::Violation(error.to_string()))?;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::plan::credentials::Credentials;
 use crate::plan::{Plan, Target};
-use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
+use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Setup};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{self, Call, HostOfSlots};
 use crate::protocol::login::Login;
@@ -17,7 +17,7 @@ use crate::report::RingMode;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
-pub(crate) struct Resp {
+struct Resp {
     setup: RespSetup,
     value: Vec<u8>,
     /// The id of the request that is answered next. Ids count up from 0.
@@ -33,25 +33,36 @@ pub(crate) struct RespSetup {
     login: Login,
 }
 
-impl Dialect for Resp {
-    type Setup = RespSetup;
-
-    fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<RespSetup, SetupError> {
-        Ok(RespSetup {
+impl RespSetup {
+    pub(crate) fn new(plan: &Plan, data: &Arc<Dataset>) -> Self {
+        Self {
             data: data.clone(),
             ttl_s: plan.data.ttl_s,
             login: Login::new(plan.credentials.as_ref().map(auth)),
-        })
+        }
+    }
+}
+
+impl Setup for RespSetup {
+    fn open(&self, _target: &Target) -> Result<Box<dyn Dialect>, Fault> {
+        Ok(Box::new(Resp {
+            setup: self.clone(),
+            value: Vec::new(),
+            next_id: 0,
+            announced: VecDeque::new(),
+        }))
     }
 
-    fn hosts(setup: &RespSetup, _target: &Target, call: Call) -> Result<Vec<HostOfSlots>, Fault> {
-        homes::parse_nodes(&ask_text(setup, call, ["CLUSTER", "NODES"])?)
+    fn hosts(&self, _target: &Target, call: Call) -> Result<Vec<HostOfSlots>, Fault> {
+        homes::parse_nodes(&ask_text(self, call, ["CLUSTER", "NODES"])?)
     }
 
-    const TELLS_MODE: bool = true;
+    fn tells_mode(&self) -> bool {
+        true
+    }
 
-    fn mode(setup: &RespSetup, _target: &Target, call: Call) -> Result<Option<RingMode>, Fault> {
-        let info = ask_text(setup, call, ["INFO", "server"])?;
+    fn mode(&self, _target: &Target, call: Call) -> Result<Option<RingMode>, Fault> {
+        let info = ask_text(self, call, ["INFO", "server"])?;
         let fields = || {
             info.lines()
                 .filter_map(|it| it.strip_prefix("chordite_")?.split_once(':'))
@@ -60,16 +71,9 @@ impl Dialect for Resp {
             Some(fields().find(|it| it.0 == name)?.1.to_owned())
         }))
     }
+}
 
-    fn open(setup: &RespSetup, _target: &Target) -> Result<Self, Fault> {
-        Ok(Self {
-            setup: setup.clone(),
-            value: Vec::new(),
-            next_id: 0,
-            announced: VecDeque::new(),
-        })
-    }
-
+impl Dialect for Resp {
     fn is_ready(&self) -> bool {
         self.setup.login.is_done()
     }
@@ -112,11 +116,7 @@ impl Dialect for Resp {
         false
     }
 
-    fn receive(
-        &mut self,
-        bytes: &[u8],
-        mut each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
-    ) -> Result<usize, Fault> {
+    fn receive(&mut self, bytes: &[u8], each: OnAnswer<'_>) -> Result<usize, Fault> {
         let mut used = 0;
         while let Some((body, consumed)) = parse(bytes.get(used..).unwrap_or_default())? {
             used += consumed;

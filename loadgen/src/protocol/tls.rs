@@ -10,15 +10,14 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
-use crate::plan::{Plan, Target};
-use crate::protocol::dialect::{Answer, Dialect, Fault, SetupError};
+use crate::plan::Target;
+use crate::protocol::dialect::{Dialect, Fault, OnAnswer, Setup, SetupError};
 use crate::protocol::homes::{Call, HostOfSlots};
 use crate::report::RingMode;
 use crate::workload::Request;
-use crate::workload::dataset::Dataset;
 
-pub(crate) struct Tls<D> {
-    inner: D,
+struct Tls {
+    inner: Box<dyn Dialect>,
     link: ClientConnection,
     /// Requests that are not encrypted yet.
     asked: Vec<u8>,
@@ -26,59 +25,48 @@ pub(crate) struct Tls<D> {
     received: Vec<u8>,
 }
 
-#[derive(Clone)]
-pub(crate) struct TlsSetup<S> {
-    inner: S,
+pub(crate) struct TlsSetup {
+    inner: Arc<dyn Setup>,
     config: Arc<ClientConfig>,
 }
 
-impl<D: Dialect> Dialect for Tls<D> {
-    type Setup = TlsSetup<D::Setup>;
-
-    fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<Self::Setup, SetupError> {
-        let Some(authority) = &plan.tls_ca else {
-            return Err(SetupError("the plan is not for TLS".to_owned()));
-        };
-        let config = config(authority);
+impl TlsSetup {
+    pub(crate) fn new(authority: &Path, inner: Arc<dyn Setup>) -> Result<Self, SetupError> {
+        let config = config(authority).map(Arc::new);
         let config = config.map_err(|why| format!("{}: {why}", authority.display()))?;
-        Ok(TlsSetup {
-            inner: D::prepare(plan, data)?,
-            config: Arc::new(config),
-        })
+        Ok(Self { inner, config })
     }
+}
 
-    fn hosts(
-        setup: &Self::Setup,
-        target: &Target,
-        mut call: Call,
-    ) -> Result<Vec<HostOfSlots>, Fault> {
-        call.encrypt(link(&setup.config, target)?);
-        D::hosts(&setup.inner, target, call)
-    }
-
-    const TELLS_MODE: bool = D::TELLS_MODE;
-
-    fn mode(
-        setup: &Self::Setup,
-        target: &Target,
-        mut call: Call,
-    ) -> Result<Option<RingMode>, Fault> {
-        call.encrypt(link(&setup.config, target)?);
-        D::mode(&setup.inner, target, call)
-    }
-
-    fn open(setup: &Self::Setup, target: &Target) -> Result<Self, Fault> {
-        let mut link = link(&setup.config, target)?;
+impl Setup for TlsSetup {
+    fn open(&self, target: &Target) -> Result<Box<dyn Dialect>, Fault> {
+        let mut link = link(&self.config, target)?;
         // The number of requests in flight is limited already.
         link.set_buffer_limit(None);
-        Ok(Self {
-            inner: D::open(&setup.inner, target)?,
+        Ok(Box::new(Tls {
+            inner: self.inner.open(target)?,
             link,
             asked: Vec::new(),
             received: Vec::new(),
-        })
+        }))
     }
 
+    fn hosts(&self, target: &Target, mut call: Call) -> Result<Vec<HostOfSlots>, Fault> {
+        call.encrypt(link(&self.config, target)?);
+        self.inner.hosts(target, call)
+    }
+
+    fn tells_mode(&self) -> bool {
+        self.inner.tells_mode()
+    }
+
+    fn mode(&self, target: &Target, mut call: Call) -> Result<Option<RingMode>, Fault> {
+        call.encrypt(link(&self.config, target)?);
+        self.inner.mode(target, call)
+    }
+}
+
+impl Dialect for Tls {
     fn is_ready(&self) -> bool {
         !self.link.is_handshaking() && self.inner.is_ready()
     }
@@ -104,11 +92,7 @@ impl<D: Dialect> Dialect for Tls<D> {
         is_answered
     }
 
-    fn receive(
-        &mut self,
-        mut bytes: &[u8],
-        each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
-    ) -> Result<usize, Fault> {
+    fn receive(&mut self, mut bytes: &[u8], each: OnAnswer<'_>) -> Result<usize, Fault> {
         let all = bytes.len();
         while !bytes.is_empty() {
             let taken = self.link.read_tls(&mut bytes);
