@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use loadgen::report::{SUMMARY_FILE, Summary};
+use reporting::{SUMMARY_FILE, Summary};
 
 use crate::process::{ProcessError, Program};
 use crate::scenario::{Confirm, Distribution};
@@ -231,8 +231,9 @@ const SLACK: Duration = Duration::from_secs(120);
 
 #[cfg(test)]
 mod tests {
+    use reporting::ErrorCount;
+
     use super::*;
-    use loadgen::report::ErrorCount;
 
     #[test]
     fn every_fault_is_told() {

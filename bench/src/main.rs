@@ -17,7 +17,7 @@ use bench::{durable_floor, echo, gateway_echo, process, report, smoke, story};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
 use harness::certs::Pems;
-use loadgen::report::HTML_FILE;
+use reporting::HTML_FILE;
 
 /// Starts real nodes, puts them under load and stores the results.
 #[derive(Parser)]

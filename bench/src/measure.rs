@@ -6,9 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use loadgen::report::latency;
-use loadgen::report::outcomes::Outcomes;
-use loadgen::report::{Percentiles, Summary};
+use reporting::outcomes::Outcomes;
+use reporting::{Percentiles, Summary};
 use serde::{Deserialize, Serialize};
 
 use crate::floors::disk::DiskOutcome;
@@ -402,8 +401,9 @@ const KEY_BYTES: u32 = 32;
 
 #[cfg(test)]
 mod tests {
+    use reporting::{HopCount, Hops, OperationStats};
+
     use super::*;
-    use loadgen::report::{HopCount, Hops, OperationStats};
 
     #[test]
     fn reads_under_churn_are_judged_although_no_value_stays_lost() {
@@ -465,7 +465,7 @@ mod tests {
         };
         puts.latency.count = 100;
         summary.operations.push(puts);
-        let metric = |name| loadgen::report::Metric::new(name, "requests", 5.0);
+        let metric = |name| reporting::Metric::new(name, "requests", 5.0);
         summary.metrics = ["unanswered", "unanswered_put"].map(metric).into();
         let names = lower_bounds(&summary).into_iter().map(Measure::name);
         assert!(names.eq(["p99_9", "p99_99", "slowest", "put_p99"]));

@@ -4,7 +4,7 @@
 //! after each other vary together. So each ratio is computed within a round, and then the median of
 //! the ratios is taken.
 
-use loadgen::report::stats::Spread;
+use reporting::stats::Spread;
 
 /// The spread of `of[i] / over[i]`. Rounds that only one side has are left out.
 ///

@@ -18,10 +18,10 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
-use loadgen::report::HTML_FILE;
-use loadgen::report::html::figure_rows;
-use loadgen::report::stats::Spread;
-use loadgen::report::table::Page;
+use reporting::HTML_FILE;
+use reporting::html::figure_rows;
+use reporting::stats::Spread;
+use reporting::table::Page;
 
 use self::records::Records;
 use crate::measure::Measure;
@@ -289,11 +289,12 @@ fn range(value: Spread) -> String {
 
 #[cfg(test)]
 mod tests {
+    use harness::machine::{Machine, Revision};
+
     use super::*;
     use crate::measure::Figures;
     use crate::report::result::{Note, Rounds, SCHEMA};
     use crate::scenario::{Cell, Goal};
-    use harness::machine::{Machine, Revision};
 
     pub(super) fn result(p50: f64) -> ResultFile {
         let mut rounds = Rounds::default();

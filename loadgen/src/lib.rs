@@ -3,23 +3,13 @@
 //!
 //! The generator knows the node only through `proto`: the DHT API codec, the TLS link and the ids.
 //! [`run::run`] executes a [`plan::Plan`] and returns a [`report::Summary`] with its histogram.
+//!
+//! This crate has the [`commands`], and is built without optimisation. Code that runs for each
+//! request belongs into `chordite-driver`.
 
 pub mod commands;
-#[doc(hidden)]
-pub mod console;
-pub mod driver;
-pub mod history;
-pub mod judge;
-pub mod plan;
-mod protocol;
-mod quantity;
-pub mod report;
-pub mod workload;
+mod compat;
+#[cfg(test)]
+mod tests;
 
-pub use protocol::dialect::SetupError;
-
-// The released paths of these modules.
-pub use commands::{churn, cli, compare, find_max, merge};
-pub use driver::run;
-pub use report::{bottleneck, chord_paper, folder, hgrm, hlog, html, plot, stats, table};
-pub use workload::{keyspace, payload, schedule, ycsb};
+pub use compat::*;

@@ -6,15 +6,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use driver::console;
+use driver::console::say;
+use driver::run::{Outcome, RunError, run_and};
 use loadgen::commands::check::CheckArgs;
 use loadgen::commands::churn::{self, Stopped};
 use loadgen::commands::cli::{Command, CompareArgs, LoadArgs};
+use loadgen::commands::compare;
 use loadgen::commands::find_max::{Found, find};
 use loadgen::commands::merge::merge;
-use loadgen::console::{self, say};
-use loadgen::driver::run::{Outcome, RunError, run_and};
-use loadgen::report::folder::renew_page;
-use loadgen::{compare, table};
+use reporting::folder::renew_page;
+use reporting::table;
 use tokio::signal::unix::{SignalKind, signal};
 
 #[global_allocator]

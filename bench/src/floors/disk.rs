@@ -15,9 +15,9 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use harness::usage::Cpu;
-use loadgen::report::stats;
 use monoio::buf::IoBuf;
 use monoio::{FusionDriver, RuntimeBuilder};
+use reporting::stats;
 use serde::{Deserialize, Serialize};
 
 use crate::floors::echo::{RING_ENTRIES, uring};

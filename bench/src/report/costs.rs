@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use loadgen::report::stats::Spread;
+use reporting::stats::Spread;
 use serde::{Deserialize, Serialize};
 
 use super::result::ResultFile;

@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
-use loadgen::report::hlog::{self, HistogramLog};
-use loadgen::report::latency::{self, Latencies};
-use loadgen::report::{HLOG_FILE, Hops, SUMMARY_FILE, Summary, hgrm};
+use latency::hlog::HistogramLog;
+use latency::{Latencies, hlog};
+use reporting::{HLOG_FILE, Hops, SUMMARY_FILE, Summary, hgrm};
 
 use super::records::Records;
 use crate::measure::{Figures, Measure};
@@ -221,12 +221,13 @@ const KINDS: [&str; 4] = ["get", "put", "lookup", "echo"];
 #[cfg(test)]
 pub(super) mod tests {
     use hdrhistogram::Histogram;
-    use loadgen::report::{Churn, ChurnEvent, IntervalStats, Metric, Percentiles};
+    use reporting::{Churn, ChurnEvent, IntervalStats, Metric, Percentiles};
 
     use super::*;
     use crate::measure;
     use crate::report::result::Rounds;
-    use crate::report::{self, tests::result};
+    use crate::report::tests::result;
+    use crate::report::{self};
 
     /// A fast round, and a slow one with too few requests for a p99.99 of its own.
     pub(crate) fn two_rounds(folder: &Path) -> ResultFile {
@@ -243,7 +244,7 @@ pub(super) mod tests {
                     .unwrap();
             }
             let summary = Summary {
-                schema: loadgen::report::SCHEMA,
+                schema: reporting::SCHEMA,
                 hops: Vec::from_iter(Hops::of("requests", &[0, count], 0, 0)),
                 ..Summary::default()
             };
@@ -271,7 +272,7 @@ pub(super) mod tests {
             ..ChurnEvent::default()
         };
         let mut summary = Summary {
-            schema: loadgen::report::SCHEMA,
+            schema: reporting::SCHEMA,
             wall_s: 1.0,
             metrics: vec![Metric::new("unanswered", "", unanswered as f64)],
             hops: Vec::from_iter(Hops::of("recursive", &[0, 200 - unanswered], 0, 0)),

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
-use loadgen::report::html::{self, Document, Picture};
-use loadgen::report::{HLOG_FILE, SUMMARY_FILE, Summary};
+use reporting::html::{Document, Picture};
+use reporting::{HLOG_FILE, SUMMARY_FILE, Summary, html};
 
 use super::opening::{self, CURVES_MAX};
 use super::records::Records;
@@ -217,14 +217,14 @@ mod tests {
         let result = report::tests::result(3.0);
         let turns = tempfile::tempdir().unwrap();
         let folder = turns.path().join("node-get-1");
-        let second = |start: u8| loadgen::report::IntervalStats {
+        let second = |start: u8| reporting::IntervalStats {
             start_s: start.into(),
             completed: 1,
             p50_us: 10.0,
             ..Default::default()
         };
         let summary = Summary {
-            schema: loadgen::report::SCHEMA,
+            schema: reporting::SCHEMA,
             intervals: (0..5).map(second).collect(),
             ..Summary::default()
         };

@@ -1,7 +1,7 @@
 //! The three pictures that open the page of a result with lookups: their latency by percentile,
 //! their hops, and their latency over time while nodes come and go.
 
-use loadgen::report::html::{Picture, hop_picture};
+use reporting::html::{Picture, hop_picture};
 
 use super::histograms::Latency;
 use super::records::{Records, ring_size};

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use loadgen::report::{Summary, chord_paper};
+use reporting::{Summary, chord_paper};
 
 use crate::scenario::Cell;
 

@@ -6,9 +6,9 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use loadgen::report::html::{Reference, Tagged, Timeline};
-use loadgen::report::outcomes::Outcomes;
-use loadgen::report::{HLOG_FILE, Summary};
+use reporting::html::{Reference, Tagged, Timeline};
+use reporting::outcomes::Outcomes;
+use reporting::{HLOG_FILE, Summary};
 use serde::{Deserialize, Serialize};
 
 use super::paper::Expected;

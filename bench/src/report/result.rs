@@ -4,19 +4,18 @@
 //! overwritten: a second run on the same day gets a numbered folder.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use harness::machine::{Machine, Revision};
+use reporting::Hops;
+use reporting::stats::Spread;
 use serde::{Deserialize, Serialize};
 
 use crate::measure::{Figures, Measure};
 use crate::ratio;
 use crate::scenario::{Cell, Goal, Scenario};
 use crate::verdict::{Bound, Verdict};
-use loadgen::report::Hops;
-use loadgen::report::stats::Spread;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ResultFile {

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use loadgen::report::markdown;
+use reporting::markdown;
 
 /// A head and rows of the same width.
 #[derive(Clone, Debug)]

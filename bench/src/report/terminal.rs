@@ -4,9 +4,9 @@ use std::fmt::Write;
 use std::path::Path;
 
 use anyhow::Result;
-use loadgen::report::Hops;
-use loadgen::report::html::figure_rows;
-use loadgen::report::table::Page;
+use reporting::Hops;
+use reporting::html::figure_rows;
+use reporting::table::Page;
 
 use super::histograms::{self, Latency};
 use super::records::Records;

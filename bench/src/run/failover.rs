@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::machine::Machine;
-use loadgen::report::stats::Spread;
+use reporting::stats::Spread;
 use serde::Deserialize;
 use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;

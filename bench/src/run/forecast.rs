@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use loadgen::report::Summary;
+use reporting::Summary;
 use serde::{Deserialize, Serialize};
 
 use crate::binaries::Binaries;
@@ -197,8 +197,9 @@ const MEAN_OF_ABSOLUTE_NORMAL: f64 = 0.797_884_560_802_865_4;
 
 #[cfg(test)]
 mod tests {
+    use reporting::{HopCount, Hops};
+
     use super::*;
-    use loadgen::report::{HopCount, Hops};
 
     fn forecast(shares: &[f64]) -> Forecast {
         let rpcs = shares.iter().zip(0..);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use harness::machine::Machine;
-use loadgen::report::{SUMMARY_FILE, Summary};
+use reporting::{SUMMARY_FILE, Summary};
 
 use super::benchmarked::Benchmarked;
 use super::meter::Meter;

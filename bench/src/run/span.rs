@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use std::{panic, thread};
 
 use anyhow::Result;
-use loadgen::report::{HLOG_FILE, Summary};
+use reporting::{HLOG_FILE, Summary};
 
 use crate::generator::{Outcome, Run};
 

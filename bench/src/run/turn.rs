@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use loadgen::report::Summary;
+use reporting::Summary;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -3,7 +3,7 @@
 //! Each cut below leaves a history that is linearizable if the whole one is. So the calls that remain
 //! prove the conflict by themselves.
 
-use loadgen::history::{Call, Entry, State};
+use history::{Call, Entry, State};
 use porcupine_rs::CheckResult;
 
 use crate::model::{Limit, Step, check};
@@ -130,7 +130,7 @@ const REMOVALS_MAX: usize = 200;
 mod tests {
     use std::time::Duration;
 
-    use loadgen::history::Outcome;
+    use history::Outcome;
 
     use super::*;
 

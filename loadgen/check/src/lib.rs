@@ -1,4 +1,4 @@
-//! Judges whether the calls on one object of a [`loadgen::history`] are linearizable. The search is
+//! Judges whether the calls on one object of a [`history`] are linearizable. The search is
 //! that of Porcupine.
 
 mod conflict;

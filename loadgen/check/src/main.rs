@@ -1,35 +1,39 @@
 //! The program behind `loadgen check`: reads a history, and judges each of its objects.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use checker::{Limit, NEVER, Verdict, describe, judge};
 use clap::Parser;
-use loadgen::commands::check::CheckArgs;
-use loadgen::history::{Entry, Outcome};
+use history::{Entry, Outcome};
+use reporting::quantity::duration;
 
 /// Check whether a history is linearizable. `loadgen check` runs this program
 #[derive(Parser)]
 #[command(name = "loadgen-check", version)]
 struct Cli {
-    #[command(flatten)]
-    arguments: CheckArgs,
+    /// The file that `loadgen churn --history` has written
+    file: PathBuf,
+    /// An object is undecided if the search for an order of its calls takes longer
+    #[arg(long, value_parser = duration, default_value = "10s", value_name = "TIME")]
+    timeout: Duration,
 }
 
 fn main() -> ExitCode {
-    let arguments = Cli::parse().arguments;
-    let objects = match read(arguments.file()) {
+    let Cli { file, timeout } = Cli::parse();
+    let objects = match read(&file) {
         Ok(objects) => objects,
         Err(why) => {
-            eprintln!("loadgen: {}: {why}", arguments.file().display());
+            eprintln!("loadgen: {}: {why}", file.display());
             return ExitCode::from(EXIT_USAGE);
         }
     };
     let (mut illegal, mut undecided) = (0, 0);
     for (name, entries) in &objects {
         let name = name.escape_debug();
-        match judge(entries, Limit::Time(arguments.timeout())) {
+        match judge(entries, Limit::Time(timeout)) {
             Verdict::Linearizable => {}
             Verdict::Undecided => {
                 undecided += 1;

@@ -4,7 +4,7 @@ use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use loadgen::history::{Call, Entry, KEYS, Outcome, State};
+use history::{Call, Entry, KEYS, Outcome, State};
 use porcupine_rs::{CheckResult, Model, Operation};
 
 /// The bound of one search.

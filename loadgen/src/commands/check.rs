@@ -8,10 +8,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use clap::Args;
+use reporting::quantity::duration;
 
-use crate::quantity::duration;
-
-/// The arguments of both programs.
+/// The arguments that are passed on.
 #[derive(Debug, Args)]
 pub struct CheckArgs {
     /// The file that `loadgen churn --history` has written

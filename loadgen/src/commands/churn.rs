@@ -14,42 +14,37 @@ mod forecast;
 mod journal;
 mod ledger;
 pub(crate) mod partitions;
-mod recording;
-mod redis;
 mod remote;
 pub(crate) mod script;
 mod sessions;
 mod stopped;
 
-use std::io;
 use std::panic::resume_unwind;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::thread;
 use std::time::{Duration, SystemTime};
+use std::{io, thread};
 
+use driver::console::say;
+use driver::plan::Plan;
+use driver::plan::owners::Owners;
+use driver::protocol::dialect::SetupError;
+use driver::recording::{HistoryPace, Recording};
+use driver::run::expiry::expire_keys;
+use driver::run::{Outcome, RunError, run_on};
+use driver::workload::dataset::Dataset;
+use reporting::{Churn, DROPPED_EVENTS, Judged, Kept, Metric, RingSettings, Summary};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use crate::SetupError;
 use crate::commands::cli::{ChurnArgs, Nodes};
-use crate::console::say;
-use crate::driver::expiry::expire_keys;
-use crate::driver::run::{Outcome, RunError, run_on};
-use crate::plan::Plan;
-use crate::plan::owners::Owners;
-use crate::report::DROPPED_EVENTS;
-use crate::report::{Churn, Judged, Kept, Metric, RingSettings, Summary};
-use crate::workload::dataset::Dataset;
 pub use course::{Course, End, Habits};
 use dev_ring::DevRing;
 use fleet::Fleet;
 use journal::Record;
 use ledger::Ledger;
 pub(crate) use ledger::Promise;
-pub(crate) use recording::HistoryPace;
-use recording::Recording;
 pub(crate) use remote::Remote;
 use sessions::{Sessions, Terms};
 #[doc(hidden)]
@@ -196,7 +191,9 @@ impl Trial<'_> {
         ended: oneshot::Receiver<()>,
     ) -> Ending {
         let (stop, stopped) = oneshot::channel();
-        let work = |it: Arc<Recording>| tokio::spawn(it.work(self.fleet.clone(), seed, stopped));
+        let fleet = self.fleet.clone();
+        let nodes = Box::new(move || fleet.history_nodes());
+        let work = |it: Arc<Recording>| it.start(nodes, seed, stopped);
         let clients = self.recording.clone().map(work);
         let terms = Terms {
             ledger: self.ledger.clone(),
@@ -239,7 +236,7 @@ impl Trial<'_> {
             ending.judged = Some(ledger.close().await);
         }
         if let Some(recording) = &self.recording {
-            ending.note("--history", recording.close(fleet).await);
+            ending.note("--history", recording.close(&fleet.history_nodes()).await);
         }
         Ok(())
     }

@@ -4,20 +4,19 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use driver::plan::credentials::Credentials;
+use driver::plan::{Confirm, Data, Load, Mix, Plan, Protocol, Target};
+use driver::protocol::dialect::SetupError;
+use driver::run::{RunError, survey};
+use driver::workload::keyspace::{KeyPicker, Popularity};
+use driver::workload::payload::ValueSizes;
+use driver::workload::schedule::Arrivals;
+use driver::workload::ycsb::{Writes, Ycsb};
 use proto::dht_api;
 use proto::message::LookupMode;
+use reporting::quantity::{count, duration, rate, share};
 
-use crate::SetupError;
 use crate::commands::find_max::Limit;
-use crate::driver::run::RunError;
-use crate::driver::survey;
-use crate::plan::credentials::Credentials;
-use crate::plan::{Confirm, Data, Load, Mix, Plan, Protocol, Target};
-use crate::quantity::{count, duration, rate, share};
-use crate::workload::keyspace::{KeyPicker, Popularity};
-use crate::workload::payload::ValueSizes;
-use crate::workload::schedule::Arrivals;
-use crate::workload::ycsb::{Writes, Ycsb};
 
 mod churn;
 mod ring;
@@ -519,42 +518,22 @@ impl LoadArgs {
         if duration == Some(Duration::ZERO) {
             return Err("--duration must be above zero".to_owned());
         }
-        Ok(Plan {
-            targets: names
-                .iter()
-                .map(|name| Target::parse(name, is_native))
-                .collect::<Result<_, _>>()?,
-            is_direct: false,
-            is_incr: false,
-            homes: None,
-            preload: self.data.preload && !matches!(protocol, Protocol::Echo { .. }),
-            keeps_keys: self.data.keep,
-            protocol,
-            tls_ca: None,
-            credentials: None,
-            admin: None,
-            load,
-            connections,
-            depth,
-            threads,
-            warmup: pace.warmup,
-            duration,
-            requests: pace.requests,
-            data: self.data.data()?,
-            mix: self.mix(is_native)?,
-            confirm: match self.data.confirm {
-                ConfirmArg::Each => Confirm::Each,
-                ConfirmArg::Turn => Confirm::Turn,
-            },
-            deadline: self.limits.deadline,
-            spin: Duration::from_micros(self.limits.spin_us),
-            lag_max: self.limits.lag_max,
-            seed: pace.seed,
-            out: self.out.clone(),
-            owners: None,
-            quiet: self.quiet,
-            command,
-        })
+        let targets = names.iter().map(|name| Target::parse(name, is_native));
+        let targets = targets.collect::<Result<_, _>>()?;
+        let mut plan = Plan::new(protocol, self.data.data()?, self.mix(is_native)?);
+        (plan.targets, plan.load, plan.seed) = (targets, load, pace.seed);
+        (plan.connections, plan.depth, plan.threads) = (connections, depth, threads);
+        (plan.warmup, plan.duration, plan.requests) = (pace.warmup, duration, pace.requests);
+        plan.preload = self.data.preload && !matches!(plan.protocol, Protocol::Echo { .. });
+        plan.keeps_keys = self.data.keep;
+        plan.confirm = match self.data.confirm {
+            ConfirmArg::Each => Confirm::Each,
+            ConfirmArg::Turn => Confirm::Turn,
+        };
+        (plan.deadline, plan.lag_max) = (self.limits.deadline, self.limits.lag_max);
+        plan.spin = Duration::from_micros(self.limits.spin_us);
+        (plan.out, plan.quiet, plan.command) = (self.out.clone(), self.quiet, command);
+        Ok(plan)
     }
 
     fn load(&self) -> Load {
@@ -647,8 +626,9 @@ const FRAME_BYTES_MAX: u32 = proto::limits::VALUE_BYTES_MAX as u32;
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use clap::CommandFactory;
+
+    use super::*;
 
     fn plan(arguments: &str) -> Result<Plan, String> {
         let words = ["loadgen", "run"]

@@ -5,18 +5,16 @@ mod page;
 mod samples;
 mod verdict;
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use latency::Time;
+use reporting::conditions::differences;
+use reporting::folder::{Folder, FolderError};
+use reporting::outcomes::Outcomes;
+use reporting::{RingMode, Summary};
 use thiserror::Error;
 
-use crate::report::RingMode;
-use crate::report::Summary;
-use crate::report::conditions::differences;
-use crate::report::folder::{Folder, FolderError};
-use crate::report::latency::Time;
-use crate::report::outcomes::Outcomes;
 use change::Change;
 use samples::{Figure, MEASURES, Samples};
 use verdict::Verdict;

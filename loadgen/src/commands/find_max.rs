@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::console::{self, say};
-use crate::driver::expiry::expire_keys;
-use crate::driver::run::{Outcome, RunError, dataset, run_on};
-use crate::plan::{Load, Plan};
-use crate::quantity::duration;
-use crate::report::RingMode;
-use crate::report::latency::Time;
-use crate::report::outcomes::Outcomes;
-use crate::report::plot::{Axis, Plot, Series};
-use crate::workload::dataset::Dataset;
+use driver::console;
+use driver::console::say;
+use driver::plan::{Load, Plan};
+use driver::run::expiry::expire_keys;
+use driver::run::{Outcome, RunError, dataset, run_on};
+use driver::workload::dataset::Dataset;
+use latency::Time;
+use reporting::RingMode;
+use reporting::outcomes::Outcomes;
+use reporting::plot::{Axis, Plot, Series};
+use reporting::quantity::duration;
 
 /// A limit of the latency, such as `p99<2ms`.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -222,10 +223,10 @@ const CURVE_FILE: &str = "curve.svg";
 
 #[cfg(test)]
 mod tests {
+    use latency::{Latencies, UNANSWERED};
+    use reporting::{Metric, Summary};
+
     use super::*;
-    use crate::report::latency::Latencies;
-    use crate::report::outcomes::UNANSWERED;
-    use crate::report::{Metric, Summary};
 
     #[test]
     fn a_limit_has_a_percentile_and_a_time() {

@@ -6,20 +6,17 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use thiserror::Error;
-
-use crate::driver::digest;
-use crate::driver::outages;
-use crate::driver::recorder::{Interval, Way};
-use crate::driver::run::{Outcome, RunError, begin_log, make_dir, output};
-use crate::driver::timeline::Timeline;
-use crate::protocol::error_kind::ErrorKind;
-use crate::report::conditions::differences;
-use crate::report::folder::{Folder, FolderError};
-use crate::report::{
+use driver::protocol::error_kind::ErrorKind;
+use driver::run::recorder::{Interval, Way};
+use driver::run::timeline::Timeline;
+use driver::run::{Outcome, RunError, begin_log, digest, make_dir, outages, output};
+use reporting::conditions::differences;
+use reporting::folder::{Folder, FolderError};
+use reporting::{
     Bottleneck, Generator, HLOG_FILE, IntervalStats, Outage, Percentiles, RingMode, SCHEMA,
     SUMMARY_FILE, Summary, Workload,
 };
+use thiserror::Error;
 
 /// Why runs cannot be merged.
 #[derive(Debug, Error)]
@@ -297,8 +294,9 @@ const SHARED_MIN: f64 = 0.9;
 
 #[cfg(test)]
 mod tests {
+    use reporting::ErrorCount;
+
     use super::*;
-    use crate::report::ErrorCount;
 
     #[test]
     fn seconds_are_added_up_and_their_hops_are_weighted() {

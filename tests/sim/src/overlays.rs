@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use loadgen::report::latency::Latencies;
-use loadgen::report::{HTML_FILE, Hops};
+use latency::Latencies;
 use proto::message::LookupMode;
+use reporting::{HTML_FILE, Hops};
 
 use crate::churn::Figures;
 use crate::papers::chapter::Chapter;

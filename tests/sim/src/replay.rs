@@ -6,15 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::random::Dice;
-use loadgen::report::RingMode;
-use loadgen::report::{ChurnEvent, Delays, Hops, RingSettings, Summary};
 use proto::kademlia::KademliaConfig;
 use proto::message::LookupMode;
 use proto::peer::NodeName;
+use reporting::{ChurnEvent, Delays, Hops, RingMode, RingSettings, Summary};
 
 use crate::churn::{self, Figures};
-use crate::ring_net::Variant;
-use crate::ring_net::{Delay, Ended, Notice, Plan, RingNet, exponential};
+use crate::ring_net::{Delay, Ended, Notice, Plan, RingNet, Variant, exponential};
 
 /// The hops of each way of requests that the summary has.
 pub fn hops(summary: &Summary, seed: u64) -> Result<Vec<Hops>> {
@@ -270,8 +268,9 @@ const START_PAUSE: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 mod tests {
+    use reporting::{Churn, HopCount};
+
     use super::*;
-    use loadgen::report::{Churn, HopCount};
 
     fn summary(nodes: u16, ends: &[(f64, &str)]) -> Summary {
         let targets: Vec<String> = (1..=nodes)

@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use anyhow::Result;
 use harness::counting::PACE;
-use loadgen::report::HTML_FILE;
-use loadgen::report::plot::{Axis, Plot, Series};
+use reporting::HTML_FILE;
+use reporting::plot::{Axis, Plot, Series};
 
 use super::event::Event;
 use super::hosts;

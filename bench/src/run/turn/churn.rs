@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use loadgen::report::{SUMMARY_FILE, Summary};
+use reporting::{SUMMARY_FILE, Summary};
 
 use super::{Given, Turns};
 use crate::measure::{self, Figures};

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use loadgen::report::Summary;
+use reporting::Summary;
 
 use super::{Given, Turns};
 use crate::deadline;

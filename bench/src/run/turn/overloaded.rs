@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Result;
-use loadgen::report::IntervalStats;
+use reporting::IntervalStats;
 
 use super::{Given, Turns};
 use crate::measure::{Figures, Measure};

@@ -1,14 +1,12 @@
 //! A turn during which a node of a ring is lost with its disk. When the other nodes have all copies
 //! again, the node comes back without any data. Clients read through the first node all the time.
 
-use std::fs;
-use std::panic;
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, SystemTime};
+use std::{fs, panic, thread};
 
 use anyhow::{Context as _, Result, ensure};
-use loadgen::report::{IntervalStats, Summary};
+use reporting::{IntervalStats, Summary};
 
 use super::{Given, Turns};
 use crate::deadline::{self, DeadlineError};

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, io};
 
+use driver::plan::Target;
+pub(super) use driver::recording::redis::ANSWER_MAX;
 use http_client::header::{HeaderValue, IF_MATCH};
 use http_client::password::Bearer;
 use http_client::{Bytes, Client, Method, Request, Response, StatusCode, Tls};
 use proto::peer::NodeName;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-
-use crate::plan::Target;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "SocketAddr")]
@@ -120,9 +120,6 @@ pub(super) fn tls(identity: &Path) -> io::Result<Tls> {
     let own = ["cert.pem", "key.pem"].map(|file| identity.join(file));
     Tls::read(&ca, Some(&own)).map_err(io::Error::other)
 }
-
-/// Longer than a node needs to hand over its values and end.
-pub(super) const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// A firewall may drop the packets to a closed port.
 const PROBE_MAX: Duration = Duration::from_secs(5);

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use history::judge::Reply;
 use http_client::header::{ETAG, HeaderValue};
 use http_client::{Bytes, Method, StatusCode};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -10,7 +11,6 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::admin::{ANSWER_MAX, Server};
-use crate::judge::Reply;
 
 /// A request over HTTP, which needs the value to have `tag` if there is one. Returns the tag in the
 /// answer as well.

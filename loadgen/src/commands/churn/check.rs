@@ -3,13 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
+use driver::workload::dataset::Dataset;
 use http_client::{Method, StatusCode};
+use reporting::Kept;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::fleet::{Node, POLL};
-use crate::report::Kept;
-use crate::workload::dataset::Dataset;
 
 /// Reads the keys from 0 to `keys`, each through one of the nodes.
 pub(super) async fn read_all(nodes: Vec<Node>, data: &Arc<Dataset>, keys: u64) -> io::Result<Kept> {

@@ -7,9 +7,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
+use driver::recording;
 use http_client::{Bytes, Method, StatusCode, password};
 use proto::id::Id;
 use proto::peer::NodeName;
+use reporting::{Delays, KademliaSettings, RingSettings};
 use serde::Deserialize;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -17,7 +19,6 @@ use tokio::time::{sleep, timeout};
 use super::admin::Server;
 use super::remote::{Member, Remote, is_return};
 use super::stopped::Stopped;
-use crate::report::{Delays, KademliaSettings, RingSettings};
 
 /// The nodes, and the way in which they are told to end and to start.
 pub(super) struct Fleet {
@@ -115,6 +116,15 @@ impl Fleet {
     pub(super) fn nodes(&self) -> Vec<Node> {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         nodes.clone()
+    }
+
+    pub(super) fn history_nodes(&self) -> Vec<recording::Node> {
+        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
+        let node = |node: &Node| recording::Node {
+            name: node.p2p.clone(),
+            resp: node.open_resp(),
+        };
+        nodes.iter().map(node).collect()
     }
 
     /// Whether the nodes are those of `chordite dev`.

@@ -4,9 +4,9 @@
 use std::io;
 use std::process::{Command, Stdio};
 
-use crate::console::say;
-use crate::report::chord_paper::can_simulate;
-use crate::report::{Hops, Metric, Summary};
+use driver::console::say;
+use reporting::chord_paper::can_simulate;
+use reporting::{Hops, Metric, Summary};
 
 /// Adds the simulated hops to the measured ones, if the simulator is there. The report gives the
 /// reason for each way that gets none.

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use reporting::ChurnEvent;
+
 use super::course::Course;
 use super::fleet::Node;
 use super::script::Event;
-use crate::report::ChurnEvent;
 
 #[derive(Default)]
 pub(super) struct Journal {

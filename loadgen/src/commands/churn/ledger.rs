@@ -7,19 +7,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
+use driver::console::say;
+use driver::plan::owners::Owners;
+use history::judge::{COUNTER_START, Call, FIRST_TOKEN, Harm, Judge, Op, Reply, Rule};
 use http_client::Method;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
+use reporting::Judged;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::calls::{http, incr};
 use super::fleet::{Fleet, Node, POLL};
-use crate::console::say;
-use crate::judge::{COUNTER_START, Call, FIRST_TOKEN, Harm, Judge, Op, Reply, Rule};
-use crate::plan::owners::Owners;
-use crate::report::Judged;
 
 /// The promise that a ring has to keep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]

@@ -6,13 +6,13 @@ use std::io;
 use std::path::PathBuf;
 use std::process::Stdio;
 
+use driver::console;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::admin::{self, ANSWER_MAX, Server};
-use crate::console;
 
 #[derive(Debug)]
 pub(crate) struct Remote {

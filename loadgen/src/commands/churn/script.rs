@@ -16,10 +16,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::ValueEnum as _;
+use reporting::quantity;
 use serde::{Deserialize, Deserializer, de};
 
 use super::course::End;
-use crate::quantity;
 
 /// An event in a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
+use driver::console::say;
+use driver::plan::owners::{Life, Owners};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -20,8 +22,6 @@ use super::journal::{Journal, Record};
 use super::ledger::Ledger;
 use super::partitions::{self, Partitions};
 use super::script::{Event, What};
-use crate::console::say;
-use crate::plan::owners::{Life, Owners};
 
 pub(super) struct Sessions {
     course: Course,

@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use driver::plan::{Plan, Protocol};
+use driver::protocol::dialect::SetupError;
+use driver::recording::HistoryPace;
 use proto::message::LookupMode;
+use reporting::quantity::duration;
 
 use super::LoadArgs;
 use super::ring::{self, Host};
-use crate::SetupError;
 use crate::commands::churn::partitions::{self, Partition, Partitions};
-use crate::commands::churn::{Course, End, Habits, HistoryPace, Promise, Remote, script};
-use crate::plan::{Plan, Protocol};
-use crate::quantity::duration;
+use crate::commands::churn::{Course, End, Habits, Promise, Remote, script};
 
 #[derive(Debug, Args)]
 pub struct ChurnArgs {
@@ -277,10 +278,11 @@ impl ChurnArgs {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser as _;
+    use driver::plan::Load;
+
     use super::*;
     use crate::commands::cli::{Cli, Command};
-    use crate::plan::Load;
-    use clap::Parser as _;
 
     fn parse(arguments: &str) -> Result<ChurnArgs, String> {
         let words = ["loadgen", "churn"].into_iter().chain(arguments.split(' '));

@@ -1,10 +1,10 @@
 //! The parts that `run --ring` and `churn` share: the name of one host, and the default load.
 
+use driver::plan::{Load, Plan};
+use driver::workload::schedule::Arrivals;
 use proto::peer::NodeName;
 
 use super::{LoadArgs, OPEN_DEPTH};
-use crate::plan::{Load, Plan};
-use crate::workload::schedule::Arrivals;
 
 /// The value of `--ring`: `HOST[:PORT]`.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,9 +5,9 @@ use std::ops::RangeInclusive;
 use rand::SeedableRng as _;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand_distr::{Distribution as _, StudentT};
+use reporting::stats::quantile;
 
 use super::samples::{Figure, StandardError};
-use crate::report::stats::quantile;
 
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Change {

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use reporting::table::{micros, round};
+
 use super::samples::MEASURES;
 use super::verdict::CONFIDENCE;
 use super::{Comparison, Kind};
-use crate::report::table::{micros, round};
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

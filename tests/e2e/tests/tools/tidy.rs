@@ -37,6 +37,7 @@ fn the_sources_follow_the_house_style() {
 fn crates_depend_on_each_other_only_as_the_design_allows() {
     // The criterion benches measure pieces of a node, hence the development dependencies.
     let pure = "proto storage replication redis_commands engine";
+    let figures = "history input latency reporting";
     let arrows = [
         ("node/input", "", ""),
         ("node/revision", "", ""),
@@ -56,17 +57,29 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
             "",
         ),
         ("node", "cli data engine files revision runtime", ""),
-        ("loadgen", "http_client input proto", "harness"),
-        ("loadgen/check", "input loadgen", ""),
+        ("loadgen/history", "", ""),
+        ("loadgen/latency", "", ""),
+        ("loadgen/reporting", "input latency proto", ""),
+        (
+            "loadgen/driver",
+            &format!("{figures} http_client proto"),
+            "",
+        ),
+        (
+            "loadgen",
+            &format!("{figures} driver http_client proto"),
+            "harness",
+        ),
+        ("loadgen/check", figures, ""),
         (
             "bench",
-            "harness input loadgen",
+            &format!("{figures} driver harness"),
             &format!("{pure} files runtime"),
         ),
         ("tests/harness", "chordite-client http_client proto", ""),
         (
             "tests/sim",
-            &format!("{pure} checker files harness input loadgen"),
+            &format!("{pure} {figures} checker files harness"),
             "",
         ),
         (
@@ -130,7 +143,7 @@ fn folders_do_not_import_each_other_in_circles() {
         "node/replication/src",
         "node/runtime/src",
         "node/storage/src",
-        "loadgen/src",
+        "loadgen/driver/src",
     ] {
         let imports = imports_between_parts(folder, &sources);
         for part in imports.keys() {

@@ -1,12 +1,12 @@
 //! Report chapters on lookups under churn: tables, plots and goals.
 
-use crate::papers::chapter::{Chapter, Gate};
-use crate::papers::table::{Cell, Table};
-use crate::ring_net::Notice;
-use loadgen::report::plot::{Axis, Plot, Series};
+use reporting::plot::{Axis, Plot, Series};
 
 use super::collapse::Collapse;
 use super::{Costs, Figures, Law, Row};
+use crate::papers::chapter::{Chapter, Gate};
+use crate::papers::table::{Cell, Table};
+use crate::ring_net::Notice;
 
 /// The chapter on lookups while members crash and are replaced.
 #[must_use]

@@ -5,7 +5,7 @@ use std::io::{self, Read as _};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use loadgen::report::Summary;
+use reporting::Summary;
 
 use crate::replay;
 

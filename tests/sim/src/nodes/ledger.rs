@@ -1,4 +1,4 @@
-//! The clients of counters and locks. `loadgen::judge` finds their wrong answers, and `promises`
+//! The clients of counters and locks. `history::judge` finds their wrong answers, and `promises`
 //! tells whether the ring has promised better ones.
 //!
 //! The founder stores these keys while it is alone, so every complete copy of their slots has them.
@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use engine::request::Ticket;
-use loadgen::judge::{COUNTER_START, Call, FIRST_TOKEN, Harm, Judge, Op, Reply, Rule};
+use history::judge::{COUNTER_START, Call, FIRST_TOKEN, Harm, Judge, Op, Reply, Rule};
 use proto::message::{
     Action, Answer, Change, Condition, Edit, Expiry, FailureCode, Request, Returned,
 };

@@ -15,7 +15,7 @@
 use std::time::Duration;
 
 use engine::core::Core;
-use loadgen::judge::Rule;
+use history::judge::Rule;
 use proto::message::level::Level;
 
 use super::clients::name;

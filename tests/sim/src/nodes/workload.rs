@@ -17,7 +17,7 @@ use std::time::Duration;
 use checker::{Limit, Verdict};
 use engine::request::Ticket;
 use harness::random::Dice;
-use loadgen::history::{Call, Entry, Outcome};
+use history::{Call, Entry, Outcome};
 use proto::key::{DATABASES, Key};
 use proto::message::Request;
 

@@ -1,6 +1,5 @@
 //! Measures the ways on rings of `chordite dev` with the same names, round trips and kills.
 
-use proto::message::LookupMode;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,7 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 use harness::process::{Process, dying_with_parent};
 use harness::random::Dice;
 use harness::{deadline, http, ports};
-use loadgen::report::{HLOG_FILE, SUMMARY_FILE, Summary, hlog};
+use latency::hlog;
+use proto::message::LookupMode;
+use reporting::{HLOG_FILE, SUMMARY_FILE, Summary};
 
 use super::{Measured, OVERLAYS, Overlay};
 use crate::replay;

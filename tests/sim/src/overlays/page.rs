@@ -1,8 +1,8 @@
 //! The tables, plots and histograms of the comparison.
 
 use anyhow::Result;
-use loadgen::report::html::Document;
-use loadgen::report::plot::{Axis, Plot, Series};
+use reporting::html::Document;
+use reporting::plot::{Axis, Plot, Series};
 
 use super::Measured;
 use crate::papers::chapter::{Chapter, Gate};

@@ -6,11 +6,11 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use loadgen::report::Hops;
-use loadgen::report::latency::Latencies;
+use latency::Latencies;
 use proto::codec::kind;
 use proto::kademlia::KademliaConfig;
 use proto::message::LookupMode;
+use reporting::Hops;
 
 use super::{Measured, OVERLAYS, Overlay, page};
 use crate::churn::ring::Churned;

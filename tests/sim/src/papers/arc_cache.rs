@@ -4,13 +4,13 @@
 use harness::random::Dice;
 use proto::chord::ARCS_MAX;
 use proto::message::LookupMode;
+use reporting::plot::{Axis, Plot, Series};
 
 use super::chapter::{Chapter, Gate};
 use super::rounds::{Progress, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::histogram::Histogram;
 use crate::still_ring::{Setup, StillRing, any_id};
-use loadgen::report::plot::{Axis, Plot, Series};
 
 #[must_use]
 pub fn run(scale: Scale, progress: &Progress) -> Chapter {

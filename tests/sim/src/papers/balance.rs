@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 
 use proto::id::Id;
+use reporting::plot::{Axis, Plot, Series};
 
 use super::chapter::{Chapter, Gate};
 use super::gamma;
@@ -12,7 +13,6 @@ use super::published::{BALANCES, Balance};
 use super::rounds::{Progress, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::{Setup, StillRing};
-use loadgen::report::plot::{Axis, Plot, Series};
 
 #[must_use]
 pub fn run(scale: Scale, progress: &Progress) -> Chapter {

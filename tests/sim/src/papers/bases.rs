@@ -1,12 +1,13 @@
 //! Mean path length with base-2 and base-16 fingers and sixteen successors, counted as in the
 //! papers and as live nodes route.
 
+use reporting::plot::{Axis, Plot, Series};
+
 use super::chapter::{Chapter, Gate};
 use super::published::BASES;
 use super::rounds::{Progress, Rounds, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::Setup;
-use loadgen::report::plot::{Axis, Plot, Series};
 
 #[must_use]
 pub fn run(scale: Scale, progress: &Progress) -> Chapter {

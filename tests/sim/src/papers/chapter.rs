@@ -3,8 +3,9 @@
 
 use std::fmt;
 
+use reporting::plot::Plot;
+
 use super::table::Table;
-use loadgen::report::plot::Plot;
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Chapter {

@@ -1,11 +1,12 @@
 //! The report chapter of Table III: the measurements of `table3` beside the paper's figures, with
 //! the gates.
 
+use reporting::plot::{Axis, Plot, Series};
+
 use super::chapter::{Chapter, Gate};
 use super::rounds::Progress;
 use super::table::{Cell, Table};
 use super::table3::{self, Row};
-use loadgen::report::plot::{Axis, Plot, Series};
 
 /// Measures with 10,000 lookups for each rate, as the paper does. Takes minutes.
 #[must_use]

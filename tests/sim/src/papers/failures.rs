@@ -6,12 +6,13 @@
 //! nodes that live nodes contact (`rpcs`), the owner included, and each dead node counts once per
 //! lookup.
 
+use reporting::plot::{Axis, Plot, Series};
+
 use super::chapter::{Chapter, Gate};
 use super::published::{FAILURES, Failures};
 use super::rounds::{Found, Progress, Rounds, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::Setup;
-use loadgen::report::plot::{Axis, Plot, Series};
 
 /// Measures Table II.
 #[must_use]

@@ -3,12 +3,13 @@
 
 use std::fs;
 
+use reporting::plot::{Axis, Plot, Series};
+
 use super::chapter::{Chapter, Gate};
 use super::published::{self, PATH_LENGTHS};
 use super::rounds::{Found, Progress, Rounds, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::Setup;
-use loadgen::report::plot::{Axis, Plot, Series};
 
 #[must_use]
 pub fn run(scale: Scale, progress: &Progress) -> Chapter {

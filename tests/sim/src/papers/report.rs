@@ -173,10 +173,11 @@ const SCHEMA: u32 = 1;
 
 #[cfg(test)]
 mod tests {
+    use harness::workdir;
+    use reporting::plot::{Axis, Plot, Series};
+
     use super::*;
     use crate::papers::chapter::Gate;
-    use harness::workdir;
-    use loadgen::report::plot::{Axis, Plot, Series};
 
     fn chapter() -> Chapter {
         let mut chapter = Chapter::new("Hops");

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use loadgen::report::markdown;
+use reporting::markdown;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Table {

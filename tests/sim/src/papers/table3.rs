@@ -10,8 +10,8 @@
 use std::time::Duration;
 
 use harness::random::Dice;
-use loadgen::report::chord_paper::TABLE_3;
 use proto::chord::Pace;
+use reporting::chord_paper::TABLE_3;
 
 use crate::ring_net::{Ended, Notice, Plan, RingNet, exponential};
 

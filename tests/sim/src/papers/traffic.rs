@@ -2,12 +2,12 @@
 //! the overhead of TLS and TCP.
 
 use proto::message::LookupMode;
+use reporting::plot::{Axis, Plot, Series};
 
 use super::chapter::{Chapter, Gate};
 use super::rounds::{Found, Progress, Rounds, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::Setup;
-use loadgen::report::plot::{Axis, Plot, Series};
 
 #[must_use]
 pub fn run(scale: Scale, progress: &Progress) -> Chapter {

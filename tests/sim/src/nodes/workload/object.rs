@@ -1,7 +1,7 @@
 //! One register, counter, lock or set of accounts: its keys, its next call and its history.
 
 use harness::random::Dice;
-use loadgen::history::{Call, Entry, KEYS, Outcome};
+use history::{Call, Entry, KEYS, Outcome};
 use proto::key::Key;
 use proto::slot::Slot;
 

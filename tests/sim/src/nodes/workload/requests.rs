@@ -1,6 +1,6 @@
 //! Turns calls into the requests that the Redis server makes of them, and answers into outcomes.
 
-use loadgen::history::{Call, Outcome, accounts};
+use history::{Call, Outcome, accounts};
 use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Request, Returned};
 use redis_commands::bulks::Bulks;
 use redis_commands::program::{Mode, Program};

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::AddAssign;
 
-use loadgen::history::{Entry, Outcome};
+use history::{Entry, Outcome};
 use serde::Serialize;
 
 use super::requests::CONFLICT;

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use loadgen::history::{Call, Outcome};
+use history::{Call, Outcome};
 
 use crate::nodes::run::Run;
 use crate::nodes::setup::Setup;

@@ -1,0 +1,375 @@
+//! State shared by the tasks of one thread, such as the source of requests and the recorder.
+//!
+//! Nothing here is shared between threads. No borrow is held across an `await`.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use proto::id::Id;
+
+use super::connection::Connection;
+use super::outages::Outages;
+use super::recorder::Recorder;
+use super::runtime::IoDriver;
+use super::slot_map::Tracker;
+use super::source::{Due, Source};
+use super::window::{Match, Pending, Window};
+use crate::plan::Plan;
+use crate::protocol::dialect::{Answer, Body, Fault, Setup};
+use crate::protocol::error_kind::ErrorKind;
+use crate::protocol::resp::redirection;
+use crate::workload::dataset::Dataset;
+use crate::workload::{Kind, Request};
+
+/// The clock of a run: nanoseconds since its start, the same for all threads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Clock {
+    start: Instant,
+}
+
+impl Clock {
+    pub(crate) fn start() -> Self {
+        Self {
+            start: Instant::now(),
+        }
+    }
+
+    pub(crate) fn now_ns(&self) -> u64 {
+        self.start.elapsed().as_nanos() as u64
+    }
+}
+
+pub(crate) struct Lane {
+    pub(crate) plan: Arc<Plan>,
+    pub(crate) setup: Arc<dyn Setup>,
+    pub(crate) io_driver: IoDriver,
+    pub(crate) clock: Clock,
+    pub(crate) tracker: Option<Tracker>,
+    pub(crate) data: Arc<Dataset>,
+    pub(crate) source: RefCell<Source>,
+    pub(crate) recorder: RefCell<Recorder>,
+    pub(crate) outages: RefCell<Outages>,
+    pub(crate) connections: RefCell<Vec<Rc<Connection>>>,
+    /// The run is over or was interrupted: start nothing new.
+    pub(crate) halted: Cell<bool>,
+    /// The thread is about to end: do not reopen connections.
+    pub(crate) closing: Cell<bool>,
+    /// Time of the last measured answer.
+    pub(crate) last_answer_ns: Cell<u64>,
+    /// Counts sends and receives, so that idle spinning can be told from work.
+    pub(crate) activity: Cell<u64>,
+    /// No connection has room. The search for one stops until an answer arrives or the next sweep
+    /// runs.
+    pub(crate) full: Cell<bool>,
+    /// A redirected request waits for another connection, which may be idle.
+    pub(crate) forwarded: Cell<bool>,
+    /// Time that the open loop spent spinning with nothing to do.
+    pub(crate) spun_ns: Cell<u64>,
+}
+
+impl Lane {
+    pub(crate) fn fill_all(&self) {
+        let now_ns = self.clock.now_ns();
+        for connection in self.connections.borrow().iter() {
+            connection.fill(self, now_ns);
+        }
+    }
+
+    /// Finds the request that an answer belongs to and checks the answer.
+    pub(crate) fn settle(
+        &self,
+        window: &mut Window,
+        answer: &Answer<'_>,
+        now_ns: u64,
+    ) -> Result<(), Fault> {
+        let found = match answer.id {
+            Some(id) => window.complete(id),
+            None => window.complete_next(|pending| self.end_silent(&pending, now_ns)),
+        };
+        match found {
+            Match::Request(pending) => self.judge(&pending, &answer.body, now_ns),
+            Match::Answered => Ok(()),
+            Match::Nobody => Err(Fault::violation("an answer without a request")),
+        }
+    }
+
+    /// Whether a node was the owner of a key. Only judged with churn.
+    fn is_owner(&self, lookup: &Pending, named: &Id) -> bool {
+        let Some(owners) = &self.plan.owners else {
+            return true;
+        };
+        let position = self.data.key(lookup.request.key).position();
+        let now = Instant::now();
+        let age_ns = self.clock.now_ns().saturating_sub(lookup.intended_ns);
+        owners.is_owner(&position, named, now - Duration::from_nanos(age_ns))
+    }
+
+    /// Sends a read or lookup again, as a client would whose node has died. Only with churn, and
+    /// for a second at most.
+    fn repeat(&self, pending: &Pending, now_ns: u64) -> bool {
+        let is_in_time = now_ns.saturating_sub(pending.intended_ns) < REPEAT_NS_MAX;
+        let is_write = !matches!(pending.request.kind, Kind::Get | Kind::Lookup(_));
+        if self.plan.owners.is_none() || !is_in_time || is_write || pending.is_overdue {
+            return false;
+        }
+        let is_taken = self.source.borrow_mut().again(Due {
+            request: pending.request,
+            intended_ns: pending.intended_ns,
+            measured: pending.measured,
+            is_repeat: true,
+            is_asking: false,
+        });
+        self.recorder.borrow_mut().counts().repeated += u64::from(is_taken && pending.measured);
+        is_taken
+    }
+
+    /// Sends a request again whose slot has moved, until its deadline. This is safe for writes too,
+    /// because the target has not applied them.
+    fn redirect(&self, pending: &Pending, reason: &str, now_ns: u64) -> bool {
+        let (Some(tracker), Some(to)) = (&self.tracker, redirection(reason)) else {
+            return false;
+        };
+        if to.is_ask {
+            tracker.admit(to.host);
+        } else {
+            tracker.refresh(Some(to.host));
+        }
+        // Hosts that name each other get the request only once in each sweep.
+        let is_prompt = !pending.is_repeat || to.is_ask && !pending.is_asking;
+        let connections = self.connections.borrow();
+        let named = connections.iter().find(|it| it.reaches(to.host));
+        let target = named.filter(|_| is_prompt).map(|it| it.number);
+        let age = Duration::from_nanos(now_ns.saturating_sub(pending.intended_ns));
+        let due = Due {
+            request: pending.request,
+            intended_ns: pending.intended_ns,
+            measured: pending.measured,
+            is_repeat: true,
+            is_asking: to.is_ask && target.is_some(),
+        };
+        let is_in_time = age < self.plan.deadline && !pending.is_overdue;
+        let is_taken = is_in_time && self.source.borrow_mut().redirect(due, target);
+        if target.is_some() {
+            self.forwarded.set(true);
+        }
+        self.recorder.borrow_mut().counts().redirected += u64::from(is_taken && pending.measured);
+        is_taken
+    }
+
+    /// Counts a timeout. The request keeps waiting for a late answer, unless it is sent again.
+    pub(crate) fn time_out(&self, pending: &mut Pending, now_ns: u64) {
+        if self.repeat_or_count(pending, ErrorKind::Timeout, now_ns) {
+            pending.measured = false;
+        }
+    }
+
+    /// Ends a request without a result. An overdue one has been counted as a timeout already.
+    pub(crate) fn fail(&self, pending: &Pending, kind: ErrorKind, now_ns: u64) {
+        if pending.is_overdue || !self.repeat_or_count(pending, kind, now_ns) {
+            self.recorder.borrow_mut().given_up(pending, now_ns);
+        }
+    }
+
+    /// Returns whether the request is sent again. Otherwise it counts as an error.
+    fn repeat_or_count(&self, pending: &Pending, kind: ErrorKind, now_ns: u64) -> bool {
+        if let Some(tracker) = &self.tracker
+            && kind.suggests_partition()
+        {
+            tracker.refresh(None);
+        }
+        if self.repeat(pending, now_ns) {
+            return true;
+        }
+        if pending.measured {
+            self.recorder.borrow_mut().failed(kind);
+        }
+        self.end_write(pending, Stored::Unknown);
+        false
+    }
+
+    /// Notes what is known about a request, if it is a write. A failed preload write is retried.
+    fn end_write(&self, pending: &Pending, stored: Stored) {
+        let Request {
+            kind,
+            key,
+            sequence,
+            ..
+        } = pending.request;
+        if !matches!(kind, Kind::Put | Kind::Incr) {
+            return;
+        }
+        match stored {
+            Stored::Confirmed | Stored::Something => self.data.mark_stored(key),
+            Stored::Unknown => self.data.mark_maybe_stored(key),
+        }
+        if let Some(mut writes) = self.data.writes(key) {
+            match stored {
+                Stored::Confirmed => writes.confirm(sequence, pending.tick),
+                Stored::Something | Stored::Unknown => writes.doubt(sequence),
+            }
+        }
+        if !pending.is_overdue {
+            self.data.inserts.end(key);
+            self.source
+                .borrow_mut()
+                .preloaded(key, stored != Stored::Unknown);
+        }
+    }
+
+    /// Completes a write that has no answer of its own, because the answer to a later request
+    /// arrived.
+    fn end_silent(&self, pending: &Pending, now_ns: u64) {
+        self.end_write(pending, Stored::Something);
+        self.record(pending, now_ns, None);
+    }
+
+    fn judge(&self, pending: &Pending, body: &Body<'_>, now_ns: u64) -> Result<(), Fault> {
+        let request = &pending.request;
+        match (request.kind, *body) {
+            (Kind::Get | Kind::Put, Body::Value { key, value, route }) => {
+                let named = key.is_none_or(|key| key == self.data.key(request.key));
+                let verified = self.data.verify(request.key, value);
+                self.count_value(pending, named && verified.is_ok());
+                let seen = verified.unwrap_or(0);
+                if request.kind == Kind::Put {
+                    self.count_confirmed(pending, seen);
+                } else if self.data.observe(request.key, pending.tick, seen) {
+                    self.recorder.borrow_mut().counts().old += 1;
+                }
+                self.record(pending, now_ns, route);
+                self.write_after(pending, now_ns);
+            }
+            (Kind::Get | Kind::Put, Body::Absent { key, route }) => {
+                if key.is_some_and(|key| key != self.data.key(request.key)) {
+                    return Err(self.reject(pending, "an answer for another key"));
+                }
+                self.count_absent(pending);
+                self.record(pending, now_ns, route);
+                self.write_after(pending, now_ns);
+            }
+            (Kind::Put, Body::Stored(route)) => {
+                self.end_write(pending, Stored::Confirmed);
+                self.record(pending, now_ns, route);
+            }
+            (Kind::Incr, Body::Count(count)) => {
+                let counters = &self.data.counters;
+                let right = counters.lock(request.key).verify(pending.tick, count);
+                self.end_write(pending, Stored::Confirmed);
+                self.count_value(pending, right);
+                self.record(pending, now_ns, None);
+            }
+            (Kind::Lookup(_), Body::Owner(route, owner)) => {
+                if !self.is_owner(pending, &owner.id()) {
+                    if self.repeat(pending, now_ns) {
+                        return Ok(());
+                    }
+                    let missed = u64::from(pending.measured);
+                    self.recorder.borrow_mut().counts().misdirected += missed;
+                }
+                self.record(pending, now_ns, Some(route));
+            }
+            (Kind::Echo, Body::Frame(frame)) => {
+                let verified = self.data.verify(request.key, frame);
+                let right = verified.is_ok_and(|seen| seen == 0 || seen == request.sequence);
+                self.count_value(pending, right);
+                self.record(pending, now_ns, None);
+            }
+            (_, Body::Failed(kind, reason)) => {
+                if self.redirect(pending, reason, now_ns) {
+                    return Ok(());
+                }
+                self.fail(pending, kind, now_ns);
+                self.recorder.borrow_mut().explain(kind, reason);
+            }
+            _ => return Err(self.reject(pending, "an answer that does not fit its request")),
+        }
+        Ok(())
+    }
+
+    /// Ends a request whose answer breaks the connection.
+    fn reject(&self, pending: &Pending, why: &str) -> Fault {
+        self.fail(pending, ErrorKind::Broken, self.clock.now_ns());
+        Fault::violation(why)
+    }
+
+    /// Makes the write due that belongs to an answered read. It counts as a request of its own.
+    fn write_after(&self, read: &Pending, now_ns: u64) {
+        let Some(request) = read.request.write_after().filter(|_| !read.is_overdue) else {
+            return;
+        };
+        let is_taken = self
+            .source
+            .borrow_mut()
+            .follow(Due::new(request, now_ns, read.measured));
+        self.recorder.borrow_mut().counts().intended += u64::from(is_taken && read.measured);
+    }
+
+    fn record(&self, pending: &Pending, now_ns: u64, route: Option<proto::message::Route>) {
+        if pending.measured {
+            self.last_answer_ns.set(now_ns);
+            self.recorder.borrow_mut().answered(pending, now_ns, route);
+        }
+    }
+
+    /// Wrong values always count, also in warm-up and preload.
+    fn count_value(&self, pending: &Pending, right: bool) {
+        let mut recorder = self.recorder.borrow_mut();
+        if !right {
+            recorder.counts().wrong += 1;
+        } else if pending.measured {
+            recorder.counts().verified += 1;
+        }
+    }
+
+    /// `seen` is the number of the write whose value the confirming read found, or 0 if the value
+    /// is too short to hold a number.
+    fn count_confirmed(&self, pending: &Pending, seen: u64) {
+        let is_own = seen == pending.request.sequence;
+        self.end_write(
+            pending,
+            if is_own {
+                Stored::Confirmed
+            } else {
+                Stored::Something
+            },
+        );
+        if !pending.measured {
+            return;
+        }
+        let is_other = seen != 0 && !is_own;
+        let mut recorder = self.recorder.borrow_mut();
+        let counts = recorder.counts();
+        counts.confirmed += 1;
+        counts.superseded += u64::from(is_other);
+    }
+
+    /// An absent key counts as lost if a write of it was confirmed before, or if this read was
+    /// meant to confirm its write.
+    fn count_absent(&self, pending: &Pending) {
+        let is_put = pending.request.kind == Kind::Put;
+        let preloading = self.source.borrow().is_preload();
+        self.end_write(pending, Stored::Unknown);
+        let mut recorder = self.recorder.borrow_mut();
+        let counts = recorder.counts();
+        counts.absent += u64::from(pending.measured);
+        let lost = pending.stored_before || (is_put && self.data.lasting && !preloading);
+        counts.lost += u64::from(lost);
+    }
+}
+
+/// The state of a key, as far as the end of a write tells it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stored {
+    /// The write has taken effect.
+    Confirmed,
+    /// The key has a value, perhaps of another write. A PUT of the DHT API has no answer that
+    /// would tell more.
+    Something,
+    /// The write may take effect at any later time, or never.
+    Unknown,
+}
+
+/// How long a request is repeated, from the time when it was due.
+const REPEAT_NS_MAX: u64 = 1_000_000_000;

@@ -1,0 +1,29 @@
+//! Makes room for the connections of a run within the process's limit of open files.
+
+use rustix::process::{Resource, getrlimit, setrlimit};
+
+use crate::plan::Plan;
+use crate::protocol::dialect::SetupError;
+
+/// Raises the soft limit to the hard one, and refuses a plan that needs more.
+pub(crate) fn reserve(plan: &Plan) -> Result<(), SetupError> {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    // If this fails, the old limit decides.
+    let _ = setrlimit(Resource::Nofile, limit);
+    let needed = u64::from(plan.connections) + u64::from(plan.threads) * OF_THREAD + OF_PROCESS;
+    match getrlimit(Resource::Nofile).current {
+        Some(allowed) if allowed < needed => Err(SetupError(format!(
+            "{} connections need {needed} open files, but the limit is {allowed}: lower \
+             --connections, or raise the limit that `ulimit -Hn` shows",
+            plan.connections
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// The event loop and the timer of a thread.
+const OF_THREAD: u64 = 8;
+
+/// Standard streams, signals, reports, and questions beside the load.
+const OF_PROCESS: u64 = 16;

@@ -1,0 +1,99 @@
+//! Finds the hosts of a run with `--ring` or `--direct`, and the first slot map of the latter.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::RunError;
+use crate::plan::homes::{Homes, Served};
+use crate::plan::{Data, Plan, Target};
+use crate::protocol;
+use crate::protocol::dialect::Setup;
+use crate::protocol::homes::ask;
+use crate::workload::dataset::Dataset;
+
+/// The names of all nodes that serve slots in the ring of the plan's first target.
+pub fn nodes(plan: &Plan) -> Result<Vec<String>, RunError> {
+    let unused = Data {
+        keys: 1,
+        ..plan.data.clone()
+    };
+    let setup = protocol::prepare(plan, &Arc::new(Dataset::new(&unused)))?;
+    // Any node of the ring will do, so the user need not know the name that it advertises.
+    let entry = Target {
+        node: None,
+        ..plan.targets[0].clone()
+    };
+    let hosts = ask(&*setup, &entry).map_err(RunError::Unreachable)?;
+    Ok(hosts.into_iter().map(|(name, _)| name).collect())
+}
+
+/// Asks the targets of `plan` for all hosts of their rings, and makes these the targets.
+pub(crate) fn spread(
+    plan: &Plan,
+    setup: &dyn Setup,
+    interrupt: &AtomicBool,
+) -> Result<Plan, RunError> {
+    let began = Instant::now();
+    let (targets, homes) = loop {
+        let found = survey(&plan.targets, setup).map_err(RunError::Unreachable)?;
+        if let Some(found) = found {
+            break found;
+        }
+        if interrupt.load(Ordering::Relaxed) {
+            return Err(RunError::Interrupted);
+        }
+        if began.elapsed() > AGREED_WITHIN {
+            let why = "the hosts do not agree on which of them serves which slots";
+            return Err(RunError::Unreachable(why.to_owned()));
+        }
+        // A ring that has just started or changed needs a moment.
+        thread::sleep(ANOTHER_AFTER);
+    };
+    let least = u64::from(plan.threads) * targets.len() as u64;
+    if u64::from(plan.connections) < least {
+        let why = format!(
+            "--direct needs at least {least} connections here: one from each thread to each host"
+        );
+        return Err(RunError::Setup(why.into()));
+    }
+    Ok(Plan {
+        targets,
+        homes: Some(homes.into()),
+        ..plan.clone()
+    })
+}
+
+/// All hosts of the rings of these targets, and their slots. `None` if the hosts do not agree about
+/// them.
+fn survey(known: &[Target], setup: &dyn Setup) -> Result<Option<(Vec<Target>, Homes)>, String> {
+    let mut hosts = BTreeMap::<String, Served>::new();
+    // Each host is asked once, because it walks the whole ring for its answer.
+    let mut answers = BTreeMap::new();
+    for target in known {
+        let told = ask(setup, target)?;
+        hosts.extend(told.iter().cloned());
+        answers.insert(&target.name, told);
+    }
+    let is_native = known.iter().any(|target| target.node.is_some());
+    let targets = hosts.keys().map(|name| Target::parse(name, is_native));
+    let targets: Vec<_> = targets.collect::<Result<_, _>>()?;
+    for target in &targets {
+        let answer = answers.remove(&target.name);
+        let told = answer.map_or_else(|| ask(setup, target), Ok)?;
+        if told
+            .iter()
+            .any(|(name, slots)| hosts.get(name) != Some(slots))
+        {
+            return Ok(None);
+        }
+    }
+    let served: Vec<_> = hosts.into_values().collect();
+    Ok(Homes::new(&served, is_native).map(|homes| (targets, homes)))
+}
+
+/// How long the hosts may take to agree, and when to ask them again.
+const AGREED_WITHIN: Duration = Duration::from_secs(10);
+const ANOTHER_AFTER: Duration = Duration::from_millis(300);

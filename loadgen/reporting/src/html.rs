@@ -1,0 +1,190 @@
+//! The result of a run as a page for browsers: one file that loads nothing else. The benchmark
+//! harness makes its pages of the same parts.
+
+mod document;
+mod events;
+mod hops;
+mod opening;
+mod percentiles;
+mod seconds;
+mod timeline;
+
+use anyhow::Result;
+use hdrhistogram::Histogram;
+use latency::Latencies;
+
+pub use self::document::{Document, percentile_rows};
+use self::opening::Opening;
+pub use self::percentiles::{percentile_curve, percentile_plot};
+#[doc(hidden)]
+pub use self::{
+    document::figure_rows,
+    hops::{Reference, hop_picture},
+    opening::Picture,
+    percentiles::percentile_series,
+    timeline::{Tagged, Timeline},
+};
+use crate::outcomes::Outcomes;
+pub use crate::plot::text::escape;
+use crate::plot::{Plot, Series};
+use crate::{Percentiles, Summary, table};
+
+/// Renders the figures and plots of a run. `latency` is the histogram behind the summary, in
+/// nanoseconds. Without the histogram log, the page cannot show lookups on their own.
+///
+/// # Errors
+/// If a plot cannot be drawn.
+pub fn render(summary: &Summary, latency: &Histogram<u64>) -> Result<String> {
+    render_with_log(summary, latency, &[])
+}
+
+/// Like [`render`], with the bytes of the run's histogram log.
+pub(super) fn render_with_log(
+    summary: &Summary,
+    latency: &Histogram<u64>,
+    log: &[u8],
+) -> Result<String> {
+    let total = Latencies::split(latency, summary.figures().unanswered);
+    let [all, lookups] = Tagged::read(summary, log, [None, Some("lookup")])?;
+    let has_lookups = !lookups.timeline.is_empty();
+    let opening = match has_lookups {
+        true => Opening::of(summary, "Lookups", &lookups, &total),
+        false => Opening::of(summary, "Requests", &all, &total),
+    };
+    let mut page = Document::new(&summary.protocol_and_targets());
+    let (is_good, verdict) = verdict(summary);
+    page.verdict(is_good, &verdict);
+    page.pictures(&opening.pictures)?;
+    for reason in &summary.bottleneck.reasons {
+        page.element("p", &format!("Caution: {reason}"));
+    }
+    if total.unanswered() == 0 && Outcomes::of(summary).unanswered() > 0 {
+        page.element("p", ONLY_ANSWERS);
+    }
+    let kinds = summary.operations.iter();
+    let kinds = kinds.map(|it| (it.kind.clone(), summary.figures_of(it)));
+    if !total.is_empty() {
+        page.table(&figure_rows(opening.rows.into_iter().chain(kinds)));
+    }
+    page.element("code", &summary.command.join(" "));
+    if let Some(mode) = super::RingMode::line(summary) {
+        page.element("p", &mode);
+    }
+    let mut plots = seconds::plots(summary, &all.timeline);
+    if !has_lookups && !all.timeline.is_empty() {
+        // The opening has this plot already.
+        plots.retain(|plot| plot.name() != "latency");
+    }
+    if !plots.is_empty() {
+        page.element("h2", "Each second");
+    }
+    for plot in plots {
+        page.drawing(&plot.svg()?);
+    }
+    distributions(&mut page, summary, &total)?;
+    page.element("h2", "Figures");
+    page.element("pre", &table::render(summary, latency));
+    Ok(page.finish())
+}
+
+/// Whether the run had answers and no faults, and the counts that show it.
+fn verdict(summary: &Summary) -> (bool, String) {
+    let outcomes = Outcomes::of(summary);
+    if let Some(failure) = &summary.failure {
+        return (false, format!("The run failed: {failure}. {outcomes}."));
+    }
+    let (counts, errors) = (&summary.counts, summary.errors_total());
+    let missing = summary.churn.as_ref().map_or(0, super::Churn::faults);
+    let faults = counts.wrong + counts.lost + counts.old + counts.misdirected + missing;
+    let text = format!("{outcomes}; {errors} errors; {faults} results wrong, old or lost.");
+    let is_good = outcomes.answered > 0 && errors + faults + outcomes.unanswered() == 0;
+    (is_good, text)
+}
+
+/// The latency of all requests and of their phases, and the hops of each way.
+fn distributions(page: &mut Document, summary: &Summary, total: &Latencies) -> Result<()> {
+    if !total.is_empty() {
+        page.element("h2", "Histograms");
+        page.latencies("Latency of all requests", total);
+    }
+    if let Some(plot) = phases(summary) {
+        page.drawing(&plot.svg()?);
+    }
+    for hops in &summary.hops {
+        page.element("h2", &format!("Hops, {}", hops.way));
+        page.hops("Hops", hops);
+    }
+    Ok(())
+}
+
+/// A page with `drawings`, which are SVG, above a text with all figures. `command` has made the
+/// result.
+#[must_use]
+pub fn page(title: &str, command: &str, drawings: &[String], text: &str) -> String {
+    let mut page = Document::new(title);
+    page.element("code", command);
+    for drawing in drawings {
+        page.drawing(drawing);
+    }
+    page.element("h2", "Figures");
+    page.element("pre", text);
+    page.finish()
+}
+
+/// Draws a plot as SVG. Its points show their figures under the pointer.
+///
+/// # Errors
+/// If the plot cannot be drawn.
+pub fn drawing(plot: &Plot) -> Result<String> {
+    plot.svg()
+}
+
+/// The plots of each second of a run. The first one shows the latency.
+#[must_use]
+pub fn second_plots(summary: &Summary) -> Vec<Plot> {
+    seconds::plots(summary, &Timeline::of_summary(summary))
+}
+
+/// Like [`second_plots`], with the latency from the bytes of the run's histogram log.
+///
+/// # Errors
+/// If the log is damaged.
+#[doc(hidden)]
+pub fn second_plots_with_log(summary: &Summary, log: &[u8]) -> Result<Vec<Plot>> {
+    let [all] = Tagged::read(summary, log, [None])?;
+    Ok(seconds::plots(summary, &all.timeline))
+}
+
+/// The two phases of a request in an open loop: it waits in the generator, and then for the server.
+fn phases(summary: &Summary) -> Option<Plot> {
+    let line = |label, it: &Percentiles| {
+        let points = [
+            (2.0, it.p50_us),
+            (10.0, it.p90_us),
+            (100.0, it.p99_us),
+            (1e3, it.p99_9_us),
+        ];
+        // The axis is logarithmic and has no place for a latency of zero.
+        Series::measured(label, points.map(|(rarity, us)| (rarity, us.max(0.001))))
+    };
+    (summary.send_lag.count > 0).then(|| {
+        percentile_plot("Phases of a request")
+            .small()
+            .with(line("from due to sent", &summary.send_lag))
+            .with(line("from sent to answered", &summary.service))
+    })
+}
+
+/// The plots of each second of a run, and that of its hops.
+#[must_use]
+pub fn seconds_and_hops(summary: &Summary) -> Vec<Plot> {
+    let mut plots = second_plots(summary);
+    plots.extend(opening::hops(summary).map(|it| it.plot));
+    plots
+}
+
+const ONLY_ANSWERS: &str = "Caution: an earlier version measured this run, and its times leave out \
+                            the requests without an answer.";
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! The events of a run as marks on its plots, and the times in which its ring was not at rest.
+
+use serde::{Deserialize, Serialize};
+
+use crate::plot::{Mark, Plot};
+use crate::{ChurnEvent, Summary};
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Events {
+    length_s: f64,
+    /// Those within the measured part.
+    list: Vec<ChurnEvent>,
+    /// From when to when a node was no member, a partition lasted, or a target was unreachable.
+    unrest_s: Vec<(f64, f64)>,
+}
+
+impl Events {
+    pub(super) fn of(summary: &Summary) -> Self {
+        let ends = summary.intervals.iter().map(|it| it.start_s + it.length_s);
+        let length_s = ends.fold(summary.wall_s, f64::max);
+        let churn = summary.churn.iter().flat_map(|churn| &churn.events);
+        let mut list = Vec::from_iter(churn.cloned());
+        let span = |(index, event): (usize, &ChurnEvent)| {
+            let last = last_step(event)?;
+            let mut later = list[index..].iter();
+            let end = later.find(|it| it.node == event.node && it.what == last);
+            Some((event.at_s, end.map_or(length_s, |it| it.at_s)))
+        };
+        let mut unrest_s = Vec::from_iter(list.iter().enumerate().filter_map(span));
+        for outage in &summary.outages {
+            unrest_s.push((outage.start_s, outage.start_s + outage.length_s));
+            list.push(ChurnEvent {
+                at_s: outage.start_s.max(0.0),
+                node: outage.target.clone(),
+                what: OUTAGE.to_owned(),
+            });
+        }
+        list.retain(|it| (0.0..=length_s).contains(&it.at_s));
+        let within = |(from, to): (f64, f64)| (from.max(0.0), to.min(length_s));
+        let unrest_s = unrest_s.into_iter().map(within).filter(|it| it.0 < it.1);
+        Self {
+            length_s,
+            list,
+            unrest_s: unrest_s.collect(),
+        }
+    }
+
+    pub(super) fn is_at_rest(&self, start_s: f64, end_s: f64) -> bool {
+        let mut events = self.list.iter();
+        self.unrest_s
+            .iter()
+            .all(|it| it.1 <= start_s || end_s <= it.0)
+            && !events.any(|it| (start_s..end_s).contains(&it.at_s))
+    }
+
+    /// Lets a plot over time span the whole run and show its events.
+    pub(super) fn mark(&self, plot: Plot) -> Plot {
+        let mark = |it: &ChurnEvent| Mark {
+            kind: match it.what.as_str() {
+                "start" | "resume" => "return".to_owned(),
+                what => what.to_owned(),
+            },
+            at: it.at_s,
+            note: format!("{:.2} s: {} {}", it.at_s, it.what, it.node),
+            is_fault: it.is_end() || is_partition(it) || it.what == OUTAGE,
+        };
+        let plot = plot.small().until(self.length_s);
+        let plot = plot.shaded("not at rest", self.unrest_s.clone());
+        plot.marked(self.list.iter().map(mark))
+    }
+
+    pub(super) fn caption(&self) -> &'static str {
+        match self.list.is_empty() {
+            true => "The run has recorded no event.",
+            false => "In the shaded times a node was away, not yet ready or cut off.",
+        }
+    }
+}
+
+/// The event that ends the unrest which this one begins.
+fn last_step(event: &ChurnEvent) -> Option<&'static str> {
+    if is_partition(event) {
+        return Some("heal");
+    }
+    (event.is_end() || event.what == "join").then_some("ready")
+}
+
+fn is_partition(event: &ChurnEvent) -> bool {
+    matches!(&*event.what, "isolate" | "cut link" | "cut direction")
+}
+
+const OUTAGE: &str = "outage";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Churn, Outage};
+
+    #[test]
+    fn a_second_is_at_rest_only_if_the_ring_is_whole_throughout() {
+        let events = [
+            (1.5, "a", "kill"),
+            (1.6, "b", "pause"),
+            (1.7, "b", "resume"),
+            (1.8, "b", "ready"),
+            (2.5, "a", "start"),
+            (3.1, "a", "ready"),
+            (5.9, "b", "cut link"),
+            (7.2, "b", "heal"),
+            (11.5, "c", "join"),
+        ];
+        let events = events.map(|(at_s, node, what)| ChurnEvent {
+            at_s,
+            node: node.to_owned(),
+            what: what.to_owned(),
+        });
+        let summary = Summary {
+            wall_s: 13.0,
+            churn: Some(Churn {
+                events: events.to_vec(),
+                ..Churn::default()
+            }),
+            outages: vec![Outage {
+                start_s: 9.2,
+                length_s: 0.1,
+                ..Outage::default()
+            }],
+            ..Summary::default()
+        };
+        let events = Events::of(&summary);
+        let at_rest = (0..13u8).filter(|it| events.is_at_rest((*it).into(), (it + 1).into()));
+        assert_eq!(Vec::from_iter(at_rest), [0, 4, 8, 10]);
+    }
+}
