@@ -106,11 +106,11 @@ compare a b:
 
 # Criterion micro-benchmarks; `just micro codec` for one of them
 micro filter="":
-    cargo bench -p chordite-bench -- {{filter}}
+    cargo bench -p chordite-benches -- {{filter}}
 
 # The same with one pass each: do they run and are their answers right?
 micro-smoke:
-    cargo test -p chordite-bench --benches
+    cargo test -p chordite-benches --benches
 
 # A local ring of five, until Ctrl-C
 ring nodes="5":

@@ -2,7 +2,7 @@
 //! that sleep in between, singly and in batches. For comparison: a bare eventfd with its own read,
 //! the other way to wake a runtime.
 //!
-//! `cargo bench -p chordite-bench --bench mailbox`
+//! `cargo bench -p chordite-benches --bench mailbox`
 
 use std::fs::File;
 use std::os::fd::AsFd;

@@ -4,7 +4,7 @@
 //! First it prints how much memory a million records need besides their keys and values, by the
 //! store's own accounting and by the resident memory of the process.
 //!
-//! `cargo bench -p chordite-bench --bench store`
+//! `cargo bench -p chordite-benches --bench store`
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a benchmark fails")]
 

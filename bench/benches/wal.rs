@@ -4,7 +4,7 @@
 //! Regressions show without the noise of a real disk. Every bench checks its results before it is
 //! timed.
 //!
-//! `cargo bench -p chordite-bench --bench wal`
+//! `cargo bench -p chordite-benches --bench wal`
 
 use std::hint::black_box;
 use std::time::Duration;

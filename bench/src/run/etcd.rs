@@ -3,22 +3,19 @@
 //!
 //! The load generator speaks no gRPC, so this scenario has a small client of its own for both sides.
 
-mod grpc;
-mod resp;
-mod traffic;
-
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::machine::{self, Machine};
+use load::traffic::{Api, Operation, Shape, Traffic, Turn};
 use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use self::traffic::{Api, Operation, Shape, Traffic};
 use super::steps::Steps;
 use super::{RunOptions, kept, work_folder};
 use crate::binaries::Binaries;
+use crate::measure::{Figures, Measure};
 use crate::process::is_installed;
 use crate::report;
 use crate::report::result::{ResultFile, Rounds, SCHEMA};
@@ -98,10 +95,10 @@ fn measure(binaries: &Binaries, work: &Path, count: u32, length: Duration) -> Re
             subjects.rotate_left(usize::from(round.is_multiple_of(2)));
             for (subject, traffic) in subjects {
                 steps.next(format!("round {round}: {subject} at {load}"));
-                let figures = traffic.turn(operation, shape, length);
-                let figures = figures.with_context(|| format!("{subject} at {load}"))?;
+                let turn = traffic.turn(operation, shape, length);
+                let turn = turn.with_context(|| format!("{subject} at {load}"))?;
                 let (subject, load) = (subject.to_owned(), load.clone());
-                rounds.add(&Cell { subject, load }, &figures);
+                rounds.add(&Cell { subject, load }, &figures(&turn));
             }
         }
     }
@@ -157,6 +154,29 @@ fn loads() -> impl Iterator<Item = (String, Operation, Shape)> {
             (format!("{name}-{connections}x{depth}"), operation, shape)
         })
     })
+}
+
+fn figures(
+    Turn {
+        latencies_ns,
+        elapsed,
+        cpu,
+    }: &Turn,
+) -> Figures {
+    let (requests, cpu_s) = (latencies_ns.len() as f64, cpu.as_secs_f64());
+    let latency_us = |quantile| latencies_ns.value_at_quantile(quantile) as f64 / 1e3;
+    let mut figures = Figures::from([
+        (Measure::Rate, requests / elapsed.as_secs_f64()),
+        (Measure::CpuPerRequest, cpu_s * 1e6 / requests),
+        (
+            Measure::ServerCpuShare,
+            cpu_s * 100.0 / elapsed.as_secs_f64(),
+        ),
+        (Measure::P50, latency_us(0.5)),
+        (Measure::P99, latency_us(0.99)),
+    ]);
+    figures.retain(|_, figure| figure.is_finite());
+    figures
 }
 
 /// Our figures over those of etcd, as goals without bounds.

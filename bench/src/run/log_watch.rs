@@ -7,7 +7,8 @@
 use std::io;
 use std::net::SocketAddr;
 
-use crate::floors::floor_log::Totals;
+use load::metrics::LOG_PREFIX;
+
 use crate::measure::{Figures, Measure};
 use crate::run::watch::Watch;
 use crate::subjects::admin;
@@ -31,7 +32,8 @@ impl LogCounters {
             if gauge(&text, "segments").unwrap_or(0.0) == 0.0 {
                 continue;
             }
-            let of = |name| admin::metric(&text, &format!("{PREFIX}{name}_total")).unwrap_or(0.0);
+            let of =
+                |name| admin::metric(&text, &format!("{LOG_PREFIX}{name}_total")).unwrap_or(0.0);
             let sums: &mut Self = sums.get_or_insert_default();
             sums.batches += of("batches");
             sums.records += of("records");
@@ -39,18 +41,6 @@ impl LogCounters {
             sums.moved_bytes += of("moved_bytes");
         }
         Ok(sums)
-    }
-
-    /// The metrics of a floor's log, as [`LogCounters::read`] expects them. It would skip a log
-    /// without segments.
-    pub(crate) fn text(Totals { batches, records }: Totals) -> String {
-        let line = |(name, figure)| format!("{PREFIX}{name} {figure}\n");
-        let figures = [
-            ("segments", 1),
-            ("batches_total", batches),
-            ("records_total", records),
-        ];
-        figures.map(line).concat()
     }
 
     #[cfg(test)]
@@ -97,10 +87,8 @@ fn ratio(text: &str) -> Option<f64> {
 }
 
 fn gauge(text: &str, name: &str) -> Option<f64> {
-    admin::metric(text, &format!("{PREFIX}{name}"))
+    admin::metric(text, &format!("{LOG_PREFIX}{name}"))
 }
-
-const PREFIX: &str = "chordite_wal_";
 
 #[cfg(test)]
 mod tests {

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+pub use load::metrics::metric;
 use serde::Deserialize;
 
 /// The body of `path` at `address`. Any status other than 200 is an error.
@@ -31,19 +32,6 @@ pub(crate) fn ask_within(
             "{address}{path} answered {status}"
         ))),
     }
-}
-
-/// Sum of the samples of metric `name` over all labels, in the text of `/metrics`.
-#[must_use]
-pub fn metric(text: &str, name: &str) -> Option<f64> {
-    let samples = text.lines().filter_map(|line| {
-        let rest = line.strip_prefix(name)?;
-        if !rest.starts_with(['{', ' ']) {
-            return None;
-        }
-        rest.rsplit_once(' ')?.1.parse::<f64>().ok()
-    });
-    samples.fold(None, |sum, sample| Some(sum.unwrap_or(0.0) + sample))
 }
 
 /// The share of the circle that each node owns, as pairs of `host:port` and share. `ring` is the

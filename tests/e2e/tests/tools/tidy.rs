@@ -35,7 +35,6 @@ fn the_sources_follow_the_house_style() {
 
 #[test]
 fn crates_depend_on_each_other_only_as_the_design_allows() {
-    // The criterion benches measure pieces of a node, hence the development dependencies.
     let pure = "proto storage replication redis_commands engine";
     let figures = "history input latency reporting";
     let arrows = [
@@ -71,10 +70,12 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
             "harness",
         ),
         ("loadgen/check", figures, ""),
+        ("bench/load", "driver harness reporting", "proto"),
+        ("bench", &format!("{figures} driver harness load"), ""),
         (
-            "bench",
-            &format!("{figures} driver harness"),
-            &format!("{pure} files runtime"),
+            "bench/benches",
+            "",
+            &format!("{pure} bench files harness runtime"),
         ),
         ("tests/harness", "chordite-client http_client proto", ""),
         (

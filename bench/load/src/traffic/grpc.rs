@@ -16,7 +16,7 @@ use h2::client::{ResponseFuture, SendRequest};
 use http::{HeaderMap, Request, Uri};
 use tokio::net::TcpStream;
 
-use super::traffic::{Operation, Pair};
+use super::{Operation, Pair};
 
 pub(super) struct Connection {
     sender: SendRequest<Bytes>,

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use super::traffic::{Operation, Pair};
+use super::{Operation, Pair};
 
 pub(super) struct Connection(BufReader<TcpStream>);
 

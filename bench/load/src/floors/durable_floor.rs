@@ -22,7 +22,7 @@ use rustls::{Connection, ServerConfig, ServerConnection};
 
 use crate::floors::echo::{self, TURN_BYTES};
 use crate::floors::floor_log::FloorLog;
-use crate::run::log_watch::LogCounters;
+use crate::metrics;
 
 /// Choices that a node does not make by default. They trade processor time, and the latency of few
 /// clients, for the latency of many.
@@ -43,6 +43,16 @@ pub fn serve(
     tuning: Tuning,
     tls: Option<&Arc<ServerConfig>>,
     ready: impl FnOnce(SocketAddr, SocketAddr),
+) -> io::Result<()> {
+    run(folder, tuning, tls, Box::new(ready))
+}
+
+/// Has no type parameter, so that it is compiled in this crate.
+fn run(
+    folder: &Path,
+    tuning: Tuning,
+    tls: Option<&Arc<ServerConfig>>,
+    ready: Box<dyn FnOnce(SocketAddr, SocketAddr) + '_>,
 ) -> io::Result<()> {
     echo::run(async {
         let log = FloorLog::start(folder, tuning.batch_min)?;
@@ -80,7 +90,7 @@ async fn stay_awake(nothing: File, users: Weak<()>) {
 async fn report(listener: TcpListener, log: FloorLog) {
     while let Ok((mut stream, _)) = listener.accept().await {
         let _request = stream.read(Vec::with_capacity(TURN_BYTES)).await;
-        let metrics = LogCounters::text(log.totals());
+        let metrics = metrics::of_log(log.totals());
         let answer = format!("HTTP/1.0 200 OK\r\n\r\n{metrics}");
         // A client that has gone needs no answer.
         let _sent = stream.write_all(answer.into_bytes()).await;
@@ -221,7 +231,8 @@ const PUT_OPTIONS_BYTES: usize = 4;
 const KEY_BYTES: usize = 32;
 
 /// The longest value that a load of this server may have.
-pub(crate) const VALUE_BYTES_MAX: u32 = 8 * 1024;
+#[doc(hidden)]
+pub const VALUE_BYTES_MAX: u32 = 8 * 1024;
 
 /// Such a value with its key and its framing.
 const REQUEST_BYTES_MAX: usize = VALUE_BYTES_MAX as usize + 128;
@@ -241,7 +252,6 @@ mod tests {
     use rustls::{ClientConnection, StreamOwned};
 
     use super::*;
-    use crate::measure::Measure;
 
     const SET: &[u8] = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$12\r\nhello, world\r\n";
 
@@ -291,9 +301,10 @@ mod tests {
             panic!("{answers:?} is no answer");
         };
         assert!(matches!(message, Answer::Success { value, .. } if value == b"hello"));
-        let counters = LogCounters::read(&[metrics]).unwrap().unwrap();
-        let figures = counters.figures_since(&LogCounters::default(), 1.0);
-        assert_eq!(figures[&Measure::RecordsPerBatch], 1.5);
+        let page = harness::http::get(metrics, "/metrics", Duration::from_secs(30)).unwrap();
+        let of = |name| metrics::metric(&page.body, &format!("chordite_wal_{name}"));
+        let counters = ["segments", "batches_total", "records_total"].map(of);
+        assert_eq!(counters, [1.0, 2.0, 3.0].map(Some));
     }
 
     #[test]

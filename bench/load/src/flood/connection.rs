@@ -18,12 +18,17 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::LocalSet;
 use tokio::time::{self, MissedTickBehavior};
 
-use super::{Flood, Kind, Outcome, client_hello};
+use super::{Kind, Outcome, client_hello};
 
-/// Keeps `connections` connections open for the length of `flood`. Calls `ready` when each of them
-/// has been tried.
-pub(super) fn keep(flood: &Flood, connections: u32, ready: impl FnOnce()) -> Result<Outcome> {
-    let words = match flood.kind {
+/// Keeps `connections` connections open for `length`. Calls `ready` when each has been tried.
+pub fn keep(
+    kind: Kind,
+    targets: &[SocketAddr],
+    connections: u32,
+    length: Duration,
+    ready: Box<dyn FnOnce() + '_>,
+) -> Result<Outcome> {
+    let words = match kind {
         Kind::Hellos => client_hello::record()?,
         Kind::Pipelines | Kind::NeverRead => requests(),
         Kind::Idle
@@ -35,7 +40,7 @@ pub(super) fn keep(flood: &Flood, connections: u32, ready: impl FnOnce()) -> Res
         | Kind::Puts => Vec::new(),
     };
     let client = Rc::new(Client {
-        kind: flood.kind,
+        kind,
         words,
         untried: Cell::new(connections),
         outcome: Cell::default(),
@@ -43,7 +48,7 @@ pub(super) fn keep(flood: &Flood, connections: u32, ready: impl FnOnce()) -> Res
     let runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = { runtime }.enable_all().build()?;
     let all = LocalSet::new();
-    for (number, target) in (0..connections).zip(flood.targets.iter().cycle()) {
+    for (number, target) in (0..connections).zip(targets.iter().cycle()) {
         all.spawn_local(Rc::clone(&client).come_again(number, *target));
     }
     let first = Rc::clone(&client);
@@ -52,7 +57,7 @@ pub(super) fn keep(flood: &Flood, connections: u32, ready: impl FnOnce()) -> Res
             time::sleep(PAUSE).await;
         }
         ready();
-        time::sleep(flood.length).await;
+        time::sleep(length).await;
     }));
     Ok(client.outcome.get())
 }
@@ -209,8 +214,8 @@ fn requests() -> Vec<u8> {
 }
 
 /// Number of requested keys, and a data seed that makes them differ from the keys of calm clients.
-pub(super) const KEYS: u64 = 64;
-pub(super) const DATA_SEED: u64 = 666;
+pub const KEYS: u64 = 64;
+pub const DATA_SEED: u64 = 666;
 
 /// 64 rounds of 64 keys are 4,096 requests in one write.
 const ROUNDS: usize = 64;

@@ -1,6 +1,9 @@
 //! A closed loop of reads or writes on one store. It knows the last value of each key, and checks
 //! every read against it.
 
+mod grpc;
+mod resp;
+
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::thread;
@@ -14,11 +17,8 @@ use rustix::thread::{CpuSet, sched_setaffinity};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{grpc, resp};
-use crate::measure::{Figures, Measure};
-
 /// The servers of a store, and the values that they must have.
-pub(super) struct Traffic {
+pub struct Traffic {
     api: Api,
     addresses: Vec<SocketAddr>,
     pids: Vec<u32>,
@@ -31,29 +31,36 @@ pub(super) struct Traffic {
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Api {
+pub enum Api {
     Resp,
     Grpc,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operation {
+pub enum Operation {
     Write,
     ConfirmedRead,
     LocalRead,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Shape {
-    pub(super) connections: usize,
+pub struct Shape {
+    pub connections: usize,
     /// The requests that a connection sends together. It sends the next ones when all are answered.
-    pub(super) depth: usize,
+    pub depth: usize,
+}
+
+pub struct Turn {
+    pub latencies_ns: Histogram<u64>,
+    pub elapsed: Duration,
+    /// The processor time of all servers.
+    pub cpu: Duration,
 }
 
 /// A key, and the value that is written to it or expected from it.
-pub(super) struct Pair {
-    pub(super) key: String,
-    pub(super) value: String,
+struct Pair {
+    key: String,
+    value: String,
 }
 
 enum Connection {
@@ -63,7 +70,7 @@ enum Connection {
 
 impl Traffic {
     /// Writes every key of the servers with these addresses and process ids.
-    pub(super) fn fill(api: Api, addresses: Vec<SocketAddr>, pids: Vec<u32>) -> Result<Self> {
+    pub fn fill(api: Api, addresses: Vec<SocketAddr>, pids: Vec<u32>) -> Result<Self> {
         let mut traffic = Self {
             api,
             addresses,
@@ -74,18 +81,13 @@ impl Traffic {
         };
         let (connections, depth) = (12, 16);
         let shape = Shape { connections, depth };
-        traffic.run(Operation::Write, shape, |sent, _| sent >= KEYS)?;
+        traffic.run(Operation::Write, shape, &|sent, _| sent >= KEYS)?;
         Ok(traffic)
     }
 
     /// Fails at an error, at a wrong value, and if an answer does not come.
-    pub(super) fn turn(
-        &mut self,
-        operation: Operation,
-        shape: Shape,
-        length: Duration,
-    ) -> Result<Figures> {
-        self.run(operation, shape, |_, elapsed| elapsed >= length)
+    pub fn turn(&mut self, operation: Operation, shape: Shape, length: Duration) -> Result<Turn> {
+        self.run(operation, shape, &|_, elapsed| elapsed >= length)
     }
 
     /// Runs the loop on a thread of its own, so that only this one is bound to the client's core.
@@ -94,8 +96,8 @@ impl Traffic {
         &mut self,
         operation: Operation,
         shape: Shape,
-        is_over: impl Fn(usize, Duration) -> bool + Send,
-    ) -> Result<Figures> {
+        is_over: &(dyn Fn(usize, Duration) -> bool + Sync),
+    ) -> Result<Turn> {
         self.generation += u32::from(operation == Operation::Write);
         let client = move || {
             let mut cores = CpuSet::new();
@@ -113,8 +115,8 @@ impl Traffic {
         &mut self,
         operation: Operation,
         shape: Shape,
-        is_over: impl Fn(usize, Duration) -> bool,
-    ) -> Result<Figures> {
+        is_over: &dyn Fn(usize, Duration) -> bool,
+    ) -> Result<Turn> {
         let addresses = self.addresses.iter().cycle().take(shape.connections);
         let connections = try_join_all(addresses.map(|it| Connection::open(self.api, *it))).await?;
         let (pids, first) = (self.pids.clone(), self.next);
@@ -136,7 +138,11 @@ impl Traffic {
         };
         try_join_all(connections.into_iter().map(each)).await?;
         let (elapsed, cpu) = (start.elapsed(), Cpu::of_all(&pids)?.since(&before));
-        Ok(figures(&latencies.borrow(), elapsed, cpu))
+        Ok(Turn {
+            latencies_ns: latencies.into_inner(),
+            elapsed,
+            cpu,
+        })
     }
 
     /// The keys of the next requests, with their values.
@@ -190,23 +196,6 @@ fn check(operation: Operation, Pair { key, value }: &Pair, found: Option<&[u8]>)
         wanted.map(|it| it.to_string())
     );
     Ok(())
-}
-
-fn figures(latencies_ns: &Histogram<u64>, elapsed: Duration, cpu: Duration) -> Figures {
-    let (requests, cpu_s) = (latencies_ns.len() as f64, cpu.as_secs_f64());
-    let latency_us = |quantile| latencies_ns.value_at_quantile(quantile) as f64 / 1e3;
-    let mut figures = Figures::from([
-        (Measure::Rate, requests / elapsed.as_secs_f64()),
-        (Measure::CpuPerRequest, cpu_s * 1e6 / requests),
-        (
-            Measure::ServerCpuShare,
-            cpu_s * 100.0 / elapsed.as_secs_f64(),
-        ),
-        (Measure::P50, latency_us(0.5)),
-        (Measure::P99, latency_us(0.99)),
-    ]);
-    figures.retain(|_, figure| figure.is_finite());
-    figures
 }
 
 const KEYS: usize = 10_000;
