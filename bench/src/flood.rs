@@ -8,9 +8,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use driver::run::open_files;
 use load::flood::connection;
 pub use load::flood::{Kind, Outcome, Port};
-use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::binaries::Binaries;
 use crate::generator::{Language, Run};
@@ -33,7 +33,7 @@ impl Flood {
     /// Runs the flood. Calls `ready` when every connection has been tried, or right before the load
     /// generator starts.
     pub fn carry_out(&self, ready: impl FnOnce()) -> Result<Outcome> {
-        raise_descriptor_limit().context("cannot raise the limit of descriptors")?;
+        open_files::raise_limit().context("cannot raise the limit of descriptors")?;
         match self.kind {
             Kind::Requests | Kind::Commands => {
                 self.write_values(REQUESTS_KEYS, SMALL_BYTES)?;
@@ -178,13 +178,6 @@ impl Flood {
             absent: counts.absent,
         })
     }
-}
-
-/// Raises the soft limit to the hard limit.
-fn raise_descriptor_limit() -> rustix::io::Result<()> {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    setrlimit(Resource::Nofile, limit)
 }
 
 const REQUESTS_KEYS: u64 = 20_000;

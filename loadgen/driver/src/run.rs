@@ -8,7 +8,7 @@ pub(crate) mod dispatch;
 pub mod expiry;
 pub(crate) mod lane;
 mod mode;
-mod open_files;
+pub mod open_files;
 pub mod outages;
 pub(crate) mod progress;
 pub mod recorder;

@@ -5,12 +5,17 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use crate::plan::Plan;
 use crate::protocol::dialect::SetupError;
 
-/// Raises the soft limit to the hard one, and refuses a plan that needs more.
-pub(crate) fn reserve(plan: &Plan) -> Result<(), SetupError> {
+/// Raises the soft limit to the hard one.
+pub fn raise_limit() -> rustix::io::Result<()> {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit)
+}
+
+/// Raises the limit, and refuses a plan that needs more.
+pub(crate) fn reserve(plan: &Plan) -> Result<(), SetupError> {
     // If this fails, the old limit decides.
-    let _ = setrlimit(Resource::Nofile, limit);
+    let _ = raise_limit();
     let needed = u64::from(plan.connections) + u64::from(plan.threads) * OF_THREAD + OF_PROCESS;
     match getrlimit(Resource::Nofile).current {
         Some(allowed) if allowed < needed => Err(SetupError(format!(
