@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// A connection for the calls on one object.
-pub(crate) struct Client {
+pub struct Client {
     stream: BufReader<TcpStream>,
     keys: [String; KEYS],
 }
@@ -21,7 +21,7 @@ type Values = Vec<Option<i64>>;
 
 impl Client {
     /// `tag` is the hash tag of the object's keys.
-    pub(crate) async fn connect(server: SocketAddr, tag: &str) -> io::Result<Self> {
+    pub async fn connect(server: SocketAddr, tag: &str) -> io::Result<Self> {
         let stream = timeout(ANSWER_MAX, TcpStream::connect(server)).await??;
         Ok(Self {
             stream: BufReader::new(stream),
@@ -67,7 +67,7 @@ impl Client {
     }
 
     /// Sends inline commands, and returns the outcome of the last one.
-    async fn exchange(&mut self, commands: &str) -> Outcome {
+    pub async fn exchange(&mut self, commands: &str) -> Outcome {
         let exchange = async {
             self.stream.write_all(commands.as_bytes()).await?;
             let mut outcome = read_reply(&mut self.stream).await?;

@@ -3,14 +3,13 @@
 use std::io;
 use std::net::SocketAddr;
 
+use driver::recording::redis::Client;
+use history::Outcome;
 use history::judge::Reply;
 use http_client::header::{ETAG, HeaderValue};
 use http_client::{Bytes, Method, StatusCode};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 
-use super::admin::{ANSWER_MAX, Server};
+use super::admin::Server;
 
 /// A request over HTTP, which needs the value to have `tag` if there is one. Returns the tag in the
 /// answer as well.
@@ -41,27 +40,21 @@ pub(super) async fn http(
 
 /// `INCR` in the Redis protocol.
 pub(super) async fn incr(server: SocketAddr, key: &str) -> Reply {
-    let exchange = async {
-        let mut stream = TcpStream::connect(server).await?;
-        let command = format!("*2\r\n$4\r\nINCR\r\n${}\r\n{key}\r\n", key.len());
-        stream.write_all(command.as_bytes()).await?;
-        let mut line = String::new();
-        BufReader::new(stream.take(LINE_BYTES_MAX))
-            .read_line(&mut line)
-            .await?;
-        Ok(line)
-    };
-    match timeout(ANSWER_MAX, exchange).await {
-        Ok(Ok(line)) => incremented(&line),
-        Ok(Err(error)) => failed(&error),
-        Err(_) => Reply::Unknown,
+    match Client::connect(server, key).await {
+        Ok(mut client) => incremented(&client.exchange(&format!("INCR {key}\r\n")).await),
+        Err(error) => failed(&error),
     }
 }
 
-fn incremented(line: &str) -> Reply {
-    match line.strip_suffix("\r\n").map(str::as_bytes) {
-        Some([b':', digits @ ..]) => Reply::of_value(digits),
-        Some([b'-', error @ ..]) if !error.starts_with(b"TIMEOUT") => Reply::Refused,
+/// An answer that is not a count becomes a value that no write explains.
+fn incremented(outcome: &Outcome) -> Reply {
+    match outcome {
+        Outcome::Answer(values) => match values[..] {
+            [Some(count @ 0..)] => Reply::Value(count.unsigned_abs()),
+            _ => Reply::Value(u64::MAX),
+        },
+        Outcome::Garbled(_) => Reply::Value(u64::MAX),
+        Outcome::Refused(_) => Reply::Refused,
         _ => Reply::Unknown,
     }
 }
@@ -70,21 +63,5 @@ fn failed(error: &io::Error) -> Reply {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => Reply::Refused,
         _ => Reply::Unknown,
-    }
-}
-
-const LINE_BYTES_MAX: u64 = 4_096;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_whole_line_tells_the_outcome() {
-        assert_eq!(incremented(":1001\r\n"), Reply::Value(1_001));
-        assert_eq!(incremented("-NOREPLICAS in doubt\r\n"), Reply::Refused);
-        for line in ["", ":10", "-TIME", "-TIMEOUT no answer\r\n"] {
-            assert_eq!(incremented(line), Reply::Unknown, "{line:?}");
-        }
     }
 }
