@@ -2,17 +2,17 @@
 //! A client reads keys by Zipf's law, and writes those that it misses. With `-- --test` the caches are small.
 
 use std::env;
-use std::net::SocketAddr;
+use std::io;
 
+use harness::builder::RingBuilder;
 use harness::random::Dice;
-use harness::ring::Ring;
+use harness::resp::{Client, OK, Pipeline, Reply};
 use harness::valkey;
-use redis::{Connection, InfoDict, RedisResult, cmd};
 
-const VALUE: [u8; 500] = [b'x'; _];
+const VALUE_BYTES: usize = 500;
 const BATCH: usize = 200;
 
-fn main() -> RedisResult<()> {
+fn main() -> io::Result<()> {
     let has = |flag| env::args().any(|argument| argument == flag);
     let (memory_max, rounds) = if has("--bench") && !has("--test") {
         (32 << 20, 3)
@@ -20,7 +20,7 @@ fn main() -> RedisResult<()> {
         (4 << 20, 1)
     };
     let mut sum = 0.0;
-    let weights = Vec::from_iter((1..=3 * memory_max / VALUE.len()).map(|rank| {
+    let weights = Vec::from_iter((1..=3 * memory_max / VALUE_BYTES).map(|rank| {
         sum += (rank as f64).powf(-0.99);
         sum
     }));
@@ -28,23 +28,31 @@ fn main() -> RedisResult<()> {
         let Some((_valkey, address)) = valkey::start() else {
             break;
         };
-        let ring = Ring::shared(
-            3,
-            &[
-                "eviction=allkeys-lru",
-                &format!("memory_max={memory_max}"),
-                "minority=refuse",
-            ],
-        );
-        let (ours, our_keys) = measure(&mut connect(ring.nodes[0].resp)?, &weights, seed)?;
+        let memory_max = format!("memory_max={memory_max}");
+        let settings = ["eviction=allkeys-lru", &memory_max, "minority=refuse"];
+        let ring = RingBuilder::without_init(3).set(&settings).shared().dev();
+        let (ours, our_keys) = measure(&mut Client::dial(ring.nodes[0].resp), &weights, seed)?;
         drop(ring);
-        let client = &mut connect(address)?;
-        set(client, 0..our_keys)?;
-        let used: Option<u64> = cmd("INFO").query::<InfoDict>(client)?.get("used_memory");
-        cmd("CONFIG")
-            .arg(&["SET", "maxmemory-policy", "allkeys-lru", "maxmemory"])
-            .arg(used)
-            .exec(client)?;
+        let client = &mut Client::dial(address);
+        set(client, 0..our_keys);
+        let Reply::Text(info) = client.ask(&[&["INFO", "memory"]])? else {
+            panic!("INFO answers with a text")
+        };
+        let used = info.lines().find_map(|it| it.strip_prefix("used_memory:"));
+        let used = used.expect("Valkey tells its memory");
+        let mut limit = Pipeline::default();
+        limit.add(
+            &[
+                "CONFIG",
+                "SET",
+                "maxmemory-policy",
+                "allkeys-lru",
+                "maxmemory",
+                used,
+            ],
+            OK,
+        );
+        client.check(&limit);
         let (theirs, their_keys) = measure(client, &weights, seed)?;
         println!(
             "cache: {ours:.1} % hits with {our_keys} of {} keys, no write refused; Valkey {theirs:.1} % with {their_keys}",
@@ -55,27 +63,40 @@ fn main() -> RedisResult<()> {
     Ok(())
 }
 
-fn connect(address: SocketAddr) -> RedisResult<Connection> {
-    redis::Client::open(format!("redis://{address}/"))?.get_connection()
-}
-
 fn name(key: usize) -> String {
     format!("key:{key:08}")
 }
 
-fn set(client: &mut Connection, keys: impl Iterator<Item = usize>) -> RedisResult<()> {
-    Vec::from_iter(keys).chunks(BATCH).try_for_each(|some| {
-        some.iter()
-            .fold(&mut redis::pipe(), |all, key| {
-                all.set(name(*key), &VALUE[..])
-            })
-            .exec(client)
-    })
+fn set(client: &mut Client, keys: impl Iterator<Item = usize>) {
+    let value = "x".repeat(VALUE_BYTES);
+    for some in Vec::from_iter(keys).chunks(BATCH) {
+        let mut writes = Pipeline::default();
+        for key in some {
+            writes.add(&["SET", &name(*key), &value], OK);
+        }
+        client.check(&writes);
+    }
+}
+
+/// Reads the keys together, and returns those without a value.
+fn missing(client: &mut Client, keys: &[usize]) -> io::Result<Vec<usize>> {
+    let (mut reads, mut missing) = (Pipeline::default(), Vec::new());
+    keys.iter()
+        .for_each(|key| reads.add(&["GET", &name(*key)], ""));
+    client.send(&reads.commands)?;
+    for key in keys {
+        match client.receive()? {
+            Reply::Text(_) => {}
+            Reply::Nil => missing.push(*key),
+            other => panic!("GET answers {other:?}"),
+        }
+    }
+    Ok(missing)
 }
 
 /// Writes all keys and warms up. Returns the percentage of hits after that, and the mean number of keys.
-fn measure(client: &mut Connection, weights: &[f64], seed: u64) -> RedisResult<(f64, usize)> {
-    set(client, 0..weights.len())?;
+fn measure(client: &mut Client, weights: &[f64], seed: u64) -> io::Result<(f64, usize)> {
+    set(client, 0..weights.len());
     let (mut dice, batches, mut misses, mut sizes) =
         (Dice::new(seed), 5 * weights.len() / BATCH, 0, Vec::new());
     for batch in 0..2 * batches {
@@ -83,21 +104,15 @@ fn measure(client: &mut Connection, weights: &[f64], seed: u64) -> RedisResult<(
             let at = dice.share() * weights[weights.len() - 1];
             weights.partition_point(|it| *it < at)
         });
-        let found: Vec<Option<Vec<u8>>> = keys
-            .iter()
-            .fold(&mut redis::pipe(), |all, key| all.get(name(*key)))
-            .query(client)?;
-        set(
-            client,
-            keys.into_iter()
-                .zip(&found)
-                .filter(|it| it.1.is_none())
-                .map(|it| it.0),
-        )?;
+        let missed = missing(client, &keys)?;
+        set(client, missed.iter().copied());
         if batch >= batches {
-            misses += found.iter().filter(|it| it.is_none()).count();
+            misses += missed.len();
             if batch % 50 == 0 {
-                sizes.push(cmd("DBSIZE").query::<usize>(client)?);
+                let Reply::Integer(size) = client.ask(&[&["DBSIZE"]])? else {
+                    panic!("DBSIZE answers with a number")
+                };
+                sizes.push(size as usize);
             }
         }
     }

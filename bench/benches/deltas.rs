@@ -5,6 +5,7 @@
 use std::env;
 use std::time::Instant;
 
+use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::http;
 use harness::resp::{Client, Reply};
@@ -15,7 +16,8 @@ fn main() {
     let has = |flag| env::args().any(|argument| argument == flag);
     let is_full = has("--bench") && !has("--test");
     let changes = if is_full { 20_000 } else { 100 };
-    let ring = Ring::with(3, &["minority=refuse", "shards=2", "value_max=8MiB"]);
+    let settings = ["minority=refuse", "shards=2", "value_max=8MiB"];
+    let ring = RingBuilder::without_init(3).set(&settings).dev();
     let mut client = Client::new(ring.nodes[0].resp, secs(30));
     for command in ["HSET", "SADD", "ZADD"] {
         let mut collections = [100, 10_000].map(|members| Collection {

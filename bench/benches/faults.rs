@@ -9,11 +9,11 @@ use std::sync::atomic::AtomicU64;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
-use harness::durable::Durable;
 use harness::pass_through::{Fault, PassThrough};
+use harness::resp::{Client, Reply};
 use harness::ring::Ring;
-use harness::ring_of_hosts::RingOfHosts;
 use harness::writer::{Mix, Writer};
 use harness::{dht, mounts, namespace, workdir};
 use proto::key::Key;
@@ -70,7 +70,8 @@ fn silent_disk(driver: &str) -> Option<Duration> {
         "segment_bytes = 1MiB",
         "value_max = 64KiB",
     ];
-    let mut node = Durable::create("silent", &disk.path().join("data"), &settings);
+    let node = RingBuilder::without_init(1).set(&settings);
+    let mut node = node.durable(&disk.path().join("data"));
     node.start();
     let work = |writer: &mut Writer, unknown| {
         let end = deadline::Limit::new(secs(20));
@@ -107,15 +108,19 @@ fn detour() -> Option<Duration> {
     if !namespace::are_available() {
         return None;
     }
-    let ring = RingOfHosts::start("detours", 4, &[]);
-    let all = ring.circle.all();
-    ring.switch.mute(0, 1);
-    ring.switch.mute(1, 0);
-    let slowest = ring.everywhere(|via| {
+    let settings = ["shards = 1", "data_dir ="];
+    let ring = RingBuilder::without_init(4).set(&settings);
+    let ring = ring.bootstrappers(1).in_namespaces().start();
+    let (switch, circle) = (ring.switch(), ring.circle());
+    let all = circle.all();
+    switch.inside(0, || circle.wait_whole(&all));
+    switch.mute(0, 1);
+    switch.mute(1, 0);
+    let slowest = switch.everywhere(|via| {
         let mut client = ring.native(via);
         let ask = |owner: &usize| {
             let mut keys = (0..).map(|at| dht::key(&format!("{via} {at}")));
-            let key = keys.find(|key| ring.circle.owner(&all, key) == *owner);
+            let key = keys.find(|key| circle.owner(&all, key) == *owner);
             let key = Key::from_bytes(key.expect("every node owns some"));
             let asked = Instant::now();
             client.ask(&Message::Request(Request::put(key, 60, VALUE)), |answer| {
@@ -138,7 +143,11 @@ fn detour() -> Option<Duration> {
 /// The time from a crash of neighbours until the start of the last request that fails. Its bound
 /// is three stabilise intervals.
 fn healing(nodes: usize, crashes: usize) -> Duration {
-    let ring = Ring::alone(nodes, &["stabilize_interval=1s", "request_deadline=2s"]);
+    let settings = ["stabilize_interval=1s", "request_deadline=2s"];
+    let ring = RingBuilder::without_init(nodes)
+        .set(&settings)
+        .alone()
+        .dev();
     ring.wait_ideal(&ring.all(), secs(30));
     let victims = &ring.order(&ring.all())[..crashes];
     let live = ring.all_but(victims);
@@ -172,7 +181,7 @@ fn healing(nodes: usize, crashes: usize) -> Duration {
 
 /// The time from the end of a node that stops in order until the ring is ideal.
 fn stop() -> Duration {
-    let ring = Ring::alone(4, &[]);
+    let ring = RingBuilder::without_init(4).alone().dev();
     ring.wait_whole(&ring.all());
     ring.stop(3);
     let stopped = Instant::now();
@@ -186,16 +195,17 @@ fn maps() -> Duration {
         ring.wait_ideal(live, secs(30));
         let since = Instant::now();
         for node in live {
-            let url = format!("redis://{}/", ring.nodes[*node].cluster);
-            let mut client = redis::Client::open(url).expect("an address");
+            let mut client = Client::new(ring.nodes[*node].cluster, secs(30));
             deadline::until("the map has the live nodes", secs(30), || {
-                let map: String = redis::cmd("CLUSTER").arg("NODES").query(&mut client).ok()?;
+                let Ok(Reply::Text(map)) = client.ask(&[&["CLUSTER", "NODES"]]) else {
+                    return None;
+                };
                 (map.trim().lines().count() == live.len()).then_some(())
             });
         }
         since.elapsed()
     };
-    let mut ring = Ring::alone(4, &[]);
+    let mut ring = RingBuilder::without_init(4).alone().dev();
     settle(&ring, &ring.all());
     ring.kill(3);
     let without = settle(&ring, &[0, 1, 2]);

@@ -4,16 +4,17 @@
 //! `cargo bench` fails if a goal is missed. With `-- --test` the rings have few keys, and only the
 //! answers are judged.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Instant;
 use std::{env, fs, thread};
 
 use bench::ratio;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::http;
+use harness::resp::{Client, Reply};
 use harness::ring::Ring;
 use harness::usage::Cpu;
 use proto::key::Key;
@@ -95,17 +96,20 @@ fn take_over(run: &mut Run) {
     let keys = run.size(100_000, 2_000);
     let round = |_| {
         let ring = start(3);
-        let mut client = Client::connect(ring.nodes[0].resp);
+        let mut client = Client::dial(ring.nodes[0].resp);
         let counters = served_by(&ring, 2).take(32);
         let commands: Vec<_> = counters.map(|name| format!("INCR {name}")).collect();
         for command in &commands {
-            assert_eq!(client.ask(command), ":1");
+            assert_eq!(ask(&mut client, command), Reply::Integer(1));
         }
         fill(&ring, "key", keys);
         let killed = Instant::now();
         ring.kill(2);
         for command in &commands {
-            let count = || client.ask(command).strip_prefix(':')?.parse::<u64>().ok();
+            let count = || match ask(&mut client, command) {
+                Reply::Integer(count) => Some(count),
+                _ => None,
+            };
             let count = deadline::poll(secs(30), millis(2), count);
             assert!(count > Some(1), "{command}: {count:?}");
         }
@@ -155,7 +159,7 @@ impl Run {
     ) {
         let (verdict, count) = (self.verdict(failed.is_empty()), failed.len());
         println!("  failed reads: {count} of {all} (slowest {slowest_s:.3} s), goal 0: {verdict}");
-        failed.iter().take(3).for_each(|it| println!("    {it}"));
+        failed.iter().take(3).for_each(|it| println!("    {it:?}"));
     }
 
     fn verdict(&mut self, is_met: bool) -> &'static str {
@@ -171,23 +175,27 @@ impl Run {
 struct Reads {
     all: usize,
     /// The answers that were not the value.
-    failed: Vec<String>,
+    failed: Vec<Reply>,
     slowest_s: f64,
 }
 
 impl Reads {
     /// Reads one key after the other for as long as `work` takes.
     fn beside(&mut self, node: SocketAddr, prefix: &str, keys: usize, work: impl FnOnce()) {
-        let mut client = Client::connect(node);
+        let mut client = Client::dial(node);
         thread::scope(|scope| {
             let (_working, ended) = mpsc::channel::<()>();
             scope.spawn(move || {
                 while ended.recv_timeout(millis(5)) == Err(RecvTimeoutError::Timeout) {
                     let asked = Instant::now();
-                    let answer = client.ask(&format!("GET {prefix}{}", self.all * 7_919 % keys));
+                    let answer = ask(
+                        &mut client,
+                        &format!("GET {prefix}{}", self.all * 7_919 % keys),
+                    );
                     self.all += 1;
                     self.slowest_s = self.slowest_s.max(asked.elapsed().as_secs_f64());
-                    self.failed.extend((answer != VALUE).then_some(answer));
+                    self.failed
+                        .extend(Some(answer).filter(|it| *it != Reply::Text(VALUE.into())));
                 }
             });
             work();
@@ -195,33 +203,19 @@ impl Reads {
     }
 }
 
-/// A connection that speaks the Redis protocol.
-struct Client(BufReader<TcpStream>);
-
-impl Client {
-    fn connect(node: SocketAddr) -> Self {
-        let stream = TcpStream::connect(node).expect("a connection");
-        stream.set_read_timeout(Some(secs(60))).expect("a socket");
-        Self(BufReader::new(stream))
-    }
-
-    /// The value in the answer, or else the answer's line.
-    fn ask(&mut self, command: &str) -> String {
-        let sent = self
-            .0
-            .get_mut()
-            .write_all(format!("{command}\r\n").as_bytes());
-        sent.expect("the node reads");
-        let mut lines = (&mut self.0).lines().map_while(Result::ok);
-        lines
-            .find(|line| !line.starts_with('$') || line == "$-1")
-            .expect("an answer")
-    }
+/// Sends an inline command.
+fn ask(client: &mut Client, command: &str) -> Reply {
+    let sent = client.send(format!("{command}\r\n").as_bytes());
+    sent.and_then(|()| client.receive()).expect("an answer")
 }
 
 /// A ring with the default settings of a node, but with one shard on each.
 fn start(nodes: usize) -> Ring {
-    let ring = Ring::shared(nodes, &["segment_bytes=32MiB", "virtual_nodes=32"]);
+    let settings = ["segment_bytes=32MiB", "virtual_nodes=32"];
+    let ring = RingBuilder::without_init(nodes)
+        .set(&settings)
+        .shared()
+        .dev();
     ring.wait_whole(&ring.all());
     ring
 }
@@ -235,14 +229,14 @@ fn served_by(ring: &Ring, node: usize) -> impl Iterator<Item = String> {
 fn fill(ring: &Ring, prefix: &str, keys: usize) {
     let node = ring.nodes[0].resp;
     let write = |writer: usize| {
-        let mut client = Client::connect(node);
+        let mut client = Client::dial(node);
         for first in (writer * BATCH..keys).step_by(WRITERS * BATCH) {
             let pairs = (first..keys)
                 .take(BATCH)
                 .map(|key| format!(" {prefix}{key} {VALUE}"));
             assert_eq!(
-                client.ask(&format!("MSET{}", pairs.collect::<String>())),
-                "+OK"
+                ask(&mut client, &format!("MSET{}", pairs.collect::<String>())),
+                Reply::Text("OK".into())
             );
         }
     };

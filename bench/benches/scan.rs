@@ -2,13 +2,13 @@
 //! under one tag. With `-- --test` the rings are small, and the time is not judged.
 
 use std::env;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpStream;
 use std::ops::Range;
 use std::time::Instant;
 
+use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::http;
+use harness::resp::{Client, OK};
 use harness::ring::Ring;
 
 fn main() {
@@ -17,7 +17,10 @@ fn main() {
     let few = if is_full { 20_000 } else { BATCH };
     for prefix in ["spread", "{tag}"] {
         let rings = [few, 10 * few].map(|keys| {
-            let ring = Ring::shared(4, &["fsync=never"]);
+            let ring = RingBuilder::without_init(4)
+                .set(&["fsync=never"])
+                .shared()
+                .dev();
             fill(&ring, prefix, 0..keys);
             (ring, keys)
         });
@@ -37,19 +40,14 @@ fn main() {
 }
 
 fn fill(ring: &Ring, prefix: &str, keys: Range<usize>) {
-    let mut client = BufReader::new(TcpStream::connect(ring.nodes[0].resp).expect("a connection"));
+    let mut client = Client::dial(ring.nodes[0].resp);
     for first in keys.step_by(BATCH) {
         let pairs: Vec<_> = (first..first + BATCH)
             .map(|key| format!("{prefix}{key:040} 1"))
             .collect();
         let command = format!("MSET {}\r\n", pairs.join(" "));
-        client
-            .get_mut()
-            .write_all(command.as_bytes())
-            .expect("the node reads");
-        let mut answer = String::new();
-        client.read_line(&mut answer).expect("an answer");
-        assert_eq!(answer, "+OK\r\n");
+        client.send(command.as_bytes()).expect("the node reads");
+        client.expect(OK.as_bytes());
     }
 }
 
