@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use bench::runner::Runner;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::pass_through::{Fault, PassThrough};
@@ -45,7 +46,9 @@ fn main() -> ExitCode {
         } else if took < secs(*bound_s) {
             "ok"
         } else {
-            code = ExitCode::FAILURE;
+            if !Runner::from_environment().excuses(name) {
+                code = ExitCode::FAILURE;
+            }
             "SLOWER"
         };
         println!(

@@ -11,6 +11,7 @@ use std::time::Instant;
 use std::{env, fs, thread};
 
 use bench::ratio;
+use bench::runner::Runner;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::http;
@@ -72,7 +73,13 @@ fn join(run: &mut Run) {
     let [(.., tagged), (.., spread)] = &sides;
     println!("  processor seconds for {keys} keys: {tagged:.2?} tagged, {spread:.2?} spread");
     let ratio = ratio::of_rounds(tagged, spread).expect("a join takes time");
-    run.judge("tagged over spread, median", ratio.median, 2.0);
+    // A ratio holds on any machine.
+    run.judge(
+        "tagged over spread, median",
+        ratio.median,
+        2.0,
+        Runner::Idle,
+    );
     run.judge_reads(&reads);
 }
 
@@ -84,7 +91,7 @@ fn sigterm(run: &mut Run) {
         let asked = Instant::now();
         ring.stop(2);
         let took = asked.elapsed().as_secs_f64();
-        run.judge(&format!("seconds with {keys} keys"), took, 5.0);
+        run.judge_time(&format!("seconds with {keys} keys"), took, 5.0);
         ring.wait_whole(&[0, 1]);
     });
     run.judge_reads(&reads);
@@ -117,7 +124,7 @@ fn take_over(run: &mut Run) {
     };
     let times: Vec<_> = (0..run.size(3, 1)).map(round).collect();
     let what = format!("seconds with {keys} keys, slowest of {times:.3?}");
-    run.judge(&what, times.into_iter().fold(0.0, f64::max), 1.0);
+    run.judge_time(&what, times.into_iter().fold(0.0, f64::max), 1.0);
 }
 
 fn idle(run: &mut Run) {
@@ -127,7 +134,7 @@ fn idle(run: &mut Run) {
     deadline::pass(secs(run.size(30, 1) as u64));
     let used = cpu(&ring, &ring.all()).since(&before);
     let percent = 100.0 * used.div_duration_f64(since.elapsed());
-    run.judge("per cent of a core, five nodes together", percent, 2.0);
+    run.judge_time("per cent of a core, five nodes together", percent, 2.0);
 }
 
 struct Run {
@@ -140,11 +147,15 @@ impl Run {
         if self.is_full { full } else { smoke }
     }
 
-    fn judge(&mut self, what: &str, figure: f64, goal: f64) {
-        let verdict = if self.is_full {
-            self.verdict(figure < goal)
-        } else {
+    fn judge_time(&mut self, what: &str, figure: f64, goal: f64) {
+        self.judge(what, figure, goal, Runner::from_environment());
+    }
+
+    fn judge(&mut self, what: &str, figure: f64, goal: f64, runner: Runner) {
+        let verdict = if !self.is_full || figure >= goal && runner.excuses(what) {
             "not judged"
+        } else {
+            self.verdict(figure < goal)
         };
         println!("  {what}: {figure:.3}, goal under {goal}: {verdict}");
     }

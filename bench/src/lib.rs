@@ -20,6 +20,8 @@ pub mod process;
 pub mod ratio;
 pub mod report;
 pub mod run;
+#[doc(hidden)]
+pub mod runner;
 pub mod scenario;
 pub mod subjects;
 mod valkey_benchmark;

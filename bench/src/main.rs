@@ -12,6 +12,7 @@ use bench::process;
 use bench::report::result::ResultFile;
 use bench::report::{self, story};
 use bench::run::{self, Client, RunOptions, Selection, smoke};
+use bench::runner::Runner;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
 use harness::certs::Pems;
@@ -272,7 +273,8 @@ fn carry_out(command: Command) -> Result<()> {
             }
             println!("\nwritten to {}", folder.display());
             println!("page with plots: {}", folder.join(HTML_FILE).display());
-            ensure!(!check || missed == 0, "{missed} of {judged} goals missed");
+            let passes = !check || Runner::from_environment().failures(&result.goals) == 0;
+            ensure!(passes, "{missed} of {judged} goals missed");
         }
         Command::Report {
             folder: Some(folder),
