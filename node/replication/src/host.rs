@@ -1,7 +1,6 @@
 //! The state that all slots of a core share: the rules, the other hosts, and the pace of work.
 
 pub(crate) mod context;
-pub(crate) mod detours;
 pub(crate) mod floor_table;
 pub(crate) mod placement;
 pub(crate) mod reach;

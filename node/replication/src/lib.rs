@@ -15,6 +15,7 @@
 //! | `repair` | makes two copies equal, by a merge or a mirror |
 //! | `host` | has the state that all slots share: placement, reachable hosts, the pace of work |
 //! | `stream` | sends writes and probes, and counts the hosts that have answered |
+//! | `fallback` | finds a way around a broken link where the engine has no tunnel |
 //! | `rules` | decides wherever the four protocols differ ([`Protocol`]), and has the rules of ranks |
 //! | [`message`], [`wire`] | define the messages between hosts, and their released form |
 //!
@@ -97,6 +98,7 @@ mod claim;
 mod compat;
 mod config;
 mod copies;
+mod fallback;
 mod host;
 pub mod message;
 mod output;

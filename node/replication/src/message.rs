@@ -180,7 +180,7 @@ impl Request {
         match self {
             Self::Claim { mandate, .. } => *mandate = None,
             Self::Store { authority, .. } | Self::Compare { authority, .. } => {
-                authority.mandate = None
+                authority.mandate = None;
             }
             _ => {}
         }

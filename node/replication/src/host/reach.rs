@@ -7,7 +7,7 @@ use std::time::Duration;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
-use super::detours::Detours;
+use crate::fallback::Detours;
 use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

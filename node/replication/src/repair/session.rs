@@ -185,7 +185,7 @@ impl SyncSession {
             // A mirror takes nothing back, so the session has no work.
             _ if self.way == Way::Push && !self.pushes => self.stage = Stage::Done,
             (Stage::Comparing, Response::Compared { is_same: true, .. }) => {
-                self.stage = Stage::Done
+                self.stage = Stage::Done;
             }
             (Stage::Comparing, Response::Compared { .. }) => self.skip(cx),
             (Stage::Skipping, Response::Compared { is_same: true, .. }) => {

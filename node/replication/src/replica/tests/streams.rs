@@ -99,7 +99,7 @@ impl TestHost {
         match is_synced {
             true => {
                 self.replica
-                    .handle_append(requester, span, &records, &mut self.records, self.now)
+                    .handle_append(requester, span, &records, &mut self.records, self.now);
             }
             false => self.replica.handle_append(
                 requester,

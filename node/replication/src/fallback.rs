@@ -1,4 +1,5 @@
-//! The way to an owner that the named host cannot reach.
+//! Detours: the way to an owner that the named host cannot reach. They are a fallback for open rings
+//! and old peers, which have no tunnels.
 //!
 //! A host takes over the arcs of another one that it cannot reach, if these lie between two of its
 //! own. Replicas that still reach the owner refuse its claims. So the claimant passes its
