@@ -10,6 +10,7 @@ use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::version::stamp_at;
+use replication::{Choice, choose, rank_of};
 
 use super::source::Source;
 
@@ -57,25 +58,17 @@ impl<'a> Coverage<'a> {
             || matches!(self.sources, [only] if only.is_whole_ring)
     }
 
-    /// The highest whole copy, if it ranks at least as high as a majority of the group.
+    /// The copy that a claimant would mirror if these folders answered it.
     pub(super) fn chosen(&self) -> Option<&'a Source> {
-        let ranked = self
+        let answers = self
             .sources
             .iter()
-            .filter_map(|it| Some((it, self.rank(it).filter(Rank::is_whole)?.order())));
-        let (source, highest) = ranked.max_by_key(|(_, order)| *order)?;
-        let group = self.group();
-        let ranks = group
-            .iter()
-            .filter_map(|host| self.rank(self.source(host)?));
-        let votes = Vec::from_iter(ranks.filter(|it| it.state != RankState::Lost));
-        // Hosts that had not heard of the upgrade may have served the slot after its first rank.
-        let is_unranked_later = |it: &Rank| it.state == RankState::Unranked && it.term > highest.0;
-        let below = votes.iter().filter(|it| it.order() <= highest).count();
-        // With half of the disks kept, each majority has one of them.
-        let is_enough = below * 2 > group.len()
-            || below * 2 == group.len() && below == votes.len() && self.missing().next().is_none();
-        (is_enough && !votes.iter().any(is_unranked_later)).then_some(source)
+            .map(|it| (it.manifest.node.as_str(), self.rank(it)));
+        let group = Vec::from_iter(self.group().iter().map(NodeName::as_str));
+        match choose(&Vec::from_iter(answers), &group, None) {
+            Choice::Mirror(host, _) => self.sources.iter().find(|it| it.manifest.node == host),
+            Choice::Merge | Choice::Wait => None,
+        }
     }
 
     /// Whether the copies have ranks, and none of them surely has all acknowledged writes.
@@ -136,8 +129,14 @@ impl<'a> Coverage<'a> {
         given.count() == hosts && marked > 0 || self.rules.needs_majority && marked * 2 > hosts
     }
 
-    fn rank(&self, source: &Source) -> Option<Rank> {
-        source.rank(self.slot).filter(|_| self.is_marked(source))
+    /// A copy without a mark of the newest origin counts as lost.
+    fn rank(&self, source: &Source) -> Rank {
+        match source.standings.get(self.slot) {
+            Some(standing) if self.is_marked(source) => {
+                rank_of(standing, source.rank(self.slot), || false)
+            }
+            _ => Rank::default(),
+        }
     }
 
     fn is_marked(&self, source: &Source) -> bool {

@@ -80,11 +80,11 @@ impl Source {
         self.standings.has_marks()
     }
 
-    /// The rank that the node would report after its next start.
+    /// The rank that the node would have in its log after its next start.
     pub(super) fn rank(&self, slot: Slot) -> Option<Rank> {
-        let rank = self.standings.rank(slot)?;
-        let is_lost = self.is_distrusted && rank.state != RankState::Foreign;
-        Some(if is_lost { Rank::default() } else { rank })
+        let rank = self.standings.rank(slot);
+        let is_lost = self.is_distrusted && rank.is_none_or(|it| it.state != RankState::Foreign);
+        if is_lost { Some(Rank::default()) } else { rank }
     }
 
     pub(super) fn floor(&self, slot: Slot) -> u64 {
