@@ -48,7 +48,11 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
         ("node/redis", "proto storage", ""),
         ("node/engine", pure, ""),
         ("node/files", "input proto storage", ""),
-        ("node/data", "files input proto redis_commands replication storage", ""),
+        (
+            "node/data",
+            "files input proto redis_commands replication storage",
+            "",
+        ),
         ("node/runtime", &format!("{pure} data files input"), ""),
         (
             "node/cli",
