@@ -63,6 +63,8 @@ decisions! {
     may_doubt: Merging | MajorityMerging | Ranked;
     /// A slot in doubt still shows the values that it has, and stores plain writes.
     serves_in_doubt: Unmarked | Merging;
+    /// A program can read wherever a plain read can, because a slot in doubt takes neither.
+    queries_every_slot: Ranked;
     /// A claimant logs its term even if no other host has answered. With majorities, a partitioned host
     /// would return with a higher term and depose the owner.
     logs_unanswered_terms: Unmarked | Merging;
@@ -98,6 +100,8 @@ decisions! {
     checks_gaps: Ranked;
     /// A host that leaves still stores writes, because a majority may need it until the group changes.
     stores_while_leaving: MajorityMerging | Ranked;
+    /// A command on several keys of a slot is one step, and is not repeated key by key after a failover.
+    keeps_commands_whole: Ranked;
     /// A gateway may resend a write that has perhaps been applied.
     resends_writes: Unmarked | Merging;
 

@@ -548,7 +548,7 @@ impl Shell {
             set_aside::append(&path, self.key, bytes_max, batches.flatten()),
             path.display(),
         );
-        let has_ranks = self.look(Core::has_ranks);
+        let mirrors = self.look(Core::protocol).mirrors();
         match &saved {
             Ok(appended) if appended.dropped > 0 => self.warn("set aside: full", |_| {
                 tracing::warn!(
@@ -565,7 +565,7 @@ impl Shell {
                 );
             }),
             // A mirror is part of most failovers, and must not end a host whose disk is full.
-            Err(error) if has_ranks => self.warn("set aside: failed", |_| {
+            Err(error) if mirrors => self.warn("set aside: failed", |_| {
                 tracing::warn!(%error, "old values are dropped without a copy in {path}");
             }),
             Err(error) => {
@@ -574,7 +574,7 @@ impl Shell {
                 self.tell_refusal();
             }
         }
-        saved.is_ok() || has_ranks
+        saved.is_ok() || mirrors
     }
 
     fn begin_job(self: &Rc<Self>, job: DiskJob) {

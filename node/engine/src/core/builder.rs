@@ -5,6 +5,7 @@ use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
 use proto::message::level::Level;
 use redis_commands::lua::Stopwatch;
+use replication::Protocol;
 use storage::store::Eviction;
 
 use super::{Core, CoreConfig};
@@ -132,8 +133,10 @@ impl Core {
     }
 
     pub(super) fn choose_doubt_rules(&mut self, rules: DoubtRules) {
-        self.gateway.set_sends_once(rules.needs_majority);
+        // The gateway and the levels act before the ring has its last format.
+        let goal = Protocol::of(rules, true, true);
+        self.gateway.set_sends_once(!goal.resends_writes());
         self.owner.set_doubt_rules(rules);
-        self.steer_formats(|it| it.may_rank = rules.needs_majority);
+        self.steer_formats(|it| it.may_rank = goal.ranks_copies());
     }
 }

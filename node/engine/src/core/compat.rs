@@ -86,6 +86,12 @@ impl Core {
         self.owner.distrust_copies();
     }
 
+    /// Whether copies have ranks: the ring writes format 4.
+    #[must_use]
+    pub const fn has_ranks(&self) -> bool {
+        self.capabilities.has_ranks
+    }
+
     /// The next effect. Call this until it returns `None` at the end of a turn: the records that
     /// the turn has appended to the log then become one batch.
     pub fn poll_output(&mut self) -> Option<Output> {

@@ -31,12 +31,6 @@ impl Core {
         self.capabilities.has_deltas
     }
 
-    /// Whether copies have ranks: the ring writes format 4.
-    #[must_use]
-    pub const fn has_ranks(&self) -> bool {
-        self.capabilities.has_ranks
-    }
-
     /// The levels of this node and its peers for format 3.
     #[must_use]
     pub const fn levels(&self) -> &Levels {

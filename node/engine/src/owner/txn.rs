@@ -308,14 +308,14 @@ impl<'a> Txn<'a> {
             self.now.wall_ms,
             self.request.write_id().unwrap_or(WriteId(0)),
         );
-        if replica.needs_majority() {
+        if replica.protocol().bounds_stamps() {
             self.bounded(key, version)
         } else {
             version
         }
     }
 
-    /// The version with a stamp that a majority has allowed: see `replica::stream`.
+    /// The version with a stamp that a majority has allowed.
     #[cold]
     fn bounded(&mut self, key: &Key, version: Version) -> Version {
         let (slot, least) = (
@@ -336,7 +336,7 @@ impl<'a> Txn<'a> {
     #[inline(always)]
     fn make_lasting(&self, record: &mut Record<'_>) {
         let replica = &self.owner.replica;
-        if replica.needs_majority() || replica.is_in_doubt(|| self.slot()) {
+        if replica.protocol().bounds_stamps() || replica.is_in_doubt(|| self.slot()) {
             *record = self.lasting(record);
         }
     }
@@ -345,7 +345,7 @@ impl<'a> Txn<'a> {
     /// are not known, and a bounded stamp may be old.
     #[cold]
     fn lasting<'r>(&self, record: &Record<'r>) -> Record<'r> {
-        let old_end_ms = match self.owner.replica.needs_majority() {
+        let old_end_ms = match self.owner.replica.protocol().bounds_stamps() {
             true => self.newest(&record.key).map(|it| it.end_ms),
             false => Some(0),
         };

@@ -68,7 +68,7 @@ async fn is_deserted(node: &Node, members: &[RingMember]) -> Result<bool, NoAnsw
     if members.iter().any(is_other) {
         return Ok(false);
     }
-    node.input(|core, _| core.replica().needs_majority() && core.group_hosts().len() > 1)
+    node.input(|core, _| core.protocol().writes_need_majority() && core.group_hosts().len() > 1)
         .await
 }
 

@@ -62,12 +62,13 @@ impl Sight {
     pub(crate) fn of(core: &Core, is_aside: bool) -> Self {
         let replica = core.replica();
         let serves = Slot::all().any(|slot| replica.is_serving(slot));
-        let is_suspect = replica.needs_majority() && (is_aside || !serves);
+        let needs_majority = core.protocol().writes_need_majority();
+        let is_suspect = needs_majority && (is_aside || !serves);
         // The copies follow the ring a little later, so only core 0 can tell a join from a cut.
         let is_alone = core.ring().is_some() && core.members_known() == 0;
         Self {
             is_member: core.is_member(),
-            needs_majority: replica.needs_majority(),
+            needs_majority,
             serves,
             is_claiming: !replica.is_whole(),
             is_deserted: is_suspect && is_alone && core.group_hosts().len() > 1,

@@ -704,16 +704,15 @@ impl<'a> Turn<'a> {
         )
     }
 
-    /// Whether a program can read wherever a plain read can. Without ranks, a slot in doubt takes only
-    /// plain reads.
+    /// Whether a program can read wherever a plain read can.
     fn may_query(&self) -> bool {
-        self.core.has_ranks()
+        self.core.protocol().queries_every_slot()
             || self.core.levels().own().writes_format_3() && !self.core.replica().has_partners()
     }
 
     /// Whether a program can answer a question about a value, so that the value need not travel.
     fn may_ask(&self) -> bool {
-        self.core.has_ranks() || self.core.has_format_5()
+        self.core.protocol().queries_every_slot() || self.core.has_format_5()
     }
 
     /// Goes on to the next key of a command, unless others have their turn first.

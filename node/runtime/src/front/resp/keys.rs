@@ -95,7 +95,7 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
     if let Some(is_answered) = turn.session.attempt.take() {
         return Ok(is_answered);
     }
-    let is_strict = turn.core.has_ranks();
+    let is_strict = turn.core.protocol().keeps_commands_whole();
     let keys = (1..turn.words.len()).step_by(step);
     if turn.session.next_word > 0 || keys.len() < 2 {
         return Ok(false);
@@ -123,7 +123,7 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
 
 /// Whether a command on so many keys is within the limits of a step.
 fn fits_step(turn: &Turn<'_>, keys: usize, is_write: bool) -> bool {
-    let keys_max = match turn.core.has_ranks() {
+    let keys_max = match turn.core.protocol().keeps_commands_whole() {
         true => STRICT_KEYS_MAX,
         false => STEP_KEYS_MAX,
     };
@@ -139,7 +139,7 @@ fn try_together(turn: &mut Turn<'_>, key: Key, step: usize, is_write: bool) -> R
     let Ok(request) = program(turn, key, is_write) else {
         return Ok(false);
     };
-    let is_strict = turn.core.has_ranks();
+    let is_strict = turn.core.protocol().keeps_commands_whole();
     turn.alone(async move |task, out| {
         let outcome = Outcome::of(&task.ask(request).await.borrowed());
         let is_declined = matches!(&outcome, Outcome::Failed(text) if may_split(Cause::of_reply(text), is_strict, step));
