@@ -3,7 +3,7 @@ FROM docker.io/library/rust:1.95-bookworm AS build
 ARG SOURCE_REVISION
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked --bin chordite && deploy/container/gather target/release/chordite /image
+RUN cargo build --profile production --locked --bin chordite && deploy/container/gather target/production/chordite /image
 
 FROM scratch
 COPY --from=build /image/system/ /

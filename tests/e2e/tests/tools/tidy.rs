@@ -114,6 +114,18 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
     }
 }
 
+/// A profile inherits the exceptions for single packages, so it has to undo each of them.
+#[test]
+fn the_profile_of_packages_optimises_every_crate_fully() {
+    let profiles = &manifest(".")["profile"];
+    let exceptions = profiles["release"]["package"].as_table().unwrap();
+    for package in exceptions.keys() {
+        let own = profiles["production"]["package"].get(package);
+        let level = own.and_then(|it| it["opt-level"].as_integer());
+        assert_eq!(level, Some(3), "{package} in the profile `production`");
+    }
+}
+
 #[test]
 fn the_map_names_what_exists() {
     let mut pages = links::files("docs/design");
