@@ -21,7 +21,7 @@ use proto::peer::{NodeName, Peer};
 use proto::proximity::FEATURE_PROXIMITY;
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::replica::ReplicaConfig;
+use replication::ReplicaConfig;
 use storage::shard::ShardConfig;
 use storage::wal::settings::LogConfig;
 
@@ -64,8 +64,8 @@ impl Ring {
         let ring = Self::start(seats.collect(), configs[0].write_quorum.into());
         let mut served = 0;
         for Seat { core, .. } in &ring.seats {
-            assert!(core.is_member() && core.has_ranks() && core.has_format_5());
-            assert!(core.replica().needs_majority() && core.shard().has_log());
+            assert!(core.is_member() && core.protocol().ranks_copies() && core.has_format_5());
+            assert!(core.protocol().writes_need_majority() && core.shard().has_log());
             assert_eq!(core.confirms_reads(), reads != "local");
             let copies = core.copies_report();
             assert_eq!(copies.incomplete() + copies.unserved, 0);

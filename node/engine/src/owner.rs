@@ -740,7 +740,7 @@ impl Owner {
         let is_known = found.is_some() || self.is_known(key);
         self.counters.count_get(found.is_some());
         self.counters.count_answer(terms, false, !is_known, now);
-        doubt::answer(&self.replica, key, found, is_known)
+        self.show_found(key, found, is_known)
     }
 
     /// Runs a command. Its reply waits for all that it has read or written.

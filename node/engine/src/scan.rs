@@ -111,7 +111,7 @@ struct Step {
     tried: Vec<Id>,
     retry_at: Duration,
     /// The step fails if it gets no page for so long after `progress_at`.
-    patience: Duration,
+    timeout: Duration,
     progress_at: Duration,
 }
 
@@ -130,7 +130,7 @@ impl Scans {
         ticket: Ticket,
         request: ScanRequest,
         slots: SlotSet,
-        patience: Duration,
+        timeout: Duration,
         now: Now,
     ) {
         let scope = slots.fingerprint();
@@ -156,7 +156,7 @@ impl Scans {
             asked: None,
             tried: Vec::new(),
             retry_at: now.mono,
-            patience,
+            timeout,
             progress_at: now.mono,
         };
         self.advance(step, LookupMode::Cached, now);
@@ -226,7 +226,7 @@ impl Scans {
             .iter()
             .find(|(_, step)| step.retry_at <= now.mono)
         {
-            if step.progress_at + step.patience <= now.mono {
+            if step.progress_at + step.timeout <= now.mono {
                 self.fail(id, ScanError::Unserved(step.scan.from.slot()));
             } else if let Some(step) = self.steps.remove(&id) {
                 let is_sorting = step.retry_at == step.progress_at + SORT_PAUSE;
@@ -259,7 +259,7 @@ impl Scans {
         step.scan.from = step.scan.from.max(Rank::first(slot));
         step.tried.clear();
         step.asked = None;
-        step.retry_at = (now.mono + step.patience / 2).min(step.progress_at + step.patience);
+        step.retry_at = (now.mono + step.timeout / 2).min(step.progress_at + step.timeout);
         let id = self.ids.issue();
         let id = RequestId::of(id.core(), id.tag(), slot.number(), id.sequence());
         self.outputs

@@ -103,7 +103,7 @@ mod host;
 pub mod message;
 mod output;
 mod repair;
-pub mod replica;
+mod replica;
 mod report;
 mod rules;
 mod slot;

@@ -21,6 +21,7 @@ use storage::wal::names::Lsn;
 
 use crate::SharedView;
 use crate::claim::evidence::Evidence;
+use crate::config::ReplicaConfig;
 use crate::copies::Copies;
 use crate::host::Host;
 use crate::host::context::Context;
@@ -33,13 +34,6 @@ use crate::slot::table::Slots;
 use crate::slot::{Loss, SlotState};
 use crate::stream::receipts::Receipts;
 use crate::unhashed::Unhashed;
-
-pub use crate::{ReplicaConfig, ReplicaOutput, choose_hosts};
-
-/// The conversion of records for tests.
-pub mod message {
-    pub use storage::store::copied::copy_of;
-}
 
 /// The copies of a core's slots.
 ///

@@ -24,7 +24,6 @@ use proto::time::Now;
 use thiserror::Error;
 
 use self::in_flight::InFlight;
-pub use self::mirror::replace;
 use self::pending::Pending;
 pub use self::replay::{end_replay, restore};
 use self::standings::Standings;

@@ -24,7 +24,7 @@ impl Gateway {
     ) -> (Terms, Duration) {
         let deadline = self.config.request_deadline;
         let (deadline, relay_at) = if asker.is_client() {
-            (now.mono + deadline, now.mono + self.relay_patience())
+            (now.mono + deadline, now.mono + self.relay_delay())
         } else {
             let left_ms = write.and_then(|id| id.left_ms(now.wall_ms));
             let left = left_ms.map_or(Duration::MAX, Duration::from_millis);
@@ -40,18 +40,18 @@ impl Gateway {
     }
 
     /// How long a request tries to reach the owner before it is relayed.
-    pub(super) fn relay_patience(&self) -> Duration {
-        (self.config.request_deadline / 5).min(PATIENCE_MAX)
+    pub(super) fn relay_delay(&self) -> Duration {
+        (self.config.request_deadline / 5).min(DELAY_MAX)
     }
 
     /// Relays an operation to a third node, if the router knows one that may reach the owner.
     pub(super) fn relay(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let (patience, is_held_back) = (self.relay_patience(), self.hold_for_fence(number));
+        let (delay, is_held_back) = (self.relay_delay(), self.hold_for_fence(number));
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
         if is_held_back {
-            operation.relay_at = now.mono + patience / 10;
+            operation.relay_at = now.mono + delay / 10;
             return;
         }
         operation.relay_at = Duration::MAX;
@@ -66,7 +66,7 @@ impl Gateway {
         let name = router.detour(&operation.position, silent, now);
         let Some(name) = name.filter(|it| !self.avoided.contains(it)).cloned() else {
             // A suspicion may end before the request does.
-            operation.relay_at = now.mono + patience;
+            operation.relay_at = now.mono + delay;
             return;
         };
         let Some((number, operation)) = self.operations.next_attempt(number) else {
@@ -100,7 +100,7 @@ impl Gateway {
         router: &mut Router,
         now: Now,
     ) -> Option<End<'a>> {
-        let patience = self.relay_patience();
+        let delay = self.relay_delay();
         let operation = self.operations.get_mut(number)?;
         // Only a node that does not know the flag `RELAYED` sends another message.
         let mut answer = match message {
@@ -127,7 +127,7 @@ impl Gateway {
                 | FailureCode::Overloaded
                 | FailureCode::NotMember
                 | FailureCode::Forbidden => {
-                    operation.relay_at = now.mono + patience;
+                    operation.relay_at = now.mono + delay;
                     operation.terms.is_doubtful |= failed.code == FailureCode::Unknown;
                     self.pause(number, router, now);
                     return None;
@@ -154,7 +154,7 @@ impl Gateway {
 }
 
 /// The longest time that a request tries to reach the owner before it is relayed.
-const PATIENCE_MAX: Duration = Duration::from_secs(1);
+const DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// The most requests that one sweep relays. That is enough if a single owner cannot be reached. If
 /// all nodes answer late because they are busy, it keeps relayed requests from making them busier.

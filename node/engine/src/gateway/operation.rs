@@ -235,15 +235,15 @@ impl Operation {
     /// ahead.
     #[inline]
     pub(super) fn expect_owner(&mut self, name: &NodeName, rto: Duration, ahead_ms: u64, now: Now) {
-        let patience_min = if self.is_write() {
-            WRITE_PATIENCE_MIN
+        let timeout_min = if self.is_write() {
+            WRITE_TIMEOUT_MIN
         } else {
-            READ_PATIENCE_MIN
+            READ_TIMEOUT_MIN
         };
         // The client of a write that is not repeated waits for this time if the peer falls silent.
         let until = match self.is_repeatable() || self.was_late {
-            true => now.mono + patience_min.max(rto * OWNER_PATIENCE_RTOS),
-            false => now.mono + patience_min,
+            true => now.mono + timeout_min.max(rto * OWNER_TIMEOUT_RTOS),
+            false => now.mono + timeout_min,
         };
         let given_up = if self.relay_at > now.mono && self.is_repeatable() {
             until.min(self.relay_at)
@@ -262,7 +262,7 @@ impl Operation {
     /// whether that is new.
     pub(super) fn chain(&mut self) -> bool {
         if let Stage::Owner { since, until, .. } = &mut self.stage {
-            *until = (*since + WRITE_PATIENCE_MIN).max(*until);
+            *until = (*since + WRITE_TIMEOUT_MIN).max(*until);
         }
         !std::mem::replace(&mut self.is_chained, true)
     }
@@ -289,7 +289,7 @@ impl Operation {
         let may_wait = (self.is_chained || !self.is_repeatable()) && !self.is_stranded;
         if may_wait && let Stage::Owner { until, .. } | Stage::Relay { until, .. } = &mut self.stage
         {
-            *until = now.mono + READ_PATIENCE_MIN;
+            *until = now.mono + READ_TIMEOUT_MIN;
         }
         may_wait
     }
@@ -565,12 +565,12 @@ fn slot_index(number: RequestId) -> usize {
 }
 
 /// Time for an owner to answer, in retransmission timeouts.
-const OWNER_PATIENCE_RTOS: u32 = 4;
+const OWNER_TIMEOUT_RTOS: u32 = 4;
 /// The shortest time that an owner has to answer a read.
-pub(super) const READ_PATIENCE_MIN: Duration = Duration::from_millis(250);
+pub(super) const READ_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// The same for a write. It is longer, because asking twice is worse than waiting.
-pub(super) const WRITE_PATIENCE_MIN: Duration = Duration::from_secs(1);
-/// The longest time for which a node holds the request of another gateway, well within its patience.
+pub(super) const WRITE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// The longest time for which a node holds the request of another gateway, well within its timeout.
 const HOLD_MAX: Duration = Duration::from_millis(100);
 
 /// The most slots that are kept when no operation is in progress.

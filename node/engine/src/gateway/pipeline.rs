@@ -17,7 +17,7 @@ use proto::time::Now;
 
 use super::Gateway;
 use super::batches::Batch;
-use super::operation::{Operation, READ_PATIENCE_MIN, Stage, Task, WRITE_PATIENCE_MIN, limited};
+use super::operation::{Operation, READ_TIMEOUT_MIN, Stage, Task, WRITE_TIMEOUT_MIN, limited};
 use super::order::{Access, Line};
 use super::output::Step;
 use crate::ids::{TAG_BATCHED, TAG_MEMBER};
@@ -43,10 +43,10 @@ impl Gateway {
             return false;
         }
         // These are the time limits that an operation gives its first attempt.
-        let relay_patience = self.relay_patience();
-        let patience = match request.is_repeatable() && !self.sends_once {
-            true => relay_patience,
-            false => WRITE_PATIENCE_MIN.min(self.config.request_deadline),
+        let relay_delay = self.relay_delay();
+        let timeout = match request.is_repeatable() && !self.sends_once {
+            true => relay_delay,
+            false => WRITE_TIMEOUT_MIN.min(self.config.request_deadline),
         };
         let host = self.slot_map.host(slot, router);
         let Some(host) = host.filter(|it| !self.avoided.contains(it)) else {
@@ -57,11 +57,11 @@ impl Gateway {
         };
         if let Some(id) = request.write_id() {
             let (ahead_ms, since) = (self.clocks.ahead_ms(host, now), self.batches.since(batch));
-            request.set_write_id(limited(id, patience, ahead_ms, since));
+            request.set_write_id(limited(id, timeout, ahead_ms, since));
         }
         self.batches.add_member(batch, asker, line, request);
         self.sweep
-            .expect(now.mono + READ_PATIENCE_MIN.min(relay_patience));
+            .expect(now.mono + READ_TIMEOUT_MIN.min(relay_delay));
         true
     }
 
@@ -112,10 +112,10 @@ impl Gateway {
 
     /// Turns the members into operations whose answers are not prompt, and plans the next look.
     pub(super) fn promote_late(&mut self, router: &Router, now: Now) {
-        let patience = READ_PATIENCE_MIN.min(self.relay_patience());
-        self.promote_all(router, |it| it.since.mono + patience <= now.mono);
+        let timeout = READ_TIMEOUT_MIN.min(self.relay_delay());
+        self.promote_all(router, |it| it.since.mono + timeout <= now.mono);
         if let Some(oldest) = self.batches.awaited().next() {
-            self.sweep.expect(oldest.since.mono + patience);
+            self.sweep.expect(oldest.since.mono + timeout);
         }
     }
 

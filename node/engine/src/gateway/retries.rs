@@ -236,11 +236,11 @@ impl Gateway {
     /// A peer has not answered in time. Tries again, unless the request must not be applied twice,
     /// or is a write that the gateway of another node repeats by itself.
     pub(super) fn missed(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let patience = self.relay_patience();
+        let delay = self.relay_delay();
         if let Some(operation) = self.operations.get_mut(number) {
             if matches!(operation.stage, Stage::Relay { .. }) {
                 // Another node may reach the owner. If the owner has the write, it answers at once.
-                operation.relay_at = now.mono + patience;
+                operation.relay_at = now.mono + delay;
             }
             self.outputs.extend(operation.note_silence(now));
             let is_passed_on = operation.is_passed_on(router) && operation.is_write();
@@ -260,7 +260,7 @@ impl Gateway {
     /// Gives up a request that is not sent again. For the write of a client, a read of its key
     /// follows if that may tell the outcome.
     pub(super) fn give_up(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let patience = self.relay_patience();
+        let delay = self.relay_delay();
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
@@ -268,7 +268,7 @@ impl Gateway {
         let Some(write) = LostWrite::of(operation).filter(|_| may_ask) else {
             return self.fail(number, FailureCode::NoRoute, now);
         };
-        (operation.terms.is_doubtful, operation.relay_at) = (true, now.mono + patience);
+        (operation.terms.is_doubtful, operation.relay_at) = (true, now.mono + delay);
         if let Some(number) = self.operations.turn_into_read(number, write) {
             self.pause(number, router, now);
         }

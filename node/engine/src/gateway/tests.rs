@@ -143,7 +143,7 @@ fn the_gateway_asks_its_own_node_if_that_has_inherited_the_key() {
 }
 
 #[test]
-fn a_write_that_died_with_its_owner_is_not_sent_to_the_heir() {
+fn a_write_that_died_with_its_owner_is_not_sent_to_the_successor() {
     let (mut net, key) = ring(true, 0);
     let ticket = lose_answer(&mut net, Request::put(key, 0, b"first"));
     net.kill(OWNER.0);

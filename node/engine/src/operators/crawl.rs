@@ -91,7 +91,7 @@ impl Crawl {
         let question = Question {
             member: member.clone(),
             core,
-            until: now.mono + PATIENCE,
+            until: now.mono + TIMEOUT,
         };
         self.asked.insert(request, question);
         Some((request, member, message))
@@ -246,7 +246,7 @@ const MEMBERS_MAX: usize = 100_000;
 /// that do not exist.
 const CRAWL_DEADLINE: Duration = Duration::from_secs(8);
 /// How long a member may take to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
@@ -311,7 +311,7 @@ mod tests {
         while crawl.poll_question(Now::at_ms(0)).is_some() {}
         crawl.handle_unreachable(ring[1].name());
         assert!(!crawl.is_done());
-        assert_eq!(crawl.poll_timeout(), Some(PATIENCE));
+        assert_eq!(crawl.poll_timeout(), Some(TIMEOUT));
         crawl.handle_timeout(Now::at_ms(10_000));
         assert!(crawl.is_done());
         let phases: Vec<_> = crawl.into_members().into_iter().map(|m| m.phase).collect();

@@ -38,7 +38,7 @@ impl Inquiries {
         let id = self.ids.issue();
         let id = RequestId::of(id.core(), id.tag(), inquiry.core.into(), id.sequence());
         self.open
-            .insert((id, inquiry.host.clone()), (ticket, now + PATIENCE));
+            .insert((id, inquiry.host.clone()), (ticket, now + TIMEOUT));
         id
     }
 
@@ -58,4 +58,4 @@ impl Inquiries {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);

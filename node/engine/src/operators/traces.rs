@@ -55,7 +55,7 @@ impl Traces {
                 target,
                 LookupMode::Traced,
                 None,
-                now.mono + PATIENCE,
+                now.mono + TIMEOUT,
                 now,
             );
         } else if router.find_closest(number | CLOSEST, target, now) {
@@ -64,7 +64,7 @@ impl Traces {
                 target,
                 LookupMode::Traced,
                 None,
-                now.mono + PATIENCE,
+                now.mono + TIMEOUT,
                 now,
             );
             open.converged = None;
@@ -104,6 +104,6 @@ impl Traces {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Marks the lookup of the closest nodes, which runs beside that of the owner.
 const CLOSEST: u64 = 1 << 61;

@@ -17,7 +17,7 @@ use storage::ShortValue;
 use super::eviction::RECORD_BYTES;
 use super::replies::Until;
 use super::txn::{Trace, Txn};
-use super::{Owner, WATCH_TIME, doubt};
+use super::{Owner, WATCH_TIME};
 use crate::request::{Terms, failure};
 
 #[derive(Debug, Default)]
@@ -148,7 +148,7 @@ impl Owner {
                 let last = self.replica.last_unconfirmed(slot);
                 let trace = Trace {
                     until: last
-                        .filter(|_| self.replica.confirms())
+                        .filter(|_| self.replica.protocol().confirms_reads())
                         .map(Until::Confirmed),
                     has_written: false,
                 };
@@ -165,7 +165,7 @@ impl Owner {
         };
         // A slot in doubt serves a program only if it reads one value that this host has.
         if self.replica.is_in_doubt(|| slot) && (used.len() != 1 || misses > 0 || hits == 0) {
-            return Err(doubt::in_doubt(&self.replica, slot));
+            return Err(self.replica.doubt_error(slot));
         }
         let probe = self.shard.prepare(&request.key);
         let mut trace = Txn::new(self, &request, probe, now)
@@ -206,16 +206,6 @@ impl Owner {
             failed
         }
     }
-}
-
-pub(crate) fn handle_call<'a>(
-    owner: &'a mut Owner,
-    terms: &Terms,
-    request: &Request<&[u8]>,
-    is_ring_new: bool,
-    now: Now,
-) -> Result<Option<Answer<&'a [u8]>>, NotNow> {
-    owner.handle_call(terms, request, is_ring_new, now)
 }
 
 fn answer(bytes: Vec<u8>) -> Answer<ShortValue> {

@@ -25,7 +25,7 @@ use storage::wal::names::Lsn;
 
 use super::replies::{Until, Wanted};
 use super::settling::Change;
-use super::{Owner, answers, doubt};
+use super::{Owner, answers};
 use crate::request::{AHEAD_MAX, Terms};
 
 impl Owner {
@@ -475,7 +475,7 @@ impl Owner {
     ) {
         let found = self.shard.read(self.shard.prepare(key), key, now);
         let answer = Box::new(
-            doubt::answer(&self.replica, key, found, self.is_known(key))
+            self.show_found(key, found, self.is_known(key))
                 .map(ShortValue::from_slice),
         );
 

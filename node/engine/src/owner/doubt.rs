@@ -3,9 +3,7 @@
 
 use proto::key::Key;
 use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Failed, Request, Returned};
-use proto::slot::Slot;
 use proto::time::Now;
-use replication::Replica;
 use storage::store::record::RecordRef;
 
 use super::Owner;
@@ -27,18 +25,18 @@ impl Owner {
             && !self.shard.standing(slot).is_stale;
         (!is_allowed).then(|| self.replica.doubt_error(slot))
     }
-}
 
-/// The answer to a read. Only a slot that `is_known` has absent keys.
-pub(super) fn answer<'a>(
-    replica: &Replica,
-    key: &Key,
-    found: Option<RecordRef<'a>>,
-    is_known: bool,
-) -> Answer<&'a [u8]> {
-    match found {
-        None if !is_known => Answer::Failed(replica.doubt_error(key.slot())),
-        found => show(found),
+    /// The answer to a read. Only a slot that `is_known` has absent keys.
+    pub(super) fn show_found<'a>(
+        &self,
+        key: &Key,
+        found: Option<RecordRef<'a>>,
+        is_known: bool,
+    ) -> Answer<&'a [u8]> {
+        match found {
+            None if !is_known => Answer::Failed(self.replica.doubt_error(key.slot())),
+            found => show(found),
+        }
     }
 }
 
@@ -53,8 +51,4 @@ fn is_plain_write(change: &Change<&[u8]>, now: Now) -> bool {
         && change.condition == Condition::Always
         && change.edit == Edit::Put
         && change.returned != Returned::Old
-}
-
-pub(super) fn in_doubt(replica: &Replica, slot: Slot) -> Failed {
-    replica.doubt_error(slot)
 }

@@ -270,14 +270,6 @@ impl Owner {
     }
 }
 
-pub(super) fn handle_timeout(owner: &mut Owner, now: Now) {
-    owner.handle_eviction_timeout(now);
-}
-
-pub(super) fn handle_demand(owner: &mut Owner, host: &NodeName, core: u8, evict: Evict, now: Now) {
-    owner.handle_demand(host, core, evict, now);
-}
-
 /// The bytes above a part of the cap, with a further write and the pages that it may need.
 fn excess(store: &Store, more: u64, percent: u64) -> u64 {
     let cap = store.memory_max();

@@ -8,11 +8,11 @@ use proto::time::Now;
 use storage::ShortValue;
 use storage::store::Probe;
 
+use super::Owner;
 use super::answers::{self, given_up};
 use super::confirmations::{Held, Unwritten};
 use super::replies::{Until, Wanted};
 use super::txn::Trace;
-use super::{Owner, doubt};
 use crate::request::{Asker, Terms};
 
 impl Owner {
@@ -118,7 +118,7 @@ impl Owner {
     /// Whether the answer to a request has to be confirmed if nothing is written for it.
     #[inline(always)]
     pub(super) const fn must_confirm(&self, is_write: bool) -> bool {
-        self.replica.confirms() && (is_write || !self.reads_locally)
+        self.replica.protocol().confirms_reads() && (is_write || !self.reads_locally)
     }
 
     /// Lets a request wait for a write, and then for the verdict on its ticket if it has one.
@@ -169,7 +169,9 @@ impl Owner {
     ) {
         let found = self.shard.read(probe, key, now);
         self.evictor.recency.touch(probe, now);
-        let answer = doubt::answer(&self.replica, key, found, true).map(ShortValue::from_slice);
+        let answer = self
+            .show_found(key, found, true)
+            .map(ShortValue::from_slice);
         self.hold(ticket, terms, Unwritten::Read(*key), answer);
     }
 

@@ -10,7 +10,7 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use files::config::{Config, Minority};
 use proto::peer::NodeName;
-use replication::replica::choose_hosts;
+use replication::choose_hosts;
 use serde::Deserialize;
 use storage::store::{Eviction, SLOT_TABLE_BYTES};
 

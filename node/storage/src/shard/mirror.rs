@@ -89,15 +89,3 @@ impl Shard {
         Ok(())
     }
 }
-
-/// Calls [`Shard::replace_record`].
-#[doc(hidden)]
-pub fn replace(
-    shard: &mut Shard,
-    record: &Record<'_>,
-    slot: Slot,
-    is_beyond_cap: bool,
-    now: Now,
-) -> Result<(), WriteError> {
-    shard.replace_record(record, slot, is_beyond_cap, now)
-}

@@ -90,6 +90,8 @@ impl World {
                 self.take(to, FRAMES, bytes);
             }
             Input::Disk(done) => self.take(to, DONE, &digest_of(done)),
+            // The address of the function differs between builds.
+            Input::Engine(_) => self.take(to, INPUT, &[]),
             other => self.take(to, INPUT, plain(other).as_bytes()),
         }
         let told = self.has_watcher().then(|| self.tell_input(input));
@@ -166,6 +168,7 @@ impl World {
                 Ok(bytes) => format!("disk ends {}: {bytes}", done.id.0),
                 Err(error) => format!("disk fails {}: {error}", done.id.0),
             },
+            Input::Engine(_) => "Engine".to_owned(),
             other => shown(&plain(other)).to_owned(),
         }
     }

@@ -89,7 +89,7 @@ fn a_core_that_is_late_itself_gives_its_peers_more_time() {
     assert_eq!((rig.state(), rig.peers.given_up()), (PeerState::Alive, 0));
     assert!(rig.peers.lateness(rig.now) > millis(100));
     rig.wait(60_000, 300);
-    assert_eq!(rig.peers.given_up(), 1, "its patience has a limit");
+    assert_eq!(rig.peers.given_up(), 1, "its timeout has a limit");
 }
 
 #[test]

@@ -6,8 +6,8 @@ use proto::chord::{OwnMember, RoutingView};
 use proto::message::copies::{Ask, Reply};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::Peer;
-use replication::replica::message::copy_of;
-use replication::replica::{ReplicaConfig, ReplicaOutput};
+use replication::{ReplicaConfig, ReplicaOutput};
+use storage::store::copied::copy_of;
 use storage::store::record::Record;
 
 use super::*;
