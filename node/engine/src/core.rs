@@ -114,14 +114,16 @@ impl Core {
         );
         let (core, name, seed) = (config.core, &config.name, config.seed);
         let make_ring = || {
-            Ring::new(
+            let mut ring = Ring::new(
                 &config.chord,
                 name,
                 config.virtual_nodes,
                 core,
                 TAG_RING,
                 seed,
-            )
+            );
+            ring.use_detector();
+            ring
         };
         // Late answers may come to the lookups of an earlier run: use other numbers than that run.
         let first = (seed >> 32) as u32;
@@ -388,8 +390,6 @@ impl Core {
         }
         self.judge_peers();
         if let Some(ring) = &mut self.ring {
-            // The members only repeat their requests: the detector tells them who is down.
-            ring.excuse(|_, _| true, now);
             ring.handle_timeout(now);
         }
         if let Some(roster) = &mut self.roster {

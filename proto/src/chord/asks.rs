@@ -62,6 +62,8 @@ pub(super) struct Asks {
     ids: RequestIds,
     open: BTreeMap<RequestId, Ask>,
     rtt: RttTable,
+    /// Whether a failure detector judges the hosts. Silence then tells only about one member.
+    pub(super) has_detector: bool,
 }
 
 impl Asks {
@@ -70,6 +72,7 @@ impl Asks {
             ids,
             open: BTreeMap::new(),
             rtt: RttTable::new(RTT_BOUNDS),
+            has_detector: false,
         }
     }
 
@@ -147,7 +150,7 @@ impl Asks {
                 ask.link = Link::Fresh;
             } else if ask.tries < ASK_TRIES_MAX {
                 ask.tries += 1;
-            } else {
+            } else if !self.has_detector || now >= ask.sent + EXCUSE_MAX {
                 dead.push(*request);
                 continue;
             }

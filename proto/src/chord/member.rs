@@ -191,7 +191,11 @@ impl Chord {
         let silent = self.asks.expire(now.mono, &mut resend);
         self.outputs.extend(resend);
         for ask in silent {
-            self.node_dead(&ask, now.mono);
+            if self.asks.has_detector {
+                self.member_dead(&ask, now.mono);
+            } else {
+                self.node_dead(&ask, now.mono);
+            }
         }
         match self.phase {
             Phase::Joining => self.join_timeout(now.mono),

@@ -384,6 +384,15 @@ impl Ring {
         self.settle(now);
     }
 
+    /// Leaves the verdicts on hosts to the caller, who tells them with [`Ring::handle_down`]. Requests are
+    /// then repeated for 10 s, and a virtual node that stays silent for so long is dropped without its host.
+    #[doc(hidden)]
+    pub fn use_detector(&mut self) {
+        for member in &mut self.members {
+            member.asks.has_detector = true;
+        }
+    }
+
     /// Keeps busy hosts from passing for dead, which would make the ring busier still. Call this before
     /// [`Ring::handle_timeout`]. `has_answered` tells whether a host has answered anything after a time.
     pub fn excuse(&mut self, has_answered: impl Fn(&NodeName, Duration) -> bool, now: Now) {
