@@ -445,7 +445,7 @@ impl Gateway {
                     _ => continue,
                 },
                 Step::Answer(asker, answer) => GatewayOutput::Answer(asker, answer),
-                Step::EndIfStuck { peer, silence } => GatewayOutput::EndIfStuck { peer, silence },
+                Step::Unanswered { peer, silence } => GatewayOutput::Unanswered { peer, silence },
                 // The operation may have ended in the meantime.
                 Step::Ask { number, .. } if self.operations.get_mut(number).is_none() => continue,
                 Step::Ask {

@@ -283,6 +283,13 @@ impl Peers {
         self.lose(host, true, now);
     }
 
+    /// The gateway has given up a write after so much `silence`. If the network has not delivered the write
+    /// yet, it must not do so after another attempt has succeeded: it would replace later writes. So a link
+    /// that is stuck has to end.
+    pub(crate) fn handle_unanswered_write(&mut self, host: NodeName, silence: Duration) {
+        self.outputs.push_back(PeersOutput::Unstick(host, silence));
+    }
+
     /// The settings or certificates of a peer allow no link, so no witness may reach it instead.
     pub(crate) fn handle_refusal(&mut self, host: &NodeName, now: Duration) {
         let peer = self.entry(host, now);

@@ -375,8 +375,9 @@ impl Core {
                     .outbox
                     .send(&to, number, &self.capabilities.fit(message)),
                 GatewayOutput::Batch { to, frame } => self.outbox.send_short(to, frame),
-                GatewayOutput::EndIfStuck { peer, silence } => {
-                    self.outbox.push(Effect::EndIfStuck { peer, silence });
+                GatewayOutput::Unanswered { peer, silence } => {
+                    self.peers.handle_unanswered_write(peer, silence);
+                    self.drain_peers();
                 }
                 GatewayOutput::Fence(fence) => {
                     let to = fence.slot.core(self.config.cores);

@@ -341,9 +341,6 @@ impl Operation {
     }
 
     /// The peer did not answer in time. If the operation is a write, the peer may have applied it.
-    ///
-    /// If the network has not delivered the write yet, it must not do so after another attempt has
-    /// succeeded: the write would then replace later ones. So a link that is stuck has to end.
     pub(super) fn note_silence(&mut self, now: Now) -> Option<Step> {
         self.route.timeouts = self.route.timeouts.saturating_add(1);
         let (peer, since) = match &self.stage {
@@ -356,7 +353,7 @@ impl Operation {
         self.terms.is_doubtful |= self.may_be_applied();
         let silence = now.mono.saturating_sub(since);
         self.is_write()
-            .then_some(Step::EndIfStuck { peer, silence })
+            .then_some(Step::Unanswered { peer, silence })
     }
 }
 

@@ -33,8 +33,8 @@ pub(crate) enum GatewayOutput<'a> {
     Begin(RequestId),
     /// Answer a request that ended without an answer of the owner.
     Answer(Asker, Answer<Vec<u8>>),
-    /// End the link to a peer if the network has not delivered what was sent for so long.
-    EndIfStuck { peer: NodeName, silence: Duration },
+    /// Tell the failure detector that a write has had no answer for so long.
+    Unanswered { peer: NodeName, silence: Duration },
 }
 
 /// A lookup for an operation.
@@ -62,7 +62,7 @@ pub(super) enum Step {
     /// Begin an operation, unless something else has ended its pause meanwhile.
     Wake(RequestId),
     Answer(Asker, Answer<Vec<u8>>),
-    EndIfStuck {
+    Unanswered {
         peer: NodeName,
         silence: Duration,
     },
