@@ -80,6 +80,7 @@ pub(super) struct Gateway {
     batches: Batches,
     /// Whether requests keep their names in this ring, so that they can be encoded when they arrive.
     may_batch: bool,
+    has_tunnels: bool,
     order: Order,
     pub(crate) fences: Fences,
     slot_map: SlotMap,
@@ -109,6 +110,7 @@ impl Gateway {
             operations: Operations::new(core, tag),
             batches: Batches::new(core),
             may_batch: false,
+            has_tunnels: false,
             order: Order::new(config.hash_seed),
             fences: Fences::new(),
             own_until: Duration::ZERO,
@@ -184,6 +186,7 @@ impl Gateway {
 
     pub(super) const fn handle_capabilities(&mut self, capabilities: Capabilities) {
         self.may_batch = capabilities.sends_names;
+        self.has_tunnels = capabilities.has_tunnels;
     }
 
     /// Begins to load the owner of a slot into the processor's cache.

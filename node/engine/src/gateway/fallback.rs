@@ -1,5 +1,7 @@
-//! Relays requests whose owner this node cannot reach, although other nodes may. A third node
-//! serves such a request like one of a client, and does not relay it again.
+//! Relays requests whose owner this node cannot reach, although other nodes may. A third node serves
+//! such a request like one of a client, and does not relay it again.
+//!
+//! Only open rings and rings that may have older nodes relay. The others have tunnels.
 
 use std::time::Duration;
 
@@ -46,7 +48,8 @@ impl Gateway {
 
     /// Relays an operation to a third node, if the router knows one that may reach the owner.
     pub(super) fn relay(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let (delay, is_held_back) = (self.relay_delay(), self.hold_for_fence(number));
+        let delay = self.relay_delay();
+        let is_held_back = !self.has_tunnels && self.hold_for_fence(number);
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
@@ -55,8 +58,9 @@ impl Gateway {
             return;
         }
         operation.relay_at = Duration::MAX;
-        if matches!(operation.stage, Stage::Owner { .. }) && !operation.is_repeatable() {
-            // The owner may still apply it.
+        let may_be_applied =
+            matches!(operation.stage, Stage::Owner { .. }) && !operation.is_repeatable();
+        if self.has_tunnels || may_be_applied {
             return;
         }
         let silent = match &operation.stage {
