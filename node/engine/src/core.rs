@@ -407,7 +407,10 @@ impl Core {
         ];
         let requests = counters.into_iter().map(Counters::requests).sum();
         self.owner.note_requests(requests, now);
-        self.owner.handle_timeout(now);
+        for host in self.owner.run_timers(now) {
+            self.peers.handle_stall(host, now.mono);
+        }
+        self.drain_peers();
     }
 
     /// When [`Core::handle_timeout`] is due, in monotonic time; `None` if nothing is due.

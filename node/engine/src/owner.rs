@@ -535,8 +535,9 @@ impl Owner {
         self.take_dropped(now);
     }
 
-    /// Call this at the time given by [`Owner::poll_timeout`].
-    pub fn handle_timeout(&mut self, now: Now) {
+    /// Call this at the time given by [`Owner::poll_timeout`]. Returns the hosts that have missed a
+    /// deadline of progress.
+    pub(crate) fn run_timers(&mut self, now: Now) -> BTreeSet<NodeName> {
         self.shard.sweep(now, |key| {
             self.counters.expired +=
                 u64::from(self.is_alone || self.replica.is_serving(key.slot()));
@@ -552,7 +553,7 @@ impl Owner {
         {
             self.replica.end_merge(&mut self.shard, now);
         }
-        self.replica.handle_timeout(&mut self.shard, now);
+        let stalled = self.replica.run_timers(&mut self.shard, now);
         self.marking.check_distrust(&self.replica, &self.shard, now);
         self.marking
             .handle_timeout(Slot::new(self.config.core.into()), &mut self.shard, now);
@@ -563,6 +564,7 @@ impl Owner {
         if self.sweep.begin(usize::MAX, now.mono) {
             self.end_overdue(now);
         }
+        stalled
     }
 
     /// When [`Owner::handle_timeout`] is due, in monotonic time.

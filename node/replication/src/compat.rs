@@ -102,6 +102,13 @@ impl Replica {
         self.protocol().logs_marks()
     }
 
+    /// Call this at the time given by [`Replica::poll_timeout`].
+    pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
+        for host in self.run_timers(copies, now) {
+            self.handle_stalled(&host, copies, now);
+        }
+    }
+
     /// Whether a write needs a majority of its slot's group.
     #[inline]
     #[must_use]

@@ -515,14 +515,6 @@ impl Replica {
         self.untold.remove(host);
     }
 
-    /// Call this at the time given by [`Replica::poll_timeout`].
-    pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
-        self.sweep(copies, now);
-        if self.timer_at.take_if(|at| *at <= now.mono).is_some() {
-            self.run_timers(copies, now);
-        }
-    }
-
     /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and
     /// [`Replica::poll_verdict`].
     #[inline]

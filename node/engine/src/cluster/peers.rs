@@ -9,6 +9,9 @@
 //! try it. A *witness* that reaches the peer carries the frames for it from then on, in a tunnel.
 //! Without a witness the peer is down: frames for it fail at once, and only pings go there.
 //!
+//! The other machines only report to the detector: the gateway its unanswered writes, and replication
+//! the peers that miss its deadlines.
+//!
 //! After any call that takes `&mut self`, call `Peers::poll_output` until it returns `None`, then
 //! `Peers::poll_timeout`.
 
@@ -80,6 +83,8 @@ pub(crate) enum PeersOutput {
     Rerouted(NodeName),
     /// Such a replaced tunnel has ended, and brings no more answers.
     Stranded(NodeName),
+    /// A peer stores no copies in time, although it may answer.
+    Stalled(NodeName),
     /// Requests for a peer have to wait, or need not any more.
     Suspect(NodeName, bool),
     /// A peer is down. It `is_dead` if it cannot apply the writes that it has received.
@@ -288,6 +293,13 @@ impl Peers {
     /// that is stuck has to end.
     pub(crate) fn handle_unanswered_write(&mut self, host: NodeName, silence: Duration) {
         self.outputs.push_back(PeersOutput::Unstick(host, silence));
+    }
+
+    /// A peer has missed a deadline of replication, which counts on [`Peers::slack`]. The copies go on
+    /// without it. It is not down while it answers pings: its disk may hang.
+    pub(crate) fn handle_stall(&mut self, host: NodeName, now: Duration) {
+        self.expect(&host, now);
+        self.outputs.push_back(PeersOutput::Stalled(host));
     }
 
     /// The settings or certificates of a peer allow no link, so no witness may reach it instead.

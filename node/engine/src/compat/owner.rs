@@ -1,4 +1,4 @@
-//! The released entry points of the owner for the messages of a ring without ranks.
+//! The released entry points of the owner for timers, and for the messages of a ring without ranks.
 
 use proto::message::copies::{Ask, Reply};
 use proto::message::{ReplyTo, RequestId};
@@ -11,6 +11,13 @@ use replication::{Effect, ReplicaOutput};
 use crate::owner::Owner;
 
 impl Owner {
+    /// Call this at the time given by [`Owner::poll_timeout`].
+    pub fn handle_timeout(&mut self, now: Now) {
+        for host in self.run_timers(now) {
+            self.handle_stalled(&host, now);
+        }
+    }
+
     /// Handles a request of another host about the copies of a slot.
     pub fn handle_ask(&mut self, from: &NodeName, to: ReplyTo, ask: Ask, now: Now) {
         let request = Request::from_wire(to.request.sequence(), ask, None);

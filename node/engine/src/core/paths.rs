@@ -240,6 +240,7 @@ impl Core {
                 }
             }
             PeersOutput::Rerouted(host) => self.owner.handle_unreachable(&host, now),
+            PeersOutput::Stalled(host) => self.owner.handle_stalled(&host, now),
             PeersOutput::Stranded(host) => self.gateway.handle_lost(&host, true, &self.router, now),
             PeersOutput::Suspect(host, is_suspect) => {
                 self.router.set_suspect(&host, is_suspect, now);

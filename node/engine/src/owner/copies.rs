@@ -289,6 +289,12 @@ impl Owner {
         self.update_is_alone();
     }
 
+    /// A host is in reach, but makes no progress.
+    pub(crate) fn handle_stalled(&mut self, host: &NodeName, now: Now) {
+        self.replica.handle_stalled(host, &mut self.shard, now);
+        self.update_is_alone();
+    }
+
     /// Notes the zone of a host.
     pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, now: Now) {
         self.replica.handle_zone(host, zone, &mut self.shard, now);

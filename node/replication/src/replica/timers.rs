@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -16,8 +17,15 @@ use crate::message::Request;
 use crate::slot::{Loss, SlotState};
 
 impl Replica {
-    /// Does all that is due, and sets the next timer.
-    pub(super) fn run_timers(&mut self, copies: &mut impl Copies, now: Now) {
+    /// Call this at the time given by [`Replica::poll_timeout`]. Returns the hosts that have missed a
+    /// deadline of progress, for the failure detector.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn run_timers(&mut self, copies: &mut impl Copies, now: Now) -> BTreeSet<NodeName> {
+        self.sweep(copies, now);
+        if self.timer_at.take_if(|at| *at <= now.mono).is_none() {
+            return BTreeSet::new();
+        }
         self.retry_away(copies, now);
         self.recheck_hosts(copies, now);
         self.replace_lost(copies, now);
@@ -47,9 +55,6 @@ impl Replica {
             };
             stalled.extend(self.slots.get_mut(slot).stalled(&cx));
         }
-        for host in stalled {
-            self.lose(&host, Loss::Stall, copies, now);
-        }
         self.step_each(due, copies, now, SlotState::handle_timeout);
         self.after_answers(copies, now);
         let next = [
@@ -72,6 +77,15 @@ impl Replica {
             .flatten()
             .min()
             .map(|at| at.max(now.mono + pause));
+        stalled
+    }
+
+    /// The failure detector has found that a host makes no progress. The copies go on without it until it
+    /// sends anything.
+    #[doc(hidden)]
+    pub fn handle_stalled(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
+        self.lose(host, Loss::Stall, copies, now);
+        self.after_answers(copies, now);
     }
 
     /// Tries to reach the hosts that are away, each with the comparison of one slot. Forgets those
