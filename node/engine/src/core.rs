@@ -44,7 +44,7 @@ use proto::peer::{NodeName, Peer};
 use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::{CopiesReport, DoubtReport, Protocol, Replica, ReplicaConfig, SharedView};
+use replication::{CopiesReport, DoubtReport, Replica, ReplicaConfig, SharedView};
 use storage::shard::Shard;
 use storage::store::{Probe, to_warm};
 use storage::wal::cipher::Encryption;
@@ -617,14 +617,6 @@ impl Core {
         self.gateway.has_room_for(requests, bytes)
             && self.owner.has_room(bytes)
             && self.handed_over.1 + requests <= self.config.operations_max
-    }
-
-    /// The protocol of replication that the ring runs now.
-    #[doc(hidden)]
-    #[inline]
-    #[must_use]
-    pub fn protocol(&self) -> Protocol {
-        self.replica().protocol()
     }
 
     /// Whether each read waits for a majority, so that no core answers one at once.

@@ -9,9 +9,11 @@
 //! [`Formats::poll_output`] until it returns `None`, before any other output of the core.
 
 use proto::codec::kind;
+use proto::doubt::DoubtRules;
 use proto::message::Message;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
 use proto::peer::NodeName;
+use replication::Protocol;
 
 use super::levels::{LevelOutput, Levels, TooOld};
 
@@ -20,8 +22,7 @@ pub(crate) struct Formats {
     names: Levels,
     ranks: Levels,
     deltas: Levels,
-    /// Whether the settings allow format 4.
-    pub(crate) may_rank: bool,
+    pub(crate) doubt_rules: DoubtRules,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -63,7 +64,7 @@ impl Formats {
             names: new(Format::Names),
             ranks: new(Format::Ranks),
             deltas: new(Format::Deltas),
-            may_rank: false,
+            doubt_rules: DoubtRules::standard(true),
         }
     }
 
@@ -80,6 +81,11 @@ impl Formats {
         self.names.is_open
     }
 
+    /// The protocol to which the settings lead once the ring has its last format.
+    pub(crate) const fn final_protocol(&self) -> Protocol {
+        Protocol::of(self.doubt_rules, true, true)
+    }
+
     /// The levels of format 3, which every ring follows.
     pub(crate) const fn names(&self) -> &Levels {
         &self.names
@@ -89,7 +95,9 @@ impl Formats {
     pub(crate) fn levels(&self, format: Format) -> Option<&Levels> {
         match format {
             Format::Names => Some(&self.names),
-            Format::Ranks => (self.may_rank && !self.is_open()).then_some(&self.ranks),
+            Format::Ranks => {
+                (self.final_protocol().ranks_copies() && !self.is_open()).then_some(&self.ranks)
+            }
             Format::Deltas => (!self.is_open()).then_some(&self.deltas),
         }
     }

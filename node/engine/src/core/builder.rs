@@ -5,7 +5,6 @@ use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
 use proto::message::level::Level;
 use redis_commands::lua::Stopwatch;
-use replication::Protocol;
 use storage::store::Eviction;
 
 use super::{Core, CoreConfig};
@@ -133,10 +132,27 @@ impl Core {
     }
 
     pub(super) fn choose_doubt_rules(&mut self, rules: DoubtRules) {
-        // The gateway and the levels act before the ring has its last format.
-        let goal = Protocol::of(rules, true, true);
-        self.gateway.set_sends_once(!goal.resends_writes());
         self.owner.set_doubt_rules(rules);
-        self.steer_formats(|it| it.may_rank = goal.ranks_copies());
+        self.steer_formats(|it| it.doubt_rules = rules);
+        // The gateway acts before the ring has its last format.
+        let resends = self.formats.final_protocol().resends_writes();
+        self.gateway.set_sends_once(!resends);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testnet::config;
+
+    /// Otherwise the Redis port would split an MSET into single writes right after a restart.
+    #[test]
+    fn a_restarted_core_knows_the_protocol_of_its_ring_before_any_input() {
+        let mut builder = Builder::new(config(0, 0, 1, &[]));
+        builder.doubt_rules.needs_majority = true;
+        (builder.stored.names, builder.stored.ranks) = (Level::Upgraded, Level::Upgraded);
+        let core = builder.build();
+        assert!(core.protocol().keeps_commands_whole());
+        assert_eq!(core.format(), 4);
     }
 }

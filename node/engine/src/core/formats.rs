@@ -4,6 +4,7 @@ use proto::codec;
 use proto::message::level::{Level, LevelReport};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
+use replication::Protocol;
 
 use super::Core;
 use super::mail::Mail;
@@ -29,6 +30,20 @@ impl Core {
     #[must_use]
     pub const fn has_format_5(&self) -> bool {
         self.capabilities.has_deltas
+    }
+
+    /// The protocol that follows from the ring's formats. After a start, this core's replica follows it only
+    /// once it knows the time, and clients may send commands before that.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn protocol(&self) -> Protocol {
+        let has_marks = self.capabilities.names == Support::On;
+        Protocol::of(
+            self.formats.doubt_rules,
+            has_marks,
+            self.capabilities.has_ranks,
+        )
     }
 
     /// The levels of this node and its peers for format 3.

@@ -68,8 +68,10 @@ async fn is_deserted(node: &Node, members: &[RingMember]) -> Result<bool, NoAnsw
     if members.iter().any(is_other) {
         return Ok(false);
     }
-    node.input(|core, _| core.protocol().writes_need_majority() && core.group_hosts().len() > 1)
-        .await
+    node.input(|core, _| {
+        core.replica().protocol().writes_need_majority() && core.group_hosts().len() > 1
+    })
+    .await
 }
 
 /// Writes the reply to a subcommand.

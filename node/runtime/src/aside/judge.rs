@@ -62,7 +62,7 @@ impl Sight {
     pub(crate) fn of(core: &Core, is_aside: bool) -> Self {
         let replica = core.replica();
         let serves = Slot::all().any(|slot| replica.is_serving(slot));
-        let needs_majority = core.protocol().writes_need_majority();
+        let needs_majority = replica.protocol().writes_need_majority();
         let is_suspect = needs_majority && (is_aside || !serves);
         // The copies follow the ring a little later, so only core 0 can tell a join from a cut.
         let is_alone = core.ring().is_some() && core.members_known() == 0;
