@@ -11,6 +11,7 @@ use clap::Args;
 use files::config::whole_seconds;
 use files::exit::Exit;
 use files::signed;
+use proto::cause::Cause;
 use proto::id::Id;
 use proto::limits::LONG_VALUE_BYTES_MAX;
 use redis_commands::packed::Type;
@@ -169,13 +170,14 @@ impl Put {
             .transpose()?;
         let envelope_bytes = value.len() - plain_bytes;
         let explain =
-            |failure: Failure| match envelope_bytes > 0 && failure.message.contains("at most") {
-                true => failure.and(&format!("its envelope takes {envelope_bytes} of them")),
-                false => failure,
-            };
+            |failure: Failure| failure.and(&format!("its envelope takes {envelope_bytes} of them"));
         if envelope_bytes > 0 {
             check_length(value.len()).map_err(explain)?;
         }
+        let explain = |failure: Failure| match Cause::of_reply(&failure.message) {
+            Some(Cause::ValueTooLong) if envelope_bytes > 0 => explain(failure),
+            _ => failure,
+        };
         let sha256 = self.sha256.then(|| Id::digest(&[&value]).to_string());
         let new = NewValue {
             sha256: sha256.as_deref(),

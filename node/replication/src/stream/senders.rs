@@ -262,7 +262,7 @@ impl Peer {
         // A part of a transaction must not leave a copy whole, so it follows no position.
         let expected = before.map(|it| Rank {
             position: if record.is_continued {
-                u64::MAX
+                NO_POSITION
             } else {
                 it.position
             },
@@ -327,3 +327,6 @@ const _: () = {
     use proto::limits::{FRAME_BODY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
     assert!(FRAME_BYTES + VALUE_BYTES_MAX + NAME_BYTES_MAX + 1024 < FRAME_BODY_BYTES_MAX);
 };
+
+/// No copy has this position, so a write that follows it leaves a gap.
+const NO_POSITION: u64 = u64::MAX;

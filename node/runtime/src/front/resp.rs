@@ -35,7 +35,7 @@ use proto::cause::{self, Cause};
 use proto::key::Key;
 use proto::limits::program_bytes_max;
 use proto::message::level::Level;
-use proto::message::{Answer, FailureCode, Request};
+use proto::message::{Answer, Request};
 use proto::resp::{self, Parse, Words};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -428,8 +428,7 @@ impl<'a> Turn<'a> {
         let command = match self.command() {
             Ok(command) => command,
             Err(mut text) => {
-                if self.is(0, "EXEC")
-                    && Cause::of_reply(&text).map(Cause::code) == Some(FailureCode::Invalid)
+                if self.is(0, "EXEC") && Cause::of_reply(&text).and_then(Cause::word) == Some("ERR")
                 {
                     if let Some((transaction, _)) = transaction::end(self) {
                         self.select(transaction.database);

@@ -101,8 +101,8 @@ fn describe(gaps: &Gaps) -> (String, &'static str) {
     }
     if gaps.lacks_whole_copies && gaps.hosts.is_empty() {
         let lack = format!(
-            "{} of {SLOTS} slots may lack writes, because their folders were salvaged, restored or \
-             in repair",
+            "{} of {SLOTS} slots may lack writes, because their folders were salvaged, restored, \
+             in repair or in an upgrade",
             gaps.slots
         );
         return (lack, "start the ring and back it up while it runs");

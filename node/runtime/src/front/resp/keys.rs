@@ -154,7 +154,7 @@ fn try_together(turn: &mut Turn<'_>, key: Key, step: usize, is_write: bool) -> R
 /// Whether a command may succeed key by key after it has failed as one step.
 fn may_split(cause: Option<Cause>, is_strict: bool, step: usize) -> bool {
     match cause.map(Cause::code) {
-        Some(FailureCode::Invalid) => true,
+        Some(FailureCode::Invalid) => cause.and_then(Cause::word).is_some(),
         // A gateway repeats only single writes after a failover.
         Some(FailureCode::TooFewHosts | FailureCode::Unknown) => !is_strict,
         // A full disk takes only single deletes.
