@@ -17,7 +17,7 @@ fn three_containers_keep_their_values_when_one_is_replaced() {
     let podman = Podman(Hosts::new("containers", 3));
     let hosts = &podman.0;
     hosts.sh(&format!(
-        "ln -s '{}/deploy' .; mkdir -p target/release; ln -s \"$(command -v chordite)\" target/release
+        "ln -s '{}/deploy' .; mkdir -p target/production; ln -s \"$(command -v chordite)\" target/production
          chordite init 10.77.0.1 10.77.0.2 10.77.0.3; chown -R 7501 chordite-ring",
         binaries::workspace_dir().display()
     ));
