@@ -1,5 +1,5 @@
-//! The paths that earlier releases offered for items that now live elsewhere. No other module
-//! imports this one.
+//! The paths that earlier releases offered for items that now live elsewhere. Only other
+//! modules of this name import it.
 
 pub mod mail;
 pub mod output;

@@ -567,7 +567,7 @@ impl Owner {
         stalled
     }
 
-    /// When [`Owner::handle_timeout`] is due, in monotonic time.
+    /// When the timers are due, in monotonic time.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let copies = self.replica.poll_timeout();

@@ -500,7 +500,7 @@ impl Replica {
         }
     }
 
-    /// When [`Replica::handle_timeout`] is due, in monotonic time.
+    /// When the timers are due, in monotonic time.
     #[must_use]
     pub const fn poll_timeout(&self) -> Option<Duration> {
         match (self.timer_at, self.host.scheduler.sweep_at()) {

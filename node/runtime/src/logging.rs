@@ -94,7 +94,7 @@ fn filter(level: LogLevel) -> Targets {
         LogLevel::Trace => LevelFilter::TRACE,
     };
     let others = ours.min(LevelFilter::WARN);
-    let own_crates = ["data", "proto", "runtime"].map(|name| (name, ours));
+    let own_crates = ["data", "files", "proto", "runtime"].map(|name| (name, ours));
     Targets::new().with_default(others).with_targets(own_crates)
 }
 

@@ -154,8 +154,8 @@ impl Asks {
                 dead.push(*request);
                 continue;
             }
-            let patience = self.rtt.guess(ask.to.name()) * (1 << (ask.tries - 1));
-            ask.due = now + patience.min(RTT_BOUNDS.max);
+            let timeout = self.rtt.guess(ask.to.name()) * (1 << (ask.tries - 1));
+            ask.due = now + timeout.min(RTT_BOUNDS.max);
             ask.repeated = now;
             resend.push(ask.output(*request));
         }
@@ -266,6 +266,20 @@ mod tests {
                 return now.as_secs();
             }
         }
+    }
+
+    #[test]
+    fn with_a_detector_a_silent_member_is_asked_for_ten_seconds() {
+        let mut asks = Asks::new(RequestIds::new(0, 1, 0));
+        asks.has_detector = true;
+        let to = sorted_peers(&params(3), 1).remove(0);
+        asks.open(to, Purpose::Head, Message::Ping, Duration::ZERO);
+        let (mut resent, mut now) = (Vec::new(), Duration::ZERO);
+        while let Some(due) = asks.due() {
+            now = due;
+            asks.expire(now, &mut resent);
+        }
+        assert_eq!((now.as_secs(), resent.len()), (11, 3));
     }
 
     #[test]

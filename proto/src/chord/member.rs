@@ -192,6 +192,7 @@ impl Chord {
         self.outputs.extend(resend);
         for ask in silent {
             if self.asks.has_detector {
+                self.cache.failed(ask.to.name());
                 self.member_dead(&ask, now.mono);
             } else {
                 self.node_dead(&ask, now.mono);

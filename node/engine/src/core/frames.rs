@@ -365,7 +365,7 @@ impl Core {
         let home = match inbound::rules(header.kind).home {
             Home::Any => return None,
             Home::Ring => 0,
-            Home::Seeker => id.core(),
+            Home::Asker => id.core(),
             Home::Named => u8::try_from(id.instance()).unwrap_or(0),
             Home::Slot => Slot::new(id.instance()).core(self.config.cores),
         };

@@ -72,7 +72,7 @@ pub(super) enum Home {
     /// Core 0.
     Ring,
     /// The core in the request id, which has begun a lookup.
-    Seeker,
+    Asker,
     /// The core whose number is the instance of the request id.
     Named,
     /// The core of the slot that is the instance of the request id.
@@ -116,7 +116,7 @@ pub(super) const fn rules(kind: u8) -> Rules {
 
     let (home, needs, when_full) = match kind {
         GET_NEIGHBOURS | NOTIFY | JOIN | LEAVE => (Home::Ring,   Nothing,  Fate::Lost),
-        FOUND | LOOKUP_FAILED                  => (Home::Seeker, Nothing,  Fate::Lost),
+        FOUND | LOOKUP_FAILED                  => (Home::Asker,  Nothing,  Fate::Lost),
         GET_SUMMARY                            => (Home::Named,  Nothing,  Fate::Lost),
         COPIES_ASK                             => (Home::Slot,   Nothing,  Fate::Refused),
         LABELLED_ASK | ASK_IN_TERM             => (Home::Slot,   FORMAT_3, Fate::Refused),
