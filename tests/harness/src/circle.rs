@@ -48,7 +48,7 @@ impl Circle {
     /// predecessor and its true successors.
     pub fn wait_ideal(&self, live: &[usize], limit: Duration) {
         let mut why = String::new();
-        let ideal = deadline::within(limit, || match self.flaw(live) {
+        let ideal = deadline::slowly(limit, || match self.flaw(live) {
             None => Some(()),
             Some(flaw) => {
                 why = flaw;
@@ -62,7 +62,7 @@ impl Circle {
     /// other nodes.
     pub fn wait_level(&self, index: usize, limit: Duration) {
         let admin = self.nodes[index].admin;
-        let reply = deadline::within(limit, || {
+        let reply = deadline::slowly(limit, || {
             let reply = http::get(admin, "/readyz?level=1&verbose=1", secs(5)).ok()?;
             (reply.status == 200).then_some(())
         });

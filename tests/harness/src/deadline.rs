@@ -17,6 +17,13 @@ pub fn within<T>(limit: Duration, condition: impl FnMut() -> Option<T>) -> Optio
     poll(limit, PAUSE_MAX, condition)
 }
 
+/// Like `within`, with longer pauses: for conditions that cost the nodes much processor time, such as
+/// a report on all slots.
+#[doc(hidden)]
+pub fn slowly<T>(limit: Duration, condition: impl FnMut() -> Option<T>) -> Option<T> {
+    poll(limit, SLOW_PAUSE_MAX, condition)
+}
+
 /// Like `within`, with pauses of at most `pause_max`: for waits whose length is measured.
 pub fn poll<T>(
     limit: Duration,
@@ -75,3 +82,4 @@ pub const fn millis(milliseconds: u64) -> Duration {
 
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(40);
+const SLOW_PAUSE_MAX: Duration = Duration::from_millis(200);

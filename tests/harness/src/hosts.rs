@@ -193,7 +193,7 @@ impl Hosts {
             (found != names || served != 16_384)
                 .then(|| format!("{found:?} have {served} level slots"))
         };
-        let level = deadline::within(secs(90), || flaw().is_none().then_some(()));
+        let level = deadline::slowly(secs(90), || flaw().is_none().then_some(()));
         assert!(level.is_some(), "the ring is not level: {:?}", flaw());
     }
 

@@ -65,9 +65,10 @@ impl Hosts {
 
     /// Runs commands again and again until they succeed.
     pub(crate) fn until(&self, commands: &str) {
-        deadline::until(commands, secs(60), || {
+        let ended = deadline::slowly(secs(60), || {
             (self.shell(0, &self.dir, commands).wait(secs(60)).code == Some(0)).then_some(())
         });
+        assert!(ended.is_some(), "these commands never succeed: {commands}");
     }
 
     /// Starts the node of a bundle, with its data in the host's home folder.
@@ -90,12 +91,13 @@ impl Hosts {
 
     pub(crate) fn wait_ready(&self) {
         let whole = "96 members, the invariant holds, the ring is ideal";
-        deadline::until("the ring is ready", secs(60), || {
+        let ready = deadline::slowly(secs(60), || {
             let check = self
                 .shell(0, &self.dir, "chordite ring --check")
                 .wait(secs(20));
             check.stdout.contains(whole).then_some(())
         });
+        ready.expect("the ring is ready");
     }
 }
 

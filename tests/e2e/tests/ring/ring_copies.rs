@@ -18,18 +18,6 @@ use proto::slot::SLOTS;
 use proto::version::Version;
 use rustix::process::Signal;
 
-/// Before this held, two nodes could still serve the same slot when `dev` said `ready`. The outcome
-/// of a write was unknown if one of them then gave the slot up.
-#[test]
-fn a_ring_that_is_ready_has_all_copies() {
-    let ring = RingBuilder::without_init(3).dev();
-    for node in &ring.nodes {
-        let reply = http::get(node.admin, "/readyz?level=1&verbose=1", secs(5));
-        let reply = reply.expect("the node answers");
-        assert_eq!(reply.status, 200, "{}", reply.body);
-    }
-}
-
 #[test]
 fn a_node_warns_when_tombstones_have_no_room() {
     let node = RingBuilder::new(1).set(&["memory_max = 4MiB"]).single();

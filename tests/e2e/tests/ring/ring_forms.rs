@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::dht::KeyBytes;
+use harness::http;
 use harness::ring::Ring;
 
 #[test]
@@ -72,11 +73,18 @@ fn a_ring_with_one_place_a_node_answers_for_every_key() {
         check.stdout,
         check.stderr
     );
-    every_node_answers(&ring, &keys("virtual", 48));
+    every_node_answers(&ring, &Vec::from_iter(keys("virtual", 48)));
 }
 
 fn forms_and_serves(nodes: usize) {
     let ring = RingBuilder::without_init(nodes).dev();
+    // Two nodes could once serve the same slot when `dev` said `ready`. The outcome of a write was
+    // unknown if one of them then gave the slot up.
+    for node in &ring.nodes {
+        let reply = http::get(node.admin, "/readyz?level=1&verbose=1", secs(5));
+        let reply = reply.expect("the node answers");
+        assert_eq!(reply.status, 200, "{}", reply.body);
+    }
     // `ready` promises a stable ring. This second check only waits for successor lists that are
     // still being copied.
     ring.wait_ideal(&ring.all(), secs(30));
@@ -144,8 +152,6 @@ fn keys_of_every_owner(ring: &Ring) -> Vec<KeyBytes> {
     chosen
 }
 
-fn keys(prefix: &str, count: usize) -> Vec<KeyBytes> {
-    (0..count)
-        .map(|at| harness::dht::key(&format!("{prefix} {at}")))
-        .collect()
+fn keys(prefix: &str, count: usize) -> impl Iterator<Item = KeyBytes> {
+    (0..count).map(move |at| harness::dht::key(&format!("{prefix} {at}")))
 }

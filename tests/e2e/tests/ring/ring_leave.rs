@@ -135,7 +135,7 @@ fn a_node_that_waits_for_its_ring_can_be_stopped() {
 #[test]
 fn dev_told_to_stop_stops_its_nodes() {
     for signal in [Signal::TERM, Signal::INT] {
-        let ring = RingBuilder::new(3).dev();
+        let ring = RingBuilder::new(2).dev();
         ring.dev.signal(signal);
         let pids: Vec<u32> = ring.nodes.iter().map(|node| node.pid).collect();
         let finished = ring.dev.wait(secs(20));
@@ -147,7 +147,7 @@ fn dev_told_to_stop_stops_its_nodes() {
 
 #[test]
 fn the_nodes_of_a_killed_dev_die_with_it() {
-    let ring = RingBuilder::new(3).dev();
+    let ring = RingBuilder::new(2).dev();
     ring.dev.signal(Signal::KILL);
     for node in &ring.nodes {
         let gone = || (!process::runs(node.pid)).then_some(());

@@ -85,9 +85,8 @@ impl Upgrade {
             });
             hosts == Some(self.running.len()) && page("/readyz?level").is_some()
         };
-        deadline::until("one ring with all copies", secs(90), || {
-            self.running.keys().all(is_whole).then_some(())
-        });
+        let whole = deadline::slowly(secs(90), || self.running.keys().all(is_whole).then_some(()));
+        whole.expect("one ring with all copies");
     }
 
     fn upgrade(&self, more: &[&str]) -> Finished {

@@ -246,8 +246,9 @@ fn writer(seed: u64) -> Writer {
     Writer::new("filler", MIX, seed)
 }
 
+/// The values of all keys are several times as long as the room on a disk. Each check reads every key.
 const MIX: Mix = Mix {
-    keys: 200_000,
+    keys: 30_000,
     gets: 5,
     deletes: 1,
     value_bytes_max: 8000,

@@ -67,7 +67,7 @@ impl Stock {
 
     /// Goes on until a round has no error.
     pub(super) fn wait_whole(&mut self, address: SocketAddr) {
-        let whole = deadline::within(secs(40), || self.round(address).is_empty().then_some(()));
+        let whole = deadline::slowly(secs(40), || self.round(address).is_empty().then_some(()));
         assert!(whole.is_some(), "{:?}", self.round(address).first());
     }
 
