@@ -18,7 +18,7 @@ use crate::hosts::Hosts;
 use crate::namespace::Switch;
 use crate::ring::Ring;
 use crate::serve::{self, Plan, Serve};
-use crate::test_slots::Permit;
+use crate::test_slots::{Permit, UNITS_PER_CORE};
 use crate::{deployed, workdir};
 
 #[derive(Clone, Debug)]
@@ -113,6 +113,12 @@ impl RingBuilder {
         self
     }
 
+    /// Takes the units of a whole core: for a load that has to be answered in time.
+    pub fn busy(mut self) -> Self {
+        self.units = Some(UNITS_PER_CORE);
+        self
+    }
+
     /// Takes no permit: for a ring that several tests share, or a test that has a permit already.
     pub fn shared(mut self) -> Self {
         self.units = Some(0);
@@ -140,7 +146,7 @@ impl RingBuilder {
     /// Hosts that do not run yet. By default each has a data folder, short segments and two shards,
     /// so that its links arrive on either.
     pub fn plan(self) -> Hosts {
-        let permit = Permit::take(self.units.unwrap_or(2 * self.nodes));
+        let permit = Permit::take(self.units.unwrap_or(self.nodes + 1));
         let switch = self.is_in_namespaces.then(|| Switch::create(self.nodes));
         let mut defaults = vec!["shards = 2", "data_dir = data", "segment_bytes = 2MiB"];
         defaults.extend(self.is_like_init.then_some("bootstrap_expect = all"));

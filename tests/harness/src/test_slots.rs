@@ -1,7 +1,11 @@
 //! Limits how many tests run at the same time. A ring takes as many units as it has nodes; a test
 //! that measures time takes all units.
+//!
+//! Tests get their units in the order in which they ask, so that small rings do not starve large
+//! ones. A test that needs all units waits outside of that queue, because the cores would idle while
+//! the tests before it end.
 
-use std::sync::{Condvar, Mutex};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 /// Units taken until the permit is dropped.
@@ -15,15 +19,15 @@ impl Permit {
     pub fn take(units: usize) -> Self {
         let all = all_units();
         let units = units.min(all);
-        let mut taken = TAKEN
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner);
-        while *taken + units > all {
-            taken = FREED
-                .wait(taken)
-                .unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut queue = queue();
+        let ticket = (1..all).contains(&units).then_some(queue.issued);
+        queue.issued += u64::from(ticket.is_some());
+        while queue.taken + units > all || ticket.is_some_and(|it| it != queue.served) {
+            queue = CHANGED.wait(queue).unwrap_or_else(PoisonError::into_inner);
         }
-        *taken += units;
+        queue.served += u64::from(ticket.is_some());
+        queue.taken += units;
+        CHANGED.notify_all();
         Self { units }
     }
 
@@ -35,18 +39,33 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        *TAKEN
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner) -= self.units;
-        FREED.notify_all();
+        queue().taken -= self.units;
+        CHANGED.notify_all();
     }
 }
 
-static TAKEN: Mutex<usize> = Mutex::new(0);
-static FREED: Condvar = Condvar::new();
+struct Queue {
+    taken: usize,
+    /// The tickets that tests have drawn, and those that have got their units.
+    issued: u64,
+    served: u64,
+}
+
+fn queue() -> MutexGuard<'static, Queue> {
+    static QUEUE: Mutex<Queue> = Mutex::new(Queue {
+        taken: 0,
+        issued: 0,
+        served: 0,
+    });
+    QUEUE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+static CHANGED: Condvar = Condvar::new();
 
 fn all_units() -> usize {
     thread::available_parallelism().map_or(1, usize::from) * UNITS_PER_CORE
 }
 
-const UNITS_PER_CORE: usize = 8;
+/// The units of a test that keeps one core busy.
+#[doc(hidden)]
+pub const UNITS_PER_CORE: usize = 8;

@@ -11,13 +11,13 @@ use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::serve::{Plan, Serve};
-use harness::test_slots::Permit;
+use harness::test_slots::{Permit, UNITS_PER_CORE};
 use harness::{binaries, http, ports};
 use rustix::process::Signal;
 
 #[test]
 fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
-    let _permit = Permit::take(3);
+    let _permit = Permit::take(UNITS_PER_CORE);
     let ring = RingBuilder::without_init(3).set(&["data_dir = data"]);
     let plans: [_; 3] = ring.plans(&Authority::create("same"));
     let admin = plans[1].admin().to_string();

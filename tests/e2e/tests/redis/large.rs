@@ -17,6 +17,7 @@ use crate::redis::{connect, run};
 fn a_ring_takes_values_of_16_mib_and_commands_as_large_as_a_pipeline() {
     let ring = RingBuilder::new(3)
         .set(&["shards=2", "value_max=16MiB"])
+        .busy()
         .dev();
     let mut clients = Vec::from_iter(ring.nodes.iter().map(|it| connect(it.resp)));
     let mut value = Vec::from_iter((0..16 << 20).map(|at: u32| (at % 251) as u8));

@@ -1,16 +1,13 @@
 //! The gates of the papers' tables, with fewer rings and lookups than `sim papers` uses. A change
 //! of the ring that costs hops, or makes lookups name a wrong owner, fails here.
 
-use harness::test_slots::Permit;
+use harness::test_slots::{Permit, UNITS_PER_CORE};
 use sim::papers::chapter::Chapter;
 use sim::papers::rounds::{Progress, Scale};
 use sim::papers::{arc_cache, balance, bases, failures, path_length, traffic, upkeep};
 
-/// Permit units of one busy thread.
-const ONE_CORE: usize = 8;
-
 fn check(run: fn(Scale, &Progress) -> Chapter) {
-    let _permit = Permit::take(ONE_CORE);
+    let _permit = Permit::take(UNITS_PER_CORE);
     let chapter = run(Scale::Quick, &Progress::hidden());
     assert!(!chapter.gates.is_empty(), "{} has gates", chapter.title);
     let missed: Vec<String> = chapter

@@ -17,7 +17,7 @@ fn a_finger_is_a_near_node_if_its_interval_has_one() {
     if !namespace::are_available() {
         return;
     }
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(NODES);
     let hosts = Hosts::new("proximity", 1);
     let time = |from: usize, to: usize| match (from == to, from % 2 == to % 2) {
         (true, _) => "0",

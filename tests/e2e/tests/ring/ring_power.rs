@@ -42,7 +42,7 @@ fn cut_power(rounds: u64) {
     let mut stack = Stack::create(Cache::Volatile);
     let mut ring = RingBuilder::without_init(NODES)
         .set(SETTINGS)
-        .alone()
+        .busy()
         .in_folder(&stack.path().join("ring"))
         .dev();
     sync(&stack);

@@ -14,7 +14,7 @@ use harness::ring::Ring;
 
 #[test]
 fn reads_find_every_value_again_after_a_node_is_killed() {
-    let ring = RingBuilder::without_init(8).alone().dev();
+    let ring = RingBuilder::without_init(8).dev();
     let keys = write_values(&ring, 1_000);
     ring.wait_whole(&ring.all());
     let victims = victims(&ring, &keys);

@@ -3,7 +3,7 @@
 
 use std::thread;
 
-use harness::test_slots::Permit;
+use harness::test_slots::{Permit, UNITS_PER_CORE};
 use sim::nodes::campaign::{Campaign, Totals};
 use sim::nodes::failover::Failover;
 use sim::nodes::marks::Mark;
@@ -65,7 +65,7 @@ fn hosts_come_and_go_in_rings_of_full_scale() {
 }
 
 fn come_and_go(seed: u64, is_kademlia: bool, is_wanted: impl Fn(&str) -> bool) {
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(UNITS_PER_CORE);
     let outcomes = Failover::new(seed, is_kademlia).run(is_wanted);
     assert!(outcomes.len() > 1);
     for outcome in outcomes {
@@ -74,7 +74,7 @@ fn come_and_go(seed: u64, is_kademlia: bool, is_wanted: impl Fn(&str) -> bool) {
 }
 
 fn run(from: u64, count: u64) -> Totals {
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(UNITS_PER_CORE);
     let threads = thread::available_parallelism().map_or(2, usize::from);
     let campaign = Campaign {
         from,

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Instant;
 
 use harness::rounds;
-use harness::test_slots::Permit;
+use harness::test_slots::{Permit, UNITS_PER_CORE};
 use proto::time::Now;
 use sim::disk::SimDisk;
 use sim::disk::crash::CrashChoice;
@@ -46,7 +46,7 @@ fn flip_bits(key: Option<MasterKey>) {
     assert_eq!(log.files[0].1.len() * 8, 524_288);
     let bits = log.bits(rounds::count(1));
     assert!(bits.len() > 65_536, "{} bits", bits.len());
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(UNITS_PER_CORE);
     let (started, threads) = (
         Instant::now(),
         thread::available_parallelism().map_or(2, usize::from),

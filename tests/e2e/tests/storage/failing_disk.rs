@@ -240,4 +240,4 @@ fn drivers() -> [&'static str; 2] {
 
 const SETTINGS: &[&str] = &["segment_bytes = 1MiB", "value_max = 64KiB"];
 const ALWAYS: &str = "fsync = always";
-const UNITS: usize = 8;
+const UNITS: usize = 4;

@@ -259,4 +259,4 @@ const SETTINGS: &[&str] = &[
     "segment_bytes = 256KiB",
     "value_max = 64KiB",
 ];
-const UNITS: usize = 8;
+const UNITS: usize = 4;

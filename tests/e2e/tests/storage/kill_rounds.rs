@@ -153,5 +153,5 @@ const SETTINGS: &[&str] = &[
     "value_max = 64KiB",
 ];
 const VARIANTS: u64 = 6;
-/// Two variants at a time on two cores.
-const UNITS: usize = 8;
+/// Two variants at a time on each core.
+const UNITS: usize = 4;

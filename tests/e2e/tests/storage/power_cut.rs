@@ -27,7 +27,7 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
     if mounts::is_skipped() {
         return;
     }
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(UNITS);
     let seed = rounds::seed("power_cut");
     let mut dice = Dice::new(seed);
     let variants: &[&[&str]] = &[
@@ -81,7 +81,7 @@ fn a_value_that_was_served_is_there_after_a_power_cut() {
     if mounts::is_skipped() {
         return;
     }
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(UNITS);
     let mut stack = Stack::create(Cache::Volatile);
     let mut node = RingBuilder::new(1)
         .set(SETTINGS)
@@ -125,7 +125,7 @@ fn a_node_that_never_syncs_is_found_out() {
     if mounts::is_skipped() {
         return;
     }
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(UNITS);
     for cache in [Cache::None, Cache::Volatile] {
         let lost = (0..SELF_PROOF_ROUNDS).any(|round| {
             let mut stack = Stack::create(cache);
@@ -228,3 +228,4 @@ const SETTINGS: &[&str] = &[
 ];
 const SELF_PROOF_ROUNDS: u64 = 5;
 const BLOCK: usize = 4096;
+const UNITS: usize = 4;

@@ -6,7 +6,7 @@ use std::{env, fmt, fs};
 
 use harness::deadline::secs;
 use harness::process::Process;
-use harness::test_slots::Permit;
+use harness::test_slots::{Permit, UNITS_PER_CORE};
 use harness::{binaries, deployed, workdir};
 use serde_json::Value;
 
@@ -51,7 +51,7 @@ fn the_history_of_a_ring_without_faults_is_linearizable() {
 
 #[test]
 fn a_partition_of_a_ring_that_serves_minorities_is_rejected() {
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(UNITS_PER_CORE);
     let file = workdir::create("history-serve").join("history.jsonl");
     let churn = "churn --dev 3 --set minority=serve --session 1000h --keys 100 --rate 50 --puts 0 \
                  --warmup 0s --duration 6s --partition host --partition-pause 500ms --return 1h \
@@ -65,7 +65,7 @@ fn a_partition_of_a_ring_that_serves_minorities_is_rejected() {
 
 #[test]
 fn the_history_of_a_ring_of_init_under_faults_is_linearizable() {
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(UNITS_PER_CORE);
     let mut tally = Tally::default();
     tally.add_run(
         &binaries::loadgen(),
