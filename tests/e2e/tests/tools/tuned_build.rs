@@ -103,6 +103,7 @@ const TRAINING: &str = "bench/scenarios/training.toml";
 const TUNED: &str = "target/tuned/chordite";
 
 const MANIFEST: &str = r#"package = { name = "small", version = "0.1.0", edition = "2024" }
+profile.production.inherits = "release"
 [workspace]"#;
 
 const LOCK: &str = r#"version = 4
