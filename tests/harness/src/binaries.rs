@@ -89,10 +89,11 @@ fn profile(folder: &Path) -> &str {
     }
 }
 
-/// Removes from `command` the `CARGO_*` variables that describe this package. A nested cargo would
-/// otherwise rebuild every crate whose build script reads them, such as ring, and all crates that
-/// depend on it.
+/// Removes from `command` `OUT_DIR` and the `CARGO_*` variables that describe this package. A nested
+/// cargo would otherwise rebuild every crate whose build script reads them, such as ring, and all
+/// crates that depend on it.
 pub(crate) fn forget_cargo(command: &mut Command) {
+    command.env_remove("OUT_DIR");
     for (name, _) in env::vars_os() {
         let said = name.to_string_lossy().starts_with("CARGO_");
         if said && !KEPT.iter().any(|kept| name == *kept) {
