@@ -59,8 +59,8 @@ pub use self::frames::BrokenRule;
 use self::lazy::Lazy;
 use self::outbox::Outbox;
 use super::counters::Counters;
+use super::gateway::Gateway;
 pub use super::gateway::OPERATIONS_MAX;
-use super::gateway::{Gateway, GatewayConfig};
 use super::operators::inquiries::Inquiries;
 use super::operators::{AdminAnswer, AdminRequest, Operators};
 use super::owner::{LocalRead, Located, Owner, OwnerConfig, Prepared, Serving};
@@ -73,7 +73,7 @@ use crate::cluster::formats::{Capabilities, Formats, Support};
 use crate::cluster::peers::Peers;
 use crate::cluster::peers::tunnels::Tunnels;
 use crate::cluster::roster::Roster;
-use crate::ids::{TAG_CRAWL, TAG_HEALTH, TAG_OPERATION, TAG_RING, TAG_ROUTER, TAG_SCAN};
+use crate::ids::{TAG_CRAWL, TAG_HEALTH, TAG_RING, TAG_ROUTER, TAG_SCAN};
 
 /// One core of a node. The module's documentation has the drain rule.
 pub struct Core {
@@ -128,15 +128,6 @@ impl Core {
         // Late answers may come to the lookups of an earlier run: use other numbers than that run.
         let first = (seed >> 32) as u32;
         let router_ids = RequestIds::new(core, TAG_ROUTER, 0).starting_after(first);
-        let gateway = GatewayConfig {
-            name: name.clone(),
-            params: config.params.clone(),
-            request_deadline: config.request_deadline,
-            operations_max: config.operations_max,
-            bytes_max: config.operations_bytes_max,
-            seed: seed.rotate_left(17) ^ u64::from(core),
-            hash_seed: config.shard.seed,
-        };
         let owner = OwnerConfig {
             core,
             cores: config.cores,
@@ -159,7 +150,7 @@ impl Core {
             peers: Peers::new(name.clone(), config.copies.reach_timeout),
             tunnels: Tunnels::default(),
             router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(core)),
-            gateway: Gateway::new(gateway, core, TAG_OPERATION),
+            gateway: Gateway::new(&config),
             owner: Lazy::new(owner),
             operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
             inquiries: Inquiries::new(RequestIds::new(core, TAG_HEALTH, 0)),
@@ -265,7 +256,7 @@ impl Core {
     /// Applies new settings. Requests in progress keep their deadlines.
     pub fn renew(&mut self, renewal: &CoreRenewal) {
         self.config.request_deadline = renewal.request_deadline;
-        self.gateway.set_request_deadline(renewal.request_deadline);
+        self.gateway.request_deadline = renewal.request_deadline;
         self.owner
             .renew(renewal.memory_max, renewal.request_deadline);
         if let Some(ring) = &mut self.ring {
@@ -400,11 +391,7 @@ impl Core {
         self.pager.handle_timeout(now);
         self.router.handle_timeout(now);
         self.gateway.handle_timeout(&mut self.router, now);
-        let counters = [
-            &self.counters,
-            self.gateway.counters(),
-            self.owner.counters(),
-        ];
+        let counters = [&self.counters, &self.gateway.counters, &self.owner.counters];
         let requests = counters.into_iter().map(Counters::requests).sum();
         self.owner.note_requests(requests, now);
         for host in self.owner.run_timers(now) {
@@ -481,7 +468,7 @@ impl Core {
     /// Refuses new requests of native clients; the core's own servers refuse theirs themselves.
     /// Requests in progress go on.
     pub fn refuse_clients(&mut self) {
-        self.gateway.refuse_clients();
+        self.gateway.refuses_clients = true;
     }
 
     /// Stops to serve keys, because the node is about to leave the ring: for good, or until it
@@ -594,7 +581,7 @@ impl Core {
     /// The counts since this core started.
     #[must_use]
     pub fn counters(&self) -> Counters {
-        let machines = self.gateway.counters().plus(self.owner.counters());
+        let machines = self.gateway.counters.plus(&self.owner.counters);
         self.counters.plus(&machines)
     }
 

@@ -164,95 +164,42 @@ impl Counters {
 
     /// The sum of these counts and others.
     #[must_use]
-    pub fn plus(mut self, other: &Self) -> Self {
-        let pairs = self.numbers_mut().into_iter().zip(other.numbers());
-        pairs.for_each(|(sum, more)| *sum += more);
-        let Latencies {
-            reads,
-            writes,
-            lookups,
-            commits,
-        } = self.latencies;
-        self.latencies = Latencies {
-            reads: reads.plus(&other.latencies.reads),
-            writes: writes.plus(&other.latencies.writes),
-            lookups: lookups.plus(&other.latencies.lookups),
-            commits: commits.plus(&other.latencies.commits),
-        };
-        self
-    }
-
-    fn numbers(&self) -> [u64; NUMBERS] {
-        let mut copy = *self;
-        copy.numbers_mut().map(|number| *number)
-    }
-
-    /// All counts except the latencies. The pattern names every field, without `..`, so that the
-    /// compiler reports a new count that is missing here.
-    fn numbers_mut(&mut self) -> [&mut u64; NUMBERS] {
-        let Self {
-            gateway_requests,
-            owner_requests,
-            mailbox_hops,
-            gets,
-            hits,
-            waited_reads,
-            puts,
-            deletes,
-            evicted,
-            expired,
-            failed_requests,
-            disk_timeouts,
-            copied_records,
-            copied_bytes,
-            claimed_records,
-            repeated_writes,
-            disowned,
-            owner_timeouts,
-            relayed_requests,
-            frames_in,
-            lookups_client,
-            lookups_ring,
-            lookups_failed,
-            lookup_rpcs,
-            lookup_timeouts,
-            lookups_relayed,
-            stray_answers,
-            misbehaviours,
-            latencies: _,
-        } = self;
-        [
-            gateway_requests,
-            owner_requests,
-            mailbox_hops,
-            gets,
-            hits,
-            waited_reads,
-            puts,
-            deletes,
-            evicted,
-            expired,
-            failed_requests,
-            disk_timeouts,
-            copied_records,
-            copied_bytes,
-            claimed_records,
-            repeated_writes,
-            disowned,
-            owner_timeouts,
-            relayed_requests,
-            frames_in,
-            lookups_client,
-            lookups_ring,
-            lookups_failed,
-            lookup_rpcs,
-            lookup_timeouts,
-            lookups_relayed,
-            stray_answers,
-            misbehaviours,
-        ]
+    pub fn plus(self, other: &Self) -> Self {
+        Self {
+            gateway_requests: self.gateway_requests + other.gateway_requests,
+            owner_requests: self.owner_requests + other.owner_requests,
+            mailbox_hops: self.mailbox_hops + other.mailbox_hops,
+            gets: self.gets + other.gets,
+            hits: self.hits + other.hits,
+            waited_reads: self.waited_reads + other.waited_reads,
+            puts: self.puts + other.puts,
+            deletes: self.deletes + other.deletes,
+            evicted: self.evicted + other.evicted,
+            expired: self.expired + other.expired,
+            failed_requests: self.failed_requests + other.failed_requests,
+            disk_timeouts: self.disk_timeouts + other.disk_timeouts,
+            copied_records: self.copied_records + other.copied_records,
+            copied_bytes: self.copied_bytes + other.copied_bytes,
+            claimed_records: self.claimed_records + other.claimed_records,
+            repeated_writes: self.repeated_writes + other.repeated_writes,
+            disowned: self.disowned + other.disowned,
+            owner_timeouts: self.owner_timeouts + other.owner_timeouts,
+            relayed_requests: self.relayed_requests + other.relayed_requests,
+            frames_in: self.frames_in + other.frames_in,
+            lookups_client: self.lookups_client + other.lookups_client,
+            lookups_ring: self.lookups_ring + other.lookups_ring,
+            lookups_failed: self.lookups_failed + other.lookups_failed,
+            lookup_rpcs: self.lookup_rpcs + other.lookup_rpcs,
+            lookup_timeouts: self.lookup_timeouts + other.lookup_timeouts,
+            lookups_relayed: self.lookups_relayed + other.lookups_relayed,
+            stray_answers: self.stray_answers + other.stray_answers,
+            misbehaviours: self.misbehaviours + other.misbehaviours,
+            latencies: Latencies {
+                reads: self.latencies.reads.plus(&other.latencies.reads),
+                writes: self.latencies.writes.plus(&other.latencies.writes),
+                lookups: self.latencies.lookups.plus(&other.latencies.lookups),
+                commits: self.latencies.commits.plus(&other.latencies.commits),
+            },
+        }
     }
 }
-
-/// The number of counts, apart from the latencies.
-const NUMBERS: usize = 28;

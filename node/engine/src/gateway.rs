@@ -5,8 +5,8 @@
 //! Requests travel in batches, and keep the order of their connection: see [`pipeline`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
-//! After any call that takes `&mut self`, call [`Gateway::poll_output`] until it returns `None`,
-//! then [`Gateway::poll_timeout`].
+//! After any call that takes `&mut self`, call [`Gateway::poll_output`] and [`Gateway::poll_batch`]
+//! until they return `None`, then [`Gateway::poll_timeout`].
 
 mod batches;
 mod clocks;
@@ -28,13 +28,11 @@ use std::time::Duration;
 use proto::chord::{LookupResult, Router};
 use proto::id::Id;
 use proto::key::Key;
-use proto::message::{Action, Change, Edit};
 use proto::message::{
-    Answer, Failed, FailureCode, LookupAnswer, LookupFailure, LookupMode, Message, Request,
-    RequestId, Route,
+    Action, Answer, Edit, Failed, FailureCode, LookupAnswer, LookupFailure, LookupMode, Message,
+    Request, RequestId, Route,
 };
-use proto::peer::RingParams;
-use proto::peer::{NodeName, Peer};
+use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::WriteId;
@@ -45,37 +43,24 @@ use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Operation, Operations, Stage, Task};
 use self::order::{Access, Order};
-use self::output::Step;
-pub(super) use self::output::{GatewayOutput, Wanted};
+
+pub(super) use self::output::GatewayOutput;
 use self::slot_map::SlotMap;
 use super::counters::Counters;
 use super::request::{Asker, Terms, failure};
 use super::sweep::Sweep;
 use crate::cluster::formats::Capabilities;
-use crate::ids::TAG_MEMBER;
-
-/// The settings of a gateway.
-#[derive(Clone, Debug)]
-pub(super) struct GatewayConfig {
-    /// The name this node advertises.
-    pub(super) name: NodeName,
-    /// The parameters of the ring.
-    pub(super) params: RingParams,
-    /// The longest time that a client waits for an answer.
-    pub(super) request_deadline: Duration,
-    /// The most operations in progress; more are refused as overloaded.
-    pub(super) operations_max: usize,
-    /// The most bytes of values in operations; more are refused as overloaded.
-    pub(super) bytes_max: usize,
-    /// The seed of the write ids.
-    pub(super) seed: u64,
-    /// The secret seed of the hash table.
-    pub(super) hash_seed: u64,
-}
+use crate::core::CoreConfig;
+use crate::ids::{TAG_MEMBER, TAG_OPERATION};
 
 /// The requests of one core to other nodes.
 pub(super) struct Gateway {
-    config: GatewayConfig,
+    name: NodeName,
+    params: RingParams,
+    /// The deadline of the operations that begin from now on.
+    pub(super) request_deadline: Duration,
+    operations_max: usize,
+    bytes_max: usize,
     operations: Operations,
     batches: Batches,
     /// Whether requests keep their names in this ring, so that they can be encoded when they arrive.
@@ -86,32 +71,36 @@ pub(super) struct Gateway {
     slot_map: SlotMap,
     /// Until when there may be operations on keys that this node serves.
     own_until: Duration,
-    outputs: VecDeque<Step>,
+    outputs: VecDeque<GatewayOutput>,
     sweep: Sweep,
     /// The peers that are suspects or down. They get no requests.
     avoided: BTreeSet<NodeName>,
     clocks: Clocks,
     /// Whether the node stops. It then refuses native clients, so that they go to another node.
-    refuses_clients: bool,
+    pub(super) refuses_clients: bool,
     /// Whether a write that may have been applied is never sent again.
-    sends_once: bool,
+    pub(super) sends_once: bool,
     /// The state of the generator of write ids.
     writes: u64,
-    counters: Counters,
+    pub(super) counters: Counters,
 }
 
 /// The end of an operation: the answer, and where it goes.
 type End<'a> = (Asker, Answer<&'a [u8]>);
 
 impl Gateway {
-    /// A gateway without operations. Its request ids contain `core` and `tag`.
-    pub(super) fn new(config: GatewayConfig, core: u8, tag: u8) -> Self {
+    pub(super) fn new(config: &CoreConfig) -> Self {
         Self {
-            operations: Operations::new(core, tag),
-            batches: Batches::new(core),
+            name: config.name.clone(),
+            params: config.params.clone(),
+            request_deadline: config.request_deadline,
+            operations_max: config.operations_max,
+            bytes_max: config.operations_bytes_max,
+            operations: Operations::new(config.core, TAG_OPERATION),
+            batches: Batches::new(config.core),
             may_batch: false,
             has_tunnels: false,
-            order: Order::new(config.hash_seed),
+            order: Order::new(config.shard.seed),
             fences: Fences::new(),
             own_until: Duration::ZERO,
             slot_map: SlotMap::default(),
@@ -121,9 +110,8 @@ impl Gateway {
             clocks: Clocks::default(),
             refuses_clients: false,
             sends_once: false,
-            writes: config.seed,
+            writes: config.seed.rotate_left(17) ^ u64::from(config.core),
             counters: Counters::default(),
-            config,
         }
     }
 
@@ -144,7 +132,7 @@ impl Gateway {
         request: &mut Request<&[u8]>,
     ) -> Result<(), Failed> {
         self.accept_from(asker)?;
-        let (bytes, value_max) = (request.value_bytes(), self.config.params.value_max);
+        let (bytes, value_max) = (request.value_bytes(), self.params.value_max);
         if bytes > value_max as usize && !request.is_call() {
             self.counters.failed_requests += 1;
             return Err(proto::cause::value_too_long(value_max as usize, bytes));
@@ -214,7 +202,7 @@ impl Gateway {
 
     /// The keys that this node serves may be others from now on.
     pub(super) fn handle_view(&mut self, now: Now) {
-        self.own_until = self.own_until.max(now.mono + self.config.request_deadline);
+        self.own_until = self.own_until.max(now.mono + self.request_deadline);
         self.wake(|_| true);
     }
 
@@ -268,8 +256,8 @@ impl Gateway {
                     timeouts: before.saturating_add(found.route.timeouts),
                     ..found.route
                 };
-                if found.owner.name() == &self.config.name {
-                    self.outputs.push_back(Step::Serve(number));
+                if found.owner.name() == &self.name {
+                    self.outputs.push_back(GatewayOutput::Serve(number));
                 } else {
                     self.ask_owner(number, found.owner.name(), router, now);
                 }
@@ -428,56 +416,32 @@ impl Gateway {
         self.sweep.next()
     }
 
-    /// The next effect.
-    pub(super) fn poll_output(&mut self) -> Option<GatewayOutput<'_>> {
+    /// The next effect. The batches leave after all of these.
+    pub(super) fn poll_output(&mut self) -> Option<GatewayOutput> {
         loop {
-            let Some(step) = self.outputs.pop_front() else {
-                let (to, frame) = self.batches.poll_unsent()?;
-                return Some(GatewayOutput::Batch { to, frame });
-            };
-            return Some(match step {
-                Step::Lookup(wanted) => GatewayOutput::Lookup(wanted),
-                Step::Serve(number) => GatewayOutput::Serve(number),
-                Step::Fence(fence) => GatewayOutput::Fence(fence),
-                Step::Begin(number) => GatewayOutput::Begin(number),
-                Step::Wake(number) => match self.operations.get_mut(number) {
+            match self.outputs.pop_front()? {
+                // Something else may have ended the pause or the operation in the meantime.
+                GatewayOutput::Wake(number) => match self.operations.get_mut(number) {
                     Some(it) if it.stage == Stage::WOKEN => {
                         it.stage = Stage::Lookup;
-                        GatewayOutput::Begin(number)
+                        return Some(GatewayOutput::Wake(number));
                     }
-                    _ => continue,
+                    _ => {}
                 },
-                Step::Answer(asker, answer) => GatewayOutput::Answer(asker, answer),
-                Step::Unanswered { peer, silence } => GatewayOutput::Unanswered { peer, silence },
-                // The operation may have ended in the meantime.
-                Step::Ask { number, .. } if self.operations.get_mut(number).is_none() => continue,
-                Step::Ask {
-                    to,
-                    number,
-                    is_relayed,
-                } => GatewayOutput::Ask {
-                    to,
-                    number,
-                    message: self.operations.get_mut(number)?.message(),
-                    is_relayed,
-                },
-            });
+                GatewayOutput::Ask { number, .. } if self.operations.get_mut(number).is_none() => {}
+                output => return Some(output),
+            }
         }
     }
 
-    /// Refuses new requests of native clients. Requests in progress go on.
-    pub(super) const fn refuse_clients(&mut self) {
-        self.refuses_clients = true;
+    /// The next batch for a peer. Pass the answers to [`Gateway::handle_answer`].
+    pub(super) fn poll_batch(&mut self) -> Option<(&NodeName, &[u8])> {
+        self.batches.poll_unsent()
     }
 
-    /// Sets whether the writes that begin from now on are sent again only after a refusal.
-    pub(super) const fn set_sends_once(&mut self, sends_once: bool) {
-        self.sends_once = sends_once;
-    }
-
-    /// Sets the deadline of operations that begin from now on.
-    pub(super) const fn set_request_deadline(&mut self, request_deadline: Duration) {
-        self.config.request_deadline = request_deadline;
+    /// The request of the `Ask` that was just polled.
+    pub(super) fn message(&mut self, number: RequestId) -> Message<'_> {
+        self.operations.at(number.instance()).message()
     }
 
     /// Whether the gateway may begin another operation that holds `bytes` of a value.
@@ -489,8 +453,7 @@ impl Gateway {
     #[inline]
     pub(super) fn has_room_for(&self, requests: usize, bytes: usize) -> bool {
         let held_bytes = self.operations.held_bytes() + self.batches.held_bytes();
-        self.len() + requests <= self.config.operations_max
-            && held_bytes + bytes <= self.config.bytes_max
+        self.len() + requests <= self.operations_max && held_bytes + bytes <= self.bytes_max
     }
 
     fn len(&self) -> usize {
@@ -503,11 +466,6 @@ impl Gateway {
         let clients = self.operations.select(is_client).len();
         (clients + self.batches.len(), self.len())
     }
-
-    /// The gateway's own counts.
-    pub(super) const fn counters(&self) -> &Counters {
-        &self.counters
-    }
 }
 
 impl Gateway {
@@ -517,7 +475,8 @@ impl Gateway {
         if !self.has_room(operation.held_bytes()) {
             self.counters.failed_requests += 1;
             let failed = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
-            self.outputs.push_back(Step::Answer(terms.asker, failed));
+            self.outputs
+                .push_back(GatewayOutput::Answer(terms.asker, failed));
             return None;
         }
         self.sweep.expect(terms.deadline);
@@ -562,7 +521,7 @@ impl Gateway {
     pub(crate) fn remove(&mut self, number: RequestId) {
         if let Some(line) = self.operations.remove(number) {
             let (operations, outputs) = (&self.operations, &mut self.outputs);
-            let begin = |next| outputs.push_back(Step::Begin(operations.number_of(next)));
+            let begin = |next| outputs.push_back(GatewayOutput::Begin(operations.number_of(next)));
             self.order.leave(line, number.instance(), begin);
         }
     }
@@ -579,7 +538,7 @@ impl Gateway {
         self.sweep.expect(operation.due());
         let is_own = router.owns(&operation.position);
         if is_own && matches!(operation.task, Task::Request(_)) || operation.is_held() {
-            self.outputs.push_back(Step::Serve(number));
+            self.outputs.push_back(GatewayOutput::Serve(number));
         } else {
             self.seek(number, is_own, router, now);
         }
@@ -610,13 +569,13 @@ impl Gateway {
             (Task::Lookup(mode), _) => (*mode, None),
             (Task::Request(_), None) => (operation.lookup_mode(), None),
         };
-        self.outputs.push_back(Step::Lookup(Wanted {
+        self.outputs.push_back(GatewayOutput::Lookup {
             number,
             target,
             mode,
             via,
             deadline,
-        }));
+        });
     }
 
     pub(super) fn ask_owner(
@@ -653,7 +612,7 @@ impl Gateway {
         }
         let with_tag =
             |tag| RequestId::of(number.core(), tag, number.instance(), number.sequence());
-        self.outputs.push_back(Step::Ask {
+        self.outputs.push_back(GatewayOutput::Ask {
             to: name.clone(),
             number: tag.map_or(number, with_tag),
             is_relayed: false,
@@ -691,7 +650,7 @@ impl Gateway {
     fn end(&mut self, number: RequestId, answer: Answer<&[u8]>, now: Now) {
         if let Some((asker, answer)) = self.finish(number, answer, now) {
             let answer = answer.into_owned();
-            self.outputs.push_back(Step::Answer(asker, answer));
+            self.outputs.push_back(GatewayOutput::Answer(asker, answer));
         }
     }
 
@@ -713,13 +672,7 @@ impl Gateway {
             && matches!(&answer, Answer::Failed(it) if it.code == FailureCode::NotMember);
         let (counters, is_failed) = (&mut self.counters, answer.is_failed() && !is_repeated);
         if let Task::Request(request) = task {
-            if !matches!(
-                request.action,
-                Action::Change(Change {
-                    edit: Edit::Broker,
-                    ..
-                })
-            ) {
+            if !matches!(request.action, Action::Change(ref it) if it.edit == Edit::Broker) {
                 counters.count_answer(terms, is_write, is_failed, now);
             }
         } else {

@@ -136,7 +136,7 @@ impl Core {
         self.steer_formats(|it| it.doubt_rules = rules);
         // The gateway acts before the ring has its last format.
         let resends = self.formats.final_protocol().resends_writes();
-        self.gateway.set_sends_once(!resends);
+        self.gateway.sends_once = !resends;
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use proto::chord::{ChordOutput, Ring, RouterOutput};
 use proto::codec;
+use proto::frame::RELAYED;
 use proto::message::health::ClockState;
 use proto::message::scan::{Page, Scan};
 use proto::message::{Answer, FailureCode, GetNeighbours, LookupMode, Message, Request, RequestId};
@@ -16,7 +17,7 @@ use super::effect::Effect;
 use super::mail::Mail;
 use crate::cluster::roster::RosterOutput;
 use crate::dispatch::Detour;
-use crate::gateway::{GatewayOutput, Wanted};
+use crate::gateway::GatewayOutput;
 use crate::ids::{Seeker, TAG_COPIES, TAG_ROSTER};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::request::{Asker, Taker, Terms, failure};
@@ -345,14 +346,13 @@ impl Core {
         while let Some(output) = self.gateway.poll_output() {
             has_moved = true;
             match output {
-                GatewayOutput::Lookup(wanted) => {
-                    let Wanted {
-                        number,
-                        target,
-                        mode,
-                        via,
-                        deadline,
-                    } = wanted;
+                GatewayOutput::Lookup {
+                    number,
+                    target,
+                    mode,
+                    via,
+                    deadline,
+                } => {
                     let ticket = Seeker::Gateway(number).ticket();
                     self.counters.lookups_client += 1;
                     self.router
@@ -361,20 +361,12 @@ impl Core {
                 GatewayOutput::Ask {
                     to,
                     number,
-                    message,
-                    is_relayed: true,
-                } => self
-                    .outbox
-                    .send_relayed(&to, number, &self.capabilities.fit(message)),
-                GatewayOutput::Ask {
-                    to,
-                    number,
-                    message,
-                    is_relayed: false,
-                } => self
-                    .outbox
-                    .send(&to, number, &self.capabilities.fit(message)),
-                GatewayOutput::Batch { to, frame } => self.outbox.send_short(to, frame),
+                    is_relayed,
+                } => {
+                    let message = self.capabilities.fit(self.gateway.message(number));
+                    let flags = if is_relayed { RELAYED } else { 0 };
+                    codec::encode_flagged(self.outbox.frames_to(&to), flags, number, &message);
+                }
                 GatewayOutput::Unanswered { peer, silence } => {
                     self.peers.handle_unanswered_write(peer, silence);
                     self.drain_peers();
@@ -383,7 +375,7 @@ impl Core {
                     let to = fence.slot.core(self.config.cores);
                     self.outbox.mail(to, Mail::Fence(self.config.core, fence));
                 }
-                GatewayOutput::Begin(number) => {
+                GatewayOutput::Begin(number) | GatewayOutput::Wake(number) => {
                     self.gateway.begin(number, &mut self.router, self.now);
                 }
                 GatewayOutput::Serve(number) => {
@@ -401,6 +393,10 @@ impl Core {
                     self.outbox.answer(asker, answer.borrowed());
                 }
             }
+        }
+        while let Some((to, frame)) = self.gateway.poll_batch() {
+            has_moved = true;
+            self.outbox.send_short(to, frame);
         }
         has_moved
     }

@@ -6,7 +6,7 @@ use std::iter;
 
 use proto::codec;
 use proto::codec::batch;
-use proto::frame::RELAYED;
+
 use proto::key::Key;
 use proto::message::level::Level;
 use proto::message::{Answer, Message, ReplyTo, Request, RequestId};
@@ -76,14 +76,12 @@ impl Outbox {
 
     /// Sends a message to a peer over this core's own link.
     pub(crate) fn send(&mut self, to: &NodeName, request: RequestId, message: &Message<'_>) {
-        let index = self.peer_index(to);
-        codec::encode(self.frames(index), request, message);
+        codec::encode(self.frames_to(to), request, message);
     }
 
     /// The same for a frame that is encoded already. It joins the other messages of the turn for that peer.
     pub(crate) fn send_short(&mut self, to: &NodeName, frame: &[u8]) {
-        let index = self.peer_index(to);
-        self.frames(index).extend_from_slice(frame);
+        self.frames_to(to).extend_from_slice(frame);
     }
 
     /// The same for whole frames, which are not copied.
@@ -93,17 +91,6 @@ impl Outbox {
             frames,
         });
         self.peers.insert(to, index);
-    }
-
-    /// Sends a request to a third node, because this node cannot reach the owner.
-    pub(crate) fn send_relayed(
-        &mut self,
-        to: &NodeName,
-        request: RequestId,
-        message: &Message<'_>,
-    ) {
-        let index = self.peer_index(to);
-        codec::encode_flagged(self.frames(index), RELAYED, request, message);
     }
 
     /// Answers a client or another node's gateway. If the request came to another core, the answer
@@ -171,8 +158,7 @@ impl Outbox {
             codec::encode(&mut frames, reply.request, message);
             return self.reply_frame(reply, frames);
         }
-        let index = self.reply_index(reply.link);
-        codec::encode(self.frames(index), reply.request, message);
+        codec::encode(self.frames_on(reply.link), reply.request, message);
     }
 
     /// The same for a whole frame.
@@ -186,8 +172,7 @@ impl Outbox {
 
     /// Passes on frames that another core encoded for one of this core's links.
     pub(crate) fn relay(&mut self, link: u64, frames: &[u8]) {
-        let index = self.reply_index(link);
-        self.frames(index).extend_from_slice(frames);
+        self.frames_on(link).extend_from_slice(frames);
     }
 
     /// Closes the link from which a request came.
@@ -292,28 +277,29 @@ impl Outbox {
         Some(output)
     }
 
-    fn peer_index(&mut self, to: &NodeName) -> usize {
-        if let Some(index) = self.peers.get(to) {
-            return *index;
+    /// The frames of this turn for a peer.
+    pub(crate) fn frames_to(&mut self, to: &NodeName) -> &mut Vec<u8> {
+        if let Some(&index) = self.peers.get(to) {
+            return self.frames(index);
         }
         let index = self.push(Effect::Send {
             to: to.clone(),
             frames: self.usual.new_frames(),
         });
         self.peers.insert(to.clone(), index);
-        index
+        self.frames(index)
     }
 
-    fn reply_index(&mut self, link: u64) -> usize {
-        if let Some(index) = self.links.get(&link) {
-            return *index;
+    fn frames_on(&mut self, link: u64) -> &mut Vec<u8> {
+        if let Some(&index) = self.links.get(&link) {
+            return self.frames(index);
         }
         let index = self.push(Effect::Reply {
             link,
             frames: self.usual.new_frames(),
         });
         self.links.insert(link, index);
-        index
+        self.frames(index)
     }
 
     fn parcel_for_mail(&mut self, to: u8) -> &mut Parcel {

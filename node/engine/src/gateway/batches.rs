@@ -20,6 +20,7 @@ use super::order::Line;
 use crate::ids::TAG_MEMBER;
 use crate::request::Asker;
 
+#[derive(Default)]
 pub(super) struct Batches {
     core: u8,
     /// The hosts that take batches, each with the batch that is being filled for each of its cores.
@@ -56,17 +57,10 @@ pub(super) struct Member {
 }
 
 impl Batches {
-    pub(super) const fn new(core: u8) -> Self {
+    pub(super) fn new(core: u8) -> Self {
         Self {
             core,
-            open: BTreeMap::new(),
-            batches: VecDeque::new(),
-            first: 0,
-            unsent: 0,
-            marks: Vec::new(),
-            members: 0,
-            held_bytes: 0,
-            spare: Vec::new(),
+            ..Self::default()
         }
     }
 

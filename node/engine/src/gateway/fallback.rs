@@ -11,7 +11,7 @@ use proto::time::Now;
 use proto::version::WriteId;
 
 use super::operation::Stage;
-use super::{End, Gateway, Step, elapsed_us};
+use super::{End, Gateway, GatewayOutput, elapsed_us};
 use crate::request::{Asker, Terms};
 
 impl Gateway {
@@ -24,7 +24,7 @@ impl Gateway {
         write: Option<WriteId>,
         now: Now,
     ) -> (Terms, Duration) {
-        let deadline = self.config.request_deadline;
+        let deadline = self.request_deadline;
         let (deadline, relay_at) = if asker.is_client() {
             (now.mono + deadline, now.mono + self.relay_delay())
         } else {
@@ -43,7 +43,7 @@ impl Gateway {
 
     /// How long a request tries to reach the owner before it is relayed.
     pub(super) fn relay_delay(&self) -> Duration {
-        (self.config.request_deadline / 5).min(DELAY_MAX)
+        (self.request_deadline / 5).min(DELAY_MAX)
     }
 
     /// Relays an operation to a third node, if the router knows one that may reach the owner.
@@ -80,14 +80,14 @@ impl Gateway {
         router.forget(&operation.position);
         self.counters.relayed_requests += 1;
         self.outputs.extend(operation.note_silence(now));
-        let until = now.mono + self.config.request_deadline / 2;
+        let until = now.mono + self.request_deadline / 2;
         operation.limit_write(until, self.clocks.ahead_ms(&name, now), now);
         operation.stage = Stage::Relay {
             name: name.clone(),
             since: now.mono,
             until,
         };
-        self.outputs.push_back(Step::Ask {
+        self.outputs.push_back(GatewayOutput::Ask {
             to: name,
             number,
             is_relayed: true,

@@ -13,7 +13,7 @@ use proto::slot::{Slot, SlotSet};
 
 use super::Gateway;
 use super::operation::Operation;
-use super::output::Step;
+use super::output::GatewayOutput;
 
 pub(crate) struct Fences {
     /// The slots on which clients' requests were mailed since the last fence that has returned.
@@ -66,7 +66,8 @@ impl Gateway {
         };
         fences.count = fences.count.wrapping_add(1);
         let number = *fences.open.entry(slot).or_insert(fences.count);
-        self.outputs.push_back(Step::Fence(Fence { slot, number }));
+        self.outputs
+            .push_back(GatewayOutput::Fence(Fence { slot, number }));
         true
     }
 

@@ -14,7 +14,7 @@ use proto::version::WriteId;
 
 use super::order::Line;
 use super::outcome::LostWrite;
-use super::output::Step;
+use super::output::GatewayOutput;
 use crate::ids::PASSED_TAGS;
 use crate::request::{Asker, Terms};
 
@@ -41,10 +41,6 @@ impl Task {
             Self::Request(request) => Some(request),
             Self::Lookup(_) => None,
         }
-    }
-
-    pub(super) const fn is_write(&self) -> bool {
-        self.write_id().is_some()
     }
 }
 
@@ -212,7 +208,7 @@ impl Operation {
 
     /// Whether the operation is a write. Its outcome is unknown if the answer is lost.
     pub(super) const fn is_write(&self) -> bool {
-        self.task.is_write()
+        self.task.write_id().is_some()
     }
 
     /// Whether the client has asked for a write, although the operation may only read by now.
@@ -341,7 +337,7 @@ impl Operation {
     }
 
     /// The peer did not answer in time. If the operation is a write, the peer may have applied it.
-    pub(super) fn note_silence(&mut self, now: Now) -> Option<Step> {
+    pub(super) fn note_silence(&mut self, now: Now) -> Option<GatewayOutput> {
         self.route.timeouts = self.route.timeouts.saturating_add(1);
         let (peer, since) = match &self.stage {
             Stage::Owner { name, since, .. } | Stage::Relay { name, since, .. } => {
@@ -353,7 +349,7 @@ impl Operation {
         self.terms.is_doubtful |= self.may_be_applied();
         let silence = now.mono.saturating_sub(since);
         self.is_write()
-            .then_some(Step::Unanswered { peer, silence })
+            .then_some(GatewayOutput::Unanswered { peer, silence })
     }
 }
 
@@ -366,7 +362,7 @@ pub(super) fn limited(id: WriteId, left: Duration, ahead_ms: u64, now: Now) -> W
 }
 
 /// The operations of a core.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Operations {
     core: u8,
     tag: u8,
@@ -387,15 +383,11 @@ struct Slot {
 
 impl Operations {
     /// No operations. Their numbers will contain `core` and `tag`.
-    pub(super) const fn new(core: u8, tag: u8) -> Self {
+    pub(super) fn new(core: u8, tag: u8) -> Self {
         Self {
             core,
             tag,
-            slots: Vec::new(),
-            free: Vec::new(),
-            first_generation: 0,
-            by_former_id: BTreeMap::new(),
-            held_bytes: 0,
+            ..Self::default()
         }
     }
 
@@ -450,12 +442,10 @@ impl Operations {
 
     /// The operation with this number, unless it has ended.
     pub(super) fn get_mut(&mut self, number: RequestId) -> Option<&mut Operation> {
-        let slot = self.slots.get_mut(slot_index(number))?;
-        if slot.generation == number.sequence() {
-            slot.operation.as_mut()
-        } else {
-            None
-        }
+        let slot = self.slots.get_mut(usize::from(number.instance()))?;
+        slot.operation
+            .as_mut()
+            .filter(|_| slot.generation == number.sequence())
     }
 
     /// Counts the next attempt of an operation, and returns the operation and its number. A write
@@ -466,7 +456,7 @@ impl Operations {
         &mut self,
         number: RequestId,
     ) -> Option<(RequestId, &mut Operation)> {
-        let slot = self.slots.get_mut(slot_index(number))?;
+        let slot = self.slots.get_mut(usize::from(number.instance()))?;
         let operation = slot.operation.as_mut()?;
         if slot.generation != number.sequence() {
             return None;
@@ -500,7 +490,7 @@ impl Operations {
 
     /// Removes the operation with this number. Returns its line.
     pub(super) fn remove(&mut self, number: RequestId) -> Option<Line> {
-        let slot = self.slots.get_mut(slot_index(number))?;
+        let slot = self.slots.get_mut(usize::from(number.instance()))?;
         if slot.generation != number.sequence() {
             return None;
         }
@@ -555,10 +545,6 @@ impl Operations {
     fn number(&self, index: u16, generation: u32) -> RequestId {
         RequestId::of(self.core, self.tag, index, generation)
     }
-}
-
-fn slot_index(number: RequestId) -> usize {
-    usize::from(number.instance())
 }
 
 /// Time for an owner to answer, in retransmission timeouts.

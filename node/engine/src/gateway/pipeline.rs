@@ -19,7 +19,7 @@ use super::Gateway;
 use super::batches::Batch;
 use super::operation::{Operation, READ_TIMEOUT_MIN, Stage, Task, WRITE_TIMEOUT_MIN, limited};
 use super::order::{Access, Line};
-use super::output::Step;
+use super::output::GatewayOutput;
 use crate::ids::{TAG_BATCHED, TAG_MEMBER};
 use crate::request::Asker;
 
@@ -46,7 +46,7 @@ impl Gateway {
         let relay_delay = self.relay_delay();
         let timeout = match request.is_repeatable() && !self.sends_once {
             true => relay_delay,
-            false => WRITE_TIMEOUT_MIN.min(self.config.request_deadline),
+            false => WRITE_TIMEOUT_MIN.min(self.request_deadline),
         };
         let host = self.slot_map.host(slot, router);
         let Some(host) = host.filter(|it| !self.avoided.contains(it)) else {
@@ -126,7 +126,7 @@ impl Gateway {
             return;
         };
         let (frame, since) = (batch.frame_of(&member), batch.since);
-        let decoded = codec::decode(&self.config.params, frame.header.kind, frame.body);
+        let decoded = codec::decode(&self.params, frame.header.kind, frame.body);
         let Ok(Message::Request(mut request)) = decoded else {
             unreachable!("this core has encoded a request");
         };
@@ -229,7 +229,7 @@ impl Gateway {
             self.overtake(index, true);
         }
         let (operations, outputs) = (&self.operations, &mut self.outputs);
-        let begin = |next| outputs.push_back(Step::Begin(operations.number_of(next)));
+        let begin = |next| outputs.push_back(GatewayOutput::Begin(operations.number_of(next)));
         self.order.requeue(line, (index, access), begin);
     }
 

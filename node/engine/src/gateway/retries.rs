@@ -12,7 +12,7 @@ use proto::time::Now;
 use super::Gateway;
 use super::operation::{Operation, Stage, Task};
 use super::outcome::LostWrite;
-use super::output::Step;
+use super::output::GatewayOutput;
 use crate::ids::Origin;
 use crate::request::{Asker, Terms, failure};
 
@@ -76,7 +76,7 @@ impl Gateway {
     pub(crate) fn awaited(&self) -> Vec<NodeName> {
         let mut hosts = BTreeSet::from_iter(self.operations.iter().filter_map(Operation::peer));
         hosts.extend(self.batches.awaited().map(|it| &it.host));
-        let peers = hosts.into_iter().filter(|it| **it != self.config.name);
+        let peers = hosts.into_iter().filter(|it| **it != self.name);
         peers.cloned().collect()
     }
 
@@ -91,7 +91,7 @@ impl Gateway {
         for number in self.operations.select(is_paused) {
             if let Some(operation) = self.operations.get_mut(number) {
                 (operation.stage, operation.failures) = (Stage::WOKEN, operation.failures.min(1));
-                self.outputs.push_back(Step::Wake(number));
+                self.outputs.push_back(GatewayOutput::Wake(number));
             }
         }
     }
@@ -283,7 +283,7 @@ impl Gateway {
         now: Now,
     ) -> Option<(Terms, Request<Vec<u8>>)> {
         let (request, operation) = self.operations.next_attempt(number)?;
-        let name = &self.config.name;
+        let name = &self.name;
         operation.expect_owner(name, router.rtt().timeout(name), 0, now);
         self.sweep.expect(operation.due());
         let terms = Terms {
