@@ -142,7 +142,8 @@ impl Core {
         let slots = config.slots.iter().copied();
         let slots = slots.filter(|slot| slot.core(config.cores) == core);
         let replica = Replica::new(config.copies, &config.params, name, slots.collect());
-        let mut owner = Owner::new(owner, replica).with_members(config.virtual_nodes);
+        let mut owner = Owner::new(owner, replica);
+        owner.members = config.virtual_nodes.into();
         owner.programs.time_max = (config.copies.reach_timeout / 5).min(PROGRAM_TIME_MAX);
         let formats = Formats::new();
         Self {
@@ -490,7 +491,8 @@ impl Core {
     pub fn accept_loss(&mut self, now: Now) -> u64 {
         self.now = now;
         let slots = self.doubt_report().in_doubt;
-        self.owner.accept_loss(now);
+        self.owner
+            .steer_copies(|it, shard| it.accept_loss(shard, now));
         slots
     }
 
@@ -537,15 +539,7 @@ impl Core {
         self.owner.clock_skew_ms(self.now).max(own_ms)
     }
 
-    /// The values of a slot that this core serves. Copies do not count.
-    #[must_use]
-    pub fn tally(&self, slot: Slot) -> Option<Tally> {
-        self.owner
-            .answers_for(slot)
-            .then(|| self.shard().store().tally(slot))
-    }
-
-    /// The same in one database.
+    /// The values of a slot in one database, if this core serves it. Copies do not count.
     #[must_use]
     pub fn tally_in(&self, database: u8, slot: Slot) -> Option<Tally> {
         self.owner
@@ -610,7 +604,7 @@ impl Core {
     #[inline]
     #[must_use]
     pub fn confirms_reads(&self) -> bool {
-        self.owner.confirms_reads()
+        self.owner.must_confirm(false)
     }
 
     /// The number of clients' requests in progress.

@@ -112,7 +112,7 @@ impl Operators {
                     Crawl::new(self.crawl_ids.clone(), members, now)
                 });
                 if request == AdminRequest::Hosts {
-                    crawl.ask_for_summaries();
+                    crawl.summaries.are_wanted = true;
                     self.hosts_tickets.push(ticket);
                 } else {
                     self.ring_tickets.push(ticket);
@@ -175,7 +175,7 @@ impl Operators {
             self.answers.extend(answers);
         }
         if let Some(crawl) = self.crawl.take_if(|crawl| crawl.is_done()) {
-            self.crawl_ids = crawl.ids();
+            self.crawl_ids = crawl.ids.clone();
             let answer = AdminAnswer::Ring(crawl.into_members());
             let tickets = self.hosts_tickets.drain(..);
             self.answers.extend(tickets.map(|it| (it, answer.clone())));

@@ -97,20 +97,20 @@ pub struct OwnerConfig {
 pub struct Owner {
     config: OwnerConfig,
     shard: Shard,
-    replica: Replica,
+    pub(crate) replica: Replica,
     clock: VersionClock,
     view: SharedView,
     /// The slots for which `view` names this node.
     named: SlotSet,
     /// The number of this host's virtual nodes.
-    members: usize,
+    pub(crate) members: usize,
     settling: Settling,
     /// Whether this node is the only one in the ring, and so owns every key.
     is_alone: bool,
     replies: Replies,
     confirmations: Confirmations,
     /// Whether requests that can only read need no confirmation (`reads = local`).
-    reads_locally: bool,
+    pub(crate) reads_locally: bool,
     /// Requests whose wait has failed, each with whether it is a write.
     failed: VecDeque<(Terms, bool, Failed)>,
     /// Reads that have waited in slots which another host has claimed meanwhile.
@@ -127,14 +127,14 @@ pub struct Owner {
     /// Records that were set aside, until the shell saves them.
     set_aside: Vec<Copied>,
     /// Hosts that forward their requests to this one, although its view does not name them.
-    forwarders: BTreeSet<NodeName>,
+    pub(crate) forwarders: BTreeSet<NodeName>,
     sweep: Sweep,
     /// The number of the core's requests at its last timeout.
     requests_seen: u64,
     /// A wait ends this long before the client's deadline, so that the client gets the reason and not a
     /// bare timeout.
     margin: Duration,
-    counters: Counters,
+    pub(crate) counters: Counters,
     commit_times: CommitTimes,
     peer_clocks: PeerClocks,
     pub(crate) programs: Programs,
@@ -193,7 +193,7 @@ impl Located {
 }
 
 impl Owner {
-    /// An owner with an empty shard. [`Owner::recover`] reads the log.
+    /// An owner with an empty shard. [`Owner::recover_with`] reads the log.
     #[must_use]
     pub fn new(config: OwnerConfig, mut replica: Replica) -> Self {
         replica.set_doubt_rules(DoubtRules::standard(config.log.is_some()));
@@ -242,11 +242,6 @@ impl Owner {
 
     /// Begins to read the log, if the configuration asks for one. `files` are the files in the
     /// folder of this core's shard.
-    pub fn recover(&mut self, files: &[FoundFile]) {
-        self.recover_with(files, None);
-    }
-
-    /// Like [`Owner::recover`], for a log that may be encrypted.
     pub fn recover_with(&mut self, files: &[FoundFile], encryption: Option<Encryption>) {
         if let Some(log) = self.config.log {
             if files.is_empty() {
@@ -264,11 +259,6 @@ impl Owner {
         if self.evictor.is_on() {
             self.evictor.recency.fit(0);
         }
-    }
-
-    /// Sets whether requests that can only read need no confirmation.
-    pub(crate) const fn set_local_reads(&mut self, is_local: bool) {
-        self.reads_locally = is_local;
     }
 
     /// See [`Shard::keep_expired`].
@@ -448,11 +438,6 @@ impl Owner {
 
     /// Whether this core has the newest record of the key in memory. If not, the disk has it at
     /// this moment, and a change has to be tried again.
-    pub fn can_change(&mut self, request: &Request<&[u8]>, now: Now) -> bool {
-        self.can_run(request, self.shard.prepare(&request.key), now)
-    }
-
-    /// Like [`Owner::can_change`], for a key that is prepared.
     #[inline(always)]
     pub(super) fn can_run(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
         let key = &request.key;
@@ -546,7 +531,7 @@ impl Owner {
         if self.settling.due().is_some_and(|at| at <= now.mono) {
             self.follow_view(now);
         }
-        if self.settling.merged_at().is_some()
+        if self.settling.merged_at.is_some()
             && self
                 .settling
                 .poll_merged(!self.replica.has_neighbours(), now.mono)
@@ -576,7 +561,7 @@ impl Owner {
             self.shard.poll_timeout(),
             self.sweep.next(),
             copies,
-            self.settling.due().or(self.settling.merged_at()),
+            self.settling.due().or(self.settling.merged_at),
             self.marking.poll_timeout(),
             self.evictor.poll_timeout(self.shard.store()),
         ];
@@ -605,20 +590,9 @@ impl Owner {
     /// The number of requests that wait for the disk: those of this node's clients, and all.
     #[must_use]
     pub fn waits_len(&self) -> (usize, usize) {
-        let clients = self
-            .confirmations
-            .terms()
-            .filter(|it| it.asker.is_client())
-            .count();
-        (
-            self.replies.clients_len() + clients,
-            self.replies.len() + self.confirmations.len(),
-        )
-    }
-
-    /// The owner's own counts.
-    pub(super) const fn counters(&self) -> &Counters {
-        &self.counters
+        let terms = self.replies.terms().chain(self.confirmations.terms());
+        let clients = terms.filter(|it| it.asker.is_client()).count();
+        (clients, self.replies.len() + self.confirmations.len())
     }
 }
 

@@ -35,25 +35,25 @@ use crate::rules::ranked::Choice;
 pub(crate) struct Leadership {
     role: Role,
     /// Whether the ring names this host for the slot.
-    is_named: bool,
+    pub(crate) is_named: bool,
     /// The term of this host's last claim.
-    term: Term,
+    pub(crate) term: Term,
     /// The protocol with which that claim began.
-    protocol: Protocol,
+    pub(crate) protocol: Protocol,
     /// The highest counter of a term that another host has named.
     seen: u64,
     /// The greatest version stamp of the hosts that have answered the claim.
-    floor: u64,
+    pub(crate) floor: u64,
     /// Whether the next claim begins without catching up.
     is_caught_up: bool,
     /// Whether the owner has stopped for this one, whose claim must not wait then.
     is_successor: bool,
     /// Whether another host may serve the slot, although this one has not heard of it.
-    has_rival: bool,
+    pub(crate) has_rival: bool,
     /// Claims that were refused in a row.
     refused: u32,
     /// When a replica may claim, and when an owner reminds the one that the ring names.
-    due: Option<Duration>,
+    pub(crate) due: Option<Duration>,
     /// The doubt lasts until a claim ends it.
     doubt: Option<Box<Doubt>>,
 }
@@ -87,10 +87,6 @@ struct Doubt {
 }
 
 impl Leadership {
-    pub(crate) const fn is_named(&self) -> bool {
-        self.is_named
-    }
-
     pub(crate) const fn is_replica(&self) -> bool {
         matches!(self.role, Role::Replica | Role::CatchingUp(_))
     }
@@ -111,7 +107,7 @@ impl Leadership {
 
     /// Whether this host answers all requests.
     pub(crate) fn is_known(&self) -> bool {
-        self.is_complete() && self.group().is_none_or(Group::is_open)
+        self.is_complete() && self.group().is_none_or(|it| it.is_open)
     }
 
     /// Whether this host answers only the requests that need no complete copy.
@@ -130,18 +126,6 @@ impl Leadership {
             .as_ref()
             .filter(|it| it.is_declared)
             .map(|it| &it.awaited[..])
-    }
-
-    pub(crate) const fn term(&self) -> Term {
-        self.term
-    }
-
-    pub(crate) const fn protocol(&self) -> Protocol {
-        self.protocol
-    }
-
-    pub(crate) const fn floor(&self) -> u64 {
-        self.floor
     }
 
     pub(crate) fn group(&self) -> Option<&Group> {
@@ -182,7 +166,7 @@ impl Leadership {
     }
 
     pub(crate) fn mandate(&self, clock: u64, host: &Host) -> Option<Mandate> {
-        let origin = self.group().map(|group| group.mark().origin);
+        let origin = self.group().map(|group| group.mark.origin);
         host.protocol().checks_terms().then_some(Mandate {
             term: self.term,
             clock,
@@ -192,7 +176,7 @@ impl Leadership {
 
     pub(crate) fn next_due(&self, host: &Host) -> Option<Duration> {
         let role = match &self.role {
-            Role::CatchingUp(catch_up) => Some(catch_up.next_due()),
+            Role::CatchingUp(catch_up) => Some(catch_up.due),
             Role::Known(group) => group
                 .awaited()
                 .map(|(_, since)| since + host.timeout())
@@ -252,10 +236,6 @@ impl Leadership {
         self.refused = 0;
     }
 
-    pub(crate) const fn has_rival(&self) -> bool {
-        self.has_rival
-    }
-
     pub(crate) const fn was_refused(&self) -> bool {
         self.refused > 0
     }
@@ -263,14 +243,6 @@ impl Leadership {
     /// Whether claims were refused for longer than it takes a replica to notice a dead host.
     pub(crate) const fn is_rejected(&self) -> bool {
         self.refused >= REJECTED_CLAIMS
-    }
-
-    pub(crate) const fn set_due(&mut self, due: Option<Duration>) {
-        self.due = due;
-    }
-
-    pub(crate) const fn is_pausing(&self) -> bool {
-        self.due.is_some()
     }
 
     /// Handles the timers. Returns whether to remind the host that the ring names.
@@ -351,7 +323,7 @@ impl Leadership {
         goes_on: impl FnOnce(&mut CatchUp) -> bool,
     ) {
         if let Role::CatchingUp(catch_up) = &mut self.role
-            && catch_up.source() == from
+            && catch_up.source == *from
             && !goes_on(catch_up)
         {
             (self.role, self.is_caught_up, self.is_successor) = (Role::Replica, true, true);
@@ -371,7 +343,7 @@ impl Leadership {
         let mut hosts: BTreeSet<_> = cx.replicas().iter().cloned().collect();
         if !planted::is(Bug::ClaimAsksFew) {
             let most = if host.protocol().asks_nearest_first() {
-                host.placement.copies().max(ASKED_FIRST_MIN)
+                host.placement.copies.max(ASKED_FIRST_MIN)
             } else {
                 usize::MAX
             };
@@ -484,7 +456,7 @@ impl Leadership {
         if repair.is_between_sources() && is_ready && !take_copies(evidence, criteria, repair, cx) {
             return false;
         }
-        let is_taken = repair.sessions().is_empty() && repair.has_committed(cx.copies.committed());
+        let is_taken = repair.sessions.is_empty() && repair.has_committed(cx.copies.committed());
         if is_taken || planted::is(Bug::ServesAtOnce) {
             let evidence = std::mem::take(evidence);
             self.decide(evidence, criteria, cx);
@@ -501,7 +473,7 @@ impl Leadership {
         }
         let verdict = evidence.verdict(criteria);
         if verdict == Verdict::InDoubt {
-            if cx.protocol().logs_unanswered_terms() || evidence.answers().len() > 1 {
+            if cx.protocol().logs_unanswered_terms() || evidence.answers.len() > 1 {
                 cx.log_term(self.term);
             }
             let since = cx.now.mono;

@@ -15,7 +15,6 @@ use crate::copies::Copies;
 use crate::message::{Request, Response};
 use crate::output::Output;
 use crate::replica::Replica;
-use crate::wire::{WireRequest, WireResponse};
 
 impl Replica {
     /// Handles a request of another host about a slot.
@@ -122,6 +121,15 @@ impl Replica {
     pub const fn confirms(&self) -> bool {
         self.protocol().confirms_reads()
     }
+
+    /// Whether the next host on the ring may serve a slot of this core: this one has not begun to
+    /// claim it, and follows no other.
+    #[must_use]
+    pub fn may_serve(&self, slot: Slot, next: &NodeName) -> bool {
+        let own = self.places().own_distance(slot);
+        let follows_nearer = |it: &crate::SlotState| it.follower.nearer_than(own).is_some();
+        self.server(slot, Some(next)) == Some(next) && !self.share(slot).is_some_and(follows_nearer)
+    }
 }
 
 /// An effect of the machine.
@@ -223,7 +231,7 @@ impl Effect {
                 round,
                 request,
             } => {
-                let WireRequest { round, ask, rank } = request.into_wire(round);
+                let (round, ask, rank) = request.into_wire(round);
                 (
                     ReplicaOutput::Ask {
                         to,
@@ -235,7 +243,7 @@ impl Effect {
                 )
             }
             Output::Response { to, response } => {
-                let WireResponse { reply, rank } = response.into_wire();
+                let (reply, rank) = response.into_wire();
                 (ReplicaOutput::Reply { to, reply }, rank)
             }
             Output::Append { to, core, frame } => (ReplicaOutput::Append { to, core, frame }, None),

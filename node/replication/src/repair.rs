@@ -28,7 +28,7 @@ use crate::unhashed::Unhashed;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Repair {
     /// At most one for each host, in the order of the names.
-    sessions: Vec<SyncSession>,
+    pub(crate) sessions: Vec<SyncSession>,
     begun: Unhashed<u32>,
     /// Whether the sessions belong to a claim.
     is_claim: bool,
@@ -36,14 +36,14 @@ pub(crate) struct Repair {
     protocol: Protocol,
     source: Option<NodeName>,
     /// Hosts whose copies are equal to this one, apart from the writes in progress, in order.
-    in_sync: Vec<NodeName>,
+    pub(crate) in_sync: Vec<NodeName>,
     /// Copies whose records this host has as well or in a newer version, in the order of the names.
     merged: Vec<Merged>,
     /// Hosts that have answered the claim with a lost copy, and are not mirrored yet.
     lost: Vec<NodeName>,
     /// Comparisons in a row that found a difference, and when another one may begin.
     mismatches: u32,
-    rest_until: Option<Duration>,
+    pub(crate) rest_until: Option<Duration>,
     /// The last lsn of the records that this host has taken from others.
     taken: Option<Lsn>,
 }
@@ -72,16 +72,8 @@ impl Repair {
         (self.is_claim, self.protocol) = (true, protocol);
     }
 
-    pub(crate) fn sessions(&self) -> &[SyncSession] {
-        &self.sessions
-    }
-
     pub(crate) fn session(&self, host: &NodeName) -> Option<&SyncSession> {
         self.sessions.iter().find(|it| it.host == *host)
-    }
-
-    pub(crate) fn in_sync(&self) -> &[NodeName] {
-        &self.in_sync
     }
 
     pub(crate) fn is_in_sync(&self, host: &NodeName) -> bool {
@@ -281,11 +273,6 @@ impl Repair {
         }
     }
 
-    /// Begins no comparison before this time.
-    pub(crate) const fn rest(&mut self, until: Duration) {
-        self.rest_until = Some(until);
-    }
-
     /// Only the `targets` get the next writes, so no other copy is or becomes in sync.
     pub(crate) fn keep_targets(&mut self, targets: &[NodeName]) {
         self.in_sync.retain(|host| targets.contains(host));
@@ -367,7 +354,7 @@ impl Repair {
                 self.in_sync.retain(|host| host != from);
                 // Copies that never become equal, for example in a full memory, must not be
                 // compared all the time.
-                self.rest(cx.now.mono + MISMATCH_PAUSE * ((1 << self.mismatches) - 1));
+                self.rest_until = Some(cx.now.mono + MISMATCH_PAUSE * ((1 << self.mismatches) - 1));
                 self.mismatches = MISMATCHES_MAX.min(self.mismatches + 1);
             }
             (Stage::Fetching, Response::Fetched { records }) if !records.is_empty() => {

@@ -106,7 +106,7 @@ impl Replica {
     /// then claimed again. Without ranks, the copies lose those that they have.
     pub fn set_ranks(&mut self, are_known: bool, copies: &mut impl Copies, now: Now) {
         let is_new = self.host.rules.set_ranks(are_known);
-        let allows_ranks = self.host.rules.allows_ranks();
+        let allows_ranks = self.host.rules.allows_ranks;
         self.host.outbox.flush();
         self.host.outbox.senders.sends_ranks = allows_ranks;
         let outdated = self
@@ -301,7 +301,7 @@ impl Replica {
         let is_refusal = response == Response::Failed && state.leadership.is_leading();
         if is_refusal {
             self.host.reach.refuse(slot, from, now.mono);
-            self.wake_by(self.host.reach.retry_at());
+            self.wake_by(self.host.reach.retry_at);
         }
         let is_back = self.host.reach.hear(from);
         match response {
@@ -336,7 +336,7 @@ impl Replica {
                     let upto = if is_refusal {
                         u64::MAX
                     } else {
-                        state.stream.closed_at()
+                        state.stream.closed_at.0
                     };
                     cx.host.outbox.senders.end_singles(from, slot, upto);
                 }
@@ -463,7 +463,7 @@ impl Replica {
     /// Call this when the log has committed more records or standings, or is stuck.
     pub fn handle_committed(&mut self, copies: &mut impl Copies, now: Now) {
         self.commit_writes(copies.committed());
-        for slot in self.slots.take_waiting() {
+        for slot in std::mem::take(&mut self.slots.waiting) {
             self.step(slot, copies, now, |_, _| {});
         }
         self.after_answers(copies, now);
@@ -503,7 +503,7 @@ impl Replica {
     /// When the timers are due, in monotonic time.
     #[must_use]
     pub const fn poll_timeout(&self) -> Option<Duration> {
-        match (self.timer_at, self.host.scheduler.sweep_at()) {
+        match (self.timer_at, self.host.scheduler.sweep_at) {
             (Some(look), Some(sweep)) if sweep.as_nanos() < look.as_nanos() => Some(sweep),
             (None, sweep) => sweep,
             (look, _) => look,
@@ -525,7 +525,7 @@ impl Replica {
             let output = self.host.outbox.outputs.pop_front()?;
             match output {
                 // A later request of the same turn counts on the records.
-                Output::Drop { slot } if !self.slots.get_mut(slot).follower.is_dropping() => {}
+                Output::Drop { slot } if !self.slots.get_mut(slot).follower.is_dropping => {}
                 _ => return Some(output),
             }
         }
@@ -737,7 +737,7 @@ impl Replica {
                 .group()
                 .map(|_| self.places().replicas(slot));
             let is_former = |it: &&NodeName| replicas.as_ref().is_some_and(|all| !all.contains(it));
-            let in_sync = state.repair.in_sync().iter();
+            let in_sync = state.repair.in_sync.iter();
             for host in in_sync.filter(is_former).chain(state.followed()) {
                 if !asked.contains_key(host) {
                     asked.insert(host.clone(), slot);

@@ -152,7 +152,7 @@ pub(crate) struct Rules {
     /// The tie of this process's terms, if the ring keeps marks.
     tie: Option<u64>,
     /// Whether all hosts know ranks, and the settings allow them. The marks may begin later.
-    allows_ranks: bool,
+    pub(crate) allows_ranks: bool,
     protocol: Protocol,
 }
 
@@ -187,11 +187,7 @@ impl Rules {
         self.update();
     }
 
-    pub(crate) const fn allows_ranks(&self) -> bool {
-        self.allows_ranks
-    }
-
-    /// Sets whether all hosts know ranks. Returns whether [`Rules::allows_ranks`] has changed.
+    /// Sets whether all hosts know ranks. Returns whether `allows_ranks` has changed.
     pub(crate) const fn set_ranks(&mut self, are_known: bool) -> bool {
         let before = self.allows_ranks;
         self.allows_ranks = are_known && self.doubt.needs_majority;

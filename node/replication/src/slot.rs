@@ -77,7 +77,7 @@ impl SlotState {
     /// Whether this host has had all records, and has been sent every write since.
     #[must_use]
     pub const fn is_live(&self) -> bool {
-        self.follower.is_live()
+        self.follower.is_live
     }
 
     /// The other hosts that get the writes: the replicas, the rest of the group, and the learners.
@@ -98,12 +98,12 @@ impl SlotState {
             && self
                 .leadership
                 .group()
-                .is_none_or(|it| it.mark().group.len() == 1)
+                .is_none_or(|it| it.mark.group.len() == 1)
     }
 
     /// Whether all replicas are in sync and in the group, and no other host may have newer records.
     pub(crate) fn is_in_sync(&self, replicas: &[NodeName], committed: Lsn) -> bool {
-        let is_asking = self.repair.sessions().iter().any(|it| !it.pushes)
+        let is_asking = self.repair.sessions.iter().any(|it| !it.pushes)
             || !self.repair.has_committed(committed);
         let is_marked = self
             .leadership
@@ -132,7 +132,7 @@ impl SlotState {
         is_settled
             && self.stream.is_empty()
             && !self.stream.is_closed()
-            && self.repair.sessions().is_empty()
+            && self.repair.sessions.is_empty()
             && self.learners.is_empty()
             && self.follower.asked().is_none()
             && self.owed().next().is_none()
@@ -150,7 +150,7 @@ impl SlotState {
     pub(crate) fn is_of_interest(&self) -> bool {
         let leadership = &self.leadership;
         let was_named = leadership.catch_up().is_some() || leadership.awaited().is_some();
-        leadership.is_named()
+        leadership.is_named
             || was_named
             || !leadership.is_replica()
             || self.follower.next_due().is_none()
@@ -166,7 +166,7 @@ impl SlotState {
 
     /// The hosts that owe answers, apart from those to writes.
     pub(crate) fn asked(&self) -> impl Iterator<Item = &NodeName> + Clone {
-        let sessions = self.repair.sessions().iter().filter(|it| it.is_asking());
+        let sessions = self.repair.sessions.iter().filter(|it| it.is_asking());
         let members = self.leadership.group().map(Group::awaited);
         let members = members.into_iter().flatten().map(|(it, _)| it);
         let source = self.leadership.catch_up().and_then(|it| it.asked());
@@ -186,7 +186,7 @@ impl SlotState {
             || self
                 .leadership
                 .catch_up()
-                .is_some_and(|it| it.source() == host)
+                .is_some_and(|it| it.source == *host)
             || self.follower.deferred().any(|(it, _)| it == host)
     }
 
@@ -210,7 +210,7 @@ impl SlotState {
         self.learners.expire(cx.now.mono);
         self.repair_at.take_if(|at| *at <= cx.now.mono);
         self.follower.flush(cx);
-        if !self.leadership.is_replica() && !cx.protocol().continues(self.leadership.protocol()) {
+        if !self.leadership.is_replica() && !cx.protocol().continues(self.leadership.protocol) {
             self.claim_again(cx);
         }
         if self.stream.is_drained(cx.now.mono) {
@@ -233,7 +233,7 @@ impl SlotState {
         } else if self.leadership.is_replica() {
             self.follower.plan(self.is_meant(), cx);
         }
-        if !self.repair.sessions().is_empty() {
+        if !self.repair.sessions.is_empty() {
             let group = self.leadership.group();
             self.repair
                 .rely_on(|host| group.is_some_and(|it| it.relies_on(host)));
@@ -247,7 +247,7 @@ impl SlotState {
             "only a replica follows"
         );
         assert!(
-            !is_replica || self.repair.sessions().is_empty(),
+            !is_replica || self.repair.sessions.is_empty(),
             "a replica has no sessions"
         );
         assert!(
@@ -264,20 +264,20 @@ impl SlotState {
             true => repair.is_in_sync(host),
             false => !is_full,
         };
-        let is_over = cx.is_due(self.stream.yields_until());
+        let is_over = cx.is_due(self.stream.yields_until);
         if !self.learners.has_ready(has_records) {
             if is_over {
-                self.stream.yield_until(None);
+                self.stream.yields_until = None;
             }
             return;
         }
         let may_release = self.stream.is_empty() || is_over;
-        if self.leadership.is_leading() && (may_release || self.stream.yields_until().is_none()) {
+        if self.leadership.is_leading() && (may_release || self.stream.yields_until.is_none()) {
             let until = cx.now.mono + cx.host.config.reach_timeout;
-            self.stream.yield_until(Some(until));
+            self.stream.yields_until = Some(until);
         }
         if may_release {
-            let term = self.leadership.term();
+            let term = self.leadership.term;
             self.learners
                 .release(has_records, term, cx.host, cx.now.mono);
         }
@@ -290,12 +290,11 @@ impl SlotState {
         };
         let host = &*cx.host;
         let is_able = |it: &NodeName| {
-            host.room.is_writable(it) && group.mark().names(it) && !host.reach.is_away(cx.slot, it)
+            host.room.is_writable(it) && group.mark.names(it) && !host.reach.is_away(cx.slot, it)
         };
         let able = Vec::from_iter(host.placement.hosts_after(cx.slot).filter(|it| is_able(it)));
         let is_enough = able.len() >= host.config.write_quorum_min
-            && (!host.protocol().writes_need_majority()
-                || able.len() * 2 > group.mark().group.len());
+            && (!host.protocol().writes_need_majority() || able.len() * 2 > group.mark.group.len());
         let Some(deputy) = able.first().filter(|_| is_enough).copied().cloned() else {
             return;
         };
@@ -306,13 +305,13 @@ impl SlotState {
         } else {
             // Writes wait for the deputy, instead of failing here.
             let until = cx.now.mono + cx.host.config.reach_timeout;
-            self.stream.yield_until(Some(until));
+            self.stream.yields_until = Some(until);
         }
     }
 
     /// Whether the ring names this host, or a host without room has asked it to serve.
     fn is_meant(&self) -> bool {
-        self.leadership.is_named() || self.learners.has_full()
+        self.leadership.is_named || self.learners.has_full()
     }
 
     pub(crate) fn lacks_majority(&self, host: &Host) -> bool {
@@ -328,7 +327,7 @@ impl SlotState {
         if !self.is_meant() {
             return self.leadership.resign();
         }
-        if self.leadership.is_pausing() || self.follower.is_checking() || cx.host.is_merging {
+        if self.leadership.due.is_some() || self.follower.is_checking() || cx.host.is_merging {
             return;
         }
         if self.followed().is_some()
@@ -341,7 +340,7 @@ impl SlotState {
             return self.follower.check(cx);
         }
         // Even a host with all records lets the serving one finish its writes.
-        let has_rival = !self.is_live() || self.followed().is_some() || self.leadership.has_rival();
+        let has_rival = !self.is_live() || self.followed().is_some() || self.leadership.has_rival;
         let may_lag = cx.protocol().catches_up_first() && has_rival && !self.learners.has_full();
         let is_behind = may_lag || self.leadership.catch_up().is_some();
         if !is_behind || !self.leadership.must_catch_up(self.follower.followed(), cx) {
@@ -355,7 +354,7 @@ impl SlotState {
             .claim(self.follower.holding(0, cx), &mut self.repair, cx)
         {
             self.follower.unfollow();
-            self.follower.set_led(cx.protocol().logs_marks());
+            self.follower.has_led = cx.protocol().logs_marks();
             self.follower.tip.lose();
             // A host without room is nearer to the slot, and may have its only mark.
             for host in self.learners.hosts() {
@@ -401,7 +400,7 @@ impl SlotState {
         let (targets, group) = (self.targets(cx.slot, cx.host), self.leadership.group());
         self.repair
             .end_claim(|it| group.is_some() && targets.contains(it), cx);
-        self.open_stream(self.leadership.floor(), cx);
+        self.open_stream(self.leadership.floor, cx);
     }
 
     fn open_stream(&mut self, floor: u64, cx: &mut Context<'_>) {
@@ -422,14 +421,14 @@ impl SlotState {
             let stamps = (
                 self.stream.bound(),
                 self.leadership
-                    .protocol()
+                    .protocol
                     .checks_gaps()
                     .then(|| self.stream.position()),
             );
             if let Some(group) = self.leadership.group_mut() {
                 group.advance(&self.repair, stamps, |it| learners.contains(it), cx);
-                if group.is_open() {
-                    self.follower.mark_live();
+                if group.is_open {
+                    self.follower.is_live = true;
                 }
             }
             let (slot, sending) = (cx.slot, self.sending(cx.host));
@@ -445,7 +444,7 @@ impl SlotState {
                         && (self.repair_at.is_some() || host.placement.is_substitute(slot, other))
             };
             // A comparison may set a stale copy aside, so this host has to remember its own one first.
-            if !group.is_some_and(|it| it.is_logging() && !it.is_open()) {
+            if !group.is_some_and(|it| it.is_logging() && !it.is_open) {
                 self.repair.advance(&targets, may_wait, sending, cx);
             }
             if self.end_sessions(cx) {
@@ -519,7 +518,7 @@ impl SlotState {
     fn resign(&mut self, host: &mut Host, now: Duration) {
         self.stop(host);
         self.leadership.resign();
-        std::mem::take(&mut self.learners).release(|_, _| true, self.leadership.term(), host, now);
+        std::mem::take(&mut self.learners).release(|_, _| true, self.leadership.term, host, now);
     }
 
     /// This host leaves the ring.
@@ -602,7 +601,7 @@ impl SlotState {
         let has_lost_writes = self.stream.handle_dropped(kept);
         // The replicas may have the lost writes, and the next ones would get the same ranks.
         let has_forked = has_lost_writes
-            && self.leadership.protocol().ranks_copies()
+            && self.leadership.protocol.ranks_copies()
             && !planted::takes(Shortcut::GoesOnAfterDrop);
         if self.repair.handle_dropped(kept, has_lost_writes) || has_forked {
             // This host lacks the records of others again, so it has to ask for them again.
@@ -649,7 +648,7 @@ impl SlotState {
     /// The ring has given way to one without marks.
     pub(crate) fn end_marks(&mut self, cx: &mut Context<'_>) {
         self.learners = Learners::default();
-        self.follower.set_led(false);
+        self.follower.has_led = false;
         self.resign(cx.host, cx.now.mono);
         self.follower.lapse();
     }
@@ -691,7 +690,7 @@ impl SlotState {
     fn overdue<'a>(&'a self, host: &'a Host, at: Duration) -> impl Iterator<Item = &'a NodeName> {
         let sessions = self
             .repair
-            .sessions()
+            .sessions
             .iter()
             .filter(move |it| it.until(host).is_some_and(|until| until <= at));
         let members = self.leadership.group().into_iter().flat_map(Group::awaited);

@@ -42,14 +42,14 @@ pub(crate) struct Stream {
     /// Whether the slot is in `Outbox::unsynced`.
     is_unsynced: Unhashed<bool>,
     /// The writes up to this number were sent before this host last stopped serving.
-    closed_at: Unhashed<u64>,
+    pub(crate) closed_at: Unhashed<u64>,
     /// No further write is taken, and those in progress have until then.
     drains_until: Option<Duration>,
     /// No write is taken until then, because of a hand-over. The slot is served again afterwards,
     /// unless the successor has claimed it.
-    yields_until: Option<Duration>,
+    pub(crate) yields_until: Option<Duration>,
     stamps: Stamps,
-    priming: Unhashed<Option<Box<Priming>>>,
+    pub(crate) priming: Unhashed<Option<Box<Priming>>>,
 }
 
 /// The version stamps of a slot with `minority = refuse`.
@@ -114,10 +114,6 @@ impl Stream {
             .saturating_add(STAMPS_AHEAD)
             .max(*proposed);
         stamp
-    }
-
-    pub(crate) const fn priming(&mut self) -> &mut Option<Box<Priming>> {
-        &mut self.priming.0
     }
 
     #[inline]
@@ -253,15 +249,6 @@ impl Stream {
         self.drains_until.is_some()
     }
 
-    /// Takes no further write until this time, so that none is in progress when the successor claims.
-    pub(crate) const fn yield_until(&mut self, until: Option<Duration>) {
-        self.yields_until = until;
-    }
-
-    pub(crate) const fn yields_until(&self) -> Option<Duration> {
-        self.yields_until
-    }
-
     /// Whether the slot takes no requests, because another host is about to serve it.
     pub(crate) const fn is_closed(&self) -> bool {
         self.is_draining() || self.yields_until.is_some()
@@ -286,10 +273,6 @@ impl Stream {
         }
         reads.close(outbox);
         self.closed_at.0 = outbox.number;
-    }
-
-    pub(crate) const fn closed_at(&self) -> u64 {
-        self.closed_at.0
     }
 
     /// Forgets the writes that the log has dropped. Returns whether there were any.

@@ -14,23 +14,6 @@ use storage::store::record::Record;
 
 use crate::message::{Authority, CopyInfo, Request, Response, Round};
 
-/// A request as it is encoded. The round goes into the request id.
-#[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the names are those of the codec")]
-pub struct WireRequest {
-    pub round: u32,
-    pub ask: Ask,
-    pub rank: Option<Rank>,
-}
-
-/// An answer as it is encoded. Its request id already has the round.
-#[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the names are those of the codec")]
-pub struct WireResponse {
-    pub reply: Reply,
-    pub rank: Option<Rank>,
-}
-
 impl Request {
     /// Reads a request whose id has this round.
     #[must_use]
@@ -135,9 +118,9 @@ impl Request {
         }
     }
 
-    /// The form in which this request of a round travels.
+    /// The form in which this request of a round travels. The number goes into the request id.
     #[must_use]
-    pub fn into_wire(self, round: Round) -> WireRequest {
+    pub fn into_wire(self, round: Round) -> (u32, Ask, Option<Rank>) {
         let round = match self {
             Self::Ping => PING_ROUND,
             Self::HasRoom => ROOM_ROUND,
@@ -247,7 +230,7 @@ impl Request {
             Self::Dismiss(term) => (Ask::Group(GroupAsk::Dismiss(term)), None),
             Self::Floor(floor) => (Ask::Group(GroupAsk::Floor(floor)), None),
         };
-        WireRequest { round, ask, rank }
+        (round, ask, rank)
     }
 }
 
@@ -296,7 +279,7 @@ impl Response {
 
     /// The form in which this answer travels.
     #[must_use]
-    pub fn into_wire(self) -> WireResponse {
+    pub fn into_wire(self) -> (Reply, Option<Rank>) {
         let rank = match &self {
             Self::Held { copy, .. } => copy.rank,
             Self::Compared { rank, .. } => *rank,
@@ -338,7 +321,7 @@ impl Response {
             Self::Progress(term, progress) => Reply::Group(GroupReply::Progress(term, progress)),
             Self::Floor(floor) => Reply::Group(GroupReply::Floor(floor)),
         };
-        WireResponse { reply, rank }
+        (reply, rank)
     }
 }
 

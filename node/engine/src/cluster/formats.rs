@@ -19,7 +19,8 @@ use super::levels::{LevelOutput, Levels, TooOld};
 
 #[derive(Debug)]
 pub(crate) struct Formats {
-    names: Levels,
+    /// Every ring follows these.
+    pub(crate) names: Levels,
     ranks: Levels,
     deltas: Levels,
     pub(crate) doubt_rules: DoubtRules,
@@ -84,11 +85,6 @@ impl Formats {
     /// The protocol to which the settings lead once the ring has its last format.
     pub(crate) const fn final_protocol(&self) -> Protocol {
         Protocol::of(self.doubt_rules, true, true)
-    }
-
-    /// The levels of format 3, which every ring follows.
-    pub(crate) const fn names(&self) -> &Levels {
-        &self.names
     }
 
     /// The levels of a format, if the ring follows them.

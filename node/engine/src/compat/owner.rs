@@ -1,4 +1,4 @@
-//! The released entry points of the owner for timers, and for the messages of a ring without ranks.
+//! The released entry points of the owner that a core no longer calls.
 
 use proto::message::copies::{Ask, Reply};
 use proto::message::{ReplyTo, RequestId};
@@ -7,6 +7,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 use replication::message::{Request, Response};
 use replication::{Effect, ReplicaOutput};
+use storage::wal::recovery::FoundFile;
 
 use crate::owner::Owner;
 
@@ -14,7 +15,7 @@ impl Owner {
     /// Call this at the time given by [`Owner::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Now) {
         for host in self.run_timers(now) {
-            self.handle_stalled(&host, now);
+            self.steer_copies(|it, shard| it.handle_stalled(&host, shard, now));
         }
     }
 
@@ -33,5 +34,17 @@ impl Owner {
     /// The next message to another host about copies.
     pub fn poll_message(&mut self, now: Now) -> Option<ReplicaOutput> {
         self.poll_copy_output(now).map(|it| Effect::of(it).output)
+    }
+
+    /// Begins to read the log, if the configuration asks for one. `files` are the files in the
+    /// folder of this core's shard.
+    pub fn recover(&mut self, files: &[FoundFile]) {
+        self.recover_with(files, None);
+    }
+
+    /// Whether this core has the newest record of the key in memory. If not, the disk has it at
+    /// this moment, and a change has to be tried again.
+    pub fn can_change(&mut self, request: &proto::message::Request<&[u8]>, now: Now) -> bool {
+        self.can_run(request, self.shard().prepare(&request.key), now)
     }
 }

@@ -87,7 +87,7 @@ impl Builder {
         core.choose_doubt_rules(self.doubt_rules);
         core.owner.set_eviction(self.eviction);
         core.owner.programs.stopwatch = self.stopwatch;
-        core.owner.set_local_reads(self.has_local_reads);
+        core.owner.reads_locally = self.has_local_reads;
         if self.is_distrusted {
             core.owner.distrust_copies();
         }
@@ -132,7 +132,7 @@ impl Core {
     }
 
     pub(super) fn choose_doubt_rules(&mut self, rules: DoubtRules) {
-        self.owner.set_doubt_rules(rules);
+        self.owner.replica.set_doubt_rules(rules);
         self.steer_formats(|it| it.doubt_rules = rules);
         // The gateway acts before the ring has its last format.
         let resends = self.formats.final_protocol().resends_writes();

@@ -5,6 +5,7 @@ use proto::doubt::DoubtRules;
 use proto::frame::{Frame, Header};
 use proto::kademlia::KademliaConfig;
 use proto::message::level::Level;
+use proto::message::scan::Tally;
 use proto::message::{Message, ReplyTo, RequestId, Role};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -76,7 +77,7 @@ impl Core {
 
     /// Lets commands that can only read skip the confirmation by a majority.
     pub fn set_local_reads(&mut self, is_local: bool) {
-        self.owner.set_local_reads(is_local);
+        self.owner.reads_locally = is_local;
     }
 
     /// The log may lack writes that this host has acknowledged, so its copies count for no majority
@@ -241,6 +242,14 @@ impl Core {
             _ => return None,
         };
         Some(Mail::LookupEnd(Box::new(end)))
+    }
+
+    /// The values of a slot that this core serves. Copies do not count.
+    #[must_use]
+    pub fn tally(&self, slot: Slot) -> Option<Tally> {
+        self.owner
+            .answers_for(slot)
+            .then(|| self.shard().store().tally(slot))
     }
 }
 

@@ -9,7 +9,7 @@ use proto::rank::Rank;
 use proto::slot::Slot;
 use replication::Output;
 use replication::message::{Request, Response};
-use replication::wire::{NO_ROUND, WireRequest, WireResponse};
+use replication::wire::NO_ROUND;
 
 use super::Core;
 use super::frames::Sender;
@@ -60,7 +60,7 @@ impl Core {
         } else {
             Response::Failed
         };
-        let refusal = Message::CopiesReply(refusal.into_wire().reply);
+        let refusal = Message::CopiesReply(refusal.into_wire().0);
         self.outbox.reply(sender.reply, &refusal);
     }
 
@@ -77,7 +77,7 @@ impl Core {
             .handle_copy_request(from, reply, request, self.now);
         let is_refused = is_claim && self.replica().detour(slot, self.now.mono).is_some();
         if (is_catching_up || is_refused) && !self.owner.may_forward(from, slot) {
-            self.owner.add_forwarder(from.clone());
+            self.owner.forwarders.insert(from.clone());
             self.mail_others(|| Mail::Forwarder(from.clone()));
         }
     }
@@ -92,7 +92,7 @@ impl Core {
                 round,
                 request,
             } => {
-                let WireRequest { round, ask, rank } = request.into_wire(round);
+                let (round, ask, rank) = request.into_wire(round);
                 let ask = self.capabilities.fit(Message::CopiesAsk(ask));
                 self.outbox.note_slot();
                 let id = id(slot.number(), round);
@@ -104,7 +104,7 @@ impl Core {
                 }
             }
             Output::Response { to, response } => {
-                let WireResponse { reply, rank } = response.into_wire();
+                let (reply, rank) = response.into_wire();
                 self.outbox.note_slot();
                 let reply = self.capabilities.fit(Message::CopiesReply(reply));
                 match rank {
@@ -129,7 +129,7 @@ impl Core {
 
     /// Sends the probes of the requests so far.
     pub(super) fn send_probes(&mut self) {
-        while let Some((to, probes)) = self.owner.poll_probes() {
+        while let Some((to, probes)) = self.owner.replica.poll_probes() {
             let id = RequestId::of(
                 self.config.core,
                 TAG_COPIES,

@@ -59,7 +59,7 @@ impl Core {
             );
         }
         self.drain_broker();
-        if self.owner.without_effects().take_opened() {
+        if self.owner.without_effects().replica.take_opened() {
             let replica = self.owner.replica();
             self.gateway.wake_served(|slot| replica.is_serving(slot));
             while self.drain_gateway() {}
@@ -327,7 +327,7 @@ impl Core {
                         Seeker::Trace(number) => self.operators.traces.handle_found(number, result),
                         Seeker::Scan(id) => self.scans.handle_found(id, result, now),
                         Seeker::Gateway(id) => {
-                            self.gateway.handle_found(id, result, &mut self.router, now)
+                            self.gateway.handle_found(id, result, &mut self.router, now);
                         }
                         Seeker::Ring(ticket) => {
                             if let Some(ring) = &mut self.ring {

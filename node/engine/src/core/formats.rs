@@ -49,7 +49,7 @@ impl Core {
     /// The levels of this node and its peers for format 3.
     #[must_use]
     pub const fn levels(&self) -> &Levels {
-        self.formats.names()
+        &self.formats.names
     }
 
     /// Their levels for format 4, if the settings of the ring allow ranks.
@@ -141,7 +141,7 @@ impl Core {
                     self.mail_others(|| Mail::Level(format, level));
                 }
                 LevelOutput::Risen(level) => {
-                    self.outbox.levels.push_back(self.formats.names().own());
+                    self.outbox.levels.push_back(self.formats.names.own());
                     self.mail_others(|| Mail::Level(format, level));
                 }
                 LevelOutput::Ask(host) if format == Format::Names => {

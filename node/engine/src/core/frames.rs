@@ -80,7 +80,9 @@ impl Core {
         self.steer_formats(|it| it.handle_hello(name, features, is_dialled))?;
         if is_dialled {
             self.gateway.handle_features(name, features);
-            self.owner.handle_streams(name, streams_of(features));
+            self.owner
+                .replica
+                .handle_streams(name, streams_of(features));
             if let Some(roster) = &mut self.roster {
                 roster.handle_hello(name, features);
             }
@@ -102,7 +104,8 @@ impl Core {
             return;
         }
         let copies = usize::from(replication).min(usize::from(self.config.params.successors) + 1);
-        self.owner.handle_replication(host, copies, now);
+        self.owner
+            .steer_copies(|it, shard| it.handle_replication(host, copies, shard, now));
         if let Some(ring) = self.ring.as_mut().filter(|it| it.hosts_wanted() <= copies) {
             ring.want_hosts(copies + 1);
         }
@@ -263,13 +266,13 @@ impl Core {
         match Inbound::decode(&self.config.params, kind, body)? {
             Inbound::Batch(frames) => self.take_batch_of_answers(from, frames)?,
             Inbound::Message(message) if ids::is_of_gateway(id) => {
-                self.take_gateway_answer(id, from, message)
+                self.take_gateway_answer(id, from, message);
             }
             // Replication counts on the order of the answers, which two paths do not keep.
             Inbound::Message(_) if id.tag() == TAG_COPIES && !is_path => {}
             Inbound::Ranked(..) | Inbound::Slots(_) if !is_path => {}
             Inbound::Message(message) => {
-                self.take_answer(id, from, self.capabilities.fit(message))?
+                self.take_answer(id, from, self.capabilities.fit(message))?;
             }
             Inbound::Ranked(rank, Message::CopiesReply(reply)) if id.tag() == TAG_COPIES => {
                 self.take_reply(id, from, reply, Some(rank));
@@ -280,7 +283,9 @@ impl Core {
                     self.take_inbound_answer(from, &header, body, is_path)?;
                 }
             }
-            Inbound::Confirmed(confirmed) => self.owner.handle_confirmed(from, &confirmed, now),
+            Inbound::Confirmed(confirmed) => self
+                .owner
+                .steer_copies(|it, shard| it.handle_confirmed(from, &confirmed, shard, now)),
             Inbound::Report(report) => {
                 if let Some(roster) = &mut self.roster {
                     roster.handle_answer(from, report, now);
@@ -351,7 +356,9 @@ impl Core {
                     self.take_reply(request, from, reply, None);
                 }
                 Message::Done => self.owner.handle_told(from),
-                Message::Ack(ack) => self.owner.handle_ack(from, &ack, now),
+                Message::Ack(ack) => self
+                    .owner
+                    .steer_copies(|it, shard| it.handle_ack(from, &ack, shard, now)),
                 _ => self.counters.stray_answers += 1,
             },
             _ => self.counters.stray_answers += 1,
@@ -391,10 +398,10 @@ impl Core {
         let (reply, kind) = (sender.reply, header.kind);
         match Inbound::decode(&self.config.params, kind, body)? {
             Inbound::Message(message) => {
-                self.take_message(sender, header, self.capabilities.fit(message))?
+                self.take_message(sender, header, self.capabilities.fit(message))?;
             }
             Inbound::Ranked(rank, Message::CopiesAsk(ask)) => {
-                self.admit_ask(sender, ask, Some(rank), body.len())
+                self.admit_ask(sender, ask, Some(rank), body.len());
             }
             Inbound::Batch(frames) => self.take_batch(sender, frames)?,
             Inbound::Slots(requests) => {
@@ -496,7 +503,7 @@ impl Core {
             Message::Push(push) => drop(self.outbox.push(Effect::Push(push.to_vec()))),
             Message::Evict(evict) => {
                 self.owner
-                    .handle_evict(from, reply.request.core(), evict, now);
+                    .handle_demand(from, reply.request.core(), evict, now);
             }
             Message::Leaving => self.take_leaving(reply, from),
             Message::GetNeighbours(_) | Message::Notify(_) | Message::Join(_)

@@ -113,7 +113,7 @@ impl Core {
     fn take_mail(&mut self, mail: Mail, values: &Values) {
         match mail {
             Mail::Fence(core, fence) if core == self.config.core => {
-                self.gateway.handle_fence(fence)
+                self.gateway.handle_fence(fence);
             }
             Mail::Fence(core, fence) => {
                 if self.gateway.may_return_fence(core, fence) {
@@ -127,7 +127,7 @@ impl Core {
                     self.counters.misbehaviours += u64::from(taken.is_err());
                 }
                 Message::LookupFailed(failed) => {
-                    self.router.handle_lookup_failed(&failed, self.now)
+                    self.router.handle_lookup_failed(&failed, self.now);
                 }
                 _ => unreachable!("the router tells only the ends of lookups"),
             },
@@ -156,7 +156,7 @@ impl Core {
             Mail::Push(push) => drop(self.outbox.push(Effect::Push(push))),
             Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
             Mail::Missed(to, span, slots) => self.owner.handle_missed(to, span, slots),
-            Mail::Forwarder(host) => self.owner.add_forwarder(host),
+            Mail::Forwarder(host) => drop(self.owner.forwarders.insert(host)),
             Mail::Level(format, level) => {
                 self.steer_formats(|it| it.tell(format, |it| it.raise(level)));
                 if format == Format::Names {

@@ -105,7 +105,7 @@ impl Core {
         match tunnel {
             // A stranger must not speak for another host.
             _ if self.peers.is_open || Origin::of(reply.link).is_tunnel() => {
-                self.close_tunnel(Some(reply))
+                self.close_tunnel(Some(reply));
             }
             Tunnel::Open(target) if self.peers.is_linked(&target) => {
                 let displaced = self.tunnels.open(sender.name, reply, target);
@@ -186,7 +186,7 @@ impl Core {
             awaited.extend(self.replica().awaited_hosts().cloned());
             self.peers.handle_timeout(&awaited, self.now.mono);
             let slack = self.peers.slack(self.now.mono);
-            self.owner.without_effects().set_slack(slack);
+            self.owner.without_effects().replica.set_slack(slack);
             self.drain_peers();
         }
     }
@@ -240,7 +240,9 @@ impl Core {
                 }
             }
             PeersOutput::Rerouted(host) => self.owner.handle_unreachable(&host, now),
-            PeersOutput::Stalled(host) => self.owner.handle_stalled(&host, now),
+            PeersOutput::Stalled(host) => self
+                .owner
+                .steer_copies(|it, shard| it.handle_stalled(&host, shard, now)),
             PeersOutput::Stranded(host) => self.gateway.handle_lost(&host, true, &self.router, now),
             PeersOutput::Suspect(host, is_suspect) => {
                 self.router.set_suspect(&host, is_suspect, now);
@@ -266,7 +268,9 @@ impl Core {
                     self.tell_levels(|levels| levels.handle_up(&host));
                 }
                 self.gateway.handle_features(&host, features);
-                self.owner.handle_streams(&host, streams_of(features));
+                self.owner
+                    .replica
+                    .handle_streams(&host, streams_of(features));
                 self.owner.handle_up(&host, is_back, now);
                 if let Some(roster) = &mut self.roster {
                     roster.handle_hello(&host, features);
@@ -282,7 +286,8 @@ impl Core {
             }
             PeersOutput::Readmitted(_) => {}
             PeersOutput::GivenUp(by) => {
-                self.owner.handle_given_up(now);
+                self.owner
+                    .steer_copies(|it, shard| it.handle_given_up(shard, now));
                 self.pager.forget();
                 self.rejoin(&by);
             }

@@ -6,6 +6,7 @@
 //! listed as unreachable.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::time::Duration;
 
 use proto::id::Id;
@@ -20,11 +21,12 @@ use super::summaries::Summaries;
 /// the list is complete.
 #[derive(Debug)]
 pub(super) struct Crawl {
-    ids: RequestIds,
+    /// The next crawl continues these, so that it takes no late answer to this one for its own.
+    pub(super) ids: RequestIds,
     waiting: BTreeMap<Id, Peer>,
     asked: BTreeMap<RequestId, Question>,
     found: BTreeMap<Id, RingMember>,
-    summaries: Summaries,
+    pub(super) summaries: Summaries,
     deadline: Duration,
 }
 
@@ -41,15 +43,13 @@ impl Crawl {
     /// Starts from this node's own `members` and their neighbours. Ends after [`CRAWL_DEADLINE`] at
     /// the latest, with the members found by then.
     pub(super) fn new(ids: RequestIds, members: Vec<(RingMember, Neighbours)>, now: Now) -> Self {
-        let deadline = now.mono + CRAWL_DEADLINE;
-        let (waiting, asked, found) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let mut crawl = Self {
             ids,
-            waiting,
-            asked,
-            found,
+            waiting: BTreeMap::new(),
+            asked: BTreeMap::new(),
+            found: BTreeMap::new(),
             summaries: Summaries::default(),
-            deadline,
+            deadline: now.mono + CRAWL_DEADLINE,
         };
         for (member, neighbours) in &members {
             crawl.found.insert(neighbours.member.id(), member.clone());
@@ -58,11 +58,6 @@ impl Crawl {
             crawl.take_names(neighbours);
         }
         crawl
-    }
-
-    /// Lists the state of each other host as well.
-    pub(super) const fn ask_for_summaries(&mut self) {
-        self.summaries.are_wanted = true;
     }
 
     /// The next question to ask, if one may be asked now.
@@ -104,15 +99,9 @@ impl Crawl {
         from: &NodeName,
         answer: Message<'_>,
     ) {
-        if self
-            .asked
-            .get(&request)
-            .is_none_or(|question| question.member.name() != from)
-        {
-            return;
-        }
-        let Some(question) = self.asked.remove(&request) else {
-            return;
+        let question = match self.asked.entry(request) {
+            Entry::Occupied(it) if it.get().member.name() == from => it.remove(),
+            _ => return,
         };
         match (question.core, answer) {
             (None, Message::Neighbours(neighbours)) if neighbours.member == question.member => {
@@ -121,7 +110,10 @@ impl Crawl {
                 self.summaries.note_host(&question.member);
                 self.take_names(neighbours);
             }
-            (None, _) => self.give_up(&question.member),
+            (None, _) => drop(
+                self.found
+                    .insert(question.member.id(), silent(&question.member)),
+            ),
             (Some(core), Message::Summary(summary)) => {
                 self.summaries
                     .handle_answer(&question.member, core, &summary);
@@ -162,12 +154,6 @@ impl Crawl {
         self.waiting.is_empty() && self.asked.is_empty() && self.summaries.is_done()
     }
 
-    /// The request ids for the next crawl. They continue those of this one, so that a late answer
-    /// to this crawl is not taken for one to the next.
-    pub(super) fn ids(&self) -> RequestIds {
-        self.ids.clone()
-    }
-
     /// The members found so far, in the order of their ids.
     pub(super) fn members(&self) -> Vec<RingMember> {
         self.found.values().cloned().collect()
@@ -189,10 +175,6 @@ impl Crawl {
             }
             !over
         });
-    }
-
-    fn give_up(&mut self, member: &Peer) {
-        self.found.insert(member.id(), silent(member));
     }
 
     fn take_names(&mut self, neighbours: Neighbours) {

@@ -49,25 +49,10 @@ impl Traces {
             converged: Some(Converged::default()),
             result: None,
         };
-        if goal == Goal::Nearest {
-            router.lookup(
-                number,
-                target,
-                LookupMode::Traced,
-                None,
-                now.mono + TIMEOUT,
-                now,
-            );
-        } else if router.find_closest(number | CLOSEST, target, now) {
-            router.lookup(
-                number,
-                target,
-                LookupMode::Traced,
-                None,
-                now.mono + TIMEOUT,
-                now,
-            );
-            open.converged = None;
+        if goal == Goal::Nearest || router.find_closest(number | CLOSEST, target, now) {
+            let deadline = now.mono + TIMEOUT;
+            router.lookup(number, target, LookupMode::Traced, None, deadline, now);
+            open.converged.take_if(|_| goal != Goal::Nearest);
         } else {
             open.result = Some(Err(LookupFailure::NotMember));
         }

@@ -3,16 +3,15 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use proto::copy_rules::Zone;
-use proto::doubt::DoubtRules;
+
 use proto::key::Key;
 use proto::message::ReplyTo;
 use proto::message::copies::Copied;
 use proto::message::level::Level;
 use proto::message::probe::{Confirmed, Probes};
-use proto::message::stream::{Ack, Append, Evict, Span};
+use proto::message::stream::{Append, Evict, Span};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -20,6 +19,7 @@ use replication::message::{Request, Response, Round};
 use replication::{CopiesReport, Output, Replica, SharedView};
 use smallvec::SmallVec;
 use storage::ShortValue;
+use storage::shard::Shard;
 use storage::store::Probe;
 use storage::wal::names::Lsn;
 
@@ -57,22 +57,10 @@ impl Owner {
         self.update_is_alone();
     }
 
-    /// Sets the number of this host's virtual nodes.
-    pub(crate) fn with_members(self, members: u16) -> Self {
-        Self {
-            members: members.into(),
-            ..self
-        }
-    }
-
     /// Speeds up the claim of a slot for which a request waits.
     pub(crate) fn hasten(&mut self, slot: Slot, now: Now) {
         self.settling.hasten();
         self.replica.hurry(slot, &mut self.shard, now);
-    }
-
-    pub(crate) const fn set_slack(&mut self, slack: Duration) {
-        self.replica.set_slack(slack);
     }
 
     /// Takes the number of requests that the core has had so far.
@@ -82,14 +70,11 @@ impl Owner {
         }
     }
 
-    /// Whether each read waits for a majority.
-    pub(crate) const fn confirms_reads(&self) -> bool {
-        self.must_confirm(false)
-    }
-
-    /// Whether this core has begun to serve a slot since the last call.
-    pub(crate) fn take_opened(&mut self) -> bool {
-        self.replica.take_opened()
+    /// Passes an input to the replica that may change whether this node is alone.
+    #[inline]
+    pub(crate) fn steer_copies(&mut self, input: impl FnOnce(&mut Replica, &mut Shard)) {
+        input(&mut self.replica, &mut self.shard);
+        self.update_is_alone();
     }
 
     /// A host has a path again. It `is_back` from behind a partition.
@@ -97,14 +82,7 @@ impl Owner {
         if is_back && self.replica.begin_merge(&mut self.shard, now) {
             self.settling.begin_merge(now.mono);
         }
-        self.replica.handle_up(host, &mut self.shard, now);
-        self.update_is_alone();
-    }
-
-    /// Other hosts have taken this one for down.
-    pub(crate) fn handle_given_up(&mut self, now: Now) {
-        self.replica.handle_given_up(&mut self.shard, now);
-        self.update_is_alone();
+        self.steer_copies(|it, shard| it.handle_up(host, shard, now));
     }
 
     /// Handles a request of another host about the copies of a slot.
@@ -126,9 +104,7 @@ impl Owner {
         {
             self.counters.claimed_records += records.len() as u64;
         }
-        self.replica
-            .handle_request(from, to, slot, request, &mut self.shard, now);
-        self.update_is_alone();
+        self.steer_copies(|it, shard| it.handle_request(from, to, slot, request, shard, now));
     }
 
     pub(crate) fn handle_copy_response(
@@ -144,14 +120,7 @@ impl Owner {
         {
             self.counters.claimed_records += records.len() as u64;
         }
-        self.replica
-            .handle_response(from, slot, round, response, &mut self.shard, now);
-        self.update_is_alone();
-    }
-
-    /// See [`Replica::handle_streams`].
-    pub(crate) fn handle_streams(&mut self, host: &NodeName, cores: u8) {
-        self.replica.handle_streams(host, cores);
+        self.steer_copies(|it, shard| it.handle_response(from, slot, round, response, shard, now));
     }
 
     /// Stores the records of a frame of a stream.
@@ -198,27 +167,8 @@ impl Owner {
         self.replica.handle_missed(to, span, slots, &self.shard);
     }
 
-    pub(crate) fn handle_ack(&mut self, from: &NodeName, ack: &Ack, now: Now) {
-        self.replica.handle_ack(from, ack, &mut self.shard, now);
-        self.update_is_alone();
-    }
-
     pub(crate) fn handle_probes(&mut self, to: ReplyTo, probes: &Probes) -> Confirmed {
         self.replica.handle_probes(to, probes, &self.shard)
-    }
-
-    pub(crate) fn handle_confirmed(&mut self, from: &NodeName, confirmed: &Confirmed, now: Now) {
-        self.replica
-            .handle_confirmed(from, confirmed, &mut self.shard, now);
-        self.update_is_alone();
-    }
-
-    pub(crate) fn poll_probes(&mut self) -> Option<(&NodeName, Probes)> {
-        self.replica.poll_probes()
-    }
-
-    pub(crate) fn handle_evict(&mut self, from: &NodeName, core: u8, evict: Evict, now: Now) {
-        self.handle_demand(from, core, evict, now);
     }
 
     pub(crate) fn poll_demand(&mut self) -> Option<(NodeName, Slot, Evict)> {
@@ -264,20 +214,6 @@ impl Owner {
         self.marking.has_distrusted(&self.shard)
     }
 
-    /// Accepts the requests that a host forwards.
-    pub(crate) fn add_forwarder(&mut self, host: NodeName) {
-        self.forwarders.insert(host);
-    }
-
-    pub(crate) const fn set_doubt_rules(&mut self, rules: DoubtRules) {
-        self.replica.set_doubt_rules(rules);
-    }
-
-    pub(crate) fn accept_loss(&mut self, now: Now) {
-        self.replica.accept_loss(&mut self.shard, now);
-        self.update_is_alone();
-    }
-
     pub(crate) fn poll_set_aside(&mut self) -> Option<Vec<Copied>> {
         (!self.set_aside.is_empty()).then(|| std::mem::take(&mut self.set_aside))
     }
@@ -285,32 +221,17 @@ impl Owner {
     /// A host cannot be reached.
     pub fn handle_unreachable(&mut self, host: &NodeName, now: Now) {
         self.broker.handle_unreachable(host);
-        self.replica.handle_unreachable(host, &mut self.shard, now);
-        self.update_is_alone();
-    }
-
-    /// A host is in reach, but makes no progress.
-    pub(crate) fn handle_stalled(&mut self, host: &NodeName, now: Now) {
-        self.replica.handle_stalled(host, &mut self.shard, now);
-        self.update_is_alone();
+        self.steer_copies(|it, shard| it.handle_unreachable(host, shard, now));
     }
 
     /// Notes the zone of a host.
     pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, now: Now) {
-        self.replica.handle_zone(host, zone, &mut self.shard, now);
-        self.update_is_alone();
-    }
-
-    pub(crate) fn handle_replication(&mut self, host: &NodeName, copies: usize, now: Now) {
-        self.replica
-            .handle_replication(host, copies, &mut self.shard, now);
-        self.update_is_alone();
+        self.steer_copies(|it, shard| it.handle_zone(host, zone, shard, now));
     }
 
     /// This core did not run for some time: see [`Replica::handle_pause`].
     pub fn handle_pause(&mut self, now: Now) {
-        self.replica.handle_pause(&mut self.shard, now);
-        self.update_is_alone();
+        self.steer_copies(|it, shard| it.handle_pause(shard, now));
     }
 
     /// A host is about to leave the ring.
@@ -321,8 +242,7 @@ impl Owner {
     /// Stops serving, because this node is about to leave the ring: for good, or until it starts
     /// again.
     pub fn retire(&mut self, is_for_good: bool, now: Now) {
-        self.replica.retire(is_for_good, &self.shard, now);
-        self.update_is_alone();
+        self.steer_copies(|it, shard| it.retire(is_for_good, shard, now));
     }
 
     /// A host knows that this node leaves.

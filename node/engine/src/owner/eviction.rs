@@ -159,7 +159,7 @@ impl Owner {
     }
 
     /// Evicts for a shard of a host, unless that shard has not seen the last evictions yet.
-    pub(super) fn handle_demand(&mut self, host: &NodeName, core: u8, evict: Evict, now: Now) {
+    pub(crate) fn handle_demand(&mut self, host: &NodeName, core: u8, evict: Evict, now: Now) {
         let requester = (host.clone(), core);
         let is_early = self
             .evictor

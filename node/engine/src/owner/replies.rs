@@ -81,16 +81,6 @@ impl Replies {
         self.held_bytes
     }
 
-    /// The number of requests that came from clients of this node.
-    pub(super) fn clients_len(&self) -> usize {
-        self.terms().filter(|it| it.asker.is_client()).count()
-    }
-
-    /// The earliest deadline.
-    pub(super) fn next_due(&self) -> Option<Duration> {
-        self.terms().map(|it| it.deadline).min()
-    }
-
     #[inline(always)]
     pub(super) fn push(
         &mut self,
@@ -190,7 +180,7 @@ impl Replies {
         self.extract(|it| it.terms.deadline <= by)
     }
 
-    fn terms(&self) -> impl Iterator<Item = &Terms> {
+    pub(super) fn terms(&self) -> impl Iterator<Item = &Terms> {
         self.queue
             .iter()
             .filter(|it| !it.is_hole)
@@ -319,7 +309,10 @@ mod tests {
         let taken = |all: Vec<Waiter>| all.iter().map(|it| it.held_bytes).collect::<Vec<_>>();
         assert_eq!(taken(replies.take_dropped(Lsn(3))), [4, 2]);
         assert_eq!(taken(replies.take_overdue(Duration::from_secs(1))), [0, 1]);
-        assert_eq!(replies.next_due(), Some(Duration::from_secs(3)));
+        assert_eq!(
+            replies.terms().map(|it| it.deadline).min(),
+            Some(Duration::from_secs(3))
+        );
         assert_eq!((replies.len(), replies.held_bytes()), (2, 3 + 5));
     }
 

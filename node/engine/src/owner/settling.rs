@@ -22,7 +22,7 @@ pub(super) struct Settling {
     /// The next urgent view waits until then.
     rests_until: Duration,
     /// After a partition, the rings of both sides are one by then, or when a view has settled.
-    merged_at: Option<Duration>,
+    pub(super) merged_at: Option<Duration>,
     /// A host that is still alone in its ring waits for the merge until then.
     merge_deadline: Duration,
 }
@@ -71,10 +71,6 @@ impl Settling {
     pub(super) fn begin_merge(&mut self, now: Duration) {
         self.merged_at = Some(now + WAIT_MAX / 3);
         self.merge_deadline = now + WAIT_MAX;
-    }
-
-    pub(super) const fn merged_at(&self) -> Option<Duration> {
-        self.merged_at
     }
 
     /// Whether the merge has just ended, and the copies follow its result.

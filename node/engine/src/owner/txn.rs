@@ -376,7 +376,7 @@ impl<'a> Txn<'a> {
 
 /// The key of the request.
 impl Target for Txn<'_> {
-    /// See [`Owner::can_change`] for the error.
+    /// See [`Owner::can_run`] for the error.
     #[inline]
     fn get(&self) -> Result<Option<RecordRef<'_>>, Failed> {
         let found = self

@@ -117,7 +117,7 @@ impl Owner {
 
     /// Whether the answer to a request has to be confirmed if nothing is written for it.
     #[inline(always)]
-    pub(super) const fn must_confirm(&self, is_write: bool) -> bool {
+    pub(crate) const fn must_confirm(&self, is_write: bool) -> bool {
         self.replica.protocol().confirms_reads() && (is_write || !self.reads_locally)
     }
 
@@ -294,8 +294,8 @@ impl Owner {
                 answers::replaced(),
             ));
         }
-        let deadlines = self.confirmations.terms().map(|it| it.deadline);
-        if let Some(due) = deadlines.chain(self.replies.next_due()).min() {
+        let terms = self.confirmations.terms().chain(self.replies.terms());
+        if let Some(due) = terms.map(|it| it.deadline).min() {
             self.sweep.expect(due.saturating_sub(self.margin));
         }
     }

@@ -20,16 +20,16 @@ use crate::unhashed::Unhashed;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct CatchUp {
     /// The host that may serve the slot.
-    source: NodeName,
+    pub(crate) source: NodeName,
     /// The hosts that were asked before.
     tried: Vec<NodeName>,
     /// Whether the source owes an answer by `due`. Otherwise it is asked again then.
     is_asked: bool,
-    due: Duration,
+    pub(crate) due: Duration,
     /// Whether the source has said that it serves.
-    is_served: bool,
+    pub(crate) is_served: bool,
     /// Whether this host has had no room for the records.
-    is_full: bool,
+    pub(crate) is_full: bool,
 }
 
 impl CatchUp {
@@ -52,24 +52,8 @@ impl CatchUp {
         Some(catch_up)
     }
 
-    pub(crate) const fn source(&self) -> &NodeName {
-        &self.source
-    }
-
-    pub(crate) const fn is_served(&self) -> bool {
-        self.is_served
-    }
-
     pub(crate) const fn lacks_room(&self) -> bool {
         self.is_served && self.is_full
-    }
-
-    pub(crate) const fn note_full(&mut self) {
-        self.is_full = true;
-    }
-
-    pub(crate) const fn next_due(&self) -> Duration {
-        self.due
     }
 
     /// The source, if it owes an answer.

@@ -14,7 +14,7 @@ use crate::rules::ranked::{self, Choice};
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Evidence {
     /// The answer of a host is removed if the host is lost before its last page is taken.
-    answers: BTreeMap<NodeName, Holding>,
+    pub(crate) answers: BTreeMap<NodeName, Holding>,
     asked: BTreeSet<NodeName>,
     /// Hosts with stale copies whose records the claimant has not taken.
     skipped: BTreeSet<NodeName>,
@@ -93,10 +93,6 @@ impl Evidence {
 
     pub(crate) fn was_asked(&self, host: &NodeName) -> bool {
         self.asked.contains(host)
-    }
-
-    pub(crate) const fn answers(&self) -> &BTreeMap<NodeName, Holding> {
-        &self.answers
     }
 
     /// The hosts that were asked and have not answered.

@@ -20,13 +20,13 @@ use crate::rules::known::Verdict;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Group {
-    mark: Mark,
+    pub(crate) mark: Mark,
     /// The ticket of the mark, until this host's disk has it. No other host gets it before.
     ticket: Option<u64>,
     /// The hosts of the mark before, while a change is in progress.
     former: Option<Arc<[NodeName]>>,
     /// Whether the first mark is out, so that clients may be answered.
-    is_open: bool,
+    pub(crate) is_open: bool,
     /// The hosts that get the marks, and those that are being removed.
     members: Vec<Member>,
 }
@@ -75,7 +75,7 @@ impl Group {
         let mut hosts: Vec<_> = evidence.group().filter(|_| !is_lost).cloned().collect();
         // A group at its limit makes room for this host.
         if planted::is(Bug::AbsentForgotten) || hosts.len() == GROUP_HOSTS_MAX {
-            hosts.retain(|host| evidence.answers().contains_key(host));
+            hosts.retain(|host| evidence.answers.contains_key(host));
             hosts.truncate(GROUP_HOSTS_MAX - 1);
         }
         if hosts.is_empty() || !cx.protocol().changes_need_majority() {
@@ -84,12 +84,12 @@ impl Group {
         // After a long stop of all hosts, the absent ones must not set their newer records aside.
         let is_guess = verdict == Verdict::Presumed
             && evidence
-                .answers()
+                .answers
                 .iter()
                 .any(|(host, it)| it.standing.is_stale && evidence.is_keeper(host));
         let origin = evidence.origin().filter(|_| !is_lost && !is_guess);
         let mut group = Self::new(term, origin.unwrap_or(term.tie ^ term.counter), hosts, cx);
-        for (host, holding) in evidence.answers() {
+        for (host, holding) in &evidence.answers {
             let standing = &holding.standing;
             let is_named = standing.mark.is_some() && group.mark.names(host);
             if *host != me && (is_named || standing.is_member()) {
@@ -124,14 +124,6 @@ impl Group {
             is_open: false,
             members: Vec::new(),
         }
-    }
-
-    pub(crate) const fn mark(&self) -> &Mark {
-        &self.mark
-    }
-
-    pub(crate) const fn is_open(&self) -> bool {
-        self.is_open
     }
 
     pub(crate) const fn is_logging(&self) -> bool {
@@ -273,7 +265,7 @@ impl Group {
                 return;
             }
             let needs_majority = cx.protocol().changes_need_majority();
-            for host in repair.in_sync() {
+            for host in &repair.in_sync {
                 let is_candidate = needs_majority && replicas.contains(host);
                 if is_candidate || self.groups().any(|group| group.contains(host)) {
                     let member = self.member(host);
@@ -378,7 +370,7 @@ impl Group {
         cx: &mut Context<'_>,
     ) -> Option<Vec<NodeName>> {
         let (hosts, term) = (Arc::clone(&self.mark.group), self.mark.term);
-        let is_complete = replicas.len() + 1 >= cx.host.placement.copies()
+        let is_complete = replicas.len() + 1 >= cx.host.placement.copies
             && replicas.iter().all(|it| self.counts(it));
         for host in hosts.iter() {
             let is_replaced = is_complete && !replicas.contains(host) && !is_wanted(host);
@@ -424,7 +416,7 @@ impl Group {
             return Some(hosts.iter().chain([new]).cloned().collect());
         }
         let is_surplus =
-            |it: &NodeName| hosts.len() > host.placement.copies() && !replicas.contains(it);
+            |it: &NodeName| hosts.len() > host.placement.copies && !replicas.contains(it);
         let going = hosts
             .iter()
             .filter(|it| *it != me && (is_surplus(it) || leaves(it) && !may_grow));

@@ -163,7 +163,7 @@ impl Context<'_> {
             return false;
         }
         self.log(|standing| (standing.is_void, standing.floor) = (true, 0));
-        self.host.floors.0.clear(self.slot);
+        self.host.floors.0.exact.remove(&self.slot);
         let mut records = Vec::new();
         if self.may_drop() {
             self.copies

@@ -52,11 +52,6 @@ impl Floors {
         self.live = Some(live);
     }
 
-    /// The copy is removed.
-    pub(crate) fn clear(&mut self, slot: Slot) {
-        self.exact.remove(&slot);
-    }
-
     /// Returns whether the log has a lower floor.
     pub(crate) fn raise(&mut self, slot: Slot, floor: u64, logged: u64) -> bool {
         let exact = self.exact.entry(slot).or_insert(logged);

@@ -27,7 +27,7 @@ pub struct Placement {
     /// the nearest first.
     after: Vec<Vec<Peer>>,
     /// The number of hosts that should have a copy of a slot: the largest one in `wanted`.
-    copies: usize,
+    pub(crate) copies: usize,
     /// The setting `replication` of this host, and of the hosts that have a larger one.
     wanted: BTreeMap<NodeName, usize>,
     /// The zones of hosts that have one, as far as they are known.
@@ -175,10 +175,6 @@ impl Placement {
             self.found = Found::default();
         }
         has_changed
-    }
-
-    pub(crate) const fn copies(&self) -> usize {
-        self.copies
     }
 
     /// Notes the number of copies that another host asks for. Returns whether the largest one has

@@ -25,7 +25,7 @@ pub(crate) struct Reach {
     has_refused: bool,
     /// The number of refusals that were retried last time.
     retried_count: usize,
-    retry_at: Option<Duration>,
+    pub(crate) retry_at: Option<Duration>,
     /// When other hosts last answered any request.
     heard_at: Unhashed<BTreeMap<NodeName, Duration>>,
     /// The hosts that have lately claimed slots which this one served, and when they last did.
@@ -133,10 +133,6 @@ impl Reach {
             .is_some_and(|at| now < *at + RETRY)
     }
 
-    pub(crate) const fn retry_at(&self) -> Option<Duration> {
-        self.retry_at
-    }
-
     /// The lost hosts to try again, and the slots whose refusals have ended, if it is time to do so.
     /// Each attempt sends records, so few slots take their turn, and more only if none is refused.
     pub(crate) fn take_retries(&mut self, now: Duration) -> (Vec<NodeName>, Vec<Slot>) {
@@ -166,11 +162,6 @@ impl Reach {
             self.away.iter().cloned().collect(),
             retried.into_iter().map(|(slot, _)| slot).collect(),
         )
-    }
-
-    /// A host should have no copy, so that it does not matter whether it is away.
-    pub(crate) fn forget(&mut self, host: &NodeName) {
-        self.hear(host);
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Scheduler {
     /// The slots that the sweep has yet to visit, the last one that it has visited, and when it goes on.
     unswept: SlotSet,
     swept: Option<Slot>,
-    sweep_at: Option<Duration>,
+    pub(crate) sweep_at: Option<Duration>,
     /// The number of slots in a portion of the sweep.
     portion: usize,
     /// Until when the core counts as having clients.
@@ -176,10 +176,6 @@ impl Scheduler {
         portion
     }
 
-    pub(crate) const fn sweep_at(&self) -> Option<Duration> {
-        self.sweep_at
-    }
-
     /// A slot has taken a step, so the sweep need not visit it.
     pub(crate) fn note_step(&mut self, slot: Slot) {
         self.hurried = None;
@@ -301,20 +297,20 @@ mod tests {
         let (mut scheduler, now) = (Scheduler::new(&slots), Duration::ZERO);
         let is_meant = |slot: Slot| slot.number() != 1;
         let next = |scheduler: &mut Scheduler| {
-            let portion = scheduler.take_portion(is_meant, scheduler.sweep_at().unwrap());
+            let portion = scheduler.take_portion(is_meant, scheduler.sweep_at.unwrap());
             Vec::from_iter(portion.into_iter().map(Slot::number))
         };
         scheduler.sweep(slots.iter().copied(), now);
         assert_eq!(next(&mut scheduler), [0, 2, 3, 4, 5, 6, 7, 8]);
         assert_eq!(scheduler.take_portion(is_meant, now), []);
-        assert_eq!(scheduler.sweep_at(), Some(PAUSE_IDLE));
+        assert_eq!(scheduler.sweep_at, Some(PAUSE_IDLE));
         scheduler.note_clients(now);
         scheduler.note_step(Slot::new(9));
         assert_eq!(next(&mut scheduler), [10, 11, 12, 13, 14, 15, 16, 17]);
-        assert_eq!(scheduler.sweep_at(), Some(PAUSE_IDLE + PAUSE_BUSY));
+        assert_eq!(scheduler.sweep_at, Some(PAUSE_IDLE + PAUSE_BUSY));
         scheduler.sweep(slots[..3].iter().copied(), now);
         assert_eq!(next(&mut scheduler), [18, 19, 0, 2]);
-        assert_eq!(scheduler.sweep_at(), None);
+        assert_eq!(scheduler.sweep_at, None);
         scheduler.note_leaving(now);
         assert_eq!(
             scheduler.timer_portion(BUSY_TIME),

@@ -21,7 +21,7 @@ impl Replica {
         self.leaves_by = Some(until);
         self.wake_by(self.leaves_by);
         for slot in self.slots.select(|it| it.leadership.is_leading()) {
-            self.slots.get_mut(slot).stream.yield_until(Some(until * 2));
+            self.slots.get_mut(slot).stream.yields_until = Some(until * 2);
             self.reindex(slot, copies, now);
         }
     }

@@ -72,7 +72,7 @@ impl Replica {
     /// The number of copies of each slot: the largest `replication` of this host and its peers.
     #[must_use]
     pub const fn replication(&self) -> usize {
-        self.host.placement.copies()
+        self.host.placement.copies
     }
 
     /// The protocol that the ring runs now.
@@ -139,7 +139,7 @@ impl Replica {
     #[must_use]
     pub fn is_single(&self, slot: Slot) -> bool {
         let is_shared = self.slots.shared.contains(slot) || self.protocol().writes_need_majority();
-        !is_shared && (self.host.placement.copies() < 2 || self.places().replicas(slot).is_empty())
+        !is_shared && (self.host.placement.copies < 2 || self.places().replicas(slot).is_empty())
     }
 
     #[doc(hidden)]
@@ -152,7 +152,7 @@ impl Replica {
     /// Whether no write waits for other hosts.
     #[must_use]
     pub fn is_quiet(&self) -> bool {
-        self.slots.is_quiet()
+        self.slots.writing.is_empty()
     }
 
     /// The last write of a key, up to `upto`, that not enough hosts have confirmed.
@@ -213,15 +213,6 @@ impl Replica {
             .is_some_and(|it| !it.stream.has_stamps() && !it.stream.is_empty())
     }
 
-    /// Whether the next host on the ring may serve a slot of this core: this one has not begun to
-    /// claim it, and follows no other.
-    #[must_use]
-    pub fn may_serve(&self, slot: Slot, next: &NodeName) -> bool {
-        let own = self.places().own_distance(slot);
-        let follows_nearer = |it: &SlotState| it.follower.nearer_than(own).is_some();
-        self.server(slot, Some(next)) == Some(next) && !self.share(slot).is_some_and(follows_nearer)
-    }
-
     /// The host that probably serves a slot until this one claims it: the one that it follows, or else
     /// the `next` one on the ring.
     #[doc(hidden)]
@@ -237,7 +228,7 @@ impl Replica {
     /// The virtual nodes that the ring has lost lately, if their hosts may have served a slot meanwhile.
     #[doc(hidden)]
     pub fn returning(&self, slot: Slot) -> impl Iterator<Item = &Peer> {
-        let has_rival = self.share(slot).is_some_and(|it| it.leadership.has_rival());
+        let has_rival = self.share(slot).is_some_and(|it| it.leadership.has_rival);
         let reach = &self.host.reach;
         let is_out = |host: &NodeName| reach.is_lost(host) || reach.left.contains(host);
         let lost = self
@@ -254,7 +245,7 @@ impl Replica {
             self.host.reach.detours.0.get(slot, now)?,
             self.slots.get(slot)?,
         );
-        let is_rejected = state.leadership.is_named() && state.leadership.is_rejected();
+        let is_rejected = state.leadership.is_named && state.leadership.is_rejected();
         state
             .followed()
             .map_or(is_rejected, |it| it == host)
@@ -282,7 +273,7 @@ impl Replica {
     #[must_use]
     pub fn deputy(&self, slot: Slot) -> Option<&NodeName> {
         let catch_up = self.slots.get(slot)?.leadership.catch_up()?;
-        catch_up.is_served().then(|| catch_up.source())
+        catch_up.is_served.then_some(&catch_up.source)
     }
 
     /// Whether a host that the ring names has asked this one to serve a slot.
@@ -312,8 +303,8 @@ impl Replica {
         };
         let is_last = self.places().neighbours().all(is_out);
         match self.host.is_gone {
-            true => self.was_empty && is_last || followers.all(|it| !it.is_needed()),
-            false => is_last || followers.all(|it| !it.is_owing()),
+            true => self.was_empty && is_last || followers.all(|it| !it.is_needed),
+            false => is_last || followers.all(|it| !it.is_owing),
         }
     }
 
@@ -327,16 +318,16 @@ impl Replica {
                 report.served += 1;
                 continue;
             }
-            report.leaving += u64::from(state.follower.is_needed());
+            report.leaving += u64::from(state.follower.is_needed);
             if self.is_serving(slot) || self.is_in_doubt(|| slot) {
                 report.served += 1;
                 report.lacking +=
                     u64::from(!state.is_in_sync(&self.places().replicas(slot), copies.committed()));
-                report.misplaced += u64::from(!state.leadership.is_named());
+                report.misplaced += u64::from(!state.leadership.is_named);
             } else if is_excused(state) {
                 report.lacking += 1;
             } else {
-                report.unserved += u64::from(state.leadership.is_named());
+                report.unserved += u64::from(state.leadership.is_named);
                 let is_loose = state.follower.is_loose() && !self.host.is_leaving;
                 report.loose += u64::from(is_loose && copies.has_records(slot));
             }

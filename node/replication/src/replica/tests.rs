@@ -18,6 +18,7 @@ use storage::store::copied::copy_of;
 use storage::store::record::Record;
 
 use super::*;
+use crate::ReplicaOutput;
 use crate::wire::NO_ROUND;
 
 /// A host with a copy of one slot.

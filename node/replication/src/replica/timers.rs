@@ -65,7 +65,7 @@ impl Replica {
                 .waiting()
                 .map(|(_, since)| since + self.host.timeout())
                 .min(),
-            self.host.reach.retry_at(),
+            self.host.reach.retry_at,
             self.places().next_given_up(),
             self.host.scheduler.next_due(now.mono),
             self.recheck_at,
@@ -108,7 +108,7 @@ impl Replica {
                 Some(slot) => self.step(slot, copies, now, |state, cx| {
                     state.repair.compare(&host, true, cx);
                 }),
-                None => self.host.reach.forget(&host),
+                None => drop(self.host.reach.hear(&host)),
             }
         }
     }

@@ -30,7 +30,7 @@ impl Replica {
             return true;
         }
         let (_, peers) = self.split_targets(slot);
-        Priming::takes_delta(self.slots.get_mut(slot).stream.priming(), peers, key)
+        Priming::takes_delta(&mut self.slots.get_mut(slot).stream.priming.0, peers, key)
     }
 
     /// The number of other hosts that have all writes of a slot up to [`Replica::last_sent`] `upto`.
@@ -227,7 +227,8 @@ impl Replica {
     /// The number of cores of another host, or 1 if this core has no link to it.
     #[doc(hidden)]
     pub fn cores_of(&self, host: &NodeName) -> u8 {
-        self.host.outbox.senders.streams_len(host).max(1)
+        let senders = &self.host.outbox.senders;
+        senders.find(host).map_or(0, |it| senders.cores(it)).max(1)
     }
 
     /// The number of the last write that was sent to replicas.
@@ -283,11 +284,11 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
-        if number > self.slots.get_mut(slot).stream.closed_at()
+        if number > self.slots.get_mut(slot).stream.closed_at.0
             && !self.host.reach.is_refusing(slot, host)
         {
             self.host.reach.refuse(slot, host, now.mono);
-            self.wake_by(self.host.reach.retry_at());
+            self.wake_by(self.host.reach.retry_at);
             self.step(slot, copies, now, |state, cx| {
                 state.lose(host, Loss::Refusal, cx);
             });

@@ -31,11 +31,11 @@ pub(crate) struct Follower {
     /// The host whose records this one stores, and its distance from the slot.
     followed: Option<(NodeName, Id)>,
     /// The host that is nearest to the slot, if another host has named it.
-    nearest: Option<NodeName>,
+    pub(crate) nearest: Option<NodeName>,
     /// Whether this host has had all records, and has been sent every write since.
-    is_live: bool,
+    pub(crate) is_live: bool,
     /// Whether this host has claimed the slot, and no later owner is known to have its records.
-    has_led: bool,
+    pub(crate) has_led: bool,
     /// The term in which it has last shown its copy, unless it may have missed a record since.
     shown_in: Option<Term>,
     pub(crate) tip: Tip,
@@ -54,11 +54,11 @@ pub(crate) struct Follower {
     offer_at: Option<Duration>,
     offers: u32,
     /// Whether the copy is released, and records are left to be removed.
-    is_dropping: bool,
+    pub(crate) is_dropping: bool,
     /// Whether this host leaves, and the next owner may lack records.
-    is_owing: bool,
+    pub(crate) is_owing: bool,
     /// Whether this host leaves, and some host that should have a copy may lack records.
-    is_needed: bool,
+    pub(crate) is_needed: bool,
     /// Answers that wait for this host's disk, in the order of their lsns.
     deferred: VecDeque<Deferred>,
 }
@@ -112,22 +112,6 @@ impl Follower {
         self.followed() == Some(from) && round == self.round.0
     }
 
-    pub(crate) const fn is_live(&self) -> bool {
-        self.is_live
-    }
-
-    pub(crate) const fn is_dropping(&self) -> bool {
-        self.is_dropping
-    }
-
-    pub(crate) const fn is_owing(&self) -> bool {
-        self.is_owing
-    }
-
-    pub(crate) const fn is_needed(&self) -> bool {
-        self.is_needed
-    }
-
     pub(crate) const fn is_checking(&self) -> bool {
         self.is_checked || self.checked_until.is_some()
     }
@@ -171,15 +155,6 @@ impl Follower {
             standing: cx.standing().clone(),
             is_live: self.is_live,
         }
-    }
-
-    pub(crate) const fn set_led(&mut self, has_led: bool) {
-        self.has_led = has_led;
-    }
-
-    /// This host serves the slot as known.
-    pub(crate) const fn mark_live(&mut self) {
-        self.is_live = true;
     }
 
     /// This host may have missed a record.
@@ -641,7 +616,7 @@ impl Follower {
                     standing.is_void = standing.mark.is_some();
                     standing.floor = 0;
                 });
-                cx.host.floors.0.clear(cx.slot);
+                cx.host.floors.0.exact.remove(&cx.slot);
                 self.drop_records(cx);
             }
             Response::Keep {
@@ -674,10 +649,6 @@ impl Follower {
         if cx.may_drop() {
             cx.host.outbox.push(Output::Drop { slot: cx.slot });
         }
-    }
-
-    pub(crate) fn note_nearest(&mut self, host: NodeName) {
-        self.nearest = Some(host);
     }
 
     /// The host that the ring names for the slot, as far as this one can tell.

@@ -124,7 +124,7 @@ impl SlotState {
                 }
             }
             Request::Floor(floor) => {
-                if self.follower.is_live() && self.followed() == Some(from) {
+                if self.follower.is_live && self.followed() == Some(from) {
                     floors::inherit(floor, cx);
                 }
             }
@@ -194,7 +194,7 @@ impl SlotState {
         // hosts that have left the ring and are still up. Two hosts that leave do not name each
         // other: a claimant would never come to an end.
         let left = cx.host.reach.left.iter().filter(|_| !cx.host.is_leaving);
-        let sources = self.repair.sessions().iter().map(|it| &it.host).chain(left);
+        let sources = self.repair.sessions.iter().map(|it| &it.host).chain(left);
         for host in sources
             .filter(|host| *host != from)
             .cloned()
@@ -212,7 +212,7 @@ impl SlotState {
         if self
             .leadership
             .catch_up()
-            .is_none_or(|it| it.source() != from)
+            .is_none_or(|it| it.source != *from)
         {
             self.resign(cx.host, cx.now.mono);
         }
@@ -239,8 +239,8 @@ impl SlotState {
     /// The host that `from` should ask in place of this one, which does not serve the slot.
     fn redirect(&self, from: &NodeName, cx: &Context<'_>) -> Option<NodeName> {
         if let Some(catch_up) = self.leadership.catch_up() {
-            return (catch_up.is_served() && catch_up.source() != from)
-                .then(|| catch_up.source().clone());
+            return (catch_up.is_served && catch_up.source != *from)
+                .then(|| catch_up.source.clone());
         }
         if !self.leadership.is_replica() || self.is_meant() {
             return None;
@@ -356,7 +356,7 @@ impl SlotState {
 
     fn note_full(&mut self, sender: &NodeName) {
         self.leadership.hear_source(sender, |catch_up| {
-            catch_up.note_full();
+            catch_up.is_full = true;
             true
         });
     }
@@ -365,7 +365,7 @@ impl SlotState {
     fn take_reminder(&mut self, (from, to): Requester<'_>, cx: &mut Context<'_>) {
         cx.host.reach.reminding.insert(from.clone());
         self.follower.end_check();
-        self.leadership.set_due(None);
+        self.leadership.due = None;
         if self.leadership.is_leading() && self.is_meant() {
             self.drain(cx);
         } else if let Some(host) = self.redirect(from, cx) {
@@ -428,13 +428,13 @@ impl SlotState {
         if let Some(host) = self.redirect(from, cx) {
             return Response::Elsewhere { host };
         }
-        let (term, own) = (holding.standing.term, self.leadership.term());
+        let (term, own) = (holding.standing.term, self.leadership.term);
         self.leadership.note_term(term);
         self.leadership.add_witness(from);
         let is_unheard = self
             .leadership
             .doubtful()
-            .is_some_and(|it| !it.answers().contains_key(from));
+            .is_some_and(|it| !it.answers.contains_key(from));
         if is_unheard || self.leadership.is_leading() && term > own {
             self.claim_again(cx);
         }
@@ -445,7 +445,7 @@ impl SlotState {
         if let Some(group) = self
             .leadership
             .group()
-            .filter(|_| self.leadership.protocol().mirrors())
+            .filter(|_| self.leadership.protocol.mirrors())
         {
             // Any other copy of this origin has only writes that this one has, or that never counted.
             let is_foreign = rank.is_some_and(|it| it.state == RankState::Foreign)
@@ -453,22 +453,22 @@ impl SlotState {
                     .standing
                     .mark
                     .iter()
-                    .any(|it| it.origin != group.mark().origin);
+                    .any(|it| it.origin != group.mark.origin);
             is_merged |= !is_foreign || self.repair.has_merged(from, None);
             if !is_merged {
                 self.claim_with(from, cx);
             }
         }
         if let Some(evidence) = self.leadership.evidence() {
-            let has_answered = evidence.answers().contains_key(from);
+            let has_answered = evidence.answers.contains_key(from);
             let is_news = holding.standing.mark.is_some() && !has_answered;
-            is_merged |= has_answered && self.leadership.protocol().mirrors();
+            is_merged |= has_answered && self.leadership.protocol.mirrors();
             if (is_news || !is_merged) && self.repair.session(from).is_none() {
                 // The other host was out of reach when this one asked for its copy.
                 self.leadership.ask(from, true, &mut self.repair, cx);
             }
         }
-        if self.leadership.is_complete() && (is_merged || !self.leadership.protocol().mirrors()) {
+        if self.leadership.is_complete() && (is_merged || !self.leadership.protocol.mirrors()) {
             return self.judge_offer(from, holding, is_merged, is_gone, cx);
         }
         let has_all = self.leadership.is_leading() && is_merged;
@@ -508,10 +508,10 @@ impl SlotState {
         }
         let mut is_surplus = !replicas.contains(from) && !self.learners.contains(from);
         if let Some(group) = self.leadership.group_mut() {
-            let is_member = group.mark().names(from);
+            let is_member = group.mark.names(from);
             if is_member
                 && !holding.is_live
-                && holding.standing.mark.as_ref() == Some(group.mark())
+                && holding.standing.mark.as_ref() == Some(&group.mark)
                 && group.counts(from)
             {
                 group.distrust(from);
@@ -535,7 +535,7 @@ impl SlotState {
             || host.protocol().logs_marks() && holding.standing.mark.is_some();
         let are_in_sync = is_surplus && has_all && is_drained && replicas.iter().all(is_in_sync);
         let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
-        if (are_in_sync || is_early) && replicas.len() + 1 == host.placement.copies() {
+        if (are_in_sync || is_early) && replicas.len() + 1 == host.placement.copies {
             return Response::Release;
         }
         Response::Keep {

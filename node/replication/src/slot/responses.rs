@@ -24,7 +24,7 @@ impl SlotState {
         let is_current = round.is_some_and(|it| self.is_awaited(from, it));
         if self.leadership.is_replica() {
             if is_current
-                && self.leadership.is_named()
+                && self.leadership.is_named
                 && matches!(
                     response,
                     Response::Release
@@ -64,7 +64,7 @@ impl SlotState {
             // of date.
             Response::Follows { host }
                 if is_current
-                    && !self.leadership.is_named()
+                    && !self.leadership.is_named
                     && !self.learners.contains(&host)
                     && (self.leadership.is_rejected() || !self.learners.has_full()) =>
             {
@@ -78,8 +78,8 @@ impl SlotState {
             }
             Response::Elsewhere { host } if host == *cx.host.name() => {}
             Response::Elsewhere { host } if !is_claiming => {
-                self.follower.note_nearest(host);
-                self.leadership.set_due(Some(cx.now.mono));
+                self.follower.nearest = Some(host);
+                self.leadership.due = Some(cx.now.mono);
             }
             Response::Elsewhere { host } => {
                 // A host that has logged the term takes no records of earlier ones.
@@ -87,7 +87,7 @@ impl SlotState {
                     && self
                         .leadership
                         .evidence()
-                        .is_some_and(|it| it.answers().contains_key(&host));
+                        .is_some_and(|it| it.answers.contains_key(&host));
                 if !has_answered && self.repair.session(&host).is_none() {
                     self.leadership.ask(&host, false, &mut self.repair, cx);
                 }
@@ -112,7 +112,7 @@ impl SlotState {
     /// Whether a copy must not be mirrored before a claim has asked for it: it has records of another
     /// origin, stamps that the next write would not exceed, or a vote that it may have forgotten.
     fn was_missed(&self, host: &NodeName, rank: Option<Rank>, is_same: bool) -> bool {
-        rank.filter(|_| self.leadership.protocol().mirrors())
+        rank.filter(|_| self.leadership.protocol.mirrors())
             .is_some_and(|rank| {
                 rank.position > self.stream.position()
                     || rank.state == RankState::Lost && self.may_have_voted(host)
@@ -165,12 +165,12 @@ impl SlotState {
         cx.host.reach.detours.0.end(cx.slot, from);
         let holding = &copy.holding;
         let is_lost = copy.rank.is_some_and(|it| it.state == RankState::Lost);
-        if is_lost && holding.standing.term == self.leadership.term() {
+        if is_lost && holding.standing.term == self.leadership.term {
             self.repair.note_lost(from);
         }
         let evidence = self.leadership.evidence().or(self.leadership.doubtful());
         let has_answered = match evidence {
-            Some(evidence) => evidence.answers().contains_key(from),
+            Some(evidence) => evidence.answers.contains_key(from),
             None => self.repair.has_merged(from, None),
         };
         if is_current {
@@ -185,7 +185,7 @@ impl SlotState {
         // The answer comes too late, and the host may have newer records.
         if self.leadership.is_complete() {
             // With ranks, a foreign copy is taken when its host offers it.
-            if !self.leadership.protocol().mirrors() {
+            if !self.leadership.protocol.mirrors() {
                 self.repair.compare(from, false, cx);
             }
             if let Some(group) = self.leadership.group_mut().filter(|_| holding.is_live) {
@@ -200,7 +200,7 @@ impl SlotState {
     }
 
     fn take_group_response(&mut self, from: &NodeName, response: &Response, cx: &mut Context<'_>) {
-        let own = self.leadership.term();
+        let own = self.leadership.term;
         match (response, self.leadership.group_mut()) {
             (&Response::Marked(term, step, copy), Some(group)) if term == own => {
                 group.handle_marked(from, step, copy);
@@ -239,7 +239,7 @@ impl SlotState {
             // The slot is known without these records, and another claim would not make room.
             Err(_) if self.leadership.group().is_some() => {
                 self.repair.abort(from);
-                self.repair.rest(cx.now.mono + RETRY);
+                self.repair.rest_until = Some(cx.now.mono + RETRY);
             }
             Err(WriteError::Log(AppendError::Busy)) => self.back_off(cx),
             Err(_) => self.delegate(from, cx),
@@ -261,7 +261,7 @@ impl SlotState {
             });
         self.back_off(cx);
         self.learners.refer(source, cx.host);
-        if deputy.is_some() && self.leadership.is_named() {
+        if deputy.is_some() && self.leadership.is_named {
             self.leadership.begin_catch_up(deputy.as_ref(), true, cx);
         }
     }

@@ -61,7 +61,7 @@ impl SlotState {
                 majorities.push((ids(hosts, &|it| group.counts(it)), needed));
             }
         }
-        let checks_gaps = self.leadership.protocol().checks_gaps();
+        let checks_gaps = self.leadership.protocol.checks_gaps();
         let relied_on =
             checks_gaps.then(|| ids(&targets, &|host| group.is_some_and(|it| it.relies_on(host))));
         let reached = ids(&replicas, &is_there);
@@ -83,7 +83,7 @@ impl SlotState {
             majorities,
             relied_on,
             is_single: self.is_private() && !needs_majority && replicas.is_empty(),
-            is_repairing: !self.repair.sessions().is_empty(),
+            is_repairing: !self.repair.sessions.is_empty(),
         }
     }
 }

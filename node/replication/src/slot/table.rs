@@ -113,9 +113,9 @@ impl Slots {
         self.in_doubt.set(slot, is_in_doubt);
         self.doubtful.set(slot, leadership.doubtful().is_some());
         self.unserved
-            .set(slot, leadership.is_named() && !is_known && !is_in_doubt);
+            .set(slot, leadership.is_named && !is_known && !is_in_doubt);
         let is_in_sync = is_known
-            && leadership.is_named()
+            && leadership.is_named
             && state.is_at_rest()
             && state.is_in_sync(&host.placement.replicas(slot), committed);
         self.in_sync.set(slot, is_in_sync);
@@ -169,15 +169,6 @@ impl Slots {
             }
             self.plans.insert((at, slot));
         }
-    }
-
-    /// Whether all writes are answered.
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.writing.is_empty()
-    }
-
-    pub(crate) fn take_waiting(&mut self) -> BTreeSet<Slot> {
-        std::mem::take(&mut self.waiting)
     }
 
     /// The first slots that may have something to do by now, up to `most`. The caller plans them again.

@@ -104,10 +104,6 @@ impl Senders {
         }
     }
 
-    pub(crate) fn streams_len(&self, name: &NodeName) -> u8 {
-        self.find(name).map_or(0, |id| self.cores(id))
-    }
-
     /// The link to a peer has ended, and its streams with it.
     pub(crate) fn close(&mut self, name: &NodeName) {
         if let Some(id) = self.find(name) {

@@ -7,7 +7,7 @@ use proto::message::ReplyTo;
 use proto::message::peers::{FEATURE_PEERS, Finding};
 use proto::peer::NodeName;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Peer {
     pub(super) path: Path,
     /// Its last tunnel, which may still bring answers.
@@ -52,9 +52,10 @@ pub enum PeerState {
 }
 
 /// The way of the frames for a peer.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Path {
     /// The core's own link, which may have to be dialled.
+    #[default]
     Direct,
     Tunnel(Via),
     /// There is none, and the witnesses have not answered yet.
@@ -108,22 +109,9 @@ pub(super) struct Fading {
 impl Peer {
     pub(super) fn new(now: Duration) -> Self {
         Self {
-            path: Path::Direct,
-            last_via: None,
-            features: None,
-            silence: None,
-            has_answered: false,
-            is_connected: false,
-            absence: None,
-            knocked_at: None,
-            is_refused: false,
-            askers: Vec::new(),
-            dropped_at: None,
-            has_dropped: false,
             used_at: now,
-            probe_at: Duration::ZERO,
             probe_pause: PROBE_PAUSE_MIN,
-            round_trip: Fading::default(),
+            ..Self::default()
         }
     }
 

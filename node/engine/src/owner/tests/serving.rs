@@ -177,7 +177,7 @@ fn a_local_read_says_where_the_key_lies() {
     assert_eq!(read(&mut rig, own), "Pending");
     rig.run();
     assert!(read(&mut rig, own).starts_with("Value"));
-    let counters = rig.owner.counters();
+    let counters = rig.owner.counters;
     assert_eq!((counters.gets, counters.hits), (2, 1));
 }
 
@@ -195,7 +195,7 @@ fn a_value_is_read_until_it_is_deleted() {
     assert!(rig.stored(delete) > rig.stored(put));
     let (read, again) = (rig.get(1), rig.delete(1));
     assert_eq!((rig.found(read), rig.found(again)), (None, None));
-    let counters = rig.owner.counters();
+    let counters = rig.owner.counters;
     assert_eq!((counters.gets, counters.hits), (2, 1));
     assert_eq!((counters.puts, counters.deletes), (1, 1));
 }

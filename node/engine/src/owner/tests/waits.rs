@@ -26,7 +26,7 @@ fn a_write_is_answered_and_served_when_it_is_committed_and_not_before() {
     let read = rig.get(1);
     assert!(matches!(rig.answers.get(&read), Some(Answer::Value(it)) if it.version == version));
     assert_eq!(rig.owner.shard().writes_in_flight(), 0);
-    assert_eq!(rig.owner.counters().waited_reads, 1);
+    assert_eq!(rig.owner.counters.waited_reads, 1);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn deletes_follow_the_writes_in_flight() {
     rig.run();
     assert_eq!(rig.held(1), None);
     assert!(rig.stored(last) > rig.stored(again));
-    assert_eq!(rig.owner.counters().deletes, 2);
+    assert_eq!(rig.owner.counters.deletes, 2);
 }
 
 /// The client must hear the reason before it gives up by itself.
@@ -92,7 +92,7 @@ fn a_disk_that_is_stuck_ends_a_wait_shortly_before_the_deadline() {
     assert_eq!(rig.code(put), FailureCode::Unknown);
     assert_eq!(rig.code(read), FailureCode::Overloaded);
     assert_eq!(
-        (rig.owner.waits_len(), rig.owner.counters().disk_timeouts),
+        (rig.owner.waits_len(), rig.owner.counters.disk_timeouts),
         ((0, 0), 2)
     );
     rig.run();
@@ -150,7 +150,7 @@ fn the_time_of_a_batch_on_the_disk_is_measured() {
     rig.pass_ms(7);
     rig.run();
     rig.stored(put);
-    let latencies = rig.owner.counters().latencies;
+    let latencies = rig.owner.counters.latencies;
     let sums = (latencies.commits.sum(), latencies.writes.sum());
     assert_eq!(sums, (Duration::from_millis(7), Duration::from_millis(7)));
 }

@@ -302,7 +302,7 @@ fn a_replica_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
 fn a_superseded_record_is_acknowledged_only_when_the_newer_one_is_durable() {
     for is_kept in [true, false] {
         let (mut node, [stale, newer]) = (TestHost::at(1), frames(&mut owner(1)));
-        node.replica.slots.get_mut(node.slot).follower.mark_live();
+        node.replica.slots.get_mut(node.slot).follower.is_live = true;
         node.append(&newer, false);
         node.append(&stale, false);
         assert_eq!(node.acks(), []);
@@ -425,7 +425,7 @@ fn dropped_records_are_refused_in_order_and_the_copy_is_no_longer_live() {
             request: RequestId(0),
         },
     );
-    node.replica.slots.get_mut(slot).follower.mark_live();
+    node.replica.slots.get_mut(slot).follower.is_live = true;
     node.append(&first, false);
     node.replica.handle_missed(
         to,
