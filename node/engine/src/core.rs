@@ -100,7 +100,6 @@ pub struct Core {
     /// Requests that other cores have not answered yet: those of clients, and all.
     handed_over: (usize, usize),
     counters: Counters,
-    /// The time of the last input.
     now: Now,
 }
 
@@ -766,7 +765,6 @@ impl Core {
         Asker::Front { core, ticket }
     }
 
-    /// The terms of a new request.
     #[inline(always)]
     fn terms(&self, asker: Asker) -> Terms {
         Terms {

@@ -75,13 +75,11 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Counts a write that was taken: a put, or a delete.
     pub(super) fn count_write(&mut self, is_put: bool) {
         self.puts += u64::from(is_put);
         self.deletes += u64::from(!is_put);
     }
 
-    /// Counts the records in a message that makes copies equal.
     pub(super) fn count_copies(&mut self, message: &Output) {
         let records = match message {
             Output::Request { request, .. } => match &**request {
@@ -103,7 +101,6 @@ impl Counters {
         self.copied_bytes += values.map(|value| value.len() as u64).sum::<u64>();
     }
 
-    /// Counts a read.
     #[inline]
     pub(super) fn count_get(&mut self, is_hit: bool) {
         self.gets += 1;
@@ -138,14 +135,12 @@ impl Counters {
         histogram.record(latency);
     }
 
-    /// Counts the answer to a lookup, and its latency.
     pub(super) fn count_lookup_answer(&mut self, terms: &Terms, is_failed: bool, now: Now) {
         self.failed_requests += u64::from(is_failed);
         let latency = now.mono.saturating_sub(terms.since);
         self.latencies.lookups.record(latency);
     }
 
-    /// Counts a lookup that has ended.
     pub(super) fn count_lookup(&mut self, result: &LookupResult) {
         match result {
             Ok(found) => {

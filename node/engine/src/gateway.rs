@@ -144,7 +144,6 @@ impl Gateway {
         Ok(())
     }
 
-    /// Handles a request on a key of another node.
     #[inline]
     pub(super) fn handle_request(
         &mut self,
@@ -162,12 +161,10 @@ impl Gateway {
         }
     }
 
-    /// A path to a host with these features is up.
     pub(super) fn handle_features(&mut self, host: &NodeName, features: u64) {
         self.batches.set_features(host, features);
     }
 
-    /// Whether a host knows the frames of batches.
     pub(super) fn takes_batches(&self, host: &NodeName) -> bool {
         self.batches.are_taken_by(host)
     }
@@ -206,7 +203,6 @@ impl Gateway {
         self.wake(|_| true);
     }
 
-    /// Handles a request for the owner of a position.
     pub(super) fn handle_lookup(
         &mut self,
         asker: Asker,
@@ -223,7 +219,6 @@ impl Gateway {
         }
     }
 
-    /// Handles the end of a lookup for an operation.
     pub(super) fn handle_found(
         &mut self,
         number: RequestId,
@@ -687,7 +682,6 @@ impl Gateway {
     }
 }
 
-/// Microseconds since `since`.
 fn elapsed_us(since: Duration, now: Now) -> u64 {
     let elapsed = now.mono.saturating_sub(since);
     u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)

@@ -55,7 +55,6 @@ pub enum AdminAnswer {
     Doubt(Option<Doubt>),
 }
 
-/// Operators' requests under way.
 pub(super) struct Operators {
     crawl: Option<Crawl>,
     pub(crate) traces: Traces,
@@ -68,12 +67,10 @@ pub(super) struct Operators {
     answers: Vec<(Ticket, AdminAnswer)>,
 }
 
-/// An effect of operators' requests.
 #[derive(Debug)]
 pub(super) enum OperatorsOutput {
     /// Ask a peer, and pass the answer to [`Operators::handle_answer`].
     Ask(NodeName, RequestId, Message<'static>),
-    /// Answer an operator.
     Answer(Ticket, AdminAnswer),
 }
 
@@ -130,7 +127,6 @@ impl Operators {
         }
     }
 
-    /// Handles the answer of a peer.
     pub(super) fn handle_answer(
         &mut self,
         request: RequestId,
@@ -142,7 +138,6 @@ impl Operators {
         }
     }
 
-    /// A peer cannot be reached.
     pub(super) fn handle_unreachable(&mut self, name: &NodeName) {
         if let Some(crawl) = &mut self.crawl {
             crawl.handle_unreachable(name);
@@ -161,7 +156,6 @@ impl Operators {
         self.crawl.as_ref().and_then(Crawl::poll_timeout)
     }
 
-    /// The next effect.
     pub(super) fn poll_output(&mut self, ring: Option<&Ring>, now: Now) -> Option<OperatorsOutput> {
         if let Some((request, member, message)) =
             self.crawl.as_mut().and_then(|it| it.poll_question(now))
@@ -209,7 +203,6 @@ fn ring_status(ring: Option<&Ring>, router: &Router) -> RingStatus {
     }
 }
 
-/// The members of this node, with their neighbours.
 fn own_members(ring: Option<&Ring>) -> Vec<(RingMember, Neighbours)> {
     let cluster_port = ring.map_or(0, Ring::cluster_port);
     let shown = |pointers: MemberSnapshot| {

@@ -261,7 +261,6 @@ impl Owner {
         }
     }
 
-    /// See [`Shard::keep_expired`].
     pub(crate) const fn keep_expired(&mut self, keeps: bool) {
         self.shard.keep_expired(keeps);
     }
@@ -307,7 +306,6 @@ impl Owner {
         }
     }
 
-    /// Whether the ring names this node for a slot.
     fn is_named(&self, slot: Slot) -> bool {
         self.is_alone || self.named.contains(slot)
     }

@@ -125,7 +125,6 @@ impl Terms {
     }
 }
 
-/// A failure with the standard reason for its code.
 #[cold]
 pub(super) fn failure(code: FailureCode) -> Failed {
     Cause::General(code).failed()

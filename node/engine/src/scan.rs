@@ -124,7 +124,6 @@ impl Scans {
         }
     }
 
-    /// Begins a step over `slots`.
     pub(crate) fn handle_request(
         &mut self,
         ticket: Ticket,
@@ -206,7 +205,6 @@ impl Scans {
         }
     }
 
-    /// A host will not answer.
     pub(crate) fn handle_unreachable(&mut self, host: &NodeName, now: Now) {
         let steps = self.steps.values_mut();
         steps

@@ -34,7 +34,6 @@ impl Sweep {
         true
     }
 
-    /// When the next sweep is due.
     pub(super) const fn next(&self) -> Option<Duration> {
         self.next
     }

@@ -63,7 +63,6 @@ impl Values {
         &self.0[span.start..span.start + span.len]
     }
 
-    /// See [`Usual::give_room`].
     pub(super) fn give_room(&mut self, usual: Usual) {
         usual.give_room(&mut self.0);
     }
@@ -74,7 +73,6 @@ impl Values {
 }
 
 impl Answers {
-    /// See [`Usual::give_room`].
     #[inline]
     pub(super) fn give_room(&mut self, [items, bytes]: [Usual; 2]) {
         if self.items.capacity() == 0 {

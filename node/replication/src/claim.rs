@@ -396,7 +396,6 @@ impl Leadership {
         true
     }
 
-    /// Adds a host to the claim.
     pub(crate) fn ask(
         &mut self,
         host: &NodeName,

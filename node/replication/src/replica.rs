@@ -653,7 +653,6 @@ impl Replica {
         self.sweep(copies, now);
     }
 
-    /// Steps the next portion of the sweep, if that is due.
     fn sweep(&mut self, copies: &mut dyn Copies, now: Now) {
         let is_meant = |slot| self.slots.get(slot).is_some_and(SlotState::is_of_interest);
         let portion = self.host.scheduler.take_portion(is_meant, now.mono);

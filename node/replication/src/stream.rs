@@ -125,7 +125,6 @@ impl Stream {
         self.route.0 = route;
     }
 
-    /// Sends a record that this host has appended.
     pub(crate) fn send(
         &mut self,
         (slot, record, lsn): (Slot, &Record<'_>, Lsn),

@@ -344,7 +344,6 @@ pub(crate) const fn unstreamed<'a>(record: &Streamed<'a>) -> Record<'a> {
     }
 }
 
-/// The bytes of a record in a message.
 pub(crate) fn size(record: &Record<'_>) -> usize {
     record.content_bytes() + RECORD_BYTES
 }

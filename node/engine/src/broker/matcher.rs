@@ -14,7 +14,6 @@ pub(super) struct Matcher {
     busy_until: Duration,
 }
 
-/// The comparisons of one call.
 pub(super) struct Search {
     steps: usize,
     steps_max: usize,

@@ -117,7 +117,6 @@ impl RingClock {
         }
     }
 
-    /// A link to a peer is up.
     pub(crate) fn handle_link(&mut self, peer: &NodeName) {
         self.votes.ask(
             peer,
@@ -159,7 +158,6 @@ impl RingClock {
         self.decide(now);
     }
 
-    /// Takes the verdict of core 0.
     pub(crate) fn handle_verdict(&mut self, verdict: Verdict, now: Duration) {
         self.verdict = verdict;
         self.decide(now);

@@ -69,7 +69,6 @@ impl Formats {
         }
     }
 
-    /// Sets the level that an earlier process has stored.
     pub(crate) fn restore(&mut self, format: Format, level: Level) {
         *self.stored_mut(format) = Levels::stored(format, level);
     }
@@ -132,7 +131,6 @@ impl Formats {
         }
     }
 
-    /// A link to a node with these features is up.
     pub(crate) fn handle_hello(
         &mut self,
         host: &NodeName,

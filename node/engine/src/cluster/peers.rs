@@ -58,12 +58,10 @@ pub struct Peers {
     outputs: VecDeque<PeersOutput>,
 }
 
-/// An effect of the detector.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum PeersOutput {
     /// Send a ping over this core's own link, whatever the path is.
     Ping(NodeName),
-    /// Send a ping through the tunnel.
     PingVia(NodeName),
     /// Send a rumour over this core's own link.
     Tell(NodeName, Rumour),
@@ -322,7 +320,6 @@ impl Peers {
         self.handle_rumour(origin, None, Rumour { host, finding }, now);
     }
 
-    /// A tunnel of this core has ended.
     pub(crate) fn handle_closed(&mut self, via: &Via, now: Duration) {
         self.close(|it| it == via, now);
     }
@@ -380,7 +377,6 @@ impl Peers {
         self.judge(&host, now);
     }
 
-    /// Handles the answer of a witness.
     pub(crate) fn handle_testimony(&mut self, from: &NodeName, rumour: &Rumour, now: Duration) {
         if let Some(peer) = self.table.get_mut(&rumour.host) {
             peer.take_testimony(from, rumour.finding, now);
@@ -388,7 +384,6 @@ impl Peers {
         }
     }
 
-    /// Whether [`Peers::handle_timeout`] has work to do.
     pub(crate) fn is_due(&self, now: Duration) -> bool {
         self.tick_at.is_some_and(|at| at <= now)
     }

@@ -108,7 +108,6 @@ impl Core {
         Ok(())
     }
 
-    /// Handles one answer for the gateway.
     #[inline(always)]
     pub(super) fn take_gateway_answer(
         &mut self,

@@ -17,7 +17,6 @@ use super::mail::Mail;
 use crate::ids::TAG_COPIES;
 
 impl Core {
-    /// Handles an answer about the copies of a slot.
     pub(super) fn take_reply(
         &mut self,
         id: RequestId,
@@ -82,7 +81,6 @@ impl Core {
         }
     }
 
-    /// Sends a message about the copies of a slot.
     pub(super) fn send_about_copies(&mut self, output: Output) {
         let id = |slot: u16, round| RequestId::of(self.config.core, TAG_COPIES, slot, round);
         match output {
@@ -127,7 +125,6 @@ impl Core {
         }
     }
 
-    /// Sends the probes of the requests so far.
     pub(super) fn send_probes(&mut self) {
         while let Some((to, probes)) = self.owner.replica.poll_probes() {
             let id = RequestId::of(

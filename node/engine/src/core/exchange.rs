@@ -44,7 +44,6 @@ impl Core {
         }
     }
 
-    /// Passes on the owner's messages and answers.
     pub(super) fn drain_owner(&mut self) {
         let now = self.now;
         while let Some(output) = self.owner.poll_copy_output(now) {
@@ -233,7 +232,6 @@ impl Core {
         has_moved
     }
 
-    /// Tells the clock and the roster the hosts around this one.
     fn take_neighbours(&mut self, view: &SharedView) {
         let own = self.config.name.clone();
         let hosts = neighbours(view, &own);

@@ -379,7 +379,6 @@ impl Core {
         (home != self.config.core && home < self.config.cores).then_some(home)
     }
 
-    /// Handles a frame that concerns this core.
     #[inline(never)]
     pub(super) fn take_frame(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) {
         if let Err(broken) = self.take_inbound(sender, header, body) {

@@ -12,7 +12,6 @@ use proto::rank::Rank;
 
 use crate::cluster::formats::Format;
 
-/// The body of a frame.
 pub(super) enum Inbound<'a> {
     Message(Message<'a>),
     /// A request or an answer about copies, with the rank of its sender's copy.
@@ -56,7 +55,6 @@ impl<'a> Inbound<'a> {
     }
 }
 
-/// The rules for the requests of one kind.
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
     pub(super) home: Home,

@@ -53,7 +53,6 @@ impl Core {
         }
     }
 
-    /// Sends a request to the core that has its key.
     #[inline(always)]
     pub(super) fn mail_to_core(
         &mut self,

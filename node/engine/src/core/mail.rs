@@ -21,11 +21,9 @@ use crate::values::{Answers, Span, Values};
 /// All that a core has for another one at the end of a turn.
 #[derive(Debug, Default)]
 pub struct Parcel {
-    /// The sending core.
     pub(super) from: u8,
     /// Mail of all kinds, in its order.
     pub(super) mail: Vec<Mail>,
-    /// The values in `mail`.
     pub(super) values: Values,
     /// GETs of the sending core's own servers, which come after the mail. They need less room here
     /// than as a `Mail::Request`: with many cores, most GETs travel this way.
@@ -47,14 +45,12 @@ impl Parcel {
         self.mail.len() + self.reads.len() + self.answers.lengths()[0]
     }
 
-    /// Whether there is nothing in it.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Mail from one core to another.
 #[derive(Debug)]
 pub(super) enum Mail {
     /// A frame that arrived on a link of the sending core but concerns the receiving one.
@@ -68,11 +64,7 @@ pub(super) enum Mail {
         body: Vec<u8>,
     },
     /// Frames for a link that the receiving core holds.
-    Reply {
-        /// The link on the receiving core.
-        link: u64,
-        frames: Vec<u8>,
-    },
+    Reply { link: u64, frames: Vec<u8> },
     /// A request on a key of the receiving core.
     Request {
         /// Where the answer goes, and until when.
@@ -109,7 +101,6 @@ pub(super) enum Mail {
     View(SharedView),
     /// Close a link that the receiving core holds: its peer broke the rules.
     Close {
-        /// The link on the receiving core.
         link: u64,
         /// Why, for the log and the peer.
         reason: String,

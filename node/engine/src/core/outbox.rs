@@ -56,7 +56,6 @@ struct UsualLengths {
 }
 
 impl Outbox {
-    /// An empty outbox of core `core`.
     pub(crate) fn new(core: u8) -> Self {
         Self {
             core,
@@ -184,12 +183,10 @@ impl Outbox {
         }
     }
 
-    /// Sends mail to another core.
     pub(crate) fn mail(&mut self, to: u8, mail: Mail) {
         self.parcel(to).mail.push(mail);
     }
 
-    /// Sends a request to the core that has its key.
     pub(crate) fn mail_request(&mut self, to: u8, terms: Terms, request: Request<&[u8]>) {
         let parcel = self.parcel_for_mail(to);
         let request = request.map_all(|value| parcel.values.add(value));
@@ -223,7 +220,6 @@ impl Outbox {
         self.popped + self.queue.len() - 1
     }
 
-    /// Whether there is no output.
     pub(crate) fn is_empty(&self) -> bool {
         self.batches.is_empty()
             && self.queue.is_empty()
@@ -231,7 +227,6 @@ impl Outbox {
             && self.direct.is_empty()
     }
 
-    /// Counts a message about a slot.
     pub(crate) const fn note_slot(&mut self) {
         self.slot_messages += 1;
     }

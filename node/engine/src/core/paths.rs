@@ -179,7 +179,6 @@ impl Core {
         is_shut_out
     }
 
-    /// Lets the detector judge, if that is due.
     pub(super) fn judge_peers(&mut self) {
         if self.peers.is_due(self.now.mono) {
             let mut awaited = self.gateway.awaited();

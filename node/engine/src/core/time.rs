@@ -28,7 +28,6 @@ impl Core {
         &self.clock
     }
 
-    /// Passes an input to the clock, and passes on its outputs.
     pub(super) fn steer_clock(&mut self, input: impl FnOnce(&mut RingClock, Duration)) {
         let (state, correction_ms, mono) = (
             self.clock.state(),

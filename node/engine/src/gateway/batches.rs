@@ -64,12 +64,10 @@ impl Batches {
         }
     }
 
-    /// The number of members.
     pub(super) const fn len(&self) -> usize {
         self.members
     }
 
-    /// The length of all batches that are kept.
     pub(super) const fn held_bytes(&self) -> usize {
         self.held_bytes
     }
@@ -223,7 +221,6 @@ impl Batches {
         Some((batch, (*batch.requests.get(usize::from(id.instance()))?)?))
     }
 
-    /// Removes a member that [`Batches::member`] has found.
     #[inline]
     pub(super) fn remove(&mut self, id: RequestId) {
         let batch = &mut self.batches[id.sequence().wrapping_sub(self.first) as usize];

@@ -39,7 +39,6 @@ impl Fences {
         }
     }
 
-    /// A client's request on a slot is mailed to another core.
     #[inline]
     pub(crate) fn note_mailed(&mut self, slot: Slot) {
         self.mailed.set(slot, true);
@@ -80,7 +79,6 @@ impl Gateway {
         !self.operations.iter().any(is_before)
     }
 
-    /// A fence of this core has returned.
     pub(crate) fn handle_fence(&mut self, Fence { slot, number }: Fence) {
         let fences = &mut self.fences;
         if fences.open.get(&slot) == Some(&number) {

@@ -21,14 +21,11 @@ use crate::request::{Asker, Terms};
 /// The request of an operation, owned for as long as the operation lasts.
 #[derive(Debug)]
 pub(super) enum Task {
-    /// Read or write a key.
     Request(Request<Vec<u8>>),
-    /// Find an owner.
     Lookup(LookupMode),
 }
 
 impl Task {
-    /// The id of a write.
     pub(super) const fn write_id(&self) -> Option<WriteId> {
         match self {
             Self::Request(request) => request.write_id(),
@@ -74,7 +71,6 @@ impl Stage {
     };
 }
 
-/// One operation.
 #[derive(Debug)]
 pub(super) struct Operation {
     pub(super) terms: Terms,
@@ -114,7 +110,6 @@ pub(super) struct Operation {
 }
 
 impl Operation {
-    /// A new operation.
     #[inline(always)]
     pub(super) fn new(terms: Terms, task: Task, position: Id, relay_at: Duration) -> Self {
         Self {
@@ -145,7 +140,6 @@ impl Operation {
         self.line.and(self.task.request()?.slot)
     }
 
-    /// The request that a peer gets.
     pub(super) fn message(&self) -> Message<'_> {
         match &self.task {
             Task::Request(request) => Message::Request(request.borrowed()),
@@ -296,7 +290,6 @@ impl Operation {
         is_sent && self.is_write() && !planted::is(Bug::TimeoutIsFailure)
     }
 
-    /// Bytes of the value that the operation holds.
     pub(super) fn held_bytes(&self) -> usize {
         match &self.task {
             Task::Request(request) => request.borrowed().held_bytes(),
@@ -361,7 +354,6 @@ pub(super) fn limited(id: WriteId, left: Duration, ahead_ms: u64, now: Now) -> W
     id.valid_until(now.wall_ms.saturating_add(ahead_ms).saturating_add(left_ms))
 }
 
-/// The operations of a core.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
     core: u8,
@@ -391,7 +383,6 @@ impl Operations {
         }
     }
 
-    /// The number of operations in progress.
     pub(super) fn len(&self) -> usize {
         self.slots.len() - self.free.len()
     }
@@ -401,7 +392,6 @@ impl Operations {
         self.slots.len()
     }
 
-    /// Bytes of values that operations hold until they end.
     pub(super) const fn held_bytes(&self) -> usize {
         self.held_bytes
     }
@@ -424,7 +414,6 @@ impl Operations {
         number
     }
 
-    /// The present number of the operation with this index.
     pub(super) fn number_of(&self, index: u16) -> RequestId {
         self.number(index, self.slots[usize::from(index)].generation)
     }
@@ -525,7 +514,6 @@ impl Operations {
         self.slots.iter().filter_map(|slot| slot.operation.as_ref())
     }
 
-    /// When the first operation is due.
     pub(super) fn next_due(&self) -> Option<Duration> {
         self.iter().map(Operation::due).min()
     }

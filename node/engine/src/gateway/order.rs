@@ -86,7 +86,6 @@ impl Order {
         }))
     }
 
-    /// Whether a line has operations.
     #[inline]
     pub(super) fn holds(&self, line: Line) -> bool {
         !self.lines.is_empty() && self.queue(line).is_some()

@@ -9,7 +9,6 @@ use proto::peer::NodeName;
 use super::fences::Fence;
 use crate::request::Asker;
 
-/// An effect of the gateway.
 #[derive(Debug)]
 pub(crate) enum GatewayOutput {
     /// Look up a position's owner, and pass the result to [`super::Gateway::handle_found`].

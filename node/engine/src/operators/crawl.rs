@@ -30,7 +30,6 @@ pub(super) struct Crawl {
     deadline: Duration,
 }
 
-/// A question to a member.
 #[derive(Clone, Debug)]
 struct Question {
     member: Peer,
@@ -92,7 +91,6 @@ impl Crawl {
         Some((request, member, message))
     }
 
-    /// A member has answered.
     pub(super) fn handle_answer(
         &mut self,
         request: RequestId,
@@ -122,7 +120,6 @@ impl Crawl {
         }
     }
 
-    /// Gives up on the members of a node that cannot be reached.
     pub(super) fn handle_unreachable(&mut self, name: &NodeName) {
         self.end_where(|question| question.member.name() == name);
     }
@@ -137,7 +134,6 @@ impl Crawl {
         self.end_where(|question| question.until <= now.mono);
     }
 
-    /// When to call `handle_timeout` next.
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
         let silent = self.asked.values().map(|question| question.until).min();
         silent.map(|until| until.min(self.deadline))
@@ -220,14 +216,11 @@ fn bare(phase: &str, member: &Peer) -> RingMember {
     }
 }
 
-/// Members asked at the same time.
 const QUESTIONS_MAX: usize = 32;
-/// Most members that a crawl lists.
 const MEMBERS_MAX: usize = 100_000;
 /// How long a crawl may take. The limit is needed because a node could name members without end
 /// that do not exist.
 const CRAWL_DEADLINE: Duration = Duration::from_secs(8);
-/// How long a member may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

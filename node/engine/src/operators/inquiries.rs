@@ -33,7 +33,6 @@ impl Inquiries {
         }
     }
 
-    /// Notes a question, and returns the id for its message.
     pub(crate) fn begin(&mut self, ticket: Ticket, inquiry: &Inquiry, now: Duration) -> RequestId {
         let id = self.ids.issue();
         let id = RequestId::of(id.core(), id.tag(), inquiry.core.into(), id.sequence());
@@ -42,12 +41,10 @@ impl Inquiries {
         id
     }
 
-    /// Ends a question that has got its answer.
     pub(crate) fn end(&mut self, id: RequestId, host: NodeName) -> Option<Ticket> {
         self.open.remove(&(id, host)).map(|(ticket, _)| ticket)
     }
 
-    /// Ends the next question whose deadline has passed.
     pub(crate) fn poll_overdue(&mut self, now: Duration) -> Option<Ticket> {
         let ((id, host), _) = self.open.iter().find(|(_, (_, until))| *until <= now)?;
         self.end(*id, host.clone())

@@ -7,10 +7,8 @@ use proto::peer::Peer;
 
 use super::member::{HostStatus, RingMember};
 
-/// The summaries of the hosts of a ring.
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
-    /// Whether an operator has asked for them.
     pub(super) are_wanted: bool,
     /// The cores that have to be asked, each with a member of its host.
     waiting: Vec<(Peer, u8)>,
@@ -19,7 +17,6 @@ pub(super) struct Summaries {
 }
 
 impl Summaries {
-    /// Notes the host of a member that has answered.
     pub(super) fn note_host(&mut self, member: &Peer) {
         self.found
             .entry(member.name().to_string())
@@ -46,12 +43,10 @@ impl Summaries {
         }
     }
 
-    /// Gives up the cores that have not been asked yet.
     pub(super) fn give_up(&mut self) {
         self.waiting.clear();
     }
 
-    /// Whether no core has to be asked.
     pub(super) fn is_done(&self) -> bool {
         !self.are_wanted || self.waiting.is_empty()
     }

@@ -9,7 +9,6 @@ use storage::wal::disk::{DiskJob, DiskOp, JobId};
 pub(super) struct CommitTimes(Vec<(JobId, Duration)>);
 
 impl CommitTimes {
-    /// Notes the start of a job, if the job writes a batch.
     pub(super) fn start(&mut self, job: &DiskJob, now: Duration) {
         if matches!(job.op, DiskOp::Write { .. }) {
             self.0.push((job.id, now));

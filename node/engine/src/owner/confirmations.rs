@@ -61,7 +61,6 @@ impl Confirmations {
         self.held_bytes
     }
 
-    /// The terms of the answers that wait.
     pub(super) fn terms(&self) -> impl Iterator<Item = &Terms> {
         self.entries
             .iter()

@@ -123,7 +123,6 @@ impl Owner {
         self.steer_copies(|it, shard| it.handle_response(from, slot, round, response, shard, now));
     }
 
-    /// Stores the records of a frame of a stream.
     pub(crate) fn handle_append(
         &mut self,
         from: &NodeName,
@@ -321,7 +320,6 @@ impl Owner {
 }
 
 impl Owner {
-    /// Lets the copies follow the present view.
     pub(super) fn follow_view(&mut self, now: Now) {
         self.settling.end(
             self.view.own.len() > 1 && !self.view.hops.is_empty(),

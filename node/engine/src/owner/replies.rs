@@ -29,7 +29,6 @@ pub(super) struct Replies {
     held_bytes: usize,
 }
 
-/// A request that waits.
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) until: Until,
@@ -76,7 +75,6 @@ impl Replies {
         self.len
     }
 
-    /// Bytes of values that the requests hold.
     pub(super) const fn held_bytes(&self) -> usize {
         self.held_bytes
     }
@@ -170,12 +168,10 @@ impl Replies {
         &self.queue[place]
     }
 
-    /// Removes all requests that wait for `from` or a higher lsn.
     pub(super) fn take_dropped(&mut self, from: Lsn) -> Vec<Waiter> {
         self.extract(|it| it.until.lsn() >= from)
     }
 
-    /// Removes all requests whose deadline is not after `by`.
     pub(super) fn take_overdue(&mut self, by: Duration) -> Vec<Waiter> {
         self.extract(|it| it.terms.deadline <= by)
     }

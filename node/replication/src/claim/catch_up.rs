@@ -201,7 +201,6 @@ impl Learners {
         self.0.iter().map(|it| it.until).min()
     }
 
-    /// Forgets the learners that have not asked again.
     pub(crate) fn expire(&mut self, now: Duration) {
         self.0.retain(|it| it.until > now);
     }
@@ -248,5 +247,4 @@ impl Learner {
     }
 }
 
-/// The time between two requests of a host that waits.
 const REPEAT_PAUSE: Duration = Duration::from_secs(2);

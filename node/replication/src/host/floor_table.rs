@@ -21,7 +21,6 @@ pub(crate) struct Floors {
 }
 
 impl Floors {
-    /// Logs the floors that have risen.
     pub(crate) fn log(&mut self, slots: Vec<Slot>, live: SlotSet, copies: &mut impl Copies) {
         let mut unlogged = Vec::new();
         for slot in slots {

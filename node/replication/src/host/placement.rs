@@ -68,7 +68,6 @@ impl Hash for Found {
 }
 
 impl Placement {
-    /// The place of the host `name`, which is in no ring.
     pub(crate) fn new(params: &RingParams, name: &NodeName, copies: usize) -> Self {
         Self {
             name: name.clone(),
@@ -125,12 +124,10 @@ impl Placement {
         &self.view
     }
 
-    /// Whether this host is a member of the ring.
     pub(crate) fn is_member(&self) -> bool {
         self.view.is_serving()
     }
 
-    /// Whether the ring names this host for a slot.
     pub(crate) fn is_named(&self, slot: Slot) -> bool {
         self.view.owner_of(&slot.position()).is_some()
     }
@@ -317,7 +314,6 @@ impl Placement {
         self.lost.iter().map(|(peer, _)| peer)
     }
 
-    /// When the next kept place is given up.
     pub(crate) fn next_given_up(&self) -> Option<Duration> {
         self.lost.iter().map(|(_, until)| *until).min()
     }

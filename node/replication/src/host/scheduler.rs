@@ -130,7 +130,6 @@ impl Scheduler {
         self.leaves_clients = now < self.busy_until;
     }
 
-    /// The core has had requests of clients.
     pub(crate) fn note_clients(&mut self, now: Duration) {
         self.busy_until = now + BUSY_TIME;
     }
@@ -143,7 +142,6 @@ impl Scheduler {
         }
     }
 
-    /// Lets the sweep visit these slots.
     pub(crate) fn sweep(&mut self, slots: impl Iterator<Item = Slot>, now: Duration) {
         slots.for_each(|slot| self.unswept.set(slot, true));
         self.sweep_at.get_or_insert(now);
@@ -222,7 +220,6 @@ impl Scheduler {
         }
     }
 
-    /// The hosts that owe answers.
     pub(crate) fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
         let owing = self.accounts.iter().filter(|(_, it)| it.open > 0);
         owing.map(|(host, _)| host)

@@ -116,7 +116,6 @@ pub(crate) fn take_head_start(copies: &mut dyn Copies, now: Now) {
 /// The head start covers clocks that differ by less than this.
 const HEAD_START_MS: u64 = 500;
 
-/// The most entries in a page of a list.
 const PAGE_ENTRIES_MAX: usize = 2_048;
 
 /// The most bytes of records in a message, unless a single one is longer.

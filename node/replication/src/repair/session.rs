@@ -101,7 +101,6 @@ pub(crate) enum Way {
 #[derive(Clone, Copy)]
 pub(crate) struct Sending {
     pub(crate) mandate: Option<Mandate>,
-    /// The position of the slot.
     pub(crate) position: u64,
     /// Whether clients may wait for the session, so that the rate limit does not apply.
     pub(crate) is_urgent: bool,
@@ -370,5 +369,4 @@ impl SyncSession {
     }
 }
 
-/// The most keys in one request for records.
 const FETCH_KEYS_MAX: usize = 1_024;

@@ -60,7 +60,6 @@ pub(crate) struct Tally {
 }
 
 impl Slots {
-    /// These slots, for which this host does nothing yet.
     pub(crate) fn new(slots: Vec<Slot>) -> Self {
         let none = || Tally {
             slots: slots
@@ -189,7 +188,6 @@ impl Slots {
         due
     }
 
-    /// When a slot may have something to do next.
     pub(crate) fn next_due(&self, timeout: Duration) -> Option<Duration> {
         let next = self
             .write_timeouts(timeout)

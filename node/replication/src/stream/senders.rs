@@ -52,7 +52,6 @@ struct Sender {
     usual_frame_bytes: usize,
 }
 
-/// A write that a host has not acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Sent {
     pub(crate) number: u64,

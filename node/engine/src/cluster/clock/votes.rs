@@ -51,7 +51,6 @@ impl Votes {
         }
     }
 
-    /// Drops the peers that are not in the ring.
     pub(super) fn drop_outsiders(&mut self) {
         self.peers.retain(|peer, _| self.members.contains(peer));
     }

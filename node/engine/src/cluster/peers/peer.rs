@@ -70,7 +70,6 @@ pub(super) enum Absence {
     Silent,
 }
 
-/// A tunnel of this core.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Via {
     pub(crate) witness: NodeName,

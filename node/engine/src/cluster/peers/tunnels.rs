@@ -10,7 +10,6 @@ use proto::peer::NodeName;
 #[derive(Debug, Default)]
 pub(crate) struct Tunnels {
     carried: BTreeMap<u32, Carried>,
-    /// The tunnels that end here.
     ends: BTreeMap<u32, ReplyTo>,
     opened: u32,
 }
