@@ -61,6 +61,7 @@ use self::outbox::Outbox;
 use super::counters::Counters;
 use super::gateway::Gateway;
 pub use super::gateway::OPERATIONS_MAX;
+use super::operators::crawl::Crawl;
 use super::operators::inquiries::Inquiries;
 use super::operators::{AdminAnswer, AdminRequest, Operators};
 use super::owner::{LocalRead, Located, Owner, OwnerConfig, Prepared, Serving};
@@ -386,7 +387,9 @@ impl Core {
         if let Some(roster) = &mut self.roster {
             roster.handle_timeout(now);
         }
-        self.operators.handle_timeout(now);
+        if let Some(crawl) = &mut self.operators.crawl {
+            crawl.handle_timeout(now);
+        }
         self.scans.handle_timeout(now);
         self.pager.handle_timeout(now);
         self.router.handle_timeout(now);
@@ -408,7 +411,7 @@ impl Core {
             ring.and_then(|ring| ring.timeout(Ring::poll_timeout)),
             self.roster().and_then(Roster::poll_timeout),
             self.peers.poll_timeout(),
-            self.operators.poll_timeout(),
+            self.operators.crawl.as_ref().and_then(Crawl::poll_timeout),
             self.inquiries.poll_timeout(),
             self.clock.poll_timeout(),
             self.hold.poll_timeout(),
@@ -482,7 +485,7 @@ impl Core {
     /// Whether the log has the effect of [`Builder::is_distrusted`], or the ring has no ranks.
     #[must_use]
     pub fn has_distrusted(&self) -> bool {
-        self.owner.has_distrusted()
+        self.owner.marking.has_distrusted(self.shard())
     }
 
     /// Makes the slots that are in doubt now known, with the records of the hosts in reach. Returns

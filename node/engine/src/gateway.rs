@@ -5,7 +5,7 @@
 //! Requests travel in batches, and keep the order of their connection: see [`pipeline`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
-//! After any call that takes `&mut self`, call [`Gateway::poll_output`] and [`Gateway::poll_batch`]
+//! After any call that takes `&mut self`, call [`Gateway::poll_output`] and `Batches::poll_unsent`
 //! until they return `None`, then [`Gateway::poll_timeout`].
 
 mod batches;
@@ -62,7 +62,7 @@ pub(super) struct Gateway {
     operations_max: usize,
     bytes_max: usize,
     operations: Operations,
-    batches: Batches,
+    pub(super) batches: Batches,
     /// Whether requests keep their names in this ring, so that they can be encoded when they arrive.
     may_batch: bool,
     has_tunnels: bool,
@@ -159,14 +159,6 @@ impl Gateway {
                 self.begin(number, router, now);
             }
         }
-    }
-
-    pub(super) fn handle_features(&mut self, host: &NodeName, features: u64) {
-        self.batches.set_features(host, features);
-    }
-
-    pub(super) fn takes_batches(&self, host: &NodeName) -> bool {
-        self.batches.are_taken_by(host)
     }
 
     pub(super) const fn handle_capabilities(&mut self, capabilities: Capabilities) {
@@ -406,9 +398,8 @@ impl Gateway {
         due.into_iter().for_each(|due| self.sweep.expect(due));
     }
 
-    /// When [`Gateway::handle_timeout`] is due, in monotonic time.
     pub(super) const fn poll_timeout(&self) -> Option<Duration> {
-        self.sweep.next()
+        self.sweep.next
     }
 
     /// The next effect. The batches leave after all of these.
@@ -429,11 +420,6 @@ impl Gateway {
         }
     }
 
-    /// The next batch for a peer. Pass the answers to [`Gateway::handle_answer`].
-    pub(super) fn poll_batch(&mut self) -> Option<(&NodeName, &[u8])> {
-        self.batches.poll_unsent()
-    }
-
     /// The request of the `Ask` that was just polled.
     pub(super) fn message(&mut self, number: RequestId) -> Message<'_> {
         self.operations.at(number.instance()).message()
@@ -447,19 +433,19 @@ impl Gateway {
     /// The same for so many requests.
     #[inline]
     pub(super) fn has_room_for(&self, requests: usize, bytes: usize) -> bool {
-        let held_bytes = self.operations.held_bytes() + self.batches.held_bytes();
+        let held_bytes = self.operations.held_bytes + self.batches.held_bytes;
         self.len() + requests <= self.operations_max && held_bytes + bytes <= self.bytes_max
     }
 
     fn len(&self) -> usize {
-        self.operations.len() + self.batches.len()
+        self.operations.len() + self.batches.members
     }
 
     /// The number of operations in progress: those of this node's clients, and all.
     pub(super) fn operations_len(&self) -> (usize, usize) {
         let is_client = |operation: &Operation| operation.terms.asker.is_client();
         let clients = self.operations.select(is_client).len();
-        (clients + self.batches.len(), self.len())
+        (clients + self.batches.members, self.len())
     }
 }
 

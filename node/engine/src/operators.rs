@@ -1,7 +1,7 @@
 //! Requests of operators: show this node's members, show the whole ring, or leave it. Core 0 serves
 //! them, because it holds the ring.
 
-mod crawl;
+pub(crate) mod crawl;
 pub mod inquiries;
 pub mod member;
 mod summaries;
@@ -56,7 +56,7 @@ pub enum AdminAnswer {
 }
 
 pub(super) struct Operators {
-    crawl: Option<Crawl>,
+    pub(super) crawl: Option<Crawl>,
     pub(crate) traces: Traces,
     crawl_ids: RequestIds,
     /// The requests that wait for the members of the ring, those that also wait for the state of
@@ -127,35 +127,6 @@ impl Operators {
         }
     }
 
-    pub(super) fn handle_answer(
-        &mut self,
-        request: RequestId,
-        from: &NodeName,
-        message: Message<'_>,
-    ) {
-        if let Some(crawl) = &mut self.crawl {
-            crawl.handle_answer(request, from, message);
-        }
-    }
-
-    pub(super) fn handle_unreachable(&mut self, name: &NodeName) {
-        if let Some(crawl) = &mut self.crawl {
-            crawl.handle_unreachable(name);
-        }
-    }
-
-    /// Call this at the time given by [`Operators::poll_timeout`].
-    pub(super) fn handle_timeout(&mut self, now: Now) {
-        if let Some(crawl) = &mut self.crawl {
-            crawl.handle_timeout(now);
-        }
-    }
-
-    /// When [`Operators::handle_timeout`] is due, in monotonic time.
-    pub(super) fn poll_timeout(&self) -> Option<Duration> {
-        self.crawl.as_ref().and_then(Crawl::poll_timeout)
-    }
-
     pub(super) fn poll_output(&mut self, ring: Option<&Ring>, now: Now) -> Option<OperatorsOutput> {
         if let Some((request, member, message)) =
             self.crawl.as_mut().and_then(|it| it.poll_question(now))
@@ -206,21 +177,14 @@ fn ring_status(ring: Option<&Ring>, router: &Router) -> RingStatus {
 fn own_members(ring: Option<&Ring>) -> Vec<(RingMember, Neighbours)> {
     let cluster_port = ring.map_or(0, Ring::cluster_port);
     let shown = |pointers: MemberSnapshot| {
-        let MemberSnapshot {
-            me,
-            phase,
-            predecessor,
-            successors,
-            fingers,
-        } = pointers;
         let neighbours = Neighbours {
-            member: me,
-            predecessor,
-            successors,
+            member: pointers.me,
+            predecessor: pointers.predecessor,
+            successors: pointers.successors,
             cluster_port,
         };
-        let mut member = named(phase.as_str(), &neighbours);
-        member.fingers = fingers.iter().map(MemberName::from).collect();
+        let mut member = named(pointers.phase.as_str(), &neighbours);
+        member.fingers = pointers.fingers.iter().map(MemberName::from).collect();
         (member, neighbours)
     };
     ring.map_or(Vec::new(), |ring| ring.snapshots().map(shown).collect())

@@ -123,7 +123,7 @@ pub struct Owner {
     /// The state of the log that the copies know: the last lsn and the last standing on the disk,
     /// and whether it is stuck and full.
     committed: (Lsn, u64, [bool; 2]),
-    marking: Marking,
+    pub(crate) marking: Marking,
     /// Records that were set aside, until the shell saves them.
     set_aside: Vec<Copied>,
     /// Hosts that forward their requests to this one, although its view does not name them.
@@ -140,7 +140,7 @@ pub struct Owner {
     pub(crate) programs: Programs,
     pub(crate) broker: Broker,
     absences: Absences,
-    evictor: Evictor,
+    pub(crate) evictor: Evictor,
     /// Whether the ring can log floors.
     may_evict: bool,
     /// Whether the ring takes deltas and the other records of format 5.
@@ -557,7 +557,7 @@ impl Owner {
 
         let due = [
             self.shard.poll_timeout(),
-            self.sweep.next(),
+            self.sweep.next,
             copies,
             self.settling.due().or(self.settling.merged_at),
             self.marking.poll_timeout(),
@@ -580,8 +580,8 @@ impl Owner {
     /// Whether another request that holds `bytes` of a value may wait for the disk.
     #[must_use]
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.replies.len() + self.confirmations.len() < self.config.waits_max
-            && self.replies.held_bytes() + self.confirmations.held_bytes() + bytes
+        self.replies.len + self.confirmations.len < self.config.waits_max
+            && self.replies.held_bytes + self.confirmations.held_bytes + bytes
                 <= self.config.waits_bytes_max
     }
 
@@ -590,7 +590,7 @@ impl Owner {
     pub fn waits_len(&self) -> (usize, usize) {
         let terms = self.replies.terms().chain(self.confirmations.terms());
         let clients = terms.filter(|it| it.asker.is_client()).count();
-        (clients, self.replies.len() + self.confirmations.len())
+        (clients, self.replies.len + self.confirmations.len)
     }
 }
 

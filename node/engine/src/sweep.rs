@@ -6,7 +6,7 @@ use std::time::Duration;
 /// The time of the next sweep.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
-    next: Option<Duration>,
+    pub(super) next: Option<Duration>,
     /// The next sweep comes no earlier.
     rests_until: Duration,
 }
@@ -32,10 +32,6 @@ impl Sweep {
         let operations = u32::try_from(operations).unwrap_or(u32::MAX);
         self.rests_until = now + (REST_PER_OPERATION * operations).min(SWEEP_INTERVAL);
         true
-    }
-
-    pub(super) const fn next(&self) -> Option<Duration> {
-        self.next
     }
 }
 

@@ -273,7 +273,7 @@ impl Leadership {
                 let mut hosts = cx.host.placement.hosts_after(cx.slot);
                 doubt.accepts_loss
                     || cx.is_due(doubt.ends_at(cx.host))
-                    || hosts.any(|it| !evidence.was_asked(it))
+                    || hosts.any(|it| !evidence.asked.contains(it))
             })
     }
 
@@ -439,7 +439,7 @@ impl Leadership {
                 hosts.extend(
                     others
                         .into_iter()
-                        .filter(|it| !evidence.was_asked(it))
+                        .filter(|it| !evidence.asked.contains(it))
                         .cloned(),
                 );
             }
@@ -592,11 +592,11 @@ fn skip_stale(
         if !cx.set_aside() {
             return false;
         }
-        evidence.skip(cx.host.name());
+        evidence.skipped.insert(cx.host.name().clone());
     }
     for host in unwanted {
         if repair.abort(&host).is_some() {
-            evidence.skip(&host);
+            evidence.skipped.insert(host);
         }
     }
     true

@@ -260,7 +260,7 @@ impl Replica {
             let has_missed = |it: &SlotState| {
                 it.leadership
                     .doubtful()
-                    .is_some_and(|it| !it.was_asked(from))
+                    .is_some_and(|it| !it.asked.contains(from))
             };
             self.step_all(has_missed, copies, now, |state, cx| {
                 state.leadership.add_witness(from);
@@ -640,7 +640,7 @@ impl Replica {
                 copies,
             };
             input(state, &mut cx);
-            state.stream.set_route(None);
+            state.stream.route.0 = None;
             *self.slots.admitted(slot).expect("the core has the slot") = None;
             let state = self.slots.get_mut(slot);
             // A slot without a majority must answer no further request.

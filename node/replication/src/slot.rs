@@ -206,7 +206,7 @@ impl SlotState {
 
     /// Lets each machine take its next step.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
-        self.stream.set_route(None);
+        self.stream.route.0 = None;
         self.learners.expire(cx.now.mono);
         self.repair_at.take_if(|at| *at <= cx.now.mono);
         self.follower.flush(cx);

@@ -38,9 +38,9 @@ pub(crate) struct Stream {
     /// The writes without an answer, in the order of their numbers and lsns.
     unanswered: VecDeque<Write>,
     reads: Reads,
-    route: Unhashed<Option<Arc<Route>>>,
+    pub(crate) route: Unhashed<Option<Arc<Route>>>,
     /// Whether the slot is in `Outbox::unsynced`.
-    is_unsynced: Unhashed<bool>,
+    pub(crate) is_unsynced: Unhashed<bool>,
     /// The writes up to this number were sent before this host last stopped serving.
     pub(crate) closed_at: Unhashed<u64>,
     /// No further write is taken, and those in progress have until then.
@@ -119,10 +119,6 @@ impl Stream {
     #[inline]
     pub(crate) fn route(&self) -> Option<&Route> {
         self.route.0.as_deref()
-    }
-
-    pub(crate) fn set_route(&mut self, route: Option<Arc<Route>>) {
-        self.route.0 = route;
     }
 
     pub(crate) fn send(
@@ -229,11 +225,6 @@ impl Stream {
         {
             outbox.spare_queues.0.push(queue);
         }
-    }
-
-    /// The slot was taken out of `Outbox::unsynced`.
-    pub(crate) const fn note_commit(&mut self) {
-        self.is_unsynced.0 = false;
     }
 
     /// This host stops serving when the writes in progress are answered. There is a rival, so they

@@ -130,7 +130,7 @@ impl Core {
             return;
         }
         // The peer may have started again with an older program, which would not keep the order.
-        let is_taken = self.gateway.takes_batches(peer);
+        let is_taken = self.gateway.batches.are_taken_by(peer);
         let start = is_taken.then(|| batch::begin(out, frame.header.request));
         for part in batch::frames(frame.body).map_while(Result::ok) {
             if !self.is_wanted(&part.header, peer) {

@@ -88,9 +88,7 @@ impl Builder {
         core.owner.set_eviction(self.eviction);
         core.owner.programs.stopwatch = self.stopwatch;
         core.owner.reads_locally = self.has_local_reads;
-        if self.is_distrusted {
-            core.owner.distrust_copies();
-        }
+        core.owner.marking.distrusts = self.is_distrusted;
         if let Some(ring) = &mut core.ring {
             match self.founding_rule {
                 Some(rule) if stored.names == Level::Joining => drop(ring.set_founding_rule(rule)),

@@ -50,7 +50,7 @@ impl Core {
             self.send_about_copies(output);
         }
 
-        while let Some((to, slot, evict)) = self.owner.poll_demand() {
+        while let Some((to, slot, evict)) = self.owner.evictor.demands.pop() {
             self.outbox.send(
                 &to,
                 RequestId::of(self.config.core, TAG_COPIES, slot.number(), 0),
@@ -392,7 +392,7 @@ impl Core {
                 }
             }
         }
-        while let Some((to, frame)) = self.gateway.poll_batch() {
+        while let Some((to, frame)) = self.gateway.batches.poll_unsent() {
             has_moved = true;
             self.outbox.send_short(to, frame);
         }

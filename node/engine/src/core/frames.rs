@@ -11,7 +11,7 @@ use proto::codec::{self, DecodeError, kind};
 use proto::frame::{Frame, Header, RELAYED};
 use proto::message::health::{ClockState, Doubt};
 use proto::message::level::LevelReport;
-use proto::message::stream::{Ack, streams_of};
+use proto::message::stream::Ack;
 use proto::message::{
     Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
 };
@@ -79,13 +79,7 @@ impl Core {
     ) -> Result<(), TooOld> {
         self.steer_formats(|it| it.handle_hello(name, features, is_dialled))?;
         if is_dialled {
-            self.gateway.handle_features(name, features);
-            self.owner
-                .replica
-                .handle_streams(name, streams_of(features));
-            if let Some(roster) = &mut self.roster {
-                roster.handle_hello(name, features);
-            }
+            self.take_features(name, features);
         }
         if *name != self.config.name {
             self.peers
@@ -333,7 +327,11 @@ impl Core {
                 }
             }
             TAG_PEERS => {}
-            TAG_CRAWL => self.operators.handle_answer(request, from, message),
+            TAG_CRAWL => {
+                if let Some(crawl) = &mut self.operators.crawl {
+                    crawl.handle_answer(request, from, message);
+                }
+            }
             TAG_LEVEL | TAG_SCAN => match message {
                 Message::Level(report) => self.take_level(from, Format::Names, report),
                 Message::Page(page) => self.scans.handle_page(request, from, page, now),

@@ -266,14 +266,8 @@ impl Core {
                 } else {
                     self.tell_levels(|levels| levels.handle_up(&host));
                 }
-                self.gateway.handle_features(&host, features);
-                self.owner
-                    .replica
-                    .handle_streams(&host, streams_of(features));
+                self.take_features(&host, features);
                 self.owner.handle_up(&host, is_back, now);
-                if let Some(roster) = &mut self.roster {
-                    roster.handle_hello(&host, features);
-                }
                 if let Some(ring) = self.ring.as_mut().filter(|_| is_back) {
                     ring.handle_return(&host, now);
                 }
@@ -293,6 +287,16 @@ impl Core {
         }
     }
 
+    /// A path to a host with these features is up.
+    pub(super) fn take_features(&mut self, host: &NodeName, features: u64) {
+        self.gateway.batches.set_features(host, features);
+        let cores = streams_of(features);
+        self.owner.replica.handle_streams(host, cores);
+        if let Some(roster) = &mut self.roster {
+            roster.handle_hello(host, features);
+        }
+    }
+
     /// Lets the ring merge with that of a host which has gone on without this one. A notice that another
     /// core has passed on has the name of this host.
     fn rejoin(&mut self, host: &NodeName) {
@@ -307,7 +311,9 @@ impl Core {
         for origin in self.tunnels.close(host) {
             self.close_tunnel(Some(origin));
         }
-        self.operators.handle_unreachable(host);
+        if let Some(crawl) = &mut self.operators.crawl {
+            crawl.handle_unreachable(host);
+        }
         self.tell_levels(|levels| levels.handle_unreachable(host));
         if let Some(roster) = &mut self.roster {
             roster.handle_unreachable(host);

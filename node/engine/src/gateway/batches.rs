@@ -21,7 +21,7 @@ use crate::ids::TAG_MEMBER;
 use crate::request::Asker;
 
 #[derive(Default)]
-pub(super) struct Batches {
+pub(crate) struct Batches {
     core: u8,
     /// The hosts that take batches, each with the batch that is being filled for each of its cores.
     open: BTreeMap<NodeName, Vec<Option<u32>>>,
@@ -31,8 +31,8 @@ pub(super) struct Batches {
     unsent: u32,
     /// A bit for the low part of the line of each member. No two members have the same bit.
     marks: Vec<u64>,
-    members: usize,
-    held_bytes: usize,
+    pub(super) members: usize,
+    pub(super) held_bytes: usize,
     /// The buffers of batches that have ended.
     spare: Vec<(Vec<u8>, Vec<Option<Member>>)>,
 }
@@ -64,16 +64,8 @@ impl Batches {
         }
     }
 
-    pub(super) const fn len(&self) -> usize {
-        self.members
-    }
-
-    pub(super) const fn held_bytes(&self) -> usize {
-        self.held_bytes
-    }
-
     /// A path to a host with these features is up. Without any, the host is forgotten.
-    pub(super) fn set_features(&mut self, host: &NodeName, features: u64) {
+    pub(crate) fn set_features(&mut self, host: &NodeName, features: u64) {
         match streams_of(features) {
             cores @ 1.. if features & batch::FEATURE_BATCHES != 0 => {
                 self.open.insert(host.clone(), vec![None; cores.into()])
@@ -90,7 +82,7 @@ impl Batches {
             .for_each(|it| it.fill(None));
     }
 
-    pub(super) fn are_taken_by(&self, host: &NodeName) -> bool {
+    pub(crate) fn are_taken_by(&self, host: &NodeName) -> bool {
         self.open.contains_key(host)
     }
 
@@ -235,7 +227,7 @@ impl Batches {
     }
 
     /// Closes the next batch that has not left, and returns its host and its frame.
-    pub(super) fn poll_unsent(&mut self) -> Option<(&NodeName, &[u8])> {
+    pub(crate) fn poll_unsent(&mut self) -> Option<(&NodeName, &[u8])> {
         let number = self.unsent;
         self.free_ended(number.wrapping_sub(1));
         let batch = self

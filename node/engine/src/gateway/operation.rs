@@ -362,7 +362,7 @@ pub(super) struct Operations {
     free: Vec<u16>,
     /// The generation of a new slot.
     first_generation: u32,
-    held_bytes: usize,
+    pub(super) held_bytes: usize,
     /// The first number of each operation that began as the member of a batch.
     by_former_id: BTreeMap<RequestId, RequestId>,
 }
@@ -390,10 +390,6 @@ impl Operations {
     /// The number of places that a pass over all operations looks at.
     pub(super) const fn capacity(&self) -> usize {
         self.slots.len()
-    }
-
-    pub(super) const fn held_bytes(&self) -> usize {
-        self.held_bytes
     }
 
     /// Adds an operation and returns its number. The caller makes sure that there are never more
@@ -629,7 +625,7 @@ mod tests {
         operations.remove(first);
         assert!(operations.get_mut(first).is_none());
         assert!(operations.get_mut(second).is_some());
-        assert_eq!((operations.len(), operations.held_bytes()), (1, 10));
+        assert_eq!((operations.len(), operations.held_bytes), (1, 10));
     }
 
     /// Found in a ring under load: the answer to a write's first attempt came when the second one

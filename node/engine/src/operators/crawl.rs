@@ -20,7 +20,7 @@ use super::summaries::Summaries;
 /// One crawl. After every input, call `poll_question` until it returns `None`; `is_done` says when
 /// the list is complete.
 #[derive(Debug)]
-pub(super) struct Crawl {
+pub(crate) struct Crawl {
     /// The next crawl continues these, so that it takes no late answer to this one for its own.
     pub(super) ids: RequestIds,
     waiting: BTreeMap<Id, Peer>,
@@ -91,7 +91,7 @@ impl Crawl {
         Some((request, member, message))
     }
 
-    pub(super) fn handle_answer(
+    pub(crate) fn handle_answer(
         &mut self,
         request: RequestId,
         from: &NodeName,
@@ -120,12 +120,12 @@ impl Crawl {
         }
     }
 
-    pub(super) fn handle_unreachable(&mut self, name: &NodeName) {
+    pub(crate) fn handle_unreachable(&mut self, name: &NodeName) {
         self.end_where(|question| question.member.name() == name);
     }
 
     /// Gives up on members that did not answer in time, and on all of them at the deadline.
-    pub(super) fn handle_timeout(&mut self, now: Now) {
+    pub(crate) fn handle_timeout(&mut self, now: Now) {
         if self.deadline <= now.mono {
             self.waiting.clear();
             self.summaries.give_up();
@@ -134,7 +134,7 @@ impl Crawl {
         self.end_where(|question| question.until <= now.mono);
     }
 
-    pub(super) fn poll_timeout(&self) -> Option<Duration> {
+    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         let silent = self.asked.values().map(|question| question.until).min();
         silent.map(|until| until.min(self.deadline))
     }

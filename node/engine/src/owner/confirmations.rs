@@ -19,8 +19,8 @@ pub(super) struct Confirmations {
     free: Vec<u32>,
     /// The tickets that have both their answer and their verdict.
     ready: VecDeque<u32>,
-    len: usize,
-    held_bytes: usize,
+    pub(super) len: usize,
+    pub(super) held_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -53,14 +53,6 @@ pub(super) enum Unwritten {
 }
 
 impl Confirmations {
-    pub(super) const fn len(&self) -> usize {
-        self.len
-    }
-
-    pub(super) const fn held_bytes(&self) -> usize {
-        self.held_bytes
-    }
-
     pub(super) fn terms(&self) -> impl Iterator<Item = &Terms> {
         self.entries
             .iter()

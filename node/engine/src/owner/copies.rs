@@ -11,7 +11,7 @@ use proto::message::ReplyTo;
 use proto::message::copies::Copied;
 use proto::message::level::Level;
 use proto::message::probe::{Confirmed, Probes};
-use proto::message::stream::{Append, Evict, Span};
+use proto::message::stream::{Append, Span};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -170,10 +170,6 @@ impl Owner {
         self.replica.handle_probes(to, probes, &self.shard)
     }
 
-    pub(crate) fn poll_demand(&mut self) -> Option<(NodeName, Slot, Evict)> {
-        self.evictor.demands.pop()
-    }
-
     /// The hosts in the marks that name this one.
     pub(crate) fn marked_hosts(&self) -> Vec<NodeName> {
         let standings = Slot::all()
@@ -201,16 +197,6 @@ impl Owner {
         self.marking
             .handle_ranks(knows_ranks, &mut self.replica, &mut self.shard, now);
         self.update_is_alone();
-    }
-
-    /// The log may lack acknowledged writes: see [`Replica::distrust`]. Call this before any input.
-    pub(crate) const fn distrust_copies(&mut self) {
-        self.marking.distrusts = true;
-    }
-
-    /// Whether the log has all that follows from [`Owner::distrust_copies`].
-    pub(crate) fn has_distrusted(&self) -> bool {
-        self.marking.has_distrusted(&self.shard)
     }
 
     pub(crate) fn poll_set_aside(&mut self) -> Option<Vec<Copied>> {

@@ -23,7 +23,7 @@ use super::recency::Recency;
 use super::txn::Txn;
 
 #[derive(Debug, Default)]
-pub(super) struct Evictor {
+pub(crate) struct Evictor {
     pub(super) policy: Eviction,
     pub(super) recency: Recency,
     /// The positions at which the next samples for demands and for victims begin.
@@ -41,7 +41,7 @@ pub(super) struct Evictor {
     /// The position of the last eviction for each shard of each host, in the log and in the streams.
     rounds: BTreeMap<(NodeName, u8), (Lsn, u64)>,
     /// The demands to send to other hosts. The slot selects the shard that receives one.
-    pub(super) demands: Vec<(NodeName, Slot, Evict)>,
+    pub(crate) demands: Vec<(NodeName, Slot, Evict)>,
 }
 
 impl Evictor {

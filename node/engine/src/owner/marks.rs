@@ -12,13 +12,13 @@ use replication::Replica;
 use storage::shard::Shard;
 
 #[derive(Debug, Default)]
-pub(super) struct Marking {
+pub(crate) struct Marking {
     level: Level,
     /// The level that the replica follows. There is none before the log is read.
     applied: Option<Level>,
     knows_ranks: bool,
     /// Whether the log may lack acknowledged writes, and the ticket of the ranks that say so.
-    pub(super) distrusts: bool,
+    pub(crate) distrusts: bool,
     distrust_ticket: u64,
     /// When to check again whether such a log has caught up in a ring without ranks.
     distrust_check_at: Option<Duration>,
@@ -71,7 +71,7 @@ impl Marking {
         }
     }
 
-    pub(super) fn has_distrusted(&self, shard: &Shard) -> bool {
+    pub(crate) fn has_distrusted(&self, shard: &Shard) -> bool {
         self.applied.is_some()
             && !self.distrusts
             && self.distrust_ticket <= shard.standings_synced()

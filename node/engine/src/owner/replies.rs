@@ -25,8 +25,8 @@ pub(super) struct Replies {
     resume: (Lsn, usize),
     /// Bytes of the values that holes may still have.
     hole_bytes: usize,
-    len: usize,
-    held_bytes: usize,
+    pub(super) len: usize,
+    pub(super) held_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -71,14 +71,6 @@ impl Until {
 }
 
 impl Replies {
-    pub(super) const fn len(&self) -> usize {
-        self.len
-    }
-
-    pub(super) const fn held_bytes(&self) -> usize {
-        self.held_bytes
-    }
-
     #[inline(always)]
     pub(super) fn push(
         &mut self,
@@ -294,7 +286,7 @@ mod tests {
         replies.confirm(Lsn(1), 2);
         assert_eq!(ended(&mut replies, 4), [0, 5, 2]);
         assert_eq!(
-            (replies.len(), replies.held_bytes(), replies.queue.len()),
+            (replies.len, replies.held_bytes, replies.queue.len()),
             (0, 0, 0)
         );
     }
@@ -309,7 +301,7 @@ mod tests {
             replies.terms().map(|it| it.deadline).min(),
             Some(Duration::from_secs(3))
         );
-        assert_eq!((replies.len(), replies.held_bytes()), (2, 3 + 5));
+        assert_eq!((replies.len, replies.held_bytes), (2, 3 + 5));
     }
 
     #[test]

@@ -15,9 +15,9 @@ use crate::rules::ranked::{self, Choice};
 pub(crate) struct Evidence {
     /// The answer of a host is removed if the host is lost before its last page is taken.
     pub(crate) answers: BTreeMap<NodeName, Holding>,
-    asked: BTreeSet<NodeName>,
+    pub(crate) asked: BTreeSet<NodeName>,
     /// Hosts with stale copies whose records the claimant has not taken.
-    skipped: BTreeSet<NodeName>,
+    pub(crate) skipped: BTreeSet<NodeName>,
     /// The newest mark in any answer, also in one that was removed.
     newest: Option<Mark>,
     /// The rank in each answer, if the slot has ranks.
@@ -48,7 +48,7 @@ impl Evidence {
     /// The copy that the claimant `me` has to take, if the slot has ranks.
     pub(crate) fn choice(&self, me: &NodeName) -> Option<Choice<&NodeName>> {
         let me = self.answers.keys().find(|it| *it == me);
-        self.choose(me, |host, _| !self.is_skipped(host))
+        self.choose(me, |host, _| !self.skipped.contains(host))
     }
 
     /// Whether a host's copy does not stem from the founding that the group goes back to.
@@ -83,18 +83,6 @@ impl Evidence {
         self.skipped.remove(host);
     }
 
-    pub(crate) fn skip(&mut self, host: &NodeName) {
-        self.skipped.insert(host.clone());
-    }
-
-    pub(crate) fn is_skipped(&self, host: &NodeName) -> bool {
-        self.skipped.contains(host)
-    }
-
-    pub(crate) fn was_asked(&self, host: &NodeName) -> bool {
-        self.asked.contains(host)
-    }
-
     /// The hosts that were asked and have not answered.
     pub(crate) fn missing(&self) -> impl Iterator<Item = &NodeName> {
         self.asked
@@ -111,7 +99,7 @@ impl Evidence {
             .flat_map(|mark| mark.group.iter());
         let named = self.group().chain(others);
         named
-            .filter(|host| !self.was_asked(host))
+            .filter(|host| !self.asked.contains(host))
             .cloned()
             .collect()
     }
@@ -156,7 +144,7 @@ impl Evidence {
 
     /// The verdict on the copies that the claimant has taken.
     pub(crate) fn verdict(&self, criteria: Criteria) -> Verdict {
-        self.judge(criteria, |host, _| !self.is_skipped(host))
+        self.judge(criteria, |host, _| !self.skipped.contains(host))
     }
 
     /// The hosts with stale copies that the claimant must not take: the slot is known without them,
@@ -165,7 +153,7 @@ impl Evidence {
         let stale = self
             .answers
             .iter()
-            .filter(|(host, it)| it.standing.is_stale && !self.is_skipped(host));
+            .filter(|(host, it)| it.standing.is_stale && !self.skipped.contains(host));
         let unwanted = stale.filter(|(host, holding)| {
             let mut marks = holding.standing.mark.iter();
             let is_related = marks.all(|mark| Some(mark.origin) == self.origin());

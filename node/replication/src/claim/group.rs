@@ -93,7 +93,7 @@ impl Group {
             let standing = &holding.standing;
             let is_named = standing.mark.is_some() && group.mark.names(host);
             if *host != me && (is_named || standing.is_member()) {
-                group.member(host).copy = match evidence.is_skipped(host) {
+                group.member(host).copy = match evidence.skipped.contains(host) {
                     true => CopyState::Unseen,
                     false => CopyState::Merged,
                 };

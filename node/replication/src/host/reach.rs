@@ -17,7 +17,7 @@ pub(crate) struct Reach {
     /// For each such host without a link: the slots that have asked them since the last attempt failed.
     askers: Unhashed<BTreeMap<NodeName, BTreeSet<Slot>>>,
     /// Grows with each change of `away`.
-    epoch: Unhashed<u64>,
+    pub(crate) epoch: Unhashed<u64>,
     /// Hosts that have refused records of a slot. They keep their other slots.
     refusing: BTreeSet<(Slot, NodeName)>,
     /// The last refusal that was retried, and whether any host has refused since.
@@ -97,10 +97,6 @@ impl Reach {
     /// The routes of all slots have to be computed again.
     pub(crate) const fn void_routes(&mut self) {
         self.epoch.0 += 1;
-    }
-
-    pub(crate) const fn epoch(&self) -> u64 {
-        self.epoch.0
     }
 
     pub(crate) fn note_answer(&mut self, host: &NodeName, now: Duration) {

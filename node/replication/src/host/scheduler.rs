@@ -25,7 +25,7 @@ pub(crate) struct Scheduler {
     paced: VecDeque<Slot>,
     paced_until: Duration,
     /// The slots that the sweep has yet to visit, the last one that it has visited, and when it goes on.
-    unswept: SlotSet,
+    pub(crate) unswept: SlotSet,
     swept: Option<Slot>,
     pub(crate) sweep_at: Option<Duration>,
     /// The number of slots in a portion of the sweep.
@@ -111,10 +111,6 @@ impl Scheduler {
 
     pub(crate) fn is_waiting(&self, slot: Slot) -> bool {
         self.unswept.contains(slot) || self.waiting.contains_key(&slot)
-    }
-
-    pub(crate) fn is_unswept(&self, slot: Slot) -> bool {
-        self.unswept.contains(slot)
     }
 
     /// The most slots whose timers one turn handles, and the time until the next such turn.

@@ -182,7 +182,7 @@ impl Replica {
     fn has_hosts(&self, slot: Slot) -> bool {
         // The route is in the processor's cache, and the group is not.
         let route = self.slots.get(slot).and_then(|it| it.stream.route());
-        match route.filter(|it| it.epoch == self.host.reach.epoch()) {
+        match route.filter(|it| it.epoch == self.host.reach.epoch.0) {
             Some(route) => {
                 debug_assert_eq!(route.has_hosts, self.count_hosts(slot));
                 route.has_hosts
@@ -313,7 +313,7 @@ impl Replica {
     pub fn report(&self, copies: &impl Copies) -> CopiesReport {
         let mut report = CopiesReport::default();
         for (slot, state) in self.slots.iter() {
-            if self.slots.in_sync.contains(slot) && !self.host.scheduler.is_unswept(slot) {
+            if self.slots.in_sync.contains(slot) && !self.host.scheduler.unswept.contains(slot) {
                 debug_assert!(state.is_in_sync(&self.places().replicas(slot), copies.committed()));
                 report.served += 1;
                 continue;

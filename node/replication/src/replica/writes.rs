@@ -87,7 +87,7 @@ impl Replica {
         state
             .stream
             .send((slot, record, lsn), &mut self.host.outbox, now);
-        if is_repairing || self.host.scheduler.is_unswept(slot) {
+        if is_repairing || self.host.scheduler.unswept.contains(slot) {
             self.slots.waiting.insert(slot);
         }
         self.answer_writes(slot, copies.committed());
@@ -310,7 +310,7 @@ impl Replica {
         let unsynced = std::mem::take(&mut self.host.outbox.unsynced.0);
         unsynced.iter().for_each(|slot| self.slots.prefetch(*slot));
         for slot in unsynced {
-            self.slots.get_mut(slot).stream.note_commit();
+            self.slots.get_mut(slot).stream.is_unsynced.0 = false;
             self.answer_writes(slot, committed);
         }
     }

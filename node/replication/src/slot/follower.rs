@@ -167,12 +167,8 @@ impl Follower {
     pub(crate) fn unfollow(&mut self) {
         self.void_answers();
         self.is_queued = false;
-        (
-            self.followed,
-            self.checked_until,
-            self.offer_at,
-            self.offers,
-        ) = (None, None, None, 0);
+        (self.followed, self.checked_until) = (None, None);
+        (self.offer_at, self.offers) = (None, 0);
     }
 
     pub(crate) const fn end_check(&mut self) {

@@ -14,7 +14,7 @@ impl SlotState {
         if self
             .stream
             .route()
-            .is_none_or(|it| it.epoch != host.reach.epoch())
+            .is_none_or(|it| it.epoch != host.reach.epoch.0)
         {
             // The sweep may not have reached this slot, and a former replica misses the next write.
             let targets = self.targets(slot, host);
@@ -23,7 +23,7 @@ impl SlotState {
                 group.keep_targets(&targets);
             }
             let route = self.find_route(slot, host);
-            self.stream.set_route(Some(host.outbox.share_route(route)));
+            self.stream.route.0 = Some(host.outbox.share_route(route));
         }
         let route = self.stream.route().expect("it was just set");
         debug_assert_eq!(*route, self.find_route(slot, host));
@@ -68,7 +68,7 @@ impl SlotState {
         let has_majority =
             !needs_majority || group.is_some_and(|it| it.is_majority(&placement.name, is_there));
         Route {
-            epoch: reach.epoch(),
+            epoch: reach.epoch.0,
             vnode: placement.vnode_number(slot),
             mandate: mandate.map(|it| (it.term, it.origin)),
             targets: ids(&targets, &|it| {
