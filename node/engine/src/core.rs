@@ -9,7 +9,6 @@
 mod batches;
 mod builder;
 mod compat;
-mod config;
 mod copies;
 #[doc(hidden)]
 pub mod effect;
@@ -53,7 +52,6 @@ use storage::wal::recovery::FoundFile;
 
 #[doc(hidden)]
 pub use self::builder::{Builder, StoredLevels};
-pub use self::config::{CoreConfig, CoreRenewal};
 use self::effect::Effect;
 pub use self::frames::BrokenRule;
 use self::lazy::Lazy;
@@ -74,6 +72,7 @@ use crate::cluster::formats::{Capabilities, Formats, Support};
 use crate::cluster::peers::Peers;
 use crate::cluster::peers::tunnels::Tunnels;
 use crate::cluster::roster::Roster;
+pub use crate::config::{CoreConfig, CoreRenewal};
 use crate::ids::{TAG_CRAWL, TAG_HEALTH, TAG_RING, TAG_ROUTER, TAG_SCAN};
 
 /// One core of a node. The module's documentation has the drain rule.

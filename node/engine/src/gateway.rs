@@ -50,7 +50,7 @@ use super::counters::Counters;
 use super::request::{Asker, Terms, failure};
 use super::sweep::Sweep;
 use crate::cluster::formats::Capabilities;
-use crate::core::CoreConfig;
+use crate::config::CoreConfig;
 use crate::ids::{TAG_MEMBER, TAG_OPERATION};
 
 /// The requests of one core to other nodes.

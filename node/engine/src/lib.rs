@@ -67,6 +67,7 @@ pub mod broker;
 #[doc(hidden)]
 pub mod cluster;
 mod compat;
+mod config;
 pub mod core;
 pub mod counters;
 mod dispatch;
