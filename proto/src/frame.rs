@@ -38,7 +38,6 @@ pub const MAGIC: u16 = 0xC40D;
 /// The version of the protocol this program speaks.
 pub const PROTOCOL_VERSION: u8 = 6;
 
-/// The place of the version in the header.
 pub(crate) const VERSION_OFFSET: usize = 2;
 
 /// Flag of a node's `Put`, `Get`, `Delete` or `Lookup`: the sender cannot reach the owner. The

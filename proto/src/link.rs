@@ -387,7 +387,6 @@ enum Side {
     Accepted,
 }
 
-/// The progress of a link.
 #[derive(Debug)]
 enum Stage {
     Handshake,

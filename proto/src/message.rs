@@ -234,7 +234,6 @@ impl Message<'_> {
             .for_each(|record| (record.name, record.kind) = Default::default());
     }
 
-    /// The copies of records in the message.
     pub(crate) const fn records(&self) -> &[copies::Copied] {
         match self {
             Self::CopiesAsk(ask) => match ask.bare() {

@@ -174,7 +174,6 @@ impl<K: PartialEq> Proximity<K> {
         self.spread.is_flat && now < self.spread.until
     }
 
-    /// The number of probes so far.
     pub(crate) const fn probes(&self) -> u64 {
         self.probes_started
     }

@@ -176,7 +176,6 @@ fn parse_any(bytes: &[u8], words: &mut Words, limits: [usize; 3]) -> Parse {
     }
 }
 
-/// The length of a command in bytes.
 enum Length {
     Whole(usize),
     /// The command is incomplete.
@@ -225,7 +224,6 @@ fn short_number(bytes: &[u8], at: usize, mark: u8) -> Option<(usize, usize)> {
     None
 }
 
-/// Reads an array of words.
 fn array(
     bytes: &[u8],
     words: &mut Words,
@@ -295,7 +293,6 @@ fn number(
     Ok(None)
 }
 
-/// Reads an inline command.
 fn line(bytes: &[u8], words: &mut Words) -> Result<Length, Violation> {
     let Some(length) = bytes
         .iter()

@@ -179,7 +179,6 @@ pub(crate) struct Put<'a> {
     pub(crate) value: &'a [u8],
 }
 
-/// See `message::Change`.
 #[derive(Archive, Serialize)]
 pub(crate) struct Change<'a> {
     pub(crate) key: [u8; 32],
@@ -202,7 +201,6 @@ pub(crate) enum Expiry {
     At(u64),
 }
 
-/// See `message::Changed`.
 #[derive(Archive, Serialize)]
 pub(crate) struct Changed<'a> {
     pub(crate) is_applied: u8,
@@ -289,7 +287,6 @@ pub(crate) struct Lookup {
     pub(crate) mode: u8,
 }
 
-/// See `message::copies::Ask`.
 #[derive(Archive, Serialize)]
 pub(crate) enum CopiesAsk<'a> {
     Claim {
@@ -322,7 +319,6 @@ pub(crate) enum CopiesAsk<'a> {
     },
 }
 
-/// See `message::copies::Reply`.
 #[derive(Archive, Serialize)]
 pub(crate) enum CopiesReply<'a> {
     Held {

@@ -9,7 +9,6 @@ use super::outcome::whole_number;
 /// The options of SET and GETEX.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Options {
-    /// The new expiry, if one is given.
     pub(super) expiry: Option<Expiry>,
     pub(super) only_if_absent: bool,
     pub(super) only_if_present: bool,

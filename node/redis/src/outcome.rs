@@ -10,7 +10,6 @@ use storage::store::record::{RecordRef, TIME_MS_MAX, is_expired};
 use super::packed;
 use super::reply::WRONG_TYPE;
 
-/// The result of a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Outcome {
     /// Whether the condition held and there was something to change.
@@ -18,7 +17,6 @@ pub(crate) struct Outcome {
     pub(crate) effect: Effect,
 }
 
-/// The effect on the record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Effect {
     /// The record stays as it is.

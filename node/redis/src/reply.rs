@@ -324,7 +324,6 @@ pub const WRONG_TYPE: &str = cause::WRONG_TYPE;
 
 const END: &[u8] = b"\r\n";
 
-/// Digits of the greatest number.
 const DIGITS_MAX: usize = 20;
 
 /// Most bytes of a bulk string besides its content.

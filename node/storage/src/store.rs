@@ -168,7 +168,6 @@ pub struct Probe {
 impl Probe {
     const NO_GUESS: u32 = u32::MAX;
 
-    /// The probe of a key with this hash.
     #[inline]
     pub(crate) const fn of(hash: u64) -> Self {
         let (guess, moves) = (Self::NO_GUESS, 0);
@@ -432,7 +431,6 @@ impl Store {
         }
     }
 
-    /// Removes all records of a slot.
     pub(crate) fn drop_slot(&mut self, slot: Slot) {
         self.take_records(slot, self.records_in(slot), |_| {});
     }

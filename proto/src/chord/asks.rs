@@ -30,12 +30,9 @@ pub enum Purpose {
     Leave,
 }
 
-/// A request that has no answer yet.
 #[derive(Clone, Debug)]
 pub(super) struct Ask {
-    /// The member asked.
     pub(super) to: Peer,
-    /// The purpose of the request.
     pub(super) purpose: Purpose,
     message: Message<'static>,
     sent: Duration,
@@ -56,7 +53,6 @@ enum Link {
     Fresh,
 }
 
-/// The open requests of one member.
 #[derive(Clone, Debug)]
 pub(super) struct Asks {
     ids: RequestIds,
@@ -100,7 +96,6 @@ impl Asks {
         output
     }
 
-    /// The open request with this id.
     pub(super) fn asked(&self, request: RequestId) -> Option<&Ask> {
         self.open.get(&request)
     }
@@ -190,17 +185,14 @@ impl Asks {
         dead.into_values().collect()
     }
 
-    /// The id that the next request gets.
     pub(super) fn next_id(&self) -> RequestId {
         self.ids.clone().issue()
     }
 
-    /// When `expire` is due.
     pub(super) fn due(&self) -> Option<Duration> {
         self.open.values().map(|ask| ask.due).min()
     }
 
-    /// Whether there is an open request to a member of `node`.
     pub(super) fn is_asking(&self, node: &NodeName) -> bool {
         self.open.values().any(|ask| ask.to.name() == node)
     }
@@ -211,7 +203,6 @@ impl Asks {
         open.map(|(request, ask)| (*request, ask.purpose, &ask.to))
     }
 
-    /// Whether there is an open request with this purpose.
     pub(super) fn has(&self, purpose: Purpose) -> bool {
         self.open.values().any(|ask| ask.purpose == purpose)
     }
@@ -221,7 +212,6 @@ impl Asks {
         self.open.clear();
     }
 
-    /// The measured round-trip times.
     pub(super) const fn rtt(&self) -> &RttTable {
         &self.rtt
     }

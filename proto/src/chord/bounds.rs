@@ -6,7 +6,6 @@ use std::time::Duration;
 /// Most arcs an arc cache keeps.
 pub const ARCS_MAX: usize = 4096;
 
-/// Most peers a table of round-trip times keeps.
 pub(super) const RTT_PEERS_MAX: usize = 1024;
 
 /// Most nodes a member cache keeps beside the bootstrappers.

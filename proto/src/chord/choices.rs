@@ -9,7 +9,6 @@ use std::time::Duration;
 use crate::peer::{NodeName, Peer};
 use crate::proximity::{LIFETIME, is_nearer};
 
-/// The choices of one member, by the index of the finger.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Choices {
     by_index: BTreeMap<u16, Choice>,

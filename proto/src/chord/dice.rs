@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-/// A seeded source of random numbers.
 #[derive(Clone, Debug)]
 pub(crate) struct Dice(u64);
 

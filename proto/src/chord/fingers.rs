@@ -344,7 +344,6 @@ impl Chord {
         self.sibling.as_ref().map_or(u64::MAX, reach) / gap.max(1)
     }
 
-    /// Removes the fingers to a node that is gone.
     pub(super) fn drop_fingers(&mut self, node: &NodeName, now: Duration) {
         if self.fingers.remove(node) {
             self.changed();

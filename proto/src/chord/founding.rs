@@ -267,7 +267,6 @@ impl Founding {
         }
     }
 
-    /// Notes the result of a lookup for this host's place.
     pub(super) fn handle_lookup(&mut self, result: &LookupResult, now: Duration) {
         match result {
             Ok(found) => {

@@ -16,7 +16,6 @@ use super::misbehaviour::Misbehaviour;
 use super::siblings::SOON;
 use super::{LookupResult, Phase};
 
-/// The state of the attempts to join.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Joining {
     /// Join through this host, because another of its virtual nodes is in the ring.

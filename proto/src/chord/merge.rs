@@ -15,7 +15,6 @@ use super::LookupResult;
 use super::bounds::SELF_LOOKUP_INTERVALS;
 use super::member::{Chord, Reason};
 
-/// The timers of self-lookups.
 #[derive(Clone, Debug)]
 pub(super) struct Merging {
     next: Duration,

@@ -15,7 +15,6 @@ use super::iterative::Trail;
 use super::overlay::{Waiter, last_step};
 use super::router::{Router, RouterOutput};
 
-/// A lookup that this router has started.
 #[derive(Clone, Debug)]
 pub(super) struct Search {
     ticket: u64,
@@ -29,7 +28,6 @@ pub(super) struct Search {
     /// The time for the result of the next attempt. It doubles with each one.
     patience: Duration,
     failure: Option<LookupFailure>,
-    /// The progress of an iterative lookup.
     pub(super) trail: Trail,
     /// The lookup by XOR that it waits for.
     converging: Option<RequestId>,

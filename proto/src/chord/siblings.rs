@@ -15,7 +15,6 @@ pub(super) struct News {
     pub(super) gone: Option<NodeName>,
     /// A host of another ring.
     pub(super) stranger: Option<NodeName>,
-    /// Whether the successor list has changed.
     pub(super) has_changed: bool,
 }
 

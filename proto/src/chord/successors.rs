@@ -11,7 +11,6 @@ use crate::limits::SUCCESSORS_MAX;
 use crate::peer::{NodeName, Peer};
 use crate::planted::{self, Bug};
 
-/// The list of one member.
 #[derive(Clone, Debug)]
 pub(super) struct SuccessorList {
     me: Peer,

@@ -153,5 +153,4 @@ impl Surveyor {
 /// The instances in the request ids. Those above belong to the founding, those below to members.
 const PROBE: u16 = u16::MAX - 2;
 const LIST: u16 = u16::MAX - 3;
-/// The most round trips that wait for the caller.
 const ROUND_TRIPS_MAX: usize = 16;

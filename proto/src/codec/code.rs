@@ -15,10 +15,8 @@ pub(super) trait Code: Copy + 'static {
     /// Every variant with its byte.
     const TABLE: &'static [(u8, Self)];
 
-    /// The byte of this variant.
     fn to_byte(self) -> u8;
 
-    /// The variant of a byte.
     fn from_byte(byte: u8) -> Option<Self> {
         let found = Self::TABLE.iter().find(|(code, _)| *code == byte);
         found.map(|(_, variant)| *variant)

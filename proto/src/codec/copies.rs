@@ -17,7 +17,6 @@ fn values_of(records: &[Copied]) -> Vec<u8> {
     values.collect::<Vec<_>>().concat()
 }
 
-/// Appends the body of a request.
 pub(super) fn append_ask(out: &mut Vec<u8>, ask: &Ask) {
     let values;
     let ask = match ask {
@@ -77,7 +76,6 @@ pub(super) fn append_ask(out: &mut Vec<u8>, ask: &Ask) {
     append(out, &ask);
 }
 
-/// Appends the body of an answer.
 pub(super) fn append_reply(out: &mut Vec<u8>, reply: &Reply) {
     let values;
     let reply = match reply {

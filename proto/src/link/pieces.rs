@@ -6,7 +6,6 @@
 
 use std::io::{self, IoSlice, Write};
 
-/// Appends to a buffer.
 pub(super) struct Appender<'a>(pub(super) &'a mut Vec<u8>);
 
 impl Write for Appender<'_> {

@@ -527,7 +527,6 @@ impl Shard {
         }
     }
 
-    /// Lets the log do one step of compaction.
     pub(super) fn compact(&mut self, now: Now) {
         let Backing::Open(log) = &mut self.backing else {
             return;

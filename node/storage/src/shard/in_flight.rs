@@ -42,7 +42,6 @@ pub(super) struct InFlight {
     last_mark: u64,
 }
 
-/// A write in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Write {
     pub(super) lsn: Lsn,
@@ -87,7 +86,6 @@ impl Last {
 }
 
 impl InFlight {
-    /// No writes.
     pub(super) fn new() -> Self {
         Self {
             buckets: vec![0; BUCKETS_MIN],
@@ -100,12 +98,10 @@ impl InFlight {
         }
     }
 
-    /// The number of writes in flight.
     pub(super) fn len(&self) -> usize {
         self.writes.len()
     }
 
-    /// The lsn of the last write in flight.
     pub(super) fn last_lsn(&self) -> Option<Lsn> {
         self.writes.back().map(|(write, _)| write.lsn)
     }
@@ -124,13 +120,11 @@ impl InFlight {
         }
     }
 
-    /// Whether a write of `key` is in flight.
     #[inline(always)]
     pub(super) fn contains(&self, hash: u64, key: &Key) -> bool {
         self.find(hash, key).is_some()
     }
 
-    /// The last write of `key` in flight.
     #[inline]
     pub(super) fn last(&self, hash: u64, key: &Key) -> Option<Last> {
         let write = self.find(hash, key)?;
@@ -258,7 +252,6 @@ impl InFlight {
             .map(|(it, _)| it.key)
     }
 
-    /// Whether a write of a key in this slot is in flight.
     pub(super) fn has_slot(&self, slot: Slot) -> bool {
         let of = |write: &Write| write.slot.unwrap_or_else(|| write.key.slot());
         self.writes.iter().any(|(write, _)| of(write) == slot)

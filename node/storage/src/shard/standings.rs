@@ -133,7 +133,6 @@ pub(super) struct Standings {
     slots_in: BTreeMap<SegmentNumber, usize>,
 }
 
-/// An entry for the log.
 struct Ready {
     encoded: EncodedStanding,
     /// The ticket that is synced with this entry, if it is the last one of a turn.

@@ -51,7 +51,6 @@ impl Store {
         }
     }
 
-    /// Finds the place of a key.
     #[inline(always)]
     pub(crate) fn place(&self, probe: Probe, key: &Key) -> Place {
         let hash = probe.hash;
@@ -74,7 +73,6 @@ impl Store {
         })
     }
 
-    /// Whether the key has a value that has expired.
     #[inline(always)]
     pub(crate) fn has_expired(&self, place: &Place, now: Now) -> bool {
         place.handle.is_some_and(|handle| {
@@ -499,7 +497,6 @@ impl Store {
         self.slab.growth(body_bytes) + hash.map_or(0, |hash| self.index.growth(hash))
     }
 
-    /// Removes a record from all parts.
     pub(super) fn unfile(&mut self, hash: u64, handle: Handle) {
         let slot = self.slab.slot(handle);
         if slot.expiry_ms() != 0 {

@@ -69,7 +69,6 @@ impl Index {
         self.segment(hash).home(hash)
     }
 
-    /// Bytes on the heap.
     pub(crate) fn heap_bytes(&self) -> u64 {
         let words = self.directory.capacity() + self.moving.capacity();
         let bytes = self.live * SEGMENT_BYTES
@@ -275,7 +274,6 @@ impl Index {
     }
 }
 
-/// No segment.
 const NONE: u32 = u32::MAX;
 
 /// Entries at which a segment is split before the next insertion: five sixths of its places. In a

@@ -16,7 +16,6 @@ pub type KeyRange = (Option<Key>, Option<Key>);
 pub(super) struct Leaves(BTreeMap<Option<Key>, Leaf>);
 
 pub(super) struct Leaf {
-    /// The number of its list.
     pub(super) list: usize,
     pub(super) len: usize,
     /// The digest of all its records, ended or not.

@@ -12,13 +12,11 @@ pub(crate) struct Lists<const AT: usize> {
 }
 
 impl<const AT: usize> Lists<AT> {
-    /// `count` empty lists.
     pub(crate) fn new(count: usize) -> Self {
         let heads = vec![NONE; count];
         Self { heads }
     }
 
-    /// Bytes on the heap.
     pub(crate) fn heap_bytes(&self) -> u64 {
         (self.heads.len() * size_of::<u32>()) as u64
     }
@@ -29,13 +27,11 @@ impl<const AT: usize> Lists<AT> {
         prefetch(&self.heads[list]);
     }
 
-    /// The first record of a list.
     #[inline]
     pub(crate) fn first(&self, list: usize) -> Option<Handle> {
         handle(self.heads[list])
     }
 
-    /// The records of a list.
     pub(crate) fn iter(&self, slab: &Slab, list: usize) -> impl Iterator<Item = Handle> {
         std::iter::successors(self.first(list), |at| handle(slab.slot(*at).links(AT).1))
     }
@@ -102,7 +98,6 @@ fn handle(link: u32) -> Option<Handle> {
     (link != NONE).then_some(Handle(link))
 }
 
-/// No record.
 const NONE: u32 = u32::MAX;
 
 /// Set in a link that names a list instead of a record.

@@ -48,6 +48,5 @@ pub fn prefetch_start<T>(list: &[T]) {
     list.iter().step_by(step).take(LINES_MAX).for_each(prefetch);
 }
 
-/// The length of a cache line.
 pub(super) const LINE_BYTES: usize = 64;
 const LINES_MAX: usize = 24;

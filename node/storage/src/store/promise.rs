@@ -147,7 +147,6 @@ impl Store {
         })
     }
 
-    /// Ends a promise.
     #[inline(always)]
     pub(crate) fn release(&mut self, promise: Promise) {
         match promise.takes {

@@ -243,7 +243,6 @@ pub(crate) struct SlabSlot<'a> {
 }
 
 impl<'a> SlabSlot<'a> {
-    /// The record in `bytes`.
     #[inline]
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         let (head, rest) = bytes.split_first_chunk().expect("a slot holds a head");
@@ -336,7 +335,6 @@ impl<'a> SlabSlot<'a> {
         if has_end { END_BYTES } else { 0 }
     }
 
-    /// Prefetches the number of the record's segment.
     #[inline]
     pub(crate) fn prefetch_segment(&self) {
         prefetch(&self.head[HEAD_BYTES - 1]);
@@ -418,7 +416,6 @@ impl<'a> SlabSlot<'a> {
             && self.version() < record.version
     }
 
-    /// The whole record.
     #[inline]
     pub(crate) fn record(&self) -> Record<'a> {
         let (kind, name) = self.label().unwrap_or_default();
@@ -459,7 +456,6 @@ pub(crate) fn renew_record(
     true
 }
 
-/// Sets the low bits of the number of a record's segment.
 #[inline(always)]
 pub(crate) fn write_segment(slot: &mut [u8], segment: u16) {
     let [low, high] = (segment & SEGMENT_MASK).to_le_bytes();

@@ -19,7 +19,6 @@ pub(crate) fn class_of(record_bytes: usize) -> u8 {
     u8::try_from(class).expect("there are 113 classes")
 }
 
-/// Length of a class's slots in bytes.
 pub(crate) fn slot_bytes_of(class: u8) -> u16 {
     let class16 = u16::from(class);
     let bytes = match class {
@@ -31,7 +30,6 @@ pub(crate) fn slot_bytes_of(class: u8) -> u16 {
     bytes + ODD_BYTES
 }
 
-/// Number of slots in a page of a class.
 pub(crate) fn slots_of(class: u8) -> u32 {
     PAGE_BYTES as u32 / u32::from(slot_bytes_of(class))
 }
@@ -41,7 +39,6 @@ pub(crate) const CLASSES: u8 = 113;
 /// The class of records that have a page of their own.
 pub(crate) const BIG: u8 = u8::MAX;
 
-/// Longest slot in bytes.
 pub(crate) const SLOT_BYTES_MAX: usize = 2048 + ODD_BYTES as usize;
 
 /// The bytes by which a head is longer than a multiple of 8.

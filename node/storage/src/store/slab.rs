@@ -94,7 +94,6 @@ impl Slab {
         }
     }
 
-    /// The record at `handle`.
     #[inline(always)]
     pub(crate) fn slot(&self, handle: Handle) -> SlabSlot<'_> {
         self.pages[handle.page()].slot(handle)
@@ -138,7 +137,6 @@ impl Slab {
         }
     }
 
-    /// Frees the spare page.
     pub(crate) fn drop_spare(&mut self) {
         let spare = self.spare.take();
         self.page_bytes -= spare.map_or(0, |bytes| bytes.len() as u64);
@@ -256,7 +254,6 @@ impl Slab {
         self.write_prev(handle, at + 4, next);
     }
 
-    /// Sets the low bits of the number of a record's segment.
     #[inline]
     pub(crate) fn write_segment(&mut self, handle: Handle, low: u16) {
         write_segment(self.slot_mut(handle), low);
@@ -420,7 +417,6 @@ impl Handle {
 }
 
 impl SlabCursor {
-    /// Whether the pass has looked at all records.
     pub(crate) const fn is_at_end(self) -> bool {
         self.class > CLASSES
     }
@@ -468,10 +464,8 @@ fn push_growth<T>(vec: &Vec<T>) -> usize {
 /// fit into the next version.
 const PAGE_ENTRY_BYTES: usize = 24;
 
-/// No page number.
 const NONE: u32 = u32::MAX;
 
-/// Bits of a handle that number the slot.
 const SLOT_BITS: u32 = 9;
 
 /// Most pages of a shard: 128 GiB in slots.

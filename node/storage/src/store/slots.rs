@@ -54,7 +54,6 @@ impl Slots {
         }
     }
 
-    /// Adds a new record.
     #[inline]
     pub(super) fn link(&mut self, slab: &mut Slab, slot: Slot, handle: Handle) {
         let (after, list, len) = if let Some(leaves) = self.touch(slot) {
@@ -125,7 +124,6 @@ impl Slots {
         self.lists.first(index(slot)).or_else(in_leaf)
     }
 
-    /// The number of records in a slot.
     pub(super) fn len(&self, slot: Slot) -> usize {
         match self.leaves(slot) {
             Some(leaves) => leaves.all().map(|leaf| leaf.len).sum(),
@@ -138,7 +136,6 @@ impl Slots {
         self.leaves(slot)?.step(after, self.list_max)
     }
 
-    /// The records of a range.
     pub(super) fn within(
         &self,
         slab: &Slab,

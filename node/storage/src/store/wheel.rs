@@ -30,7 +30,6 @@ impl Wheel {
         }
     }
 
-    /// Bytes on the heap.
     pub(crate) fn heap_bytes(&self) -> u64 {
         self.lists.heap_bytes()
     }
@@ -63,7 +62,6 @@ impl Wheel {
         self.lists.push(slab, level * BUCKETS + bucket, handle);
     }
 
-    /// Takes the record out of its list.
     pub(crate) fn unlink(&mut self, slab: &mut Slab, handle: Handle) {
         if let Some(list) = self.lists.unlink(slab, handle)
             && list != PENDING
@@ -128,7 +126,6 @@ const LEVELS: usize = 7;
 /// Bits of the second's number that choose a bucket of one level.
 const LEVEL_BITS: u32 = 6;
 
-/// Buckets of a level.
 const BUCKETS: usize = 1 << LEVEL_BITS;
 
 /// Number of lists: one for each bucket, and the pending list.

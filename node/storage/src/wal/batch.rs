@@ -10,7 +10,6 @@ use crate::store::record::Record;
 /// Largest batch, in whole blocks. Only a longer record has a batch of its own that is larger.
 pub const BATCH_BYTES_MAX: usize = 256 * 1024;
 
-/// The place of a batch in the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Place {
     pub(super) segment: SegmentNumber,
@@ -30,7 +29,6 @@ pub struct Batch {
     pub(super) buffer: Buffer,
     /// Offsets of the records that callers appended, without those that compaction moved.
     pub(super) starts: Vec<u32>,
-    /// Bytes of the records that compaction moved.
     pub(super) moved_bytes: u64,
     /// Most bytes that the batch may have at its place.
     room_bytes: usize,
@@ -38,7 +36,6 @@ pub struct Batch {
 }
 
 impl Place {
-    /// The file that contains it.
     pub(super) const fn file(&self) -> FileName {
         FileName::Segment(self.segment)
     }
@@ -70,7 +67,6 @@ impl Batch {
         }
     }
 
-    /// Whether `bytes` more bytes fit.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
         self.buffer.len() + bytes <= self.room_bytes
     }

@@ -73,17 +73,14 @@ impl Pass {
 }
 
 impl Compaction {
-    /// Whether segments are being compacted.
     pub(super) const fn is_active(&self) -> bool {
         self.pass.is_some()
     }
 
-    /// How many segments are being compacted.
     pub(super) fn segments(&self) -> usize {
         self.pass.as_ref().map_or(0, |pass| pass.segments)
     }
 
-    /// The segments that are being compacted.
     pub(super) fn numbers(&self) -> Segments {
         self.pass
             .as_ref()

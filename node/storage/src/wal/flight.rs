@@ -17,7 +17,6 @@ pub(super) const FLIGHT_MAX: usize = 4;
 /// Most attempts to write a batch, if a write was short or interrupted.
 const ATTEMPTS_MAX: u8 = 3;
 
-/// The batches in flight.
 #[derive(Debug, Default)]
 pub(super) struct Flight {
     items: VecDeque<Item>,
@@ -43,7 +42,6 @@ enum State {
 }
 
 impl Flight {
-    /// The number of batches in flight.
     pub(super) fn len(&self) -> usize {
         self.items.len()
     }
@@ -151,12 +149,10 @@ impl Flight {
             .map(|item| item.batch)
     }
 
-    /// The lsn of the first record in flight.
     pub(super) fn first(&self) -> Option<Lsn> {
         self.items.front().map(|item| item.batch.first)
     }
 
-    /// Forgets all batches.
     pub(super) fn clear(&mut self) {
         self.items.clear();
         self.voided = 0;

@@ -427,12 +427,10 @@ impl Log {
         self.dropped.take()
     }
 
-    /// See [`Compaction::revisit`].
     pub(crate) fn revisit(&mut self, key: Key) {
         self.compaction.revisit(key);
     }
 
-    /// The segments that are being compacted.
     pub(crate) fn compacted(&self) -> Segments {
         self.compaction.numbers()
     }
@@ -606,7 +604,6 @@ impl Tail {
         }
     }
 
-    /// The place of the next batch.
     const fn place(&self) -> Place {
         Place {
             segment: self.plan.number,

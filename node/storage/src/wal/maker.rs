@@ -12,7 +12,6 @@ use super::buffer::{BLOCK_BYTES, Buffer};
 use super::disk::{DiskError, DiskErrorKind, DiskOp};
 use super::names::{FileName, SegmentNumber};
 
-/// Bytes zeroed by one job.
 const ZERO_BYTES: u64 = 1 << 20;
 
 /// Pause before the next attempt on a full disk.
@@ -221,7 +220,6 @@ impl Maker {
         Some(op)
     }
 
-    /// Handles the end of the job.
     pub(super) fn handle_done(
         &mut self,
         result: &Result<u64, DiskError>,

@@ -80,7 +80,6 @@ impl fmt::Display for FileName {
     }
 }
 
-/// Digits of a segment's number in a file name.
 const DIGITS: usize = 16;
 
 #[cfg(test)]

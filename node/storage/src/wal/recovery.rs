@@ -53,7 +53,6 @@ pub struct Recovery {
     outcome: Option<Result<LogStart, RecoveryError>>,
 }
 
-/// The stages of reading.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     /// The first blocks of all segments.

@@ -160,7 +160,6 @@ impl EncodedStanding {
     }
 }
 
-/// The bytes that so many slots take in an entry.
 pub(crate) fn slots_bytes(slots: usize) -> usize {
     BITMAP_BYTES.min(2 * slots)
 }

@@ -63,7 +63,6 @@ impl Syncs {
         }
     }
 
-    /// The number of rounds begun.
     pub(super) fn rounds(&self) -> u64 {
         self.rounds
     }

@@ -65,7 +65,6 @@ impl Segment {
         &self.table()[home_of(hash)].head
     }
 
-    /// Moves all entries into `handles`.
     pub(super) fn drain_into(&mut self, handles: &mut Vec<u32>) {
         handles.extend(self.handles());
         self.buckets.fill(Bucket::EMPTY);
@@ -207,16 +206,12 @@ fn tag_of(hash: u64) -> u8 {
 
 const NO_TAG: u8 = 0;
 
-/// Buckets of a segment.
 const BUCKETS: usize = 64;
 
-/// Entries of a bucket.
 const ENTRIES: usize = 12;
 
-/// Places for entries in a segment.
 pub(super) const SEGMENT_ENTRIES: usize = BUCKETS * ENTRIES;
 
-/// Bytes of a segment's buckets.
 pub(super) const SEGMENT_BYTES: usize = size_of::<[Bucket; BUCKETS]>();
 
 const _: () = assert!(size_of::<Bucket>() == 64);

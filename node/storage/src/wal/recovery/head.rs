@@ -12,9 +12,7 @@ use crate::wal::reader::batch_end;
 /// The facts about a segment that are known before the whole segment is read.
 #[derive(Clone, Debug)]
 pub(super) struct Head {
-    /// Its number.
     pub(super) number: SegmentNumber,
-    /// Length of the file.
     pub(super) file_bytes: u64,
     /// Its header; `None` if both copies are damaged.
     pub(super) header: Option<SegmentHeader>,
@@ -110,7 +108,6 @@ impl Head {
         }
     }
 
-    /// Its file.
     pub(super) fn name(&self) -> FileName {
         FileName::Segment(self.number)
     }

@@ -77,7 +77,6 @@ impl Intake {
         self.buffers.clear();
     }
 
-    /// Stops reading.
     pub(super) fn stop(&mut self) {
         self.waiting.clear();
         self.loading.clear();
@@ -88,7 +87,6 @@ impl Intake {
         self.jobs.is_empty()
     }
 
-    /// Bytes read so far.
     pub(super) fn bytes_read(&self) -> u64 {
         self.bytes_read
     }
@@ -158,7 +156,6 @@ impl Intake {
         })
     }
 
-    /// Handles the end of a job.
     pub(super) fn handle_disk(&mut self, done: DiskDone) -> Result<(), RecoveryError> {
         let Some(piece) = self.jobs.remove(&done.id) else {
             return Ok(());
@@ -256,7 +253,6 @@ fn broken(reason: &str) -> DiskError {
 /// The lengths of the parts in which an unreadable piece is read again, to find its bad blocks.
 const PART_BYTES: [usize; 2] = [256 * BLOCK_BYTES, BLOCK_BYTES];
 
-/// Most reads in progress.
 const READS_MAX: usize = 8;
 
 /// How often an interrupted read is repeated.

@@ -6,7 +6,6 @@ use crate::wal::buffer::BLOCK_BYTES;
 use crate::wal::log::SealedSegment;
 use crate::wal::names::Lsn;
 
-/// A segment during the walk through all segments.
 #[derive(Debug)]
 pub(super) struct Segment {
     pub(super) head: Head,

@@ -15,7 +15,6 @@ use crate::wal::log::LogStart;
 use crate::wal::names::{FileName, Lsn, SegmentNumber};
 use crate::wal::reader::{Damage, End, Piece, Reader};
 
-/// The walk through all segments.
 #[derive(Debug, Default)]
 pub(super) struct Walk {
     /// The progress and the findings, for operators.
@@ -557,7 +556,6 @@ fn not_as_written(name: FileName, from: u64, to: u64) -> String {
     format!("{name}: bytes {from} to {to} are damaged; no record is missing")
 }
 
-/// Entries that are handed on together.
 const GROUP_ENTRIES: usize = 32;
 
 /// Most warnings that are kept: a damaged disk could cause one for every record.
