@@ -45,9 +45,7 @@ impl Id {
     /// The most significant 64 bits.
     #[must_use]
     pub fn high(&self) -> u64 {
-        let mut high = [0; 8];
-        high.copy_from_slice(&self.0[..8]);
-        u64::from_be_bytes(high)
+        u64::from_be_bytes(self.0.as_chunks().0[0])
     }
 
     /// SHA-256 over the concatenation of `parts`.
@@ -66,18 +64,9 @@ impl Id {
         if exponent >= ID_BITS {
             return *self;
         }
-        let mut bytes = self.0;
-        let mut index = 31 - (exponent / 8) as usize;
-        let mut carry = 1u16 << (exponent % 8);
-        loop {
-            let sum = u16::from(bytes[index]) + carry;
-            bytes[index] = sum.to_le_bytes()[0];
-            carry = sum >> 8;
-            if carry == 0 || index == 0 {
-                return Self(bytes);
-            }
-            index -= 1;
-        }
+        let mut power = [0; 32];
+        power[31 - (exponent / 8) as usize] = 1 << (exponent % 8);
+        self.plus(&Self(power))
     }
 
     /// `self + other` modulo 2^256.
@@ -120,15 +109,11 @@ impl Id {
     }
 
     fn top(&self) -> u128 {
-        let mut half = [0; 16];
-        half.copy_from_slice(&self.0[..16]);
-        u128::from_be_bytes(half)
+        u128::from_be_bytes(self.0.as_chunks().0[0])
     }
 
     fn low(&self) -> u128 {
-        let mut half = [0; 16];
-        half.copy_from_slice(&self.0[16..]);
-        u128::from_be_bytes(half)
+        u128::from_be_bytes(self.0.as_chunks().0[1])
     }
 
     fn from_halves(top: u128, low: u128) -> Self {

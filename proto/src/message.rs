@@ -62,15 +62,13 @@ impl RequestId {
     /// The instance of that part: the index of the virtual node.
     #[must_use]
     pub const fn instance(self) -> u16 {
-        let bytes = self.0.to_be_bytes();
-        u16::from_be_bytes([bytes[2], bytes[3]])
+        (self.0 >> 32) as u16
     }
 
     /// The sequence number: the low 32 bits.
     #[must_use]
     pub const fn sequence(self) -> u32 {
-        let bytes = self.0.to_be_bytes();
-        u32::from_be_bytes([bytes[4], bytes[5], bytes[6], bytes[7]])
+        self.0 as u32
     }
 }
 

@@ -309,12 +309,11 @@ impl<K> Survey<K> {
     }
 
     fn results(&self) -> Option<Vec<(Peer, Option<Duration>)>> {
-        let is_open = |(_, state): &(Peer, State)| !matches!(state, State::Done(_));
         let result = |(peer, state): &(Peer, State)| match state {
-            State::Done(round_trip) => (peer.clone(), *round_trip),
-            State::Waiting | State::Probing => unreachable!("all probes have ended"),
+            State::Done(round_trip) => Some((peer.clone(), *round_trip)),
+            State::Waiting | State::Probing => None,
         };
-        (!self.candidates.iter().any(is_open)).then(|| self.candidates.iter().map(result).collect())
+        self.candidates.iter().map(result).collect()
     }
 }
 

@@ -67,8 +67,7 @@ impl ArcCache {
 
     /// Drops the arc that contains `target`.
     pub fn forget(&mut self, target: &Id) {
-        let hit = self.at_or_after(target).map(|(upto, _)| *upto);
-        if let Some(upto) = hit
+        if let Some((&upto, _)) = self.at_or_after(target)
             && self.find(target).is_some()
         {
             self.epoch += 1;

@@ -58,14 +58,7 @@ impl MemberCache {
         if *node == self.me {
             return;
         }
-        if let Some(seen) = self.nodes.get_mut(node) {
-            *seen = Seen {
-                at: now,
-                failures: 0,
-            };
-            return;
-        }
-        if self.nodes.len() >= CACHED_NODES_MAX {
+        if self.nodes.len() >= CACHED_NODES_MAX && !self.nodes.contains_key(node) {
             let worst =
                 |(_, seen): &(&NodeName, &Seen)| (seen.failures, std::cmp::Reverse(seen.at));
             let worst = self.nodes.iter().max_by_key(worst);
@@ -73,13 +66,8 @@ impl MemberCache {
                 self.nodes.remove(&name);
             }
         }
-        self.nodes.insert(
-            node.clone(),
-            Seen {
-                at: now,
-                failures: 0,
-            },
-        );
+        let (at, failures) = (now, 0);
+        self.nodes.insert(node.clone(), Seen { at, failures });
     }
 
     /// A lookup through `node` failed, or `node` is dead.

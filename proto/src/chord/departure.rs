@@ -83,7 +83,7 @@ impl Chord {
             self.changed();
             self.round_by(now);
         }
-        if self.fingers_on(leaver) {
+        if self.fingers.distinct().any(|finger| finger == leaver) {
             self.drop_fingers(leaver.name(), now);
         }
     }
@@ -101,9 +101,5 @@ impl Chord {
             successors: staying.cloned().collect(),
         };
         self.ask(to, Purpose::Leave, Message::Leave(leave), now);
-    }
-
-    fn fingers_on(&self, leaver: &Peer) -> bool {
-        self.fingers.distinct().any(|finger| finger == leaver)
     }
 }

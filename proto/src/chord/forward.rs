@@ -14,21 +14,38 @@ use crate::proximity::is_nearer;
 use crate::time::Now;
 
 use super::bounds::HOPS_MAX;
-use super::misbehaviour::Misbehaviour;
+use super::misbehaviour::{Misbehaviour, answers_for, unexpected};
 use super::router::{Router, RouterOutput};
 use super::view::Step;
+
+/// A lookup that this node forwards, with the hops that have failed.
+#[derive(Clone, Debug)]
+pub(super) struct Way {
+    /// The lookup as it was before it was forwarded.
+    find: FindSuccessor,
+    tried: Vec<NodeName>,
+    /// Whether it has gone past its target, see `StepRule::arrived`.
+    arrived: bool,
+    /// The origin has named its hop, so no other one is tried.
+    forced: bool,
+}
+
+impl Way {
+    pub(super) const fn new(find: FindSuccessor) -> Self {
+        Self {
+            find,
+            tried: Vec::new(),
+            arrived: false,
+            forced: false,
+        }
+    }
+}
 
 /// A forwarded lookup that the next hop has not acknowledged yet.
 #[derive(Clone, Debug)]
 pub(super) struct Hop {
-    /// The lookup as it was before it was forwarded.
-    find: FindSuccessor,
+    way: Way,
     pub(super) to: NodeName,
-    tried: Vec<NodeName>,
-    /// Whether it has gone past its target, see `StepRule::arrived`.
-    arrived: bool,
-    /// The origin has named this hop, so no other one is tried.
-    forced: bool,
     pub(super) sent: Duration,
     /// The time of its timer.
     due: Duration,
@@ -63,8 +80,9 @@ impl Router {
         } else if find.hops > self.hop_limit && !planted::is(Bug::HopLoop) {
             self.give_up(&find, LookupFailure::HopLimit, now.mono);
         } else {
-            let arrived = self.may_walk_back(&find, from);
-            self.forward(find, Vec::new(), arrived, now.mono);
+            let mut way = Way::new(find);
+            way.arrived = self.may_walk_back(&way.find, from);
+            self.forward(way, now.mono);
         }
     }
 
@@ -83,30 +101,20 @@ impl Router {
     /// Sends a lookup of this router to `via` and ignores the view.
     pub(super) fn force(&mut self, find: FindSuccessor, via: &NodeName, now: Duration) {
         let member = Peer::derive(&self.config.params, via, 0);
-        self.send_hop(find, via.clone(), member, Vec::new(), false, true, now);
+        let mut way = Way::new(find);
+        way.forced = true;
+        self.send_hop(
+            way,
+            member.expect("the origin is a virtual node 0 too"),
+            now,
+        );
     }
 
     /// Sends a lookup to the best hop that was not tried yet. Suspected nodes come last.
-    pub(super) fn forward(
-        &mut self,
-        find: FindSuccessor,
-        tried: Vec<NodeName>,
-        arrived: bool,
-        now: Duration,
-    ) {
-        match self.next_hop(&find, &tried, arrived, now) {
-            Some(next) => {
-                self.send_hop(
-                    find,
-                    next.name().clone(),
-                    Some(next),
-                    tried,
-                    arrived,
-                    false,
-                    now,
-                );
-            }
-            None => self.give_up(&find, LookupFailure::NoRoute, now),
+    pub(super) fn forward(&mut self, way: Way, now: Duration) {
+        match self.next_hop(&way, now) {
+            Some(next) => _ = self.send_hop(way, next, now),
+            None => self.give_up(&way.find, LookupFailure::NoRoute, now),
         }
     }
 
@@ -120,23 +128,14 @@ impl Router {
         };
         hop.due = timeout;
         self.timers.insert((timeout, request));
-        let (find, arrived, is_single) = (hop.find.clone(), hop.arrived, hop.twin == Twin::None);
-        let tried = [&hop.tried[..], std::slice::from_ref(&hop.to)].concat();
-        let has_ended = self.is_mine(&find) && !self.searches.contains_key(&find.lookup);
-        if let Some(next) = self
-            .next_hop(&find, &tried, arrived, now)
-            .filter(|_| is_single && !has_ended)
+        let (mut way, is_single) = (hop.way.clone(), hop.twin == Twin::None);
+        way.tried.push(hop.to.clone());
+        if let Some(next) = self.next_hop(&way, now)
+            && is_single
+            && !self.has_ended(&way.find)
             && self.hedges.take()
         {
-            let hedge = self.send_hop(
-                find,
-                next.name().clone(),
-                Some(next),
-                tried,
-                arrived,
-                false,
-                now,
-            );
+            let hedge = self.send_hop(way, next, now);
             self.hops
                 .entry(request)
                 .and_modify(|it| it.twin = Twin::Open(hedge));
@@ -147,15 +146,9 @@ impl Router {
         true
     }
 
-    fn next_hop(
-        &self,
-        find: &FindSuccessor,
-        tried: &[NodeName],
-        arrived: bool,
-        now: Duration,
-    ) -> Option<Peer> {
-        let rule = self.rule(arrived);
-        let untried = |hop: &Peer| !tried.contains(hop.name());
+    fn next_hop(&self, way: &Way, now: Duration) -> Option<Peer> {
+        let (find, rule) = (&way.find, self.rule(way.arrived));
+        let untried = |hop: &Peer| !way.tried.contains(hop.name());
         // If every node suspects a live owner, lookups for it circle. After half of the hop limit,
         // ignore suspicions.
         let is_lost = find.hops > self.hop_limit / 2 && !planted::is(Bug::HopLoop);
@@ -209,12 +202,7 @@ impl Router {
         let Some(hop) = self.hops.get(&request) else {
             return Ok(());
         };
-        if hop.to != *from {
-            return Err(Misbehaviour::WrongNode {
-                from: from.clone(),
-                asked: hop.to.clone(),
-            });
-        }
+        answers_for(from, &hop.to)?;
         match message {
             Message::HopAck => {
                 if let Some(hop) = self.take_hop(request) {
@@ -229,59 +217,49 @@ impl Router {
             }
             Message::Answer(Answer::Failed(_)) => {
                 self.suspect(from, now);
-                self.hop_refused(request, now);
+                // The hop is alive, but it is not in the ring, or overloaded.
+                self.hop_failed(request, LookupFailure::NotMember, 0, now);
                 Ok(())
             }
             _ => {
                 self.hop_dead(request, now);
-                Err(Misbehaviour::Unexpected {
-                    from: from.clone(),
-                    what: "HopAck or Failed was expected",
-                })
+                unexpected(from, "HopAck or Failed was expected")
             }
         }
     }
 
     /// The next hop is dead: the same lookup goes on over another one.
     pub(super) fn hop_dead(&mut self, request: RequestId, now: Duration) {
-        let Some(hop) = self.take_failed_hop(request) else {
-            return;
-        };
-        if hop.forced {
-            return self.give_up(&hop.find, LookupFailure::NoRoute, now);
-        }
-        let mut find = hop.find;
-        find.timeouts = find.timeouts.saturating_add(1);
-        self.go_round(find, hop.tried, hop.to, hop.arrived, now);
+        self.hop_failed(request, LookupFailure::NoRoute, 1, now);
     }
 
-    /// The next hop is alive but refuses the lookup: it is not in the ring, or overloaded.
-    fn hop_refused(&mut self, request: RequestId, now: Duration) {
-        let Some(hop) = self.take_failed_hop(request) else {
-            return;
-        };
-        if hop.forced {
-            return self.give_up(&hop.find, LookupFailure::NotMember, now);
-        }
-        self.go_round(hop.find, hop.tried, hop.to, hop.arrived, now);
-    }
-
-    fn go_round(
+    /// Tries another hop, and counts so many `timeouts`. A forced lookup ends for this `reason` instead.
+    fn hop_failed(
         &mut self,
-        find: FindSuccessor,
-        mut tried: Vec<NodeName>,
-        dead: NodeName,
-        arrived: bool,
+        request: RequestId,
+        reason: LookupFailure,
+        timeouts: u16,
         now: Duration,
     ) {
-        if self.is_mine(&find) && !self.searches.contains_key(&find.lookup) {
+        let Some(Hop { mut way, to, .. }) = self.take_failed_hop(request) else {
+            return;
+        };
+        if way.forced {
+            return self.give_up(&way.find, reason, now);
+        }
+        if self.has_ended(&way.find) {
             return;
         }
-        if tried.len() >= TRIED_MAX {
-            return self.give_up(&find, LookupFailure::NoRoute, now);
+        if way.tried.len() >= TRIED_MAX {
+            return self.give_up(&way.find, LookupFailure::NoRoute, now);
         }
-        tried.push(dead);
-        self.forward(find, tried, arrived, now);
+        way.find.timeouts = way.find.timeouts.saturating_add(timeouts);
+        way.tried.push(to);
+        self.forward(way, now);
+    }
+
+    fn has_ended(&self, find: &FindSuccessor) -> bool {
+        self.is_mine(find) && !self.searches.contains_key(&find.lookup)
     }
 
     /// Removes a hop that has failed. Returns it unless its twin carries the lookup.
@@ -291,8 +269,8 @@ impl Router {
             && let Some(twin) = self.hops.get_mut(&twin)
         {
             twin.twin = Twin::None;
-            if !twin.tried.contains(&hop.to) {
-                twin.tried.push(hop.to.clone());
+            if !twin.way.tried.contains(&hop.to) {
+                twin.way.tried.push(hop.to.clone());
             }
         }
         Some(hop).filter(|it| it.twin == Twin::None)
@@ -305,29 +283,16 @@ impl Router {
         Some(hop)
     }
 
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "the parts of one hop, named once"
-    )]
-    pub(super) fn send_hop(
-        &mut self,
-        find: FindSuccessor,
-        to: NodeName,
-        member: Option<Peer>,
-        tried: Vec<NodeName>,
-        arrived: bool,
-        forced: bool,
-        now: Duration,
-    ) -> RequestId {
-        let request = self.ids.issue();
-        let mut sent = find.clone();
+    pub(super) fn send_hop(&mut self, way: Way, member: Peer, now: Duration) -> RequestId {
+        let (request, to) = (self.ids.issue(), member.name().clone());
+        let mut sent = way.find.clone();
         sent.hops = sent.hops.saturating_add(1);
         if let Some(path) = &mut sent.path {
-            path.extend(member);
+            path.push(member);
         }
         let timeout = now + self.rtt.timeout(&to);
         let late_at = self.hedges.late_at(self.rtt.expected(&to), timeout, now);
-        let late_at = late_at.filter(|_| !forced);
+        let late_at = late_at.filter(|_| !way.forced);
         let due = late_at.unwrap_or(timeout);
         self.timers.insert((due, request));
         self.owed.insert((to.clone(), request));
@@ -338,11 +303,8 @@ impl Router {
             message,
         });
         let hop = Hop {
-            find,
+            way,
             to,
-            tried,
-            arrived,
-            forced,
             sent: now,
             due,
             timeout: late_at.and(Some(timeout)),

@@ -10,7 +10,9 @@ use crate::time::Now;
 use super::Phase;
 use super::asks::{Ask, Purpose};
 use super::member::Chord;
-use super::misbehaviour::{Misbehaviour, speaks_for};
+use super::misbehaviour::{
+    Misbehaviour, REQUEST_EXPECTED, answers_as, answers_for, speaks_for, unexpected,
+};
 
 impl Chord {
     /// Handles a request for this virtual node: `GetNeighbours`, `Notify`, `Join` or `Leave`.
@@ -45,12 +47,7 @@ impl Chord {
                 self.answer(reply, Message::Done);
                 self.neighbour_left(leave, now.mono);
             }
-            _ => {
-                return Err(Misbehaviour::Unexpected {
-                    from: from.clone(),
-                    what: "GetNeighbours, Notify, Join or Leave was expected",
-                });
-            }
+            _ => return unexpected(from, REQUEST_EXPECTED),
         }
         Ok(())
     }
@@ -72,12 +69,7 @@ impl Chord {
             }
             return Ok(());
         };
-        if ask.to.name() != from {
-            return Err(Misbehaviour::WrongNode {
-                from: from.clone(),
-                asked: ask.to.name().clone(),
-            });
-        }
+        answers_for(from, ask.to.name())?;
         let Some(ask) = self.asks.close(request, now.mono) else {
             return Ok(());
         };
@@ -113,38 +105,22 @@ impl Chord {
         match (ask.purpose, message) {
             (_, Message::Answer(Answer::Failed(_))) => self.member_dead(ask, now),
             (Purpose::Head, Message::Neighbours(said)) => {
-                self.check_speaker(ask, said)?;
+                answers_as(&said.member, &ask.to)?;
                 self.head_answered(&ask.to, said, now);
             }
             (Purpose::Candidate, Message::Neighbours(said)) => {
-                self.check_speaker(ask, said)?;
+                answers_as(&said.member, &ask.to)?;
                 self.candidate_answered(&ask.to, said, now);
             }
             (Purpose::Predecessor, Message::Neighbours(said)) => {
-                self.check_speaker(ask, said)?;
+                answers_as(&said.member, &ask.to)?;
                 self.predecessor_alive(&ask.to, now);
             }
             (Purpose::Join, Message::JoinAnswer(said)) => self.join_answered(ask, said, now)?,
             (Purpose::Leave, Message::Done) => self.leave_answered(),
-            _ => {
-                return Err(Misbehaviour::Unexpected {
-                    from: ask.to.name().clone(),
-                    what: "an answer to the request was expected",
-                });
-            }
+            _ => return unexpected(ask.to.name(), "an answer to the request was expected"),
         }
         Ok(())
-    }
-
-    fn check_speaker(&self, ask: &Ask, said: &Neighbours) -> Result<(), Misbehaviour> {
-        if said.member == ask.to {
-            return Ok(());
-        }
-        Err(Misbehaviour::WrongMember {
-            from: ask.to.name().clone(),
-            asked: Box::new(ask.to.clone()),
-            got: Box::new(said.member.clone()),
-        })
     }
 
     /// The host of `ask.to` is dead, and so are all of its members.

@@ -11,7 +11,7 @@ use crate::peer::{NodeName, Peer};
 use crate::time::Now;
 
 use super::bounds::CLOSER_MAX;
-use super::misbehaviour::{Misbehaviour, speaks_for};
+use super::misbehaviour::{Misbehaviour, answers_for, speaks_for, unexpected};
 use super::router::{Router, RouterOutput};
 use super::view::Step;
 
@@ -75,8 +75,7 @@ impl Router {
             return;
         };
         let (target, dead) = (search.target, search.trail.dead.clone());
-        let via = search.via();
-        let mut frontier = match via {
+        let mut frontier = match &search.via {
             Some(via) => Peer::derive(&self.config.params, via, 0)
                 .into_iter()
                 .collect(),
@@ -102,13 +101,7 @@ impl Router {
         let Some(walk) = self.walks.get(&request) else {
             return Ok(());
         };
-        if walk.to.name() != from {
-            let asked = walk.to.name().clone();
-            return Err(Misbehaviour::WrongNode {
-                from: from.clone(),
-                asked,
-            });
-        }
+        answers_for(from, walk.to.name())?;
         let Some(walk) = self.take_walk(request) else {
             return Ok(());
         };
@@ -124,10 +117,7 @@ impl Router {
             }
             _ => {
                 self.step_lost(&walk, now);
-                Err(Misbehaviour::Unexpected {
-                    from: from.clone(),
-                    what: "NextHopAnswer or Failed was expected",
-                })
+                unexpected(from, "NextHopAnswer or Failed was expected")
             }
         }
     }
@@ -136,13 +126,9 @@ impl Router {
         if let Some(walk) = self.take_walk(request) {
             if let Some(search) = self.searches.get_mut(&walk.lookup) {
                 search.trail.overdue.push(request);
-                self.walks.insert(
-                    request,
-                    Walk {
-                        is_overdue: true,
-                        ..walk.clone()
-                    },
-                );
+                let mut overdue = walk.clone();
+                overdue.is_overdue = true;
+                self.walks.insert(request, overdue);
             }
             self.step_lost(&walk, now);
         }
@@ -307,7 +293,7 @@ impl Router {
         let Some(search) = self.searches.get_mut(&lookup) else {
             return;
         };
-        let (target, has_via) = (search.target, search.via().is_some());
+        let (target, has_via) = (search.target, search.via.is_some());
         let trail = &mut search.trail;
         let is_fruitless = trail.dead.len() == trail.dead_before;
         if is_fruitless || trail.path.is_empty() && has_via {

@@ -12,7 +12,7 @@ use super::asks::{Ask, Purpose};
 use super::bounds::{JOIN_PAUSE_MAX, JOIN_PAUSE_MIN};
 use super::inbox::not_member;
 use super::member::{Chord, Reason};
-use super::misbehaviour::Misbehaviour;
+use super::misbehaviour::{Misbehaviour, answers_as};
 use super::siblings::SOON;
 use super::{LookupResult, Phase};
 
@@ -139,18 +139,13 @@ impl Chord {
             successors,
         } = said
         else {
-            self.join_moved(now);
+            if self.phase == Phase::Joining {
+                self.joining.next = Some(now + self.dice.around(MOVED_PAUSE));
+            }
             return Ok(());
         };
-        if *predecessor != ask.to {
-            return Err(Misbehaviour::WrongMember {
-                from: ask.to.name().clone(),
-                asked: Box::new(ask.to.clone()),
-                got: Box::new(predecessor.clone()),
-            });
-        }
-        let alone = self.successors.head().is_none() && self.predecessor.is_none();
-        if alone && matches!(self.phase, Phase::Joining | Phase::Member) {
+        answers_as(predecessor, &ask.to)?;
+        if self.is_alone() && matches!(self.phase, Phase::Joining | Phase::Member) {
             self.take_place(predecessor, successors, now);
         }
         Ok(())
@@ -216,12 +211,6 @@ impl Chord {
             self.notify(&head);
         }
         self.round_timeout(now);
-    }
-
-    fn join_moved(&mut self, now: Duration) {
-        if self.phase == Phase::Joining {
-            self.joining.next = Some(now + self.dice.around(MOVED_PAUSE));
-        }
     }
 
     /// Drops what this member knows of a joiner. A joiner is not in the ring yet, so this knowledge

@@ -68,3 +68,31 @@ pub(super) fn speaks_for(
         claimed: Box::new(claimed.clone()),
     })
 }
+
+/// Refuses an answer from another node than the one asked.
+pub(super) fn answers_for(from: &NodeName, asked: &NodeName) -> Result<(), Misbehaviour> {
+    if from == asked {
+        return Ok(());
+    }
+    let (from, asked) = (from.clone(), asked.clone());
+    Err(Misbehaviour::WrongNode { from, asked })
+}
+
+/// Refuses an answer in the name of another member than the one asked.
+pub(super) fn answers_as(got: &Peer, asked: &Peer) -> Result<(), Misbehaviour> {
+    if got == asked {
+        return Ok(());
+    }
+    Err(Misbehaviour::WrongMember {
+        from: asked.name().clone(),
+        asked: Box::new(asked.clone()),
+        got: Box::new(got.clone()),
+    })
+}
+
+pub(super) fn unexpected(from: &NodeName, what: &'static str) -> Result<(), Misbehaviour> {
+    let from = from.clone();
+    Err(Misbehaviour::Unexpected { from, what })
+}
+
+pub(super) const REQUEST_EXPECTED: &str = "GetNeighbours, Notify, Join or Leave was expected";

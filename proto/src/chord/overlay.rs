@@ -11,15 +11,12 @@ use crate::kademlia::{Converged, Goal, Kademlia, KademliaOutput};
 use crate::message::RequestId;
 use crate::peer::Peer;
 
-#[derive(Clone, Debug)]
-pub(super) enum Overlay {
-    /// The fingers are part of the view.
-    Chord,
-    Kademlia(Box<Buckets>),
-}
+/// Chord has no buckets: its fingers are part of the view.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Overlay(Option<Box<Buckets>>);
 
 #[derive(Clone, Debug)]
-pub(super) struct Buckets {
+struct Buckets {
     machine: Kademlia,
     waiting: BTreeMap<RequestId, Waiter>,
     /// Results for operators, by their tickets.
@@ -36,29 +33,19 @@ pub(super) enum Waiter {
 
 impl Overlay {
     pub(super) fn of(machine: Kademlia) -> Self {
-        Self::Kademlia(Box::new(Buckets {
+        Self(Some(Box::new(Buckets {
             machine,
             waiting: BTreeMap::new(),
             reports: VecDeque::new(),
-        }))
+        })))
     }
 
     pub(super) fn kademlia(&self) -> Option<&Kademlia> {
-        match self {
-            Self::Chord => None,
-            Self::Kademlia(it) => Some(&it.machine),
-        }
+        self.0.as_ref().map(|it| &it.machine)
     }
 
     pub(super) fn kademlia_mut(&mut self) -> Option<&mut Kademlia> {
-        self.buckets().map(|it| &mut it.machine)
-    }
-
-    fn buckets(&mut self) -> Option<&mut Buckets> {
-        match self {
-            Self::Chord => None,
-            Self::Kademlia(it) => Some(it),
-        }
+        self.0.as_mut().map(|it| &mut it.machine)
     }
 
     /// Follows a new view, and returns the most hops of a lookup.
@@ -93,7 +80,7 @@ impl Overlay {
         target: Id,
         now: Duration,
     ) -> Option<RequestId> {
-        let it = self.buckets()?;
+        let it = self.0.as_mut()?;
         let goal = match waiter {
             Waiter::Search(_) => Goal::Nearest,
             Waiter::Ticket(_) => Goal::Closest,
@@ -104,7 +91,7 @@ impl Overlay {
     }
 
     pub(super) fn cancel(&mut self, number: Option<RequestId>) {
-        if let Some((it, number)) = self.buckets().zip(number) {
+        if let Some((it, number)) = self.0.as_mut().zip(number) {
             it.waiting.remove(&number);
             it.machine.cancel(number);
         }
@@ -115,7 +102,7 @@ impl Overlay {
         &mut self,
         outputs: &mut VecDeque<RouterOutput>,
     ) -> Option<(RequestId, Converged)> {
-        let it = self.buckets()?;
+        let it = self.0.as_mut()?;
         loop {
             match it.machine.poll_output()? {
                 KademliaOutput::Ask(to, request, message) => outputs.push_back(RouterOutput::Ask {
@@ -133,7 +120,7 @@ impl Overlay {
     }
 
     pub(super) fn reports(&mut self) -> Option<&mut VecDeque<(u64, Converged)>> {
-        self.buckets().map(|it| &mut it.reports)
+        self.0.as_mut().map(|it| &mut it.reports)
     }
 
     /// The next hop of a lookup that this node forwards. Without fingers, one that is far from its

@@ -13,6 +13,7 @@ use crate::time::Now;
 
 use super::founding::{Founding, FoundingRule, Waiting};
 use super::inbox::not_member;
+use super::misbehaviour::{REQUEST_EXPECTED, unexpected};
 use super::siblings;
 use super::successors::first_of_hosts;
 use super::{
@@ -251,10 +252,7 @@ impl Ring {
         now: Now,
     ) -> Result<(), Misbehaviour> {
         let Some(vnode) = addressee(message) else {
-            return Err(Misbehaviour::Unexpected {
-                from: from.clone(),
-                what: "GetNeighbours, Notify, Join or Leave was expected",
-            });
+            return unexpected(from, REQUEST_EXPECTED);
         };
         if self.is_outside()
             && !is_one_way(message)
@@ -518,17 +516,17 @@ impl Ring {
     /// Whether every virtual node is a member.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        self.members
-            .iter()
-            .all(|member| member.phase() == Phase::Member)
+        self.count_in(Phase::Member) == self.members.len()
     }
 
     /// Whether every virtual node has left.
     #[must_use]
     pub fn has_left(&self) -> bool {
-        self.members
-            .iter()
-            .all(|member| member.phase() == Phase::Left)
+        self.members.iter().all(|it| it.phase() == Phase::Left)
+    }
+
+    fn count_in(&self, phase: Phase) -> usize {
+        self.members.iter().filter(|it| it.phase() == phase).count()
     }
 
     /// Collects the outputs of all members, delivers messages between them, and starts the others
@@ -585,11 +583,7 @@ impl Ring {
     }
 
     fn mind_siblings(&mut self, now: Duration) {
-        let in_ring = self
-            .members
-            .iter()
-            .filter(|it| it.phase() == Phase::Member)
-            .count();
+        let in_ring = self.count_in(Phase::Member);
         if std::mem::replace(&mut self.introduced, in_ring) != in_ring {
             siblings::introduce(&mut self.members, now);
             for member in self
@@ -622,7 +616,10 @@ impl Ring {
         own.len() == self.view.own.len() && own.iter().zip(&self.view.own).all(is_same)
     }
 
-    fn sort_output(&mut self, vnode: usize, output: ChordOutput) {
+    fn sort_output(&mut self, vnode: usize, mut output: ChordOutput) {
+        if let ChordOutput::Lookup { ticket, .. } = &mut output {
+            *ticket = (vnode as u64) << TICKET_BITS | *ticket & TICKET_MASK;
+        }
         match output {
             ChordOutput::Ask {
                 to,
@@ -636,21 +633,6 @@ impl Ring {
             }
             ChordOutput::Answer { reply, message } if reply.link == LOCAL_LINK => {
                 self.local.push_back(Local::Answer(reply.request, message));
-            }
-            ChordOutput::Lookup {
-                ticket,
-                target,
-                via,
-                deadline,
-            } => {
-                let ticket = (vnode as u64) << TICKET_BITS | ticket & TICKET_MASK;
-                let lookup = ChordOutput::Lookup {
-                    ticket,
-                    target,
-                    via,
-                    deadline,
-                };
-                self.outputs.push_back(lookup);
             }
             other => self.outputs.push_back(other),
         }

@@ -136,7 +136,7 @@ impl Router {
             origin: origin.expect("a ring allows at least one virtual node"),
             view: Arc::default(),
             hop_limit: 0,
-            overlay: Overlay::Chord,
+            overlay: Overlay::default(),
             ids,
             arcs: ArcCache::new(config.arcs_max, seed),
             rtt: RttTable::new(RTT_BOUNDS),

@@ -11,6 +11,7 @@ use crate::time::Now;
 
 use super::LookupFound;
 use super::bounds::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
+use super::forward::Way;
 use super::iterative::Trail;
 use super::overlay::{Waiter, last_step};
 use super::router::{Router, RouterOutput};
@@ -20,7 +21,7 @@ pub(super) struct Search {
     ticket: u64,
     pub(super) target: Id,
     mode: LookupMode,
-    via: Option<NodeName>,
+    pub(super) via: Option<NodeName>,
     deadline: Duration,
     /// When the lookup is repeated or ended.
     due: Duration,
@@ -58,10 +59,6 @@ impl Search {
             converging: None,
             rounds: Default::default(),
         }
-    }
-
-    pub(super) const fn via(&self) -> Option<&NodeName> {
-        self.via.as_ref()
     }
 }
 
@@ -240,7 +237,14 @@ impl Router {
             .owner_of(&search.target)
             .filter(|_| search.via.is_none())
         {
-            let found = own_found(lookup, &own.me, own.predecessor.as_ref(), is_traced);
+            let found = Found {
+                lookup,
+                owner: own.me.clone(),
+                predecessor: own.predecessor.clone(),
+                hops: 0,
+                timeouts: 0,
+                path: is_traced.then(|| vec![own.me.clone()]),
+            };
             return self.search_found(found);
         }
         if search.mode == LookupMode::Iterative {
@@ -262,18 +266,8 @@ impl Router {
         }
 
         match first {
-            Some(hop) => {
-                self.send_hop(
-                    find,
-                    hop.name().clone(),
-                    Some(hop),
-                    Vec::new(),
-                    false,
-                    false,
-                    now,
-                );
-            }
-            None => self.forward(find, Vec::new(), false, now),
+            Some(hop) => _ = self.send_hop(Way::new(find), hop, now),
+            None => self.forward(Way::new(find), now),
         }
     }
 
@@ -298,22 +292,6 @@ impl Router {
         self.drop_steps(&search.trail);
         self.overlay.cancel(search.converging);
         Some(search)
-    }
-}
-
-fn own_found(
-    lookup: RequestId,
-    owner: &Peer,
-    predecessor: Option<&Peer>,
-    is_traced: bool,
-) -> Found {
-    Found {
-        lookup,
-        owner: owner.clone(),
-        predecessor: predecessor.cloned(),
-        hops: 0,
-        timeouts: 0,
-        path: is_traced.then(|| vec![owner.clone()]),
     }
 }
 

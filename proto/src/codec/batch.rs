@@ -5,9 +5,9 @@
 //! A request with the flag [`FOLLOWS`] depends on the earlier requests of its slot in the batch. The
 //! owner refuses it unless it has carried out all of these.
 
-use super::encode::end_frame;
+use super::encode::{begin_frame, end_frame};
 use super::{DecodeError, kind};
-use crate::frame::{Frame, Header};
+use crate::frame::Frame;
 use crate::message::RequestId;
 
 /// The bit of `Hello::features` of a node that takes batches.
@@ -25,15 +25,7 @@ pub const BYTES_FULL: usize = 256 * 1024;
 /// Appends an empty batch to `out`, and returns its place.
 #[inline]
 pub fn begin(out: &mut Vec<u8>, request: RequestId) -> usize {
-    let start = out.len();
-    let header = Header {
-        kind: kind::BATCH,
-        flags: 0,
-        request,
-        body_len: 0,
-    };
-    header.write(out);
-    start
+    begin_frame(out, kind::BATCH, 0, request)
 }
 
 /// Makes all bytes after the header at `start` the body of that batch.
@@ -62,10 +54,7 @@ pub fn frames(body: &[u8]) -> impl Iterator<Item = Result<Frame<'_>, DecodeError
 /// The error for a batch with this body.
 #[must_use]
 pub const fn malformed(body: &[u8]) -> DecodeError {
-    DecodeError::Malformed {
-        kind: kind::BATCH,
-        len: body.len(),
-    }
+    DecodeError::malformed(kind::BATCH, body)
 }
 
 const _: () = assert!(3 * BYTES_FULL < super::TUNNEL_BYTES_MAX);

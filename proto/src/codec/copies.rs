@@ -1,7 +1,6 @@
 //! Encodes and decodes the messages about the copies of a slot.
 
 use rkyv::Archived;
-use rkyv::vec::ArchivedVec;
 
 use super::encode::append;
 use super::error::DecodeError;
@@ -222,7 +221,7 @@ pub(super) fn read_reply(
             is_same: *is_same != 0,
         },
         Read::Listed { entries, is_last } => Reply::Listed {
-            entries: read_entries(entries),
+            entries: entries.iter().map(read_entry).collect(),
             is_last: *is_last != 0,
         },
         Read::Release => Reply::Release,
@@ -247,11 +246,7 @@ fn read(records: &Archived<wire::Records<'_>>) -> Option<Vec<Copied>> {
     let copied = records.heads.iter().map(|head| {
         let value = match head.value_bytes.to_native() {
             TOMBSTONE => None,
-            bytes => {
-                let (value, rest) = values.split_at_checked(usize::try_from(bytes).ok()?)?;
-                values = rest;
-                Some(value.to_vec())
-            }
+            bytes => Some(values.split_off(..usize::try_from(bytes).ok()?)?.to_vec()),
         };
         Some(Copied {
             kind: Default::default(),
@@ -263,10 +258,6 @@ fn read(records: &Archived<wire::Records<'_>>) -> Option<Vec<Copied>> {
     });
     let copied = copied.collect::<Option<Vec<_>>>()?;
     values.is_empty().then_some(copied)
-}
-
-fn read_entries(entries: &ArchivedVec<wire::ArchivedCopiedEntry>) -> Vec<Entry> {
-    entries.iter().map(read_entry).collect()
 }
 
 #[inline]

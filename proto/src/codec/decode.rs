@@ -156,10 +156,7 @@ impl<'a> Body<'_, 'a> {
     }
 
     fn malformed(&self) -> DecodeError {
-        DecodeError::Malformed {
-            kind: self.kind,
-            len: self.body.len(),
-        }
+        DecodeError::malformed(self.kind, self.body)
     }
 
     fn empty(&self, message: Message<'a>) -> Decoded<'a> {
@@ -322,10 +319,10 @@ impl<'a> Body<'_, 'a> {
 
     fn level(&self) -> Decoded<'a> {
         let report = self.root::<wire::ArchivedLevel<'_>>()?;
-        let lost = report.lost.split_terminator(' ').take(PEERS_IN_MESSAGE_MAX);
+
         Ok(Message::Level(LevelReport {
             level: code(report.level)?,
-            lost: lost.map(NodeName::parse).collect::<Result<_, _>>()?,
+            lost: read_names(&report.lost)?,
         }))
     }
 
@@ -340,16 +337,13 @@ impl<'a> Body<'_, 'a> {
 
     fn doubt(&self) -> Decoded<'a> {
         let doubt = self.root::<wire::ArchivedDoubt<'_>>()?;
-        let awaited = doubt
-            .awaited
-            .split_terminator(' ')
-            .take(PEERS_IN_MESSAGE_MAX);
+
         Ok(Message::Doubt(Doubt {
             cores: doubt.cores,
             clock: code(doubt.clock)?,
             slots: doubt.slots.to_native(),
             without_room: doubt.without_room.to_native(),
-            awaited: awaited.map(NodeName::parse).collect::<Result<_, _>>()?,
+            awaited: read_names(&doubt.awaited)?,
         }))
     }
 
@@ -482,6 +476,12 @@ fn code<C: Code>(byte: u8) -> Result<C, DecodeError> {
         what: C::WHAT,
         got: byte,
     })
+}
+
+/// Reads names that are separated by spaces, up to their limit.
+pub(super) fn read_names<C: FromIterator<NodeName>>(wire: &str) -> Result<C, DecodeError> {
+    let names = wire.split_terminator(' ').take(PEERS_IN_MESSAGE_MAX);
+    Ok(names.map(NodeName::parse).collect::<Result<_, _>>()?)
 }
 
 fn zone(wire: &str) -> Result<Zone, DecodeError> {

@@ -35,19 +35,41 @@ pub fn encode(out: &mut Vec<u8>, request: RequestId, message: &Message<'_>) {
 
 /// Like [`encode`], with these flags in the header.
 pub fn encode_flagged(out: &mut Vec<u8>, flags: u16, request: RequestId, message: &Message<'_>) {
+    let kind = kind::of(message);
+    let start = begin_frame(out, kind, flags, request);
+    if kind::is_labelled(kind) {
+        labelled::append_labels(out, message);
+    }
+    append_body(out, message);
+    end_frame(out, start);
+}
+
+/// A whole frame without flags, whose `body` appends about `bytes`.
+pub(super) fn frame(
+    kind: u8,
+    request: RequestId,
+    bytes: usize,
+    body: impl FnOnce(&mut Vec<u8>),
+) -> Vec<u8> {
+    let mut out = Vec::with_capacity(bytes.saturating_add(HEADER_BYTES + 8));
+    begin_frame(&mut out, kind, 0, request);
+    body(&mut out);
+    end_frame(&mut out, 0);
+    out
+}
+
+/// Appends a header, and returns its place for [`end_frame`].
+#[inline(always)]
+pub(super) fn begin_frame(out: &mut Vec<u8>, kind: u8, flags: u16, request: RequestId) -> usize {
     let start = out.len();
     let header = Header {
-        kind: kind::of(message),
+        kind,
         flags,
         request,
         body_len: 0,
     };
     header.write(out);
-    if kind::is_labelled(header.kind) {
-        labelled::append_labels(out, message);
-    }
-    append_body(out, message);
-    end_frame(out, start);
+    start
 }
 
 /// Writes the length of the body into the header at `start`.
@@ -338,14 +360,12 @@ fn append_summary(out: &mut Vec<u8>, summary: &Summary) {
 }
 
 fn append_doubt(out: &mut Vec<u8>, doubt: &Doubt) {
-    let awaited = doubt.awaited.iter().take(PEERS_IN_MESSAGE_MAX);
-    let awaited: Vec<_> = awaited.map(NodeName::as_str).collect();
     let doubt = wire::Doubt {
         cores: doubt.cores,
         clock: doubt.clock.to_byte(),
         slots: doubt.slots,
         without_room: doubt.without_room,
-        awaited: &awaited.join(" "),
+        awaited: &names(&doubt.awaited),
     };
     append(out, &doubt);
 }
@@ -408,6 +428,12 @@ fn append_lookup_answer(out: &mut Vec<u8>, answer: &LookupAnswer) {
         path: many(&answer.path),
     };
     append(out, &answer);
+}
+
+/// The names up to their limit, separated by spaces.
+pub(super) fn names<'a>(names: impl IntoIterator<Item = &'a NodeName>) -> String {
+    let names = names.into_iter().take(PEERS_IN_MESSAGE_MAX);
+    Vec::from_iter(names.map(NodeName::as_str)).join(" ")
 }
 
 fn peer(peer: &Peer) -> wire::Peer<'_> {

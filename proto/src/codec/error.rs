@@ -98,3 +98,10 @@ pub enum DecodeError {
         derived: Id,
     },
 }
+
+impl DecodeError {
+    pub(super) const fn malformed(kind: u8, body: &[u8]) -> Self {
+        let len = body.len();
+        Self::Malformed { kind, len }
+    }
+}

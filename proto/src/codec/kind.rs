@@ -49,6 +49,7 @@
 //! Within one version of the protocol a number never gets another layout: a changed message gets a
 //! new number. All numbers are below 256, and so different from those of the DHT API, 500 to 689.
 
+use crate::label;
 use crate::message::copies::{Ask, Copied, Reply};
 use crate::message::{Action, Answer, Message, Role};
 
@@ -203,14 +204,8 @@ pub const fn of(message: &Message<'_>) -> u8 {
 }
 
 const fn has_label(mut records: &[Copied]) -> bool {
-    while let [
-        Copied {
-            name: None,
-            kind: crate::label::Kind::String,
-            ..
-        },
-        rest @ ..,
-    ] = records
+    while let [first, rest @ ..] = records
+        && !label::is_needed(first.kind, first.name.is_some())
     {
         records = rest;
     }

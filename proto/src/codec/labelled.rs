@@ -38,10 +38,7 @@ pub(super) fn decode<'a>(
     body: &'a [u8],
 ) -> Result<Message<'a>, DecodeError> {
     let message = read(params, body).filter(|message| kind::of(message) == kind);
-    message.ok_or(DecodeError::Malformed {
-        kind,
-        len: body.len(),
-    })
+    message.ok_or(DecodeError::malformed(kind, body))
 }
 
 fn read<'a>(params: &RingParams, body: &'a [u8]) -> Option<Message<'a>> {

@@ -8,9 +8,8 @@
 //!     …  the features of `Reached` in 8 bytes, or whole frames
 //! ```
 
-use super::encode::end_frame;
+use super::encode::frame;
 use super::{DecodeError, kind};
-use crate::frame::Header;
 use crate::message::RequestId;
 use crate::message::peers::{Finding, Rumour, Tunnel};
 use crate::peer::NodeName;
@@ -30,7 +29,7 @@ pub fn encode_rumour(request: RequestId, rumour: &Rumour) -> Vec<u8> {
 
 /// Reads the body of a frame of the kind [`kind::RUMOUR`].
 pub fn decode_rumour(body: &[u8]) -> Result<Rumour, DecodeError> {
-    let malformed = || malformed(kind::RUMOUR, body);
+    let malformed = || DecodeError::malformed(kind::RUMOUR, body);
     let (variant, name, rest) = read(body).ok_or_else(malformed)?;
     let finding = match (variant, rest.try_into()) {
         (2, Ok(features)) => Finding::Reached(u64::from_le_bytes(features)),
@@ -65,7 +64,7 @@ pub fn decode_tunnel(body: &[u8]) -> Result<Tunnel<'_>, DecodeError> {
         Some((1, "", frames)) if frames.len() <= LONG_TUNNEL_BYTES_MAX => Tunnel::Frames(frames),
         Some((2, name, frames)) => Tunnel::From(NodeName::parse(name)?, frames),
         Some((3, "", [])) => Tunnel::Closed,
-        _ => return Err(malformed(kind::TUNNEL, body)),
+        _ => return Err(DecodeError::malformed(kind::TUNNEL, body)),
     })
 }
 
@@ -80,31 +79,23 @@ const LONG_TUNNEL_BYTES_MAX: usize =
 type Parts<'a> = (u8, &'a str, &'a [u8]);
 
 fn write(kind: u8, request: RequestId, (variant, name, rest): Parts<'_>) -> Vec<u8> {
-    let mut frame = Vec::new();
-    Header {
+    frame(
         kind,
-        flags: 0,
         request,
-        body_len: 0,
-    }
-    .write(&mut frame);
-    frame.push(variant);
-    frame.extend(u16::try_from(name.len()).unwrap_or(0).to_le_bytes());
-    frame.extend_from_slice(name.as_bytes());
-    frame.extend_from_slice(rest);
-    end_frame(&mut frame, 0);
-    frame
+        name.len().saturating_add(rest.len()),
+        |out| {
+            out.push(variant);
+            out.extend(u16::try_from(name.len()).unwrap_or(0).to_le_bytes());
+            out.extend_from_slice(name.as_bytes());
+            out.extend_from_slice(rest);
+        },
+    )
 }
 
 fn read(body: &[u8]) -> Option<Parts<'_>> {
     let (&[variant, low, high], rest) = body.split_first_chunk()?;
     let (name, rest) = rest.split_at_checked(u16::from_le_bytes([low, high]).into())?;
     Some((variant, str::from_utf8(name).ok()?, rest))
-}
-
-const fn malformed(kind: u8, body: &[u8]) -> DecodeError {
-    let len = body.len();
-    DecodeError::Malformed { kind, len }
 }
 
 #[cfg(test)]

@@ -21,10 +21,9 @@ pub(crate) const VERSION: u8 = 1;
 /// A client's frame in today's protocol.
 pub(crate) fn upgrade(frame: &Frame<'_>, lifetimes: Lifetimes) -> Result<Vec<u8>, DecodeError> {
     let Frame { header, body, .. } = *frame;
-    let (kind, len) = (header.kind, body.len());
-    let malformed = DecodeError::Malformed { kind, len };
+    let malformed = DecodeError::malformed(header.kind, body);
     let mut out = Vec::new();
-    match kind {
+    match header.kind {
         kind::PUT => {
             let put = access::<ArchivedPut<'_>, Failure>(body).map_err(|_| malformed)?;
             let value: &[u8] = &put.value;

@@ -5,9 +5,8 @@ use rkyv::api::low::access;
 use rkyv::rancor::Failure;
 
 use super::code::Code;
-use super::encode::{append, end_frame};
+use super::encode::{append, frame};
 use super::{DecodeError, kind};
-use crate::frame::Header;
 use crate::message::RequestId;
 use crate::message::level::Level;
 use crate::wire;
@@ -21,26 +20,15 @@ pub fn encode_rank_level(request: RequestId, level: Level) -> Vec<u8> {
 /// The whole frame of the kind `Level`, `RankLevel` or `DeltaLevel` that tells a level, without hosts.
 #[must_use]
 pub fn encode_level(kind: u8, request: RequestId, level: Level) -> Vec<u8> {
-    let header = Header {
-        kind,
-        flags: 0,
-        request,
-        body_len: 0,
-    };
     let (level, lost) = (level.to_byte(), "");
-    let mut frame = Vec::new();
-    header.write(&mut frame);
-    append(&mut frame, &wire::Level { level, lost });
-    end_frame(&mut frame, 0);
-    frame
+    frame(kind, request, 0, |out| {
+        append(out, &wire::Level { level, lost })
+    })
 }
 
 /// Reads the body of a frame of the kind `RankLevel` or `DeltaLevel`.
 pub fn decode_rank_level(body: &[u8]) -> Result<Level, DecodeError> {
     let told = access::<wire::ArchivedLevel<'_>, Failure>(body).ok();
     told.and_then(|it| Level::from_byte(it.level))
-        .ok_or(DecodeError::Malformed {
-            kind: kind::RANK_LEVEL,
-            len: body.len(),
-        })
+        .ok_or(DecodeError::malformed(kind::RANK_LEVEL, body))
 }

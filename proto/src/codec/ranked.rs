@@ -6,9 +6,9 @@
 //! Confirmed                8 round | for each slot: 2 number
 //! ```
 
-use super::encode::end_frame;
+use super::encode::frame;
 use super::{DecodeError, decode, encode, kind};
-use crate::frame::{HEADER_BYTES, Header};
+use crate::frame::HEADER_BYTES;
 use crate::mark::Term;
 use crate::message::probe::{Confirmed, Probes};
 use crate::message::{Message, RequestId};
@@ -26,16 +26,12 @@ pub fn encode_ranked(request: RequestId, rank: Rank, message: &Message<'_>) -> V
         Message::CopiesAsk(_) => kind::RANKED_ASK,
         _ => kind::RANKED_REPLY,
     };
-    write(
-        outer,
-        request,
-        body.len().saturating_add(RANK_BYTES),
-        |out| {
-            out.extend(rank.to_bytes());
-            out.push(kind::of(message));
-            out.extend_from_slice(body);
-        },
-    )
+    let bytes = body.len().saturating_add(RANK_BYTES);
+    frame(outer, request, bytes, |out| {
+        out.extend(rank.to_bytes());
+        out.push(kind::of(message));
+        out.extend_from_slice(body);
+    })
 }
 
 /// Reads the body of a frame of the kind [`kind::RANKED_ASK`] or [`kind::RANKED_REPLY`]. The message is
@@ -45,7 +41,7 @@ pub fn decode_ranked<'a>(
     kind: u8,
     body: &'a [u8],
 ) -> Result<(Rank, Message<'a>), DecodeError> {
-    let malformed = || malformed(kind, body);
+    let malformed = || DecodeError::malformed(kind, body);
     let (rank, rest) = body.split_first_chunk().ok_or_else(malformed)?;
     let (inner, rest) = rest.split_first().ok_or_else(malformed)?;
     let rank = Rank::from_bytes(rank).ok_or_else(malformed)?;
@@ -60,7 +56,7 @@ pub fn decode_ranked<'a>(
 #[must_use]
 pub fn encode_probes(request: RequestId, probes: &Probes) -> Vec<u8> {
     let bytes = probes.slots.len().saturating_mul(PROBE_BYTES);
-    write(kind::PROBES, request, bytes, |out| {
+    frame(kind::PROBES, request, bytes, |out| {
         out.extend(probes.round.to_le_bytes());
         for (slot, term) in &probes.slots {
             out.extend(slot.number().to_le_bytes());
@@ -89,7 +85,7 @@ pub fn decode_probes(body: &[u8]) -> Result<Probes, DecodeError> {
 #[must_use]
 pub fn encode_confirmed(request: RequestId, confirmed: &Confirmed) -> Vec<u8> {
     let bytes = confirmed.slots.len().saturating_mul(2);
-    write(kind::CONFIRMED, request, bytes, |out| {
+    frame(kind::CONFIRMED, request, bytes, |out| {
         out.extend(confirmed.round.to_le_bytes());
         out.extend(
             confirmed
@@ -110,21 +106,6 @@ pub fn decode_confirmed(body: &[u8]) -> Result<Confirmed, DecodeError> {
     Ok(Confirmed { round, slots })
 }
 
-/// A frame whose body has about `bytes`.
-fn write(kind: u8, request: RequestId, bytes: usize, body: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
-    let mut out = Vec::with_capacity(bytes.saturating_add(HEADER_BYTES + 8));
-    Header {
-        kind,
-        flags: 0,
-        request,
-        body_len: 0,
-    }
-    .write(&mut out);
-    body(&mut out);
-    end_frame(&mut out, 0);
-    out
-}
-
 /// The round, and the items after it.
 fn read<const N: usize>(kind: u8, body: &[u8]) -> Result<(u64, &[[u8; N]]), DecodeError> {
     match body
@@ -132,14 +113,7 @@ fn read<const N: usize>(kind: u8, body: &[u8]) -> Result<(u64, &[[u8; N]]), Deco
         .map(|(round, rest)| (round, rest.as_chunks()))
     {
         Some((round, (items, []))) => Ok((u64::from_le_bytes(*round), items)),
-        _ => Err(malformed(kind, body)),
-    }
-}
-
-const fn malformed(kind: u8, body: &[u8]) -> DecodeError {
-    DecodeError::Malformed {
-        kind,
-        len: body.len(),
+        _ => Err(DecodeError::malformed(kind, body)),
     }
 }
 

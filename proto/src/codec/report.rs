@@ -3,49 +3,35 @@
 use rkyv::api::low::access;
 use rkyv::rancor::Failure;
 
-use super::encode::{append, end_frame};
+use super::decode::read_names;
+use super::encode::{append, frame, names};
 use super::{DecodeError, kind};
-use crate::frame::Header;
 use crate::limits::PEERS_IN_MESSAGE_MAX;
 use crate::message::RequestId;
 use crate::message::report::{Report, Vitals};
-use crate::peer::NodeName;
 use crate::wire;
 
 /// The whole frame of a report. Its lists are cut to [`PEERS_IN_MESSAGE_MAX`].
 #[must_use]
 pub fn encode_report(request: RequestId, report: &Report) -> Vec<u8> {
-    let header = Header {
-        kind: kind::REPORT,
-        flags: 0,
-        request,
-        body_len: 0,
-    };
     let Report { vitals, down, gone } = report;
     let body = wire::Report {
         replication: vitals.replication,
         memory_max: vitals.memory_max,
         is_full: vitals.is_full,
         certificate_end_s: vitals.certificate_end_s,
-        down: &join(down.iter()),
-        gone: &join(gone.keys()),
+        down: &names(down),
+        gone: &names(gone.keys()),
         gone_at_ms: gone.values().copied().take(PEERS_IN_MESSAGE_MAX).collect(),
     };
-    let mut frame = Vec::new();
-    header.write(&mut frame);
-    append(&mut frame, &body);
-    end_frame(&mut frame, 0);
-    frame
+    frame(kind::REPORT, request, 0, |out| append(out, &body))
 }
 
 /// Reads the body of a frame of the kind [`kind::REPORT`].
 pub fn decode_report(body: &[u8]) -> Result<Report, DecodeError> {
-    let malformed = || DecodeError::Malformed {
-        kind: kind::REPORT,
-        len: body.len(),
-    };
+    let malformed = || DecodeError::malformed(kind::REPORT, body);
     let it = access::<wire::ArchivedReport<'_>, Failure>(body).map_err(|_| malformed())?;
-    let (down, gone) = (split(&it.down)?, split(&it.gone)?);
+    let (down, gone): (_, Vec<_>) = (read_names(&it.down)?, read_names(&it.gone)?);
     if gone.len() != it.gone_at_ms.len() {
         return Err(malformed());
     }
@@ -56,7 +42,7 @@ pub fn decode_report(body: &[u8]) -> Result<Report, DecodeError> {
             is_full: it.is_full,
             certificate_end_s: it.certificate_end_s.to_native(),
         },
-        down: down.into_iter().collect(),
+        down,
         gone: gone
             .into_iter()
             .zip(it.gone_at_ms.iter().map(|at| at.to_native()))
@@ -64,19 +50,11 @@ pub fn decode_report(body: &[u8]) -> Result<Report, DecodeError> {
     })
 }
 
-fn join<'a>(names: impl Iterator<Item = &'a NodeName>) -> String {
-    Vec::from_iter(names.take(PEERS_IN_MESSAGE_MAX).map(NodeName::as_str)).join(" ")
-}
-
-fn split(names: &str) -> Result<Vec<NodeName>, DecodeError> {
-    let names = names.split_terminator(' ').take(PEERS_IN_MESSAGE_MAX);
-    Ok(names.map(NodeName::parse).collect::<Result<_, _>>()?)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::frame::Frame;
+    use crate::peer::NodeName;
 
     #[test]
     fn a_report_arrives_with_its_lists_cut_to_their_limit() {

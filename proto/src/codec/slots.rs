@@ -10,7 +10,7 @@
 //!    8c  request ids  each names a slot and an exchange
 //! ```
 
-use super::encode::end_frame;
+use super::encode::{begin_frame, end_frame};
 use super::{DecodeError, frames, kind};
 use crate::frame::{Frame, Header};
 use crate::message::RequestId;
@@ -39,23 +39,13 @@ pub fn join_slots(bytes: &[u8], tag: u8) -> Vec<u8> {
 pub fn split_slots(body: &[u8]) -> Result<Vec<(Header, &[u8])>, DecodeError> {
     let (mut messages, mut rest) = (Vec::new(), body);
     while !rest.is_empty() {
-        rest = read_run(rest, &mut messages).ok_or(DecodeError::Malformed {
-            kind: kind::SLOTS,
-            len: body.len(),
-        })?;
+        rest = read_run(rest, &mut messages).ok_or(DecodeError::malformed(kind::SLOTS, body))?;
     }
     Ok(messages)
 }
 
 fn write(set: &[Frame<'_>], out: &mut Vec<u8>) {
-    let start = out.len();
-    Header {
-        kind: kind::SLOTS,
-        flags: 0,
-        request: RequestId::default(),
-        body_len: 0,
-    }
-    .write(out);
+    let start = begin_frame(out, kind::SLOTS, 0, RequestId::default());
     for run in
         set.chunk_by(|one, next| (one.header.kind, one.body) == (next.header.kind, next.body))
     {
