@@ -399,9 +399,7 @@ impl Shard {
     pub fn set_memory_max(&mut self, memory_max: u64) {
         self.store.set_memory_max(memory_max);
     }
-}
 
-impl Shard {
     /// The state of the shard.
     #[must_use]
     pub fn phase(&self) -> Phase<'_> {

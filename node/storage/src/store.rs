@@ -463,24 +463,14 @@ impl Store {
 
     /// Removes expired records. It looks at no more than `budget` records.
     pub fn advance(&mut self, now: Now, budget: usize) -> Swept {
-        self.advance_except(now, budget, Segments::NONE, |_, _| false)
+        self.sweep(now, budget, Segments::NONE, |_, _| false, |_| {})
     }
 
     /// Like [`Store::advance`], but keeps the records of keys that are in use for at least another
     /// second. An expired value becomes a tombstone if it is still needed to hide older versions.
     /// That has to wait as well while compaction looks for records of the segments `sought`,
     /// because the tombstone may get a place that compaction has passed.
-    pub(crate) fn advance_except(
-        &mut self,
-        now: Now,
-        budget: usize,
-        sought: Segments,
-        is_in_use: impl Fn(Probe, &Key) -> bool,
-    ) -> Swept {
-        self.sweep(now, budget, sought, is_in_use, |_| {})
-    }
-
-    /// The same, and tells the key of each expired value.
+    /// `on_expired` gets the key of each expired value.
     pub(crate) fn sweep(
         &mut self,
         now: Now,
@@ -514,7 +504,8 @@ impl Store {
                     .max(self.graves.now_s())
                     .max(self.pinned_graves().map_or(0, Wheel::now_s));
                 let due_s = due_s(expiry_ms, now).max(turned_s + 1);
-                self.wheel_mut(is_tombstone, handle).link(due_s);
+                let (wheel, slab) = self.wheel_mut(is_tombstone, handle);
+                wheel.link(slab, handle, due_s);
                 continue;
             }
             self.remove_unlinked(probe.hash, handle);
@@ -530,9 +521,7 @@ impl Store {
         let has_more = self.next_sweep_s().is_some_and(|due_s| due_s <= now_s);
         Swept { expired, has_more }
     }
-}
 
-impl Store {
     /// Visits some hundred records from `cursor` on, including tombstones. Returns the cursor for
     /// the next call, or `None` at the end. A record that exists during the whole scan is always
     /// visited, even if others change between the calls. It may be visited twice after many

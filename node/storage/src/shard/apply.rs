@@ -92,7 +92,7 @@ impl Shard {
         let applied = if !self.has_log()
             && self
                 .store
-                .renew_at(&place, record, Origin::new(slot, 0), now)
+                .renew(place.handle, record, Origin::new(slot, 0), now)
         {
             self.stamp = self.stamp.max(record.version.stamp);
             self.committed = self.committed.next();
@@ -123,7 +123,7 @@ impl Shard {
         slot: Slot,
         now: Now,
     ) -> Result<Applied, WriteError> {
-        self.apply_within(extended(self.store.memory_max()), record, slot, now)
+        self.with_copies_cap(false, |it| it.apply(record, Some(slot), now))
     }
 
     /// Like [`Shard::apply_copy`], up to about twice the memory cap. The next start reads that much from a
@@ -134,14 +134,7 @@ impl Shard {
         slot: Slot,
         now: Now,
     ) -> Result<Applied, WriteError> {
-        self.apply_within(
-            self.store
-                .memory_max()
-                .saturating_add(extended(self.store.memory_max())),
-            record,
-            slot,
-            now,
-        )
+        self.with_copies_cap(true, |it| it.apply(record, Some(slot), now))
     }
 
     /// Applies records of different keys as one entry of the log: all of them, or none. Returns the
@@ -199,11 +192,9 @@ impl Shard {
         slot: Slot,
         now: Now,
     ) -> Result<(), WriteError> {
-        let memory_max = self.store.memory_max();
-        self.store.set_memory_max(extended(memory_max));
-        let applied = self.apply_group(&mut records, slot, now);
-        self.store.set_memory_max(memory_max);
-        applied.map(drop)
+        self.with_copies_cap(false, |it| {
+            it.apply_group(&mut records, slot, now).map(drop)
+        })
     }
 
     fn reserve_group(
@@ -260,18 +251,19 @@ impl Shard {
         record.value.map(promise).transpose()
     }
 
-    fn apply_within(
+    /// Runs `write` with the memory cap of [`Shard::apply_copy`], or of [`Shard::apply_beyond_cap`].
+    #[inline(always)]
+    pub(super) fn with_copies_cap<T>(
         &mut self,
-        cap: u64,
-        record: &Record<'_>,
-        slot: Slot,
-        now: Now,
-    ) -> Result<Applied, WriteError> {
+        is_beyond: bool,
+        write: impl FnOnce(&mut Self) -> T,
+    ) -> T {
         let memory_max = self.store.memory_max();
+        let cap = extended(memory_max).saturating_add(if is_beyond { memory_max } else { 0 });
         self.store.set_memory_max(cap);
-        let applied = self.apply(record, Some(slot), now);
+        let written = write(self);
         self.store.set_memory_max(memory_max);
-        applied
+        written
     }
 
     /// Whether the newest record of a key is a value that has expired and waits for the sweep.

@@ -33,11 +33,11 @@ pub(super) struct InFlight {
     first: u64,
     /// The expiries and values of the writes that a change may build on. The disk has the batch with
     /// the records themselves.
-    values: VecDeque<(Lsn, (u64, Kind), ShortValue)>,
+    values: Kept<((u64, Kind), ShortValue)>,
     /// All deltas among the writes. Compaction needs them on every host.
-    deltas: VecDeque<(Lsn, Copied)>,
+    deltas: Kept<Copied>,
     /// The names and expiries of the values among them that a script may list.
-    names: VecDeque<(Lsn, Vec<u8>, u64)>,
+    names: Kept<(Vec<u8>, u64)>,
     /// The number of the last write of a flush mark, or 0.
     last_mark: u64,
 }
@@ -74,9 +74,7 @@ impl Last {
     pub(super) fn record(&self) -> Option<Newest> {
         (self.newest.end_ms != FORGET_END_MS).then_some(self.newest)
     }
-}
 
-impl Last {
     /// This write of a flush mark, as it looks to a key that it deletes, whose own last write is `own`.
     pub(super) fn flushing(mut self, own: Option<Self>) -> Self {
         self.lsn = own.map_or(self.lsn, |it| it.lsn.max(self.lsn));
@@ -181,15 +179,12 @@ impl InFlight {
     pub(super) fn keep_value(&mut self, expiry_and_kind: (u64, Kind), value: &[u8]) {
         let lsn = self.last_lsn().expect("a write is in flight");
         self.values
-            .push_back((lsn, expiry_and_kind, ShortValue::from_slice(value)));
+            .push_back((lsn, (expiry_and_kind, ShortValue::from_slice(value))));
     }
 
     /// The expiry and the value of a write, if they were kept.
     pub(super) fn value(&self, lsn: Lsn) -> Option<((u64, Kind), &[u8])> {
-        let (_, expiry_and_kind, value) = &self.values[self
-            .values
-            .binary_search_by_key(&lsn, |(lsn, ..)| *lsn)
-            .ok()?];
+        let (expiry_and_kind, value) = find_kept(&self.values, lsn)?;
         Some((*expiry_and_kind, value))
     }
 
@@ -202,21 +197,16 @@ impl InFlight {
     /// Keeps the name of the last write until that is committed.
     pub(super) fn keep_name(&mut self, name: &[u8], expiry_ms: u64) {
         let lsn = self.last_lsn().expect("a write is in flight");
-        self.names.push_back((lsn, name.to_vec(), expiry_ms));
+        self.names.push_back((lsn, (name.to_vec(), expiry_ms)));
     }
 
     pub(super) fn name(&self, lsn: Lsn) -> Option<(&[u8], u64)> {
-        let (_, name, expiry_ms) =
-            &self.names[self.names.binary_search_by_key(&lsn, |it| it.0).ok()?];
+        let (name, expiry_ms) = find_kept(&self.names, lsn)?;
         Some((name, *expiry_ms))
     }
 
     pub(super) fn delta(&self, lsn: Lsn) -> Option<Record<'_>> {
-        let at = self
-            .deltas
-            .binary_search_by_key(&lsn, |(lsn, _)| *lsn)
-            .ok()?;
-        Some(record_of(&self.deltas[at].1))
+        find_kept(&self.deltas, lsn).map(record_of)
     }
 
     /// The last write of a key that is no delta, and the deltas after it.
@@ -272,27 +262,9 @@ impl InFlight {
     pub(super) fn pop(&mut self) -> Option<Write> {
         let (write, _) = pop_and_rewind(&mut self.writes)?;
         self.first += 1;
-        if self
-            .values
-            .front()
-            .is_some_and(|(lsn, ..)| *lsn == write.lsn)
-        {
-            pop_and_rewind(&mut self.values);
-        }
-        if self
-            .deltas
-            .front()
-            .is_some_and(|(lsn, _)| *lsn == write.lsn)
-        {
-            pop_and_rewind(&mut self.deltas);
-        }
-        if self
-            .names
-            .front()
-            .is_some_and(|(lsn, ..)| *lsn == write.lsn)
-        {
-            pop_and_rewind(&mut self.names);
-        }
+        pop_kept(&mut self.values, write.lsn);
+        pop_kept(&mut self.deltas, write.lsn);
+        pop_kept(&mut self.names, write.lsn);
         if self.writes.is_empty() {
             self.buckets.truncate(BUCKETS_KEPT);
         }
@@ -370,6 +342,20 @@ impl Write {
     #[inline(always)]
     fn is_of(&self, hash: u64, key: &Key) -> bool {
         self.probe.hash() == hash && self.key == *key
+    }
+}
+
+/// A part of some writes, in the order of their lsns.
+type Kept<T> = VecDeque<(Lsn, T)>;
+
+fn find_kept<T>(kept: &Kept<T>, lsn: Lsn) -> Option<&T> {
+    Some(&kept[kept.binary_search_by_key(&lsn, |it| it.0).ok()?].1)
+}
+
+#[inline(always)]
+fn pop_kept<T>(kept: &mut Kept<T>, lsn: Lsn) {
+    if kept.front().is_some_and(|it| it.0 == lsn) {
+        pop_and_rewind(kept);
     }
 }
 

@@ -4,7 +4,7 @@ use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::{Backing, Shard, WriteError, extended};
+use super::{Backing, Shard, WriteError};
 use crate::store::Before;
 use crate::store::flushes;
 use crate::store::record::Record;
@@ -21,12 +21,8 @@ impl Shard {
         is_beyond_cap: bool,
         now: Now,
     ) -> Result<(), WriteError> {
-        let memory_max = self.store.memory_max();
-        let cap = extended(memory_max).saturating_add(if is_beyond_cap { memory_max } else { 0 });
-        self.store.set_memory_max(cap);
-        let replaced = self.replace_within_cap(record, slot, now);
-        self.store.set_memory_max(memory_max);
-        replaced.inspect_err(|error| self.counters.count_refusal(error))
+        self.with_copies_cap(is_beyond_cap, |it| it.replace_within_cap(record, slot, now))
+            .inspect_err(|error| self.counters.count_refusal(error))
     }
 
     /// Always logs a forget first, because the log may hold a higher version that the store has

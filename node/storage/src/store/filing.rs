@@ -25,7 +25,7 @@ use super::{Eviction, Newest, Origin, Probe, PutError, PutOutcome, Store, check_
 #[derive(Clone, Copy)]
 pub(crate) struct Place {
     pub(super) hash: u64,
-    pub(super) handle: Option<Handle>,
+    pub(crate) handle: Option<Handle>,
 }
 
 impl Store {
@@ -129,7 +129,7 @@ impl Store {
     /// The fast path of a put, for a value that is like the one that it replaces: see
     /// [`renew_record`]. Returns whether the record is stored.
     #[inline(always)]
-    pub(super) fn renew(
+    pub(crate) fn renew(
         &mut self,
         handle: Option<Handle>,
         record: &Record<'_>,
@@ -144,18 +144,6 @@ impl Store {
         }
         let slot = self.slab.slot_mut(handle);
         renew_record(slot, record, origin.segment as u16, now.wall_ms)
-    }
-
-    /// Like [`Store::renew`], for the record at a place.
-    #[inline(always)]
-    pub(crate) fn renew_at(
-        &mut self,
-        place: &Place,
-        record: &Record<'_>,
-        origin: Origin,
-        now: Now,
-    ) -> bool {
-        self.renew(place.handle, record, origin, now)
     }
 
     /// Like [`Store::renew`], in a store that keeps digests.
@@ -298,14 +286,8 @@ impl Store {
         if is_cache && !policy.may_evict(0) {
             self.pins.get_or_insert_with(|| Box::new(Pins::new()));
         }
-        self.dropped_stamps.resize(
-            if is_cache {
-                proto::slot::SLOTS.into()
-            } else {
-                0
-            },
-            0,
-        );
+        let slots = if is_cache { proto::slot::SLOTS } else { 0 };
+        self.dropped_stamps.resize(slots.into(), 0);
     }
 
     fn note_dropped(&mut self, key: &Key, stamp: u64) {
@@ -396,7 +378,8 @@ impl Store {
         let (was_tombstone, is_tombstone) = (old.value.is_none(), record.value.is_none());
         let stays = was_tombstone == is_tombstone && keeps_bucket(old_expiry_ms, record.expiry_ms);
         if !stays && old_expiry_ms != 0 {
-            self.wheel_mut(was_tombstone, handle).unlink();
+            let (wheel, slab) = self.wheel_mut(was_tombstone, handle);
+            wheel.unlink(slab, handle);
         }
         if self.pins.is_some() && old_expiry_ms == 0 && record.expiry_ms != 0 {
             self.pin(record.key, now);
@@ -451,7 +434,8 @@ impl Store {
         self.slots.relink(&mut self.slab, new);
         if is_linked {
             self.slab.write_links(new, WHEEL_LINKS, wheel_links);
-            self.wheel_mut(record.value.is_none(), new).relink();
+            let (wheel, slab) = self.wheel_mut(record.value.is_none(), new);
+            wheel.relink(slab, new);
         }
         let is_replaced = self.index.replace(hash, old.0, new.0);
         assert!(is_replaced, "a record that was found is in the index");
@@ -501,7 +485,8 @@ impl Store {
         let slot = self.slab.slot(handle);
         if slot.expiry_ms() != 0 {
             let is_tombstone = slot.is_tombstone();
-            self.wheel_mut(is_tombstone, handle).unlink();
+            let (wheel, slab) = self.wheel_mut(is_tombstone, handle);
+            wheel.unlink(slab, handle);
         }
         self.remove_unlinked(hash, handle);
     }
@@ -536,19 +521,25 @@ impl Store {
         assert!(is_replaced, "a record that is held is in the index");
         self.slots.relink(&mut self.slab, moved.to);
         if is_linked {
-            self.wheel_mut(is_tombstone, moved.to).relink();
+            let (wheel, slab) = self.wheel_mut(is_tombstone, moved.to);
+            wheel.relink(slab, moved.to);
         }
     }
 
     fn schedule(&mut self, handle: Handle, record: &Record<'_>, now: Now) {
         if record.expiry_ms != 0 {
             let due_s = due_s(record.expiry_ms, now);
-            self.wheel_mut(record.value.is_none(), handle).link(due_s);
+            let (wheel, slab) = self.wheel_mut(record.value.is_none(), handle);
+            wheel.link(slab, handle, due_s);
         }
     }
 
     /// The wheel that a value or a tombstone is in, with the slab that has its links.
-    pub(super) fn wheel_mut(&mut self, is_tombstone: bool, handle: Handle) -> WheelMut<'_> {
+    pub(super) fn wheel_mut(
+        &mut self,
+        is_tombstone: bool,
+        handle: Handle,
+    ) -> (&mut Wheel, &mut Slab) {
         let wheel = if !is_tombstone {
             &mut self.wheel
         } else if let Some(pins) = &mut self.pins
@@ -558,11 +549,7 @@ impl Store {
         } else {
             &mut self.graves
         };
-        WheelMut {
-            wheel,
-            handle,
-            slab: &mut self.slab,
-        }
+        (wheel, &mut self.slab)
     }
 
     /// Replaces the part of a record in the tally of its slot.
@@ -581,27 +568,6 @@ impl Store {
         } else {
             &mut self.values
         }
-    }
-}
-
-/// A record, its wheel, and the slab that it lies in.
-pub(super) struct WheelMut<'a> {
-    wheel: &'a mut Wheel,
-    handle: Handle,
-    slab: &'a mut Slab,
-}
-
-impl WheelMut<'_> {
-    pub(super) fn link(self, due_s: u64) {
-        self.wheel.link(self.slab, self.handle, due_s);
-    }
-
-    fn unlink(self) {
-        self.wheel.unlink(self.slab, self.handle);
-    }
-
-    fn relink(self) {
-        self.wheel.relink(self.slab, self.handle);
     }
 }
 

@@ -79,16 +79,15 @@ impl Flushes {
     }
 
     pub(super) fn has_hidden(&self, slot: Slot) -> bool {
-        self.purge_of(slot).is_some()
+        self.purges.contains_key(&slot)
     }
 
     pub(super) fn hidden_tally(&self, database: u8, slot: Slot) -> [u32; 2] {
-        let hidden = self.purge_of(slot).and_then(|it| it.hidden.get(&database));
+        let hidden = self
+            .purges
+            .get(&slot)
+            .and_then(|it| it.hidden.get(&database));
         hidden.copied().unwrap_or_default()
-    }
-
-    fn purge_of(&self, slot: Slot) -> Option<&Purge> {
-        self.purges.get(&slot)
     }
 
     /// Notes that a record with these `counts` is removed or replaced.
@@ -173,7 +172,7 @@ pub(crate) fn purge(store: &mut Store, mut budget: usize) {
 
 /// Returns the number of records that it has looked at.
 fn purge_step(store: &mut Store, slot: Slot) -> usize {
-    let after = store.flushes.purge_of(slot).and_then(|it| it.after);
+    let after = store.flushes.purges.get(&slot).and_then(|it| it.after);
     let last = store.slots.step(slot, after);
     let handles = store.slots.within(&store.slab, slot, (after, last));
     let records = handles.map(|it| store.slab.slot(it));

@@ -218,9 +218,7 @@ impl Index {
             self.depth -= 1;
         }
     }
-}
 
-impl Index {
     fn double_directory(&mut self) {
         let mut wider = Vec::with_capacity(self.directory.len() * 2);
         for &number in &self.directory {

@@ -321,7 +321,7 @@ mod tests {
                     let in_flight = &self.in_flight;
                     let is_in_use = |_, key: &Key| in_flight.iter().any(|it| it.key == *key);
                     self.store
-                        .advance_except(self.now, 64, Segments::NONE, is_in_use);
+                        .sweep(self.now, 64, Segments::NONE, is_in_use, |_| {});
                 }
             }
             self.check();

@@ -84,19 +84,12 @@ impl MasterKey {
         let key = KeyInfo::decode(file).map(|info| self.derive(&info.random, SEGMENT));
         let mut at = BLOCK_BYTES;
         while let Some(rest @ [_, ..]) = file.get_mut(at..) {
-            at += key
-                .as_ref()
-                .and_then(|key| decrypt_batch(key, at, rest))
-                .unwrap_or_else(|| {
-                    if let Some(block) = rest
-                        .chunks_mut(BLOCK_BYTES)
-                        .next()
-                        .filter(|it| !is_zero(it))
-                    {
-                        block.fill(DAMAGED);
-                    }
-                    BLOCK_BYTES
-                });
+            let length = key.as_ref().and_then(|key| decrypt_batch(key, at, rest));
+            let end = BLOCK_BYTES.min(rest.len());
+            if length.is_none() && !is_zero(&rest[..end]) {
+                rest[..end].fill(DAMAGED);
+            }
+            at += length.unwrap_or(BLOCK_BYTES);
         }
     }
 

@@ -182,16 +182,9 @@ impl Compaction {
             }
             let bytes = Entry::Record(record).padded_bytes() as u64;
             match append(store, &record) {
-                Move::Done(segment) => {
-                    store.set_segment(handle, segment.0);
-                    self.moved_bytes += bytes;
-                    left = left.saturating_sub(bytes);
-                }
-                Move::Needless => {}
-                Move::Repeated => {
-                    self.moved_bytes += bytes;
-                    left = left.saturating_sub(bytes);
-                }
+                Move::Done(segment) => store.set_segment(handle, segment.0),
+                Move::Needless => continue,
+                Move::Repeated => {}
                 Move::Blocked => {
                     match relocated {
                         Some(key) => pass.relocated.push(key),
@@ -202,6 +195,8 @@ impl Compaction {
                     return false;
                 }
             }
+            self.moved_bytes += bytes;
+            left = left.saturating_sub(bytes);
         }
         pass.is_over()
     }

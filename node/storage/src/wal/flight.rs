@@ -32,13 +32,7 @@ struct Item {
     bytes: u64,
     job: Option<JobId>,
     attempts: u8,
-    state: State,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
-    Waiting,
-    Written,
+    is_written: bool,
 }
 
 impl Flight {
@@ -59,17 +53,17 @@ impl Flight {
             bytes,
             job: None,
             attempts: 0,
-            state: State::Waiting,
+            is_written: false,
         });
     }
 
     /// The next write, as job `id`.
     pub(super) fn poll_write(&mut self, id: JobId, is_durable: bool) -> Option<DiskOp> {
-        let idle = |item: &&mut Item| item.job.is_none() && item.state == State::Waiting;
+        let idle = |item: &&mut Item| item.job.is_none() && !item.is_written;
         // Void batches go one by one from the last. Otherwise a crash could leave a dropped write
         // behind a void one, and so a gap in the history of a slot.
         let mut voided = self.items.range(..self.voided);
-        let item = match voided.rposition(|item| item.state == State::Waiting) {
+        let item = match voided.rposition(|item| !item.is_written) {
             Some(last) => self.items.get_mut(last).filter(idle)?,
             None => self.items.iter_mut().find(idle)?,
         };
@@ -104,7 +98,7 @@ impl Flight {
         }
         let failure = match result {
             Ok(bytes) if *bytes == item.bytes || planted::is(Bug::ShortWriteIgnored) => {
-                item.state = State::Written;
+                item.is_written = true;
                 return Some(Ok(()));
             }
             Ok(bytes) => DiskError {
@@ -136,13 +130,13 @@ impl Flight {
         self.voided = self.items.len();
         for item in &mut self.items {
             item.batch.void();
-            (item.state, item.attempts) = (State::Waiting, 0);
+            (item.is_written, item.attempts) = (false, 0);
         }
     }
 
     /// The next batch that was written, if all batches before it were written too.
     pub(super) fn pop_written(&mut self) -> Option<Batch> {
-        let is_written = self.items.front()?.state == State::Written;
+        let is_written = self.items.front()?.is_written;
         self.voided = self.voided.saturating_sub(is_written.into());
         is_written
             .then(|| self.items.pop_front())?

@@ -6,6 +6,7 @@ use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::buffer::{BLOCK_BYTES, Buffer};
+use super::entry::u64_at;
 use super::names::{Lsn, SegmentNumber};
 
 /// The header of a segment:
@@ -74,7 +75,7 @@ impl KeyInfo {
             random: *fields.first_chunk()?,
             check: *fields.last_chunk()?,
         };
-        (xxh3_64(fields) == u64_at(checksum, 0)).then_some(info)
+        (Some(xxh3_64(fields)) == u64_at(checksum, 0)).then_some(info)
     }
 }
 
@@ -179,11 +180,12 @@ fn decode_copy(bytes: Option<&[u8]>) -> Result<(SegmentHeader, Option<KeyInfo>),
     let (copy, rest) = bytes
         .and_then(<[u8]>::split_first_chunk::<COPY_BYTES>)
         .ok_or(HeaderError::Damaged)?;
+    let word = |at| u64_at(copy, at).expect("the field lies in the copy");
     let checksum = xxh3_64(copy.get(..CHECKED_BYTES).unwrap_or(&[]));
-    if copy.get(..8) != Some(MAGIC) || u64_at(copy, CHECKED_BYTES) != checksum {
+    if copy.get(..8) != Some(MAGIC) || word(CHECKED_BYTES) != checksum {
         return Err(HeaderError::Damaged);
     }
-    let info = match u32_at(copy, 8) {
+    let info = match word(8) as u32 {
         1..=FORMAT => None,
         FORMAT_ENCRYPTED => Some(KeyInfo::of(rest).ok_or(HeaderError::Damaged)?),
         found => return Err(HeaderError::OtherFormat { found }),
@@ -191,25 +193,14 @@ fn decode_copy(bytes: Option<&[u8]>) -> Result<(SegmentHeader, Option<KeyInfo>),
     let header = SegmentHeader {
         shard: u16::from_le_bytes([copy[12], copy[13]]),
         is_recycled: copy[14] != 0,
-        node: u64_at(copy, 16),
-        number: SegmentNumber(u64_at(copy, 24)),
-        salt: u64_at(copy, 32),
-        least_lsn: Lsn(u64_at(copy, 40)),
-        stamp_floor: u64_at(copy, 48),
-        segment_bytes: u32_at(copy, 56),
+        node: word(16),
+        number: SegmentNumber(word(24)),
+        salt: word(32),
+        least_lsn: Lsn(word(40)),
+        stamp_floor: word(48),
+        segment_bytes: word(56) as u32,
     };
     Ok((header, info))
-}
-
-/// The integer at offset `at`, or 0 if `bytes` ends before.
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    let bytes = bytes.get(at..).and_then(|rest| rest.first_chunk());
-    bytes.map_or(0, |bytes| u64::from_le_bytes(*bytes))
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    let bytes = bytes.get(at..).and_then(|rest| rest.first_chunk());
-    bytes.map_or(0, |bytes| u32::from_le_bytes(*bytes))
 }
 
 const MAGIC: &[u8; 8] = b"CHORDWAL";

@@ -46,7 +46,7 @@ pub struct Log {
     jobs: Jobs,
     tail: Tail,
     /// The segments after the tail.
-    spares: VecDeque<Spare>,
+    spares: VecDeque<Tail>,
     next_segment: SegmentNumber,
     salts: u64,
     sealed: VecDeque<SealedSegment>,
@@ -116,7 +116,7 @@ pub struct SealedSegment {
     pub file_bytes: u64,
 }
 
-/// The segment that is being written.
+/// The segment that is being written, or a spare one that is prepared ahead of its use.
 #[derive(Debug)]
 struct Tail {
     plan: Plan,
@@ -125,22 +125,6 @@ struct Tail {
     offset: u64,
     /// The lsns of the first and the last record in this segment.
     records: Option<(Lsn, Lsn)>,
-}
-
-/// A segment that is prepared ahead of its use.
-#[derive(Debug)]
-struct Spare {
-    plan: Plan,
-    is_made: bool,
-}
-
-impl Spare {
-    const fn new(plan: Plan) -> Self {
-        Self {
-            plan,
-            is_made: false,
-        }
-    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -568,9 +552,7 @@ impl Log {
             jobs: self.jobs.under_way,
         }
     }
-}
 
-impl Log {
     fn has_batches(&self) -> bool {
         self.open.is_some() || !self.closed.is_empty() || self.flight.len() > 0
     }

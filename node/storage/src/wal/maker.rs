@@ -130,10 +130,8 @@ impl Maker {
         if self.step != Step::Rest {
             return;
         }
-        if let (Some(rubbish), true) = (self.rubbish.front(), self.has_free()) {
-            self.step = Step::Removing(*rubbish);
-            self.rubbish.pop_front();
-            return;
+        if self.has_free() && !self.rubbish.is_empty() {
+            return self.tidy(0);
         }
         self.step = match self.free.pop_front() {
             Some((file, true)) => Step::Renaming(plan, file),
@@ -260,12 +258,8 @@ impl Maker {
             Step::Heading(plan, _) if bytes == BLOCK_BYTES as u64 => Step::Syncing(plan),
             Step::Heading(..) => self.step,
             Step::Syncing(plan) => Step::Naming(plan),
-            Step::Naming(plan) if planted::is(Bug::NoFolderSync) => {
-                self.step = Step::Rest;
-                return Made::Segment(plan.number);
-            }
-            Step::Naming(plan) => Step::NamingSync(plan),
-            Step::NamingSync(plan) => {
+            Step::Naming(plan) if !planted::is(Bug::NoFolderSync) => Step::NamingSync(plan),
+            Step::Naming(plan) | Step::NamingSync(plan) => {
                 self.step = Step::Rest;
                 return Made::Segment(plan.number);
             }

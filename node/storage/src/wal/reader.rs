@@ -4,7 +4,7 @@
 //!
 //! The reader knows nothing of other segments: [`super::recovery`] decides which records count.
 
-use super::entry::{HEAD_BYTES, KIND_GROUP, group_bytes};
+use super::entry::{HEAD_BYTES, KIND_GROUP, group_bytes, u64_at};
 use proto::planted::{self, Bug};
 
 use super::buffer::BLOCK_BYTES;
@@ -115,7 +115,7 @@ impl<'a> Reader<'a> {
             }
             self.batch_end = Some(batch_end(self.at, commit.batch_bytes)?.min(self.bytes.len()));
         }
-        let offset = as_offset(self.at);
+        let offset = self.at as u64;
         self.last = placed.lsn;
         self.at = next;
         if self.batch_end == Some(next) {
@@ -174,8 +174,8 @@ impl<'a> Reader<'a> {
             self.batch_end = None;
         }
         Piece::Damage(Damage {
-            from: as_offset(from),
-            to: as_offset(to),
+            from: from as u64,
+            to: to as u64,
             is_in_last_block,
         })
     }
@@ -190,9 +190,9 @@ impl<'a> Reader<'a> {
         let filled = before.rposition(|byte| *byte != 0);
         let filled = filled.map_or(0, |last| last.saturating_add(1));
         Piece::End(End {
-            offset: as_offset(self.at),
-            announced: as_offset(self.batch_end.unwrap_or(self.at)),
-            filled: as_offset(self.at.saturating_add(filled)),
+            offset: self.at as u64,
+            announced: self.batch_end.unwrap_or(self.at) as u64,
+            filled: self.at.saturating_add(filled) as u64,
         })
     }
 
@@ -227,7 +227,7 @@ impl<'a> Reader<'a> {
         let Some(head) = rest.first_chunk::<24>() else {
             return false;
         };
-        let [_, word, lsn] = [0, 8, 16].map(|at| word_at(head, at));
+        let [_, word, lsn] = [0, 8, 16].map(|at| u64_at(head, at).unwrap_or(0));
         let length = usize::try_from(word & 0xffff_ffff).unwrap_or(usize::MAX);
         let [_, _, _, _, kind, flags, zeros @ ..] = word.to_le_bytes();
         let is_flagged = kind == KIND_RECORD && flags <= FLAGS_MAX || flags == 0;
@@ -256,10 +256,10 @@ impl<'a> Reader<'a> {
     /// The length that the bytes at `at` claim to have, which is the cost of hashing them.
     fn claimed(&self, at: usize) -> usize {
         let head = self.bytes.get(at..).and_then(|rest| rest.first_chunk());
-        let length = head.map_or(0, |head: &[u8; 24]| word_at(head, 8) & 0xffff_ffff);
-        usize::try_from(length).map_or(LONG_ENTRY_BYTES_MAX, |length| {
-            length.min(LONG_ENTRY_BYTES_MAX)
-        })
+        let length = head.map_or(0, |head: &[u8; 24]| {
+            u64_at(head, 8).unwrap_or(0) & 0xffff_ffff
+        });
+        LONG_ENTRY_BYTES_MAX.min(length as usize)
     }
 }
 
@@ -303,16 +303,6 @@ pub(super) fn is_zero(bytes: &[u8]) -> bool {
     bytes
         .chunks(256)
         .all(|chunk| chunk.iter().fold(0, |sum, byte| sum | byte) == 0)
-}
-
-#[inline]
-fn word_at(head: &[u8; 24], at: usize) -> u64 {
-    let bytes = head.get(at..).and_then(|rest| rest.first_chunk());
-    bytes.map_or(0, |bytes| u64::from_le_bytes(*bytes))
-}
-
-fn as_offset(at: usize) -> u64 {
-    u64::try_from(at).unwrap_or(u64::MAX)
 }
 
 /// Limit for hashing without finding a record, in lengths of the segment. After that, the reader

@@ -229,13 +229,11 @@ impl Recovery {
         if let Err(error) = self.intake.handle_disk(done) {
             self.end(Err(error));
         }
-        self.walk.report.bytes_read = self.intake.bytes_read();
-        while let Some((index, offset)) = self.intake.poll_unreadable() {
-            let name = self.files.get(index).map(|file| file.name);
-            if let Some(name) = name {
-                let text = format!("{name}: the block at byte {offset} cannot be read");
-                self.walk.warn(text);
-            }
+        self.walk.report.bytes_read = self.intake.bytes_read;
+        while let Some((index, offset)) = self.intake.unreadable.pop() {
+            let name = self.files[index].name;
+            let text = format!("{name}: the block at byte {offset} cannot be read");
+            self.walk.warn(text);
         }
         self.advance(&mut sink);
     }
@@ -295,9 +293,7 @@ impl Recovery {
         self.is_read = vec![false; self.files.len()];
         let mut wanted = VecDeque::new();
         for (index, bytes) in lengths {
-            if let Some(is_read) = self.is_read.get_mut(index) {
-                *is_read = true;
-            }
+            self.is_read[index] = true;
             self.walk.report.bytes_total += bytes;
             wanted.push_back((index, usize::try_from(bytes).unwrap_or(0)));
         }
@@ -346,11 +342,9 @@ impl Recovery {
     ) -> Result<(), RecoveryError> {
         match (self.stage, is_read) {
             (Stage::Heads, _) => {
-                if let Some(file) = self.files.get(index) {
-                    let warnings = &mut self.walk.report.warnings;
-                    let head = Head::read(&self.config, self.key, *file, bytes, warnings)?;
-                    self.walk.add(head);
-                }
+                let warnings = &mut self.walk.report.warnings;
+                let head = Head::read(&self.config, self.key, self.files[index], bytes, warnings)?;
+                self.walk.add(head);
                 Ok(())
             }
             (Stage::Survey, true) => {

@@ -5,7 +5,7 @@
 use crate::wal::entry::{HEAD_BYTES, LONG_ENTRY_BYTES_MAX, group_head};
 use proto::planted::{self, Bug};
 
-use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Spare, Stall, Tail};
+use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Stall, Tail};
 use crate::wal::batch::{BATCH_BYTES_MAX, Batch};
 use crate::wal::buffer::{BLOCK_BYTES, Buffer};
 use crate::wal::disk::{DiskOp, JobId};
@@ -144,16 +144,14 @@ impl Log {
         if self.is_full() && !self.tail.is_made {
             return Err(self.refusal().unwrap_or(AppendError::Busy));
         }
-        let room = segment_bytes - self.tail.offset;
-        let room = usize::try_from(room).unwrap_or(usize::MAX);
+        let room = (segment_bytes - self.tail.offset) as usize;
         let pooled = if needed <= BATCH_BYTES_MAX as u64 {
             self.pool.pop()
         } else {
             None
         };
         let memory = pooled.unwrap_or_else(|| {
-            let bytes = usize::try_from(needed).unwrap_or(usize::MAX);
-            let buffer = Buffer::with_capacity(bytes.max(BATCH_BYTES_MAX));
+            let buffer = Buffer::with_capacity(BATCH_BYTES_MAX.max(needed as usize));
             (buffer, Vec::new())
         });
         let first = self.appended.next();
@@ -179,9 +177,7 @@ impl Log {
             return Err(self.refusal().unwrap_or(AppendError::Busy));
         }
         let next = self.spares.pop_front();
-        let spare = next.unwrap_or_else(|| Spare::new(self.plan()));
-        let mut tail = Tail::new(spare.plan);
-        tail.is_made = spare.is_made;
+        let tail = next.unwrap_or_else(|| Tail::new(self.plan()));
         let old = std::mem::replace(&mut self.tail, tail);
         if let Some((first, last)) = old.records {
             self.sealed_bytes += u64::from(self.config.segment_bytes);
@@ -327,8 +323,10 @@ impl Log {
         if again.is_some() || !self.flight.has_room() {
             return again;
         }
-        if self.seal == Seal::Due && !self.has_batches() && self.may_seal() {
-            self.open_seal();
+        // An empty batch attests that all records before it are durable.
+        let is_due = self.seal == Seal::Due && !self.has_batches() && self.durable == self.appended;
+        if is_due && self.open_batch(0).is_ok() {
+            self.seal = Seal::Done;
         }
         if self.closed.is_empty() {
             self.close_batch();
@@ -339,18 +337,6 @@ impl Log {
         }
         self.flight.push(self.closed.pop_front()?);
         self.flight.poll_write(id, is_durable)
-    }
-
-    /// Opens an empty batch, which attests that the ones before it are durable.
-    pub(super) fn open_seal(&mut self) {
-        if self.open_batch(0).is_ok() {
-            self.seal = Seal::Done;
-        }
-    }
-
-    /// Whether an empty batch would attest all records before it.
-    pub(super) fn may_seal(&self) -> bool {
-        self.durable == self.appended
     }
 
     pub(super) fn poll_sync(&mut self, id: JobId) -> Option<DiskOp> {
@@ -420,7 +406,7 @@ impl Log {
         };
         if needs_spare {
             let plan = self.plan();
-            self.spares.push_back(Spare::new(plan));
+            self.spares.push_back(Tail::new(plan));
         }
         match self.spares.iter().find(|spare| !spare.is_made) {
             Some(spare) => self.maker.make(spare.plan),

@@ -13,7 +13,7 @@ use crate::wal::buffer::{BLOCK_BYTES, Buffer};
 use crate::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp, JobId};
 
 /// The files to be read, those in progress, and those that are complete.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Intake {
     files: Vec<FoundFile>,
     /// Files not started yet: the index of each, and how many bytes to read.
@@ -29,9 +29,9 @@ pub(super) struct Intake {
     buffers: Vec<Buffer>,
     /// Whether unreadable blocks are replaced by zeros.
     is_lenient: bool,
-    bytes_read: u64,
-    /// Blocks that could not be read: file and offset.
-    unreadable: Vec<(usize, usize)>,
+    pub(super) bytes_read: u64,
+    /// Blocks that could not be read and were replaced by zeros: file and offset.
+    pub(super) unreadable: Vec<(usize, usize)>,
 }
 
 #[derive(Debug)]
@@ -56,16 +56,8 @@ impl Intake {
     pub(super) fn new(files: Vec<FoundFile>, is_lenient: bool) -> Self {
         Self {
             files,
-            waiting: VecDeque::new(),
-            loading: VecDeque::new(),
-            loading_max: 0,
-            again: VecDeque::new(),
-            jobs: BTreeMap::new(),
-            next_job: 0,
-            buffers: Vec::new(),
             is_lenient,
-            bytes_read: 0,
-            unreadable: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -85,15 +77,6 @@ impl Intake {
     /// Whether no job is in progress.
     pub(super) fn is_idle(&self) -> bool {
         self.jobs.is_empty()
-    }
-
-    pub(super) fn bytes_read(&self) -> u64 {
-        self.bytes_read
-    }
-
-    /// The next block that could not be read and was replaced by zeros.
-    pub(super) fn poll_unreadable(&mut self) -> Option<(usize, usize)> {
-        self.unreadable.pop()
     }
 
     /// The next file, once all of it was read.
@@ -117,7 +100,7 @@ impl Intake {
         // After a stop, no file is in progress and nothing is read again.
         let again = self.again.pop_front().filter(|_| !self.loading.is_empty());
         let piece = again.or_else(|| self.next_file())?;
-        let file = self.files.get(piece.index)?.name;
+        let file = self.files[piece.index].name;
         let wanted = piece.bytes.next_multiple_of(BLOCK_BYTES);
         let kept = self.buffers.pop();
         let mut buffer = kept
@@ -205,10 +188,8 @@ impl Intake {
             return Ok(());
         }
         if !self.is_lenient {
-            let file = self.files.get(piece.index).map(|file| file.name);
-            return file.map_or(Ok(()), |file| {
-                Err(RecoveryError::Unreadable { file, error })
-            });
+            let file = self.files[piece.index].name;
+            return Err(RecoveryError::Unreadable { file, error });
         }
         if let Some(part) = PART_BYTES.into_iter().find(|part| piece.bytes > *part) {
             let parts = (0..piece.bytes).step_by(part).map(|at| Piece {

@@ -10,7 +10,7 @@ use super::head::Head;
 use super::segment::{Counted, Segment, block_end};
 use super::{DamagedRange, RecoveryError, RecoveryReport};
 use crate::wal::buffer::BLOCK_BYTES;
-use crate::wal::entry::{COMMIT_BYTES, Entry, Placed};
+use crate::wal::entry::{COMMIT_BYTES, Entry, Placed, u64_at};
 use crate::wal::log::LogStart;
 use crate::wal::names::{FileName, Lsn, SegmentNumber};
 use crate::wal::reader::{Damage, End, Piece, Reader};
@@ -99,9 +99,7 @@ impl Walk {
     /// Collects what the commit records in a segment attest. A salvage has to know that before it
     /// hands on records after a hole.
     pub(super) fn survey(&mut self, index: usize, bytes: &[u8]) {
-        let Some(segment) = self.segments.get_mut(index) else {
-            return;
-        };
+        let segment = &mut self.segments[index];
         let Some(header) = segment.head.header else {
             return;
         };
@@ -118,9 +116,7 @@ impl Walk {
 
     /// Handles a segment that is not read, because nothing in it counts or its header is damaged.
     pub(super) fn pass(&mut self, index: usize) -> Result<(), RecoveryError> {
-        let Some(segment) = self.segments.get_mut(index) else {
-            return Ok(());
-        };
+        let segment = &mut self.segments[index];
         let (limit, file_bytes) = (segment.limit, segment.head.file_bytes);
         let is_behind = self.hole.is_none() && self.expected.is_some_and(|next| limit <= next);
         if segment.head.header.is_some() || is_behind {
@@ -157,9 +153,7 @@ impl Walk {
         bytes: &[u8],
         sink: &mut impl Sink,
     ) -> Result<(), RecoveryError> {
-        let Some(segment) = self.segments.get_mut(index) else {
-            return Ok(());
-        };
+        let segment = &mut self.segments[index];
         let Some(header) = segment.head.header else {
             return Ok(());
         };
@@ -276,7 +270,7 @@ impl Walk {
         let is_counted = placed.lsn < place.limit;
         let found = placed.lsn.min(place.limit);
         if let Some(damage) = damage.filter(|damage| damage.is_in_last_block && found == next) {
-            let name = self.name(place.index);
+            let name = FileName::Segment(place.number);
             self.warn(not_as_written(name, damage.from, damage.to));
         }
         // This record belongs to the next segment's range. A gap before it is found there, unless
@@ -286,7 +280,7 @@ impl Walk {
             return Ok(false);
         }
         if found < next {
-            let name = self.name(place.index);
+            let name = FileName::Segment(place.number);
             self.warn(format!("{name}: record {found} comes after later ones"));
             return Ok(true);
         }
@@ -321,25 +315,20 @@ impl Walk {
     ) -> Result<(), RecoveryError> {
         place.valid_end = offset.saturating_add(placed.bytes as u64);
         self.observe(&placed.entry);
-        let number = self.number(place.index);
+
         if let (Some(hole), Some(damage)) = (&mut self.hole, damage)
             && place.is_at_start(damage)
-            && self
-                .segments
-                .get(place.index)
-                .is_some_and(|it| it.is_cut_at(hole.first))
+            && self.segments[place.index].is_cut_at(hole.first)
         {
             *hole = DamagedRange {
-                segment: number,
+                segment: place.number,
                 from: damage.from,
                 to: damage.to,
                 first: hole.first,
                 last: previous(placed.lsn).max(hole.first),
             };
         }
-        if let Some(segment) = self.segments.get_mut(place.index) {
-            segment.is_empty = Some(false);
-        }
+        self.segments[place.index].is_empty = Some(false);
         self.check_hole(place.index)
     }
 
@@ -366,26 +355,23 @@ impl Walk {
         } else if place.void_from.is_none() && claims(place.bytes, end.offset, self.expected) {
             to = to.max(end.offset.saturating_add(BLOCK_BYTES as u64));
         }
-        if let Some(segment) = self.segments.get_mut(place.index) {
-            segment.rest = (to > from).then_some((from, to));
-            let is_empty = end.offset == BLOCK_BYTES as u64;
-            segment.is_empty = Some(is_empty && segment.is_empty != Some(false));
-        }
+        let segment = &mut self.segments[place.index];
+        segment.rest = (to > from).then_some((from, to));
+        let is_empty = end.offset == BLOCK_BYTES as u64;
+        segment.is_empty = Some(is_empty && segment.is_empty != Some(false));
     }
 
     /// Ends the walk through one segment.
     fn leave(&mut self, place: &Place<'_>) -> Result<(), RecoveryError> {
-        if let Some(segment) = self.segments.get_mut(place.index) {
-            segment.counted = place.counted;
-            if place.counted.is_some() {
-                self.last_counted = Some(place.index);
-            }
-            let is_first = self.expected.is_none() && self.empty_start.is_none();
-            if let (true, Some(true), Some(header)) =
-                (is_first, segment.is_empty, segment.head.header)
-            {
-                self.empty_start = Some((place.index, header.least_lsn));
-            }
+        let segment = &mut self.segments[place.index];
+        segment.counted = place.counted;
+        if place.counted.is_some() {
+            self.last_counted = Some(place.index);
+        }
+        let is_first = self.expected.is_none() && self.empty_start.is_none();
+        if let (true, Some(true), Some(header)) = (is_first, segment.is_empty, segment.head.header)
+        {
+            self.empty_start = Some((place.index, header.least_lsn));
         }
         self.check_hole(place.index)
     }
@@ -439,7 +425,7 @@ impl Walk {
         found: Lsn,
     ) -> DamagedRange {
         let mut range = DamagedRange {
-            segment: self.number(place.index),
+            segment: place.number,
             from: damage.map_or(block_end(place.valid_end).min(offset), |it| it.from),
             to: offset,
             first,
@@ -472,7 +458,7 @@ impl Walk {
     /// The least lsn with which the first of all segments can have started, if its start is damaged
     /// and `found` is the first readable record.
     fn least(&self, place: &Place<'_>, damage: Damage, found: Lsn) -> Lsn {
-        let header = self.segments.get(place.index).and_then(|it| it.head.header);
+        let header = self.segments[place.index].head.header;
         let least = header.map_or(Lsn(1), |header| header.least_lsn);
         let fewest = fewest(found, damage.to.saturating_sub(damage.from));
         least.max(fewest).min(previous(found))
@@ -499,9 +485,7 @@ impl Walk {
         let Some(cut) = self.cut_at(index, lsn) else {
             return false;
         };
-        if let Some(segment) = self.segments.get_mut(cut) {
-            segment.head.first = Some(lsn);
-        }
+        self.segments[cut].head.first = Some(lsn);
         self.set_limits();
         true
     }
@@ -510,15 +494,6 @@ impl Walk {
         if self.report.warnings.len() < WARNINGS_MAX {
             self.report.warnings.push(text);
         }
-    }
-
-    fn name(&self, index: usize) -> FileName {
-        FileName::Segment(self.number(index))
-    }
-
-    fn number(&self, index: usize) -> SegmentNumber {
-        let segment = self.segments.get(index);
-        segment.map_or(SegmentNumber(0), |segment| segment.head.number)
     }
 }
 
@@ -536,10 +511,7 @@ impl Place<'_> {
 
 /// Whether the bytes at `offset` look like a record with the lsn `next`.
 fn claims(bytes: &[u8], offset: u64, next: Option<Lsn>) -> bool {
-    let at = usize::try_from(offset).ok();
-    let at = at.and_then(|at| at.checked_add(16));
-    let lsn = at.and_then(|at| bytes.get(at..)?.first_chunk());
-    lsn.is_some_and(|lsn| next == Some(Lsn(u64::from_le_bytes(*lsn))))
+    u64_at(bytes, offset as usize + 16).is_some_and(|lsn| next == Some(Lsn(lsn)))
 }
 
 /// The least lsn that a record can have if it lies this many bytes before the record `lsn`.
