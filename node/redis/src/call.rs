@@ -165,17 +165,15 @@ impl<'s> Call<'_, 's> {
         found.ok_or_else(|| WRONG_TYPE.into())
     }
 
-    /// Writes a reply about that collection.
+    /// That collection, and the buffer for the reply about it.
     pub(super) fn show(
         &mut self,
         index: usize,
         of: Type,
-        write: impl FnOnce(&Collection<'_>, &mut Vec<u8>) -> Result<(), Abort>,
-    ) -> Done {
-        let found = self
-            .view
-            .collection(self.mode.database, self.args.word(index), of)?;
-        Ok(write(found.ok_or(WRONG_TYPE)?, &mut self.out)?)
+    ) -> Result<(&Collection<'s>, &mut Vec<u8>), Fault> {
+        let name = self.args.word(index);
+        let found = self.view.collection(self.mode.database, name, of)?;
+        Ok((found.ok_or(WRONG_TYPE)?, &mut self.out))
     }
 
     pub(super) fn count(&mut self, count: impl TryInto<i64>) -> Done {

@@ -59,20 +59,18 @@ pub(super) fn hincrbyfloat(call: &mut Call<'_, '_>) -> Done {
 
 pub(super) fn hgetall(call: &mut Call<'_, '_>) -> Done {
     let is_resp3 = call.mode.is_resp3;
-    call.show(1, Hash, |fields, out| {
-        reply::map(out, fields.len(), is_resp3);
-        bulks::extend(out, fields.iter().flatten());
-        Ok(())
-    })
+    let (fields, out) = call.show(1, Hash)?;
+    reply::map(out, fields.len(), is_resp3);
+    bulks::extend(out, fields.iter().flatten());
+    Ok(())
 }
 
 /// HKEYS and HVALS.
 pub(super) fn column<const AT: usize>(call: &mut Call<'_, '_>) -> Done {
-    call.show(1, Hash, |fields, out| {
-        reply::array(out, fields.len());
-        bulks::extend(out, fields.iter().map(|pair| pair[AT]));
-        Ok(())
-    })
+    let (fields, out) = call.show(1, Hash)?;
+    reply::array(out, fields.len());
+    bulks::extend(out, fields.iter().map(|pair| pair[AT]));
+    Ok(())
 }
 
 pub(super) fn hexists(call: &mut Call<'_, '_>) -> Done {

@@ -33,21 +33,19 @@ pub(super) fn lindex(call: &mut Call<'_, '_>) -> Done {
         if is_absent { 0 } else { call.args.number(2)? },
         call.mode.is_resp3,
     );
-    call.show(1, List, |list, out| {
-        let rank = between(index, index, list.len()).next();
-        reply::maybe(out, rank.map(|it| list.at(it)[1]), is_resp3);
-        Ok(())
-    })
+    let (list, out) = call.show(1, List)?;
+    let rank = between(index, index, list.len()).next();
+    reply::maybe(out, rank.map(|it| list.at(it)[1]), is_resp3);
+    Ok(())
 }
 
 pub(super) fn lrange(call: &mut Call<'_, '_>) -> Done {
     let (first, last) = (call.args.number(2)?, call.args.number(3)?);
-    call.show(1, List, |list, out| {
-        let ranks = between(first, last, list.len());
-        reply::array(out, ranks.len());
-        bulks::extend(out, ranks.map(|it| list.at(it)[1]));
-        Ok(())
-    })
+    let (list, out) = call.show(1, List)?;
+    let ranks = between(first, last, list.len());
+    reply::array(out, ranks.len());
+    bulks::extend(out, ranks.map(|it| list.at(it)[1]));
+    Ok(())
 }
 
 pub(super) fn ltrim(call: &mut Call<'_, '_>) -> Done {

@@ -55,7 +55,8 @@ impl Interpreter {
     /// Checks the first line, the length and the syntax of a script.
     pub fn check(&mut self, source: &[u8]) -> Result<(), String> {
         let mut state = self.take_state();
-        let script = state.script(source);
+        let is_known = state.scripts.contains_key(source);
+        let script = (!is_known).then(|| state.compile(source)).transpose();
         self.keep(state);
         script.map(drop)
     }
@@ -100,11 +101,6 @@ impl State {
             vm,
             scripts: BTreeMap::new(),
         }
-    }
-
-    fn script(&mut self, source: &[u8]) -> Result<Script, String> {
-        let known = self.scripts.get(source).copied();
-        known.map_or_else(|| self.compile(source), Ok)
     }
 
     #[cold]

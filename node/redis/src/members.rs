@@ -52,12 +52,12 @@ pub(super) fn remove(call: &mut Call<'_, '_>, of: Type) -> Done {
 /// For each member in the command, its value or score, or in a set whether it is there.
 pub(super) fn get(call: &mut Call<'_, '_>, of: Type) -> Done {
     let (args, is_resp3, limit) = (call.args, call.mode.is_resp3, call.view.reply_limit());
-    call.show(1, of, |collection, out| {
-        args.words[2..].iter().try_for_each(|member| {
-            write_value(out, of, collection.get(member), is_resp3);
-            limit.check(out.len())
-        })
-    })
+    let (collection, out) = call.show(1, of)?;
+    for member in &args.words[2..] {
+        write_value(out, of, collection.get(member), is_resp3);
+        limit.check(out.len())?;
+    }
+    Ok(())
 }
 
 /// The same as an array.
@@ -92,23 +92,23 @@ pub(super) fn random(call: &mut Call<'_, '_>, of: Type) -> Done {
             is_resp3,
         },
     );
-    call.show(1, of, |collection, out| {
-        let len = collection.len();
-        let Some(count) = count else {
-            let member = sample(seed, len, false)
-                .next()
-                .map(|it| collection.at(it)[0]);
-            reply::maybe(out, member, is_resp3);
-            return Ok(());
-        };
-        let (repeats, count) = (count < 0 && len > 0, count.unsigned_abs() as usize);
-        let count = if repeats { count } else { count.min(len) };
-        listing.begin(out, count);
-        sample(seed, len, repeats).take(count).try_for_each(|rank| {
-            listing.add(out, collection.at(rank));
-            limit.check(out.len())
-        })
-    })
+    let (collection, out) = call.show(1, of)?;
+    let len = collection.len();
+    let Some(count) = count else {
+        let member = sample(seed, len, false)
+            .next()
+            .map(|it| collection.at(it)[0]);
+        reply::maybe(out, member, is_resp3);
+        return Ok(());
+    };
+    let (repeats, count) = (count < 0 && len > 0, count.unsigned_abs() as usize);
+    let count = if repeats { count } else { count.min(len) };
+    listing.begin(out, count);
+    for rank in sample(seed, len, repeats).take(count) {
+        listing.add(out, collection.at(rank));
+        limit.check(out.len())?;
+    }
+    Ok(())
 }
 
 /// Random ranks below `len`. Unless it `repeats` them, this is a shuffle that keeps only its swaps.
@@ -165,18 +165,17 @@ pub(super) fn scan(call: &mut Call<'_, '_>, of: Type) -> Done {
         .into());
     }
     call.view.budget.spend(comparisons)?;
-    call.show(1, of, |collection, out| {
-        let found = Vec::from_iter(
-            collection
-                .iter()
-                .filter(|it| glob::matches(&pattern, it[0])),
-        );
-        reply::array(out, 2);
-        reply::bulk(out, b"0");
-        listing.begin(out, found.len());
-        found.into_iter().for_each(|pair| listing.add(out, pair));
-        Ok(())
-    })
+    let (collection, out) = call.show(1, of)?;
+    let found = Vec::from_iter(
+        collection
+            .iter()
+            .filter(|it| glob::matches(&pattern, it[0])),
+    );
+    reply::array(out, 2);
+    reply::bulk(out, b"0");
+    listing.begin(out, found.len());
+    found.into_iter().for_each(|pair| listing.add(out, pair));
+    Ok(())
 }
 
 fn write_value(out: &mut Vec<u8>, of: Type, value: Option<&[u8]>, is_resp3: bool) {

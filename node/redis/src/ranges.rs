@@ -48,12 +48,11 @@ pub(super) fn list(call: &mut Call<'_, '_>, fixed: Option<(By, bool)>) -> Done {
         has_values: selection.has_scores,
         is_resp3: call.mode.is_resp3,
     };
-    call.show(1, SortedSet, |set, out| {
-        let pairs = selection.pairs(set);
-        listing.begin(out, pairs.len());
-        pairs.for_each(|pair| listing.add(out, pair));
-        Ok(())
-    })
+    let (set, out) = call.show(1, SortedSet)?;
+    let pairs = selection.pairs(set);
+    listing.begin(out, pairs.len());
+    pairs.for_each(|pair| listing.add(out, pair));
+    Ok(())
 }
 
 pub(super) fn store(call: &mut Call<'_, '_>) -> Done {

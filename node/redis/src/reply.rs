@@ -238,15 +238,29 @@ pub fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// A text of several lines, which version 3 marks as readable.
 pub fn text(out: &mut Vec<u8>, text: &str, is_resp3: bool) {
-    if is_resp3 {
-        out.push(b'=');
-        digits(out, text.len() as u64 + 4);
-        out.extend_from_slice(b"txt:");
-        out.extend_from_slice(text.as_bytes());
-        out.extend_from_slice(END);
-    } else {
-        bulk(out, text.as_bytes());
+    verbatim(out, b"txt", text.as_bytes(), is_resp3);
+}
+
+/// A text with the first three letters of its format, which version 2 gets without them.
+pub(super) fn verbatim(out: &mut Vec<u8>, format: &[u8], text: &[u8], is_resp3: bool) {
+    if !is_resp3 {
+        return bulk(out, text);
     }
+    out.push(b'=');
+    digits(out, text.len() as u64 + 4);
+    out.extend(format.iter().chain(b"   ").take(3).chain(b":"));
+    out.extend_from_slice(text);
+    out.extend_from_slice(END);
+}
+
+/// A line of version 3, which version 2 gets as a bulk string.
+pub(super) fn line(out: &mut Vec<u8>, kind: u8, text: &str, is_resp3: bool) {
+    if !is_resp3 {
+        return bulk(out, text.as_bytes());
+    }
+    out.push(kind);
+    out.extend_from_slice(text.as_bytes());
+    out.extend_from_slice(END);
 }
 
 /// The head of an array. Its items follow.

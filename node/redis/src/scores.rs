@@ -21,12 +21,7 @@ pub(super) fn parse_bound(text: &[u8]) -> Option<f64> {
 }
 
 pub(super) fn write(out: &mut Vec<u8>, score: f64, is_resp3: bool) {
-    let text = text(score);
-    if is_resp3 {
-        out.extend([b",", text.as_bytes(), b"\r\n"].concat());
-    } else {
-        reply::bulk(out, text.as_bytes());
-    }
+    reply::line(out, b',', &text(score), is_resp3);
 }
 
 /// The shortest digits that give the same number. Very large and very small numbers get an exponent.

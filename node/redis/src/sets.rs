@@ -17,10 +17,9 @@ pub(super) fn sadd(call: &mut Call<'_, '_>) -> Done {
 
 pub(super) fn smembers(call: &mut Call<'_, '_>) -> Done {
     let is_resp3 = call.mode.is_resp3;
-    call.show(1, Set, |set, out| {
-        write(out, set.iter().map(|it| it[0]).collect(), is_resp3);
-        Ok(())
-    })
+    let (set, out) = call.show(1, Set)?;
+    write(out, set.iter().map(|it| it[0]).collect(), is_resp3);
+    Ok(())
 }
 
 pub(super) fn spop(call: &mut Call<'_, '_>) -> Done {

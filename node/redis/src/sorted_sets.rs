@@ -23,25 +23,18 @@ pub(super) fn zadd(call: &mut Call<'_, '_>) -> Done {
         adds,
     ] = flags;
     let (adds, pairs) = (adds || args.is(0, "ZINCRBY"), args.words[first..].chunks(2));
-    let conflict = match () {
-        () if pairs.len() == 0 || pairs.len() * 2 != args.words.len() - first => Some(SYNTAX),
-        () if only_new && only_known => {
-            Some("ERR XX and NX options at the same time are not compatible")
-        }
-        () if [only_new, only_greater, only_less]
-            .iter()
-            .filter(|it| **it)
-            .count()
-            > 1 =>
-        {
-            Some("ERR GT, LT, and/or NX options at the same time are not compatible")
-        }
-        () if adds && pairs.len() > 1 => {
-            Some("ERR INCR option supports a single increment-element pair")
-        }
-        () => None,
-    };
-    conflict.map_or(Ok(()), Err)?;
+    if pairs.len() == 0 || pairs.len() * 2 != args.words.len() - first {
+        return Err(SYNTAX.into());
+    }
+    if only_new && only_known {
+        return Err("ERR XX and NX options at the same time are not compatible".into());
+    }
+    if only_new && (only_greater || only_less) || only_greater && only_less {
+        return Err("ERR GT, LT, and/or NX options at the same time are not compatible".into());
+    }
+    if adds && pairs.len() > 1 {
+        return Err("ERR INCR option supports a single increment-element pair".into());
+    }
     let pairs = pairs.map(|it| Some((scores::parse(it[0])?, it[1])));
     let pairs = pairs
         .collect::<Option<Vec<_>>>()
@@ -81,31 +74,29 @@ pub(super) fn zrank<const IS_REVERSED: bool>(call: &mut Call<'_, '_>) -> Done {
         4 if !has_score => return Err(SYNTAX.into()),
         _ => {}
     }
-    call.show(1, SortedSet, |set, out| {
-        let Some(rank) = set.rank(args.word(2)) else {
-            (if has_score {
-                reply::nil_array
-            } else {
-                reply::nil
-            })(out, is_resp3);
-            return Ok(());
-        };
-        if has_score {
-            reply::array(out, 2);
+    let (set, out) = call.show(1, SortedSet)?;
+    let Some(rank) = set.rank(args.word(2)) else {
+        match has_score {
+            true => reply::nil_array(out, is_resp3),
+            false => reply::nil(out, is_resp3),
         }
-        reply::integer(
-            out,
-            if IS_REVERSED {
-                set.len() - 1 - rank
-            } else {
-                rank
-            } as i64,
-        );
-        if has_score {
-            scores::write(out, score(set.at(rank)[1]), is_resp3);
-        }
-        Ok(())
-    })
+        return Ok(());
+    };
+    if has_score {
+        reply::array(out, 2);
+    }
+    reply::integer(
+        out,
+        if IS_REVERSED {
+            set.len() - 1 - rank
+        } else {
+            rank
+        } as i64,
+    );
+    if has_score {
+        scores::write(out, score(set.at(rank)[1]), is_resp3);
+    }
+    Ok(())
 }
 
 pub(super) fn zpop<const IS_MAX: bool>(call: &mut Call<'_, '_>) -> Done {

@@ -1,7 +1,5 @@
 //! Converts between the values of Lua and those of RESP, by the rules of Redis.
 
-use std::io::Write;
-
 use proto::resp::COMMAND_BYTES_MAX;
 use smallvec::SmallVec;
 
@@ -190,19 +188,18 @@ impl Writer<'_, '_, '_> {
             match (name, stack.get(field)) {
                 ("err", Value::String(text)) => reply::error(out, &line(text)),
                 ("ok", Value::String(text)) => reply::simple(out, &line(text)),
-                ("big_number", Value::String(text)) => write_line(out, b'(', &line(text), is_resp3),
-                ("double", Value::Number(number)) if is_resp3 => {
-                    write_line(out, b',', &scores::text(number).to_lowercase(), true);
+                ("big_number", Value::String(text)) => {
+                    reply::line(out, b'(', &line(text), is_resp3)
                 }
                 ("double", Value::Number(number)) => {
-                    reply::bulk(out, scores::text(number).to_lowercase().as_bytes());
+                    reply::line(out, b',', &scores::text(number).to_lowercase(), is_resp3);
                 }
                 ("verbatim_string", Value::Table) => {
                     let parts = ["format", "string"].map(|name| stack.push_field(field, name));
                     let [Some(format), Some(text)] = parts.map(|at| stack.get(at).string()) else {
                         continue;
                     };
-                    write_verbatim(out, format, text, is_resp3);
+                    reply::verbatim(out, format, text, is_resp3);
                 }
                 ("map", Value::Table) => self.entries(stack, field, 2, depth)?,
                 ("set", Value::Table) => self.entries(stack, field, 1, depth)?,
@@ -238,27 +235,6 @@ impl Writer<'_, '_, '_> {
         out[start..].rotate_left(end - start);
         self.run.view.budget.spend((end - start) / BYTES_PER_STEP)
     }
-}
-
-/// Writes a line of RESP 3, which version 2 gets as a bulk string.
-fn write_line(out: &mut Vec<u8>, kind: u8, text: &str, is_resp3: bool) {
-    if is_resp3 {
-        write!(out, "{}{text}\r\n", char::from(kind)).expect("a vector takes all bytes");
-    } else {
-        reply::bulk(out, text.as_bytes());
-    }
-}
-
-fn write_verbatim(out: &mut Vec<u8>, format: &[u8], text: &[u8], is_resp3: bool) {
-    if !is_resp3 {
-        return reply::bulk(out, text);
-    }
-    let (start, format) = (out.len(), format.iter().chain(b"   ").take(3));
-    reply::bulk(
-        out,
-        &Vec::from_iter(format.chain(b":").chain(text).copied()),
-    );
-    out[start] = b'=';
 }
 
 const SPECIAL_FIELDS: [&str; 7] = [
