@@ -11,6 +11,7 @@ mod asks;
 mod bounds;
 mod cache;
 mod choices;
+mod compat;
 mod departure;
 pub(crate) mod dice;
 mod essence;

@@ -16,6 +16,7 @@
 
 pub mod batch;
 mod code;
+mod compat;
 mod copies;
 mod decode;
 mod encode;
@@ -32,12 +33,13 @@ mod scan;
 mod slots;
 mod stream;
 
+pub use compat::encode_rank_level;
 pub use decode::decode;
 pub use encode::{encode, encode_flagged};
 pub use error::DecodeError;
 pub use kind::allowed;
 pub use peers::{TUNNEL_BYTES_MAX, decode_rumour, decode_tunnel, encode_rumour, encode_tunnel};
-pub use rank_level::{decode_rank_level, encode_level, encode_rank_level};
+pub use rank_level::{decode_rank_level, encode_level};
 pub use ranked::{
     decode_confirmed, decode_probes, decode_ranked, encode_confirmed, encode_probes, encode_ranked,
 };

@@ -25,8 +25,11 @@
     )
 )]
 
+mod compat;
+
 use thiserror::Error;
 
+pub use self::compat::peek;
 use crate::key::{KEY_BYTES, Key};
 use crate::limits;
 
@@ -165,22 +168,6 @@ pub fn parse(bytes: &[u8]) -> Parse<Request<'_>> {
         Some(message) => Parse::Message { message, consumed },
         None => Parse::NeedMore,
     }
-}
-
-/// The key and the length of the request at the start of `bytes`. If [`parse`] accepts the request,
-/// they are the same as its own. Otherwise they may be wrong.
-#[inline]
-#[must_use]
-pub fn peek(bytes: &[u8]) -> Option<(Key, usize)> {
-    let (size, kind) = header(bytes).ok()??;
-    let head_bytes = if kind == DHT_PUT {
-        PUT_BYTES
-    } else {
-        KEYED_BYTES
-    };
-    let whole = bytes.get(..usize::from(size))?;
-    let key = whole.get(..head_bytes)?.last_chunk()?;
-    Some((Key::from_bytes(*key), whole.len()))
 }
 
 /// Reads a node's answer at the start of `bytes`.

@@ -12,6 +12,7 @@
 pub mod cause;
 pub mod chord;
 pub mod codec;
+mod compat;
 pub mod copy_rules;
 pub mod dht_api;
 #[doc(hidden)]

@@ -19,6 +19,7 @@
 )]
 
 pub mod chunks;
+mod compat;
 mod config;
 mod error;
 mod hello;
@@ -100,7 +101,7 @@ impl Link {
     }
 
     fn new(config: &Arc<LinkConfig>, mut tls: Connection, side: Side) -> Self {
-        // The caller of `write_frames` limits the queue, see `outgoing_bytes`.
+        // The caller of `write_frames` limits the queue.
         tls.set_buffer_limit(None);
         Self {
             config: config.clone(),
@@ -210,12 +211,6 @@ impl Link {
         }
     }
 
-    /// Whether `transmit` has bytes to send.
-    #[must_use]
-    pub fn wants_transmit(&self) -> bool {
-        self.has_frames() || !self.bare.is_empty() || self.tls.wants_write()
-    }
-
     /// The identity of the peer; set as soon as the link is ready.
     #[must_use]
     pub fn peer(&self) -> Option<&PeerIdentity> {
@@ -270,19 +265,6 @@ impl Link {
     #[must_use]
     pub const fn has_chunks(&self) -> bool {
         !self.assembly.is_empty()
-    }
-
-    /// Bytes of plaintext received but not yet polled. Above its own limit the caller stops
-    /// reading.
-    #[must_use]
-    pub const fn incoming_bytes(&self) -> usize {
-        self.inbox.len()
-    }
-
-    /// Bytes of plaintext queued but not yet sent. Above its own limit the caller queues no more.
-    #[must_use]
-    pub const fn outgoing_bytes(&self) -> usize {
-        self.outbox.len()
     }
 
     /// Refuses the peer: sends the queued frames, then a Refuse with this reason, and ends the

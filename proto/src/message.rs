@@ -5,8 +5,8 @@
 //! in `wire` (rkyv), the frame around them in `frame`. Messages of the ring have the names that the
 //! Chord papers use.
 
-mod aliases;
 mod change;
+mod compat;
 pub mod copies;
 mod data;
 pub mod group;
@@ -19,8 +19,8 @@ pub mod scan;
 pub mod stream;
 mod summary;
 
-pub use self::aliases::{Delete, Get, Put};
 pub use self::change::{Change, Changed, Condition, Edit, Expiry, Returned};
+pub use self::compat::{Delete, Get, Put};
 pub use self::data::{
     Action, Answer, Failed, FailureCode, Lookup, LookupAnswer, LookupMode, Request, Route, Stored,
     Value,

@@ -102,25 +102,6 @@ pub enum Bug {
 }
 
 impl Bug {
-    /// The bugs of the first release. The lists below have the later ones too.
-    pub const ALL: [Self; 15] = [
-        Self::AckBeforeSync,
-        Self::ShortWriteIgnored,
-        Self::NoFolderSync,
-        Self::CutAtFirstBad,
-        Self::ChecksumWithoutLength,
-        Self::NoSalt,
-        Self::SyncRetried,
-        Self::TombstoneDropped,
-        Self::TombstoneOvertaken,
-        Self::TtlFromRestart,
-        Self::TimeoutIsFailure,
-        Self::NumberReused,
-        Self::DeadPredecessor,
-        Self::UnorderedList,
-        Self::HopLoop,
-    ];
-
     /// The bugs that `sim::copies` has to find.
     pub const OF_COPIES: [Self; 17] = [
         Self::StoredBeforeDisk,

@@ -93,12 +93,6 @@ impl Reply {
         }
     }
 
-    /// Writes the answer to a read that has found a hash.
-    #[cold]
-    pub fn write_hash(self, expiry_ms: u64, wall_ms: u64, out: &mut Vec<u8>) {
-        self.write_collection(Type::Hash, expiry_ms, wall_ms, out);
-    }
-
     pub(super) fn write_collection(
         self,
         of: Type,

@@ -42,6 +42,7 @@
 #![doc(hidden)]
 #![warn(missing_docs)]
 
+mod compat;
 pub mod recent;
 pub mod rewind;
 pub mod shard;

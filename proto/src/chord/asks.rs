@@ -5,6 +5,8 @@
 //! stays silent, or if the new link fails as well. A single broken link proves nothing: a process
 //! that was stopped and continued finds all of its links broken.
 
+mod compat;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -158,24 +160,6 @@ impl Asks {
         dead.into_iter().filter_map(take).collect()
     }
 
-    /// Gives another try to requests whose last one is over, if that says little about the receiver:
-    /// it has answered other requests meanwhile, or this host is too busy to keep its own timers.
-    pub(super) fn excuse(
-        &mut self,
-        has_answered: impl Fn(&NodeName, Duration) -> bool,
-        now: Duration,
-    ) {
-        for ask in self.open.values_mut() {
-            let is_over = ask.tries == ASK_TRIES_MAX && ask.due <= now && ask.link == Link::Any;
-            if is_over
-                && now < ask.sent + EXCUSE_MAX
-                && (now > ask.due + LATENESS_MAX || has_answered(ask.to.name(), ask.repeated))
-            {
-                ask.tries -= 1;
-            }
-        }
-    }
-
     /// Removes the requests to a dead node, and returns them.
     pub(super) fn give_up(&mut self, node: &NodeName) -> Vec<Ask> {
         let (dead, open): (BTreeMap<_, _>, _) = std::mem::take(&mut self.open)
@@ -229,8 +213,6 @@ impl Ask {
 
 /// The age up to which a request gets further tries.
 const EXCUSE_MAX: Duration = Duration::from_secs(10);
-/// A host whose timers are later than this is busy.
-const LATENESS_MAX: Duration = Duration::from_millis(50);
 
 /// Long timeouts: taking a live member for dead costs far more than waiting a little longer.
 const RTT_BOUNDS: RttBounds = RttBounds {

@@ -157,13 +157,6 @@ impl Chord {
         }
     }
 
-    /// Joins through another member of this host.
-    pub fn start_beside(&mut self, now: Now) {
-        assert!(self.phase == Phase::Idle, "a member is started once");
-        self.joining.beside = true;
-        self.begin_join(now.mono);
-    }
-
     /// Handles the result of a lookup.
     pub fn handle_lookup(&mut self, ticket: u64, result: LookupResult, now: Now) {
         for reason in [Reason::Join, Reason::Finger, Reason::Merge] {

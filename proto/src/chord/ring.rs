@@ -26,7 +26,7 @@ use super::{
 #[derive(Clone, Debug)]
 pub struct Ring {
     name: NodeName,
-    members: Vec<Chord>,
+    pub(super) members: Vec<Chord>,
     view: Arc<RoutingView>,
     shown: u64,
     /// When `view` was published, and the time of the last input.
@@ -388,14 +388,6 @@ impl Ring {
     pub fn use_detector(&mut self) {
         for member in &mut self.members {
             member.asks.has_detector = true;
-        }
-    }
-
-    /// Keeps busy hosts from passing for dead, which would make the ring busier still. Call this before
-    /// [`Ring::handle_timeout`]. `has_answered` tells whether a host has answered anything after a time.
-    pub fn excuse(&mut self, has_answered: impl Fn(&NodeName, Duration) -> bool, now: Now) {
-        for member in &mut self.members {
-            member.asks.excuse(&has_answered, now.mono);
         }
     }
 

@@ -120,7 +120,7 @@ pub struct Router {
     pub(super) owed: BTreeSet<(NodeName, RequestId)>,
     pub(super) timers: BTreeSet<(Duration, RequestId)>,
     outputs: VecDeque<RouterOutput>,
-    stray_answers: u64,
+    pub(super) stray_answers: u64,
 }
 
 impl Router {
@@ -437,13 +437,6 @@ impl Router {
     #[must_use]
     pub const fn rtt(&self) -> &RttTable {
         &self.rtt
-    }
-
-    /// Number of owners' answers to unknown lookups: these have ended, or an earlier process of
-    /// this node started them.
-    #[must_use]
-    pub const fn stray_answers(&self) -> u64 {
-        self.stray_answers
     }
 
     /// The arc cache.

@@ -11,12 +11,6 @@ use crate::message::RequestId;
 use crate::message::level::Level;
 use crate::wire;
 
-/// The whole frame that tells a rank level.
-#[must_use]
-pub fn encode_rank_level(request: RequestId, level: Level) -> Vec<u8> {
-    encode_level(kind::RANK_LEVEL, request, level)
-}
-
 /// The whole frame of the kind `Level`, `RankLevel` or `DeltaLevel` that tells a level, without hosts.
 #[must_use]
 pub fn encode_level(kind: u8, request: RequestId, level: Level) -> Vec<u8> {

@@ -398,13 +398,8 @@ impl Shard {
         }
     }
 
-    /// Removes all records of a slot, because other hosts have them. While a write of the slot is
-    /// in flight, or the log refuses writes, the records stay. That does no harm.
-    pub fn drop_slot(&mut self, slot: Slot) {
-        self.take_slot(slot, |_| {});
-    }
-
-    fn take_slot(&mut self, slot: Slot, visit: impl FnMut(&Record<'_>)) {
+    /// Visits and removes all records of a slot, unless a write of it is in flight or the log refuses writes.
+    pub(crate) fn take_slot(&mut self, slot: Slot, visit: impl FnMut(&Record<'_>)) {
         if !self.prepare_drop(slot) {
             return;
         }

@@ -419,24 +419,9 @@ impl Log {
         self.compaction.numbers()
     }
 
-    /// Does a bounded amount of compaction if the log is too large for the records in `store`,
-    /// which has all committed ones. `is_replaced` tells whether a write of a key is in flight.
-    pub fn compact(
-        &mut self,
-        store: &mut Store,
-        now: Now,
-        is_replaced: impl Fn(&Store, &Key) -> bool,
-    ) {
-        self.compact_with(store, now, |store, record| {
-            match is_replaced(store, &record.key) {
-                true => Fate::Replaced,
-                false => Fate::Live,
-            }
-        });
-    }
-
-    /// The same for a log with deltas. Returns the lsn and the slot of each record that it has appended
-    /// like a caller: if the deltas in such a record are dropped, it is too.
+    /// Does a bounded amount of compaction if the log is too large for the records in `store`, which has
+    /// all committed ones. Returns the lsn and the slot of each record that it has appended like a
+    /// caller: if the deltas in such a record are dropped, it is too.
     pub(crate) fn compact_with(
         &mut self,
         store: &mut Store,

@@ -1,0 +1,35 @@
+//! Released items that the product no longer uses.
+
+use proto::key::Key;
+use proto::slot::Slot;
+use proto::time::Now;
+
+use crate::shard::Shard;
+use crate::store::Store;
+use crate::wal::log::{Fate, Log};
+
+impl Log {
+    /// Does a bounded amount of compaction if the log is too large for the records in `store`,
+    /// which has all committed ones. `is_replaced` tells whether a write of a key is in flight.
+    pub fn compact(
+        &mut self,
+        store: &mut Store,
+        now: Now,
+        is_replaced: impl Fn(&Store, &Key) -> bool,
+    ) {
+        self.compact_with(store, now, |store, record| {
+            match is_replaced(store, &record.key) {
+                true => Fate::Replaced,
+                false => Fate::Live,
+            }
+        });
+    }
+}
+
+impl Shard {
+    /// Removes all records of a slot, because other hosts have them. While a write of the slot is
+    /// in flight, or the log refuses writes, the records stay. That does no harm.
+    pub fn drop_slot(&mut self, slot: Slot) {
+        self.take_slot(slot, |_| {});
+    }
+}

@@ -1,0 +1,24 @@
+//! Released items that the product no longer uses.
+
+use crate::planted::Bug;
+
+impl Bug {
+    /// The bugs of the first release. The other lists have the later ones too.
+    pub const ALL: [Self; 15] = [
+        Self::AckBeforeSync,
+        Self::ShortWriteIgnored,
+        Self::NoFolderSync,
+        Self::CutAtFirstBad,
+        Self::ChecksumWithoutLength,
+        Self::NoSalt,
+        Self::SyncRetried,
+        Self::TombstoneDropped,
+        Self::TombstoneOvertaken,
+        Self::TtlFromRestart,
+        Self::TimeoutIsFailure,
+        Self::NumberReused,
+        Self::DeadPredecessor,
+        Self::UnorderedList,
+        Self::HopLoop,
+    ];
+}
