@@ -101,13 +101,10 @@ impl Router {
     /// Sends a lookup of this router to `via` and ignores the view.
     pub(super) fn force(&mut self, find: FindSuccessor, via: &NodeName, now: Duration) {
         let member = Peer::derive(&self.config.params, via, 0);
+        let member = member.expect("a ring allows at least one virtual node");
         let mut way = Way::new(find);
         way.forced = true;
-        self.send_hop(
-            way,
-            member.expect("the origin is a virtual node 0 too"),
-            now,
-        );
+        self.send_hop(way, member, now);
     }
 
     /// Sends a lookup to the best hop that was not tried yet. Suspected nodes come last.

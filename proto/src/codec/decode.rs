@@ -319,7 +319,6 @@ impl<'a> Body<'_, 'a> {
 
     fn level(&self) -> Decoded<'a> {
         let report = self.root::<wire::ArchivedLevel<'_>>()?;
-
         Ok(Message::Level(LevelReport {
             level: code(report.level)?,
             lost: read_names(&report.lost)?,
@@ -337,7 +336,6 @@ impl<'a> Body<'_, 'a> {
 
     fn doubt(&self) -> Decoded<'a> {
         let doubt = self.root::<wire::ArchivedDoubt<'_>>()?;
-
         Ok(Message::Doubt(Doubt {
             cores: doubt.cores,
             clock: code(doubt.clock)?,

@@ -79,17 +79,13 @@ const LONG_TUNNEL_BYTES_MAX: usize =
 type Parts<'a> = (u8, &'a str, &'a [u8]);
 
 fn write(kind: u8, request: RequestId, (variant, name, rest): Parts<'_>) -> Vec<u8> {
-    frame(
-        kind,
-        request,
-        name.len().saturating_add(rest.len()),
-        |out| {
-            out.push(variant);
-            out.extend(u16::try_from(name.len()).unwrap_or(0).to_le_bytes());
-            out.extend_from_slice(name.as_bytes());
-            out.extend_from_slice(rest);
-        },
-    )
+    let bytes = name.len().saturating_add(rest.len());
+    frame(kind, request, bytes, |out| {
+        out.push(variant);
+        out.extend(u16::try_from(name.len()).unwrap_or(0).to_le_bytes());
+        out.extend_from_slice(name.as_bytes());
+        out.extend_from_slice(rest);
+    })
 }
 
 fn read(body: &[u8]) -> Option<Parts<'_>> {

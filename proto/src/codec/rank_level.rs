@@ -16,7 +16,7 @@ use crate::wire;
 pub fn encode_level(kind: u8, request: RequestId, level: Level) -> Vec<u8> {
     let (level, lost) = (level.to_byte(), "");
     frame(kind, request, 0, |out| {
-        append(out, &wire::Level { level, lost })
+        append(out, &wire::Level { level, lost });
     })
 }
 

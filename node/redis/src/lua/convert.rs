@@ -189,7 +189,7 @@ impl Writer<'_, '_, '_> {
                 ("err", Value::String(text)) => reply::error(out, &line(text)),
                 ("ok", Value::String(text)) => reply::simple(out, &line(text)),
                 ("big_number", Value::String(text)) => {
-                    reply::line(out, b'(', &line(text), is_resp3)
+                    reply::line(out, b'(', &line(text), is_resp3);
                 }
                 ("double", Value::Number(number)) => {
                     reply::line(out, b',', &scores::text(number).to_lowercase(), is_resp3);

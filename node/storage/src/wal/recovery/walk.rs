@@ -315,7 +315,6 @@ impl Walk {
     ) -> Result<(), RecoveryError> {
         place.valid_end = offset.saturating_add(placed.bytes as u64);
         self.observe(&placed.entry);
-
         if let (Some(hole), Some(damage)) = (&mut self.hole, damage)
             && place.is_at_start(damage)
             && self.segments[place.index].is_cut_at(hole.first)
