@@ -5,7 +5,7 @@
 //! connected appendages) are checked too, as a test of this checker. The snapshot may contain dead
 //! members or leave them out.
 
-use thiserror::Error;
+use std::fmt;
 
 use crate::id::Id;
 
@@ -23,16 +23,14 @@ pub struct MemberState {
 }
 
 /// A violation of the invariant.
-#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Violation {
     /// No entry of a live member's list is alive.
-    #[error("{member:?} has no live successor")]
     NoLiveSuccessor {
         /// The member.
         member: Id,
     },
     /// Too few members are principals, which no successor list skips.
-    #[error("only {got} members are skipped by no list, {expected} must be")]
     TooFewPrincipals {
         /// How many there are.
         got: usize,
@@ -40,13 +38,11 @@ pub enum Violation {
         expected: usize,
     },
     /// A list contains its own member.
-    #[error("the successor list of {member:?} contains itself")]
     ContainsSelf {
         /// The member.
         member: Id,
     },
     /// A list names a member twice.
-    #[error("the successor list of {member:?} names {entry:?} twice")]
     Duplicate {
         /// The member.
         member: Id,
@@ -54,7 +50,6 @@ pub enum Violation {
         entry: Id,
     },
     /// A list is not in the order of the circle.
-    #[error("the successor list of {member:?} is out of order at {entry:?}")]
     Unordered {
         /// The member.
         member: Id,
@@ -62,7 +57,6 @@ pub enum Violation {
         entry: Id,
     },
     /// A list is longer than s.
-    #[error("the successor list of {member:?} has {len} entries")]
     TooLong {
         /// The member.
         member: Id,
@@ -70,23 +64,61 @@ pub enum Violation {
         len: usize,
     },
     /// The first live successors form more than one ring, or none.
-    #[error("there are {rings} rings instead of one")]
     NotOneRing {
         /// How many there are.
         rings: usize,
     },
     /// The ring winds round the circle more than once.
-    #[error("the ring of {member:?} winds round the circle more than once")]
     WindsTwice {
         /// A member of the ring.
         member: Id,
     },
     /// The successors of a member do not lead to the ring.
-    #[error("the successors of {member:?} do not lead to the ring")]
     Disconnected {
         /// The member.
         member: Id,
     },
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoLiveSuccessor { member } => {
+                write!(f, "{member:?} has no live successor")
+            }
+            Self::TooFewPrincipals { got, expected } => {
+                write!(
+                    f,
+                    "only {got} members are skipped by no list, {expected} must be"
+                )
+            }
+            Self::ContainsSelf { member } => {
+                write!(f, "the successor list of {member:?} contains itself")
+            }
+            Self::Duplicate { member, entry } => {
+                write!(f, "the successor list of {member:?} names {entry:?} twice")
+            }
+            Self::Unordered { member, entry } => {
+                write!(
+                    f,
+                    "the successor list of {member:?} is out of order at {entry:?}"
+                )
+            }
+            Self::TooLong { member, len } => {
+                write!(f, "the successor list of {member:?} has {len} entries")
+            }
+            Self::NotOneRing { rings } => write!(f, "there are {rings} rings instead of one"),
+            Self::WindsTwice { member } => {
+                write!(
+                    f,
+                    "the ring of {member:?} winds round the circle more than once"
+                )
+            }
+            Self::Disconnected { member } => {
+                write!(f, "the successors of {member:?} do not lead to the ring")
+            }
+        }
+    }
 }
 
 /// Returns every violation in a snapshot whose successor lists may have `list_len` entries, in
