@@ -214,7 +214,7 @@ fn a_mirror_brings_values_back_from_under_a_mark_that_the_other_copy_lacks() {
         shard.apply(&record, None, now).unwrap();
     }
     run(&mut shard, &mut disk, now);
-    replace(&mut shard, &old(1), slot, false, now).unwrap();
+    shard.replace_record(&old(1), slot, false, now).unwrap();
     run(&mut shard, &mut disk, now);
     for shard in [&shard, &started(&mut disk, 2_000)] {
         assert_eq!(
