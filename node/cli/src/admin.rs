@@ -69,7 +69,6 @@ impl AdminArgs {
         })
     }
 
-    /// The reason why no admin server answers, if none does.
     pub(crate) fn obstacle(&self) -> Result<Option<HttpError>, Failure> {
         Ok(self.try_ask("GET", "/livez", &[])?.err())
     }
@@ -150,7 +149,6 @@ impl AdminArgs {
         Ok(members)
     }
 
-    /// The name that the node advertises.
     pub(crate) fn name(&self) -> Result<NodeName, Failure> {
         let name = parse::<Parameters>(&self.get("/status")?)?.name;
         address::parse(&name).map_err(|error| Failure::new(Exit::Network, error))

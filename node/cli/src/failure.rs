@@ -48,7 +48,6 @@ impl Failure {
         }
     }
 
-    /// Prints the message to standard error and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
         if !self.message.is_empty() {
             eprintln!("chordite: {}", super::print::harmless(&self.message));

@@ -55,7 +55,6 @@ pub(crate) fn text(text: &str) -> Result<(), Failure> {
     bytes(text.as_bytes())
 }
 
-/// A report as one JSON object on one line.
 pub(crate) fn json(report: &impl Serialize) -> Result<String, Failure> {
     let text = serde_json::to_string(report);
     let text = text.map_err(|error| Failure::new(Exit::Bug, format!("writing JSON: {error}")))?;

@@ -186,7 +186,6 @@ impl Rewritten {
     }
 }
 
-/// Reads the whole old generation and collects the records to keep.
 fn gather(
     old: &Generation,
     manifest: &Manifest,

@@ -316,7 +316,6 @@ impl DiskFolder {
     }
 }
 
-/// Whether to open a file or to make it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Opening {
     /// The file must exist.

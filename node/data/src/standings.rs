@@ -19,7 +19,6 @@ pub(crate) struct Standings {
 }
 
 impl Standings {
-    /// Applies the next entry of a log.
     pub(crate) fn apply(&mut self, entry: &Entry<'_>) {
         match entry {
             Entry::Standing(entry) => {

@@ -62,7 +62,6 @@ impl Sample {
     }
 }
 
-/// A summary of all readable entries.
 #[derive(Default)]
 pub(super) struct Survey {
     /// Whether an entry needs format 3.

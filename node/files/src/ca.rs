@@ -185,7 +185,6 @@ pub fn renew_with_hosts(
     Ok(subject)
 }
 
-/// The contents of the certificate for `subject`.
 fn leaf(subject: &Subject, hosts: &[String]) -> Result<CertificateParams, CaError> {
     // Java drops all names of a certificate if the path of its URI has brackets.
     let uri = identity::uri(&subject.ring, &subject.name, subject.role);
@@ -224,7 +223,6 @@ fn leaf_with_uri(
     Ok(params)
 }
 
-/// The files of an authority.
 struct Authority {
     /// Its `ca.pem`, which may have other authorities as well.
     text: String,

@@ -140,7 +140,6 @@ impl Identity {
 }
 
 impl ClientIdentity {
-    /// The identity that a configuration names, if it names one.
     fn of(config: &Config) -> Result<Option<Self>, TrustError> {
         let Some(files) = IdentityFiles::for_clients(config) else {
             return Ok(None);
@@ -170,7 +169,6 @@ impl Stamps {
 }
 
 impl IdentityFiles {
-    /// The files that a configuration names for links to other nodes.
     fn of_node(config: &Config) -> Self {
         let ca_cert = config.ca_cert.iter();
         Self {

@@ -259,7 +259,6 @@ struct LookupQuery {
     mode: Option<String>,
 }
 
-/// The answer of `/lookup/{key}`.
 #[derive(Serialize)]
 struct LookupReport {
     key: String,

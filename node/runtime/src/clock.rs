@@ -31,7 +31,6 @@ impl Clock {
         clock
     }
 
-    /// The time of this turn.
     pub(crate) fn now(&self) -> Now {
         self.turn.get().unwrap_or_else(|| {
             let now = self.read();

@@ -27,7 +27,6 @@ pub(crate) struct Cluster {
     pub(crate) aside: Aside,
 }
 
-/// The hosts of the ring and their slots.
 #[derive(Debug)]
 pub(crate) struct SlotMap {
     /// When it was made, in monotonic time.
@@ -51,7 +50,6 @@ pub(crate) struct Host {
 pub(crate) struct Range {
     pub(crate) first: u16,
     pub(crate) last: u16,
-    /// The index of the host.
     pub(crate) host: usize,
 }
 
@@ -103,7 +101,6 @@ impl SlotMap {
         map
     }
 
-    /// Whether another map should be made.
     pub(crate) fn is_old(&self, now: Duration) -> bool {
         self.ranges.is_empty() || self.made + RENEWED_EVERY <= now
     }

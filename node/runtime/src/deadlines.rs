@@ -19,7 +19,6 @@ pub(crate) struct Watchdog {
     has_expired: Cell<bool>,
 }
 
-/// All deadlines of a core.
 #[derive(Default)]
 pub(crate) struct Deadlines {
     heap: RefCell<BinaryHeap<Entry>>,
@@ -46,7 +45,6 @@ impl Watchdog {
         &self.closer
     }
 
-    /// Cancels the deadline.
     pub(crate) fn disarm(&self) {
         self.due.set(None);
     }
@@ -57,12 +55,10 @@ impl Watchdog {
         self.due.set(self.due.get().map(later));
     }
 
-    /// Whether a deadline runs.
     pub(crate) fn is_armed(&self) -> bool {
         self.due.get().is_some()
     }
 
-    /// Whether a deadline has ended the connection.
     pub(crate) fn has_expired(&self) -> bool {
         self.has_expired.get()
     }

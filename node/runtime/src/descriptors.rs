@@ -8,14 +8,12 @@ use super::limits::{
     ACCEPTS_PER_TURN, ADMIN_CONNECTIONS_MAX, API_CONNECTIONS_MAX, DISK_FILES_MAX, LINKS_MAX,
 };
 
-/// How many connections one core may have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ConnectionsMax {
     /// Connections of DHT API clients.
     pub(crate) api: usize,
     /// Accepted links, of peers and native clients.
     pub(crate) accepted: usize,
-    /// Links that this core dials to peers.
     pub(crate) dialled: usize,
 }
 

@@ -39,14 +39,11 @@ pub(crate) struct Disk {
     slow_until: Cell<Instant>,
     /// Bytes that the worker has written itself in this turn.
     turn_bytes: Cell<usize>,
-    /// Jobs in progress.
     pub(crate) jobs: Tasks,
     is_closed: Cell<bool>,
 }
 
-/// The state of a job after it was submitted.
 pub(crate) enum Submitted {
-    /// It has ended already.
     Done(DiskDone),
     /// The caller has to run it on its ring.
     Ring(RingJob),
@@ -54,7 +51,6 @@ pub(crate) enum Submitted {
     Passed,
 }
 
-/// A job for the caller to run on its ring.
 pub(crate) struct RingJob {
     id: JobId,
     file: Rc<RingFile>,
@@ -67,21 +63,18 @@ enum RingWork {
     Sync,
 }
 
-/// An open file for the ring.
 struct RingFile {
     file: File,
     path: PathBuf,
     is_durable: bool,
 }
 
-/// An open file for the worker's own writes.
 struct CachedFile {
     name: FileName,
     file: fs::File,
     path: PathBuf,
 }
 
-/// A message of the disk thread.
 enum Report {
     /// A job has ended. The ring may get a handle of its file.
     Done(DiskDone, Option<(FileName, OpenFile)>),
@@ -89,7 +82,6 @@ enum Report {
     Lost(String),
 }
 
-/// An event of the disk thread, for the caller.
 pub(crate) enum DiskNews {
     Done(DiskDone),
     /// A restart would not find the log, for this reason. Repeated every second while that is so.

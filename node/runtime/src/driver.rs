@@ -13,10 +13,8 @@ use thiserror::Error;
 
 use super::limits::RING_ENTRIES;
 
-/// A worker's event loop, on either driver.
 pub(crate) type WorkerRuntime = FusionRuntime<TimeDriver<IoUringDriver>, TimeDriver<LegacyDriver>>;
 
-/// The driver that the workers use, and the reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DriverChoice {
     pub(crate) driver: Driver,
@@ -34,7 +32,6 @@ pub(crate) enum Driver {
     Epoll,
 }
 
-/// No usable driver.
 #[derive(Debug, Error)]
 pub(crate) enum DriverError {
     /// `io_driver = io_uring`, but io_uring does not work here: the operator has to change one of
@@ -60,7 +57,6 @@ impl Driver {
     }
 }
 
-/// Chooses the driver for the workers by trying io_uring.
 pub(crate) fn choose(setting: IoDriver) -> Result<DriverChoice, DriverError> {
     if setting == IoDriver::Epoll {
         return Ok(DriverChoice {
@@ -195,7 +191,6 @@ fn refusal(error: &io::Error) -> String {
     format!("io_uring cannot be used: {why} ({error})")
 }
 
-/// The io_uring operations that a worker uses.
 const OPERATIONS: [(u8, &str); 11] = [
     (opcode::Accept::CODE, "accept"),
     (opcode::AsyncCancel::CODE, "cancel"),

@@ -14,10 +14,8 @@ use thiserror::Error;
 
 use super::driver::DriverError;
 
-/// Why a shard cannot be used.
 #[derive(Debug, Error)]
 pub(crate) enum ShardError {
-    /// The log cannot be recovered.
     #[error(transparent)]
     Log(#[from] RecoveryError),
     /// The folder cannot be read, or the disk thread cannot be started.
@@ -119,7 +117,6 @@ impl ServeError {
         }
     }
 
-    /// An error of the data folder.
     pub(crate) fn data(config: &Config, error: DataFolderError) -> Self {
         Self::DataDir {
             at: config.place_of("data_dir").to_owned(),
@@ -141,7 +138,6 @@ impl ServeError {
         Self::shard(config, shard, ShardError::Log(error))
     }
 
-    /// An error of one shard.
     pub(crate) fn shard(config: &Config, shard: u8, error: ShardError) -> Self {
         match error {
             ShardError::Log(error @ RecoveryError::Memory { .. }) => Self::Memory {
@@ -166,7 +162,6 @@ impl ServeError {
         }
     }
 
-    /// An error of the I/O driver.
     pub(crate) fn driver(config: &Config, error: DriverError) -> Self {
         match error {
             DriverError::Demanded(reason) => {

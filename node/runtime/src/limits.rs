@@ -109,7 +109,6 @@ pub(crate) const API_IN_FLIGHT_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of values that all requests in progress on one core may hold.
 pub(crate) const OPERATIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// API connections of one core.
 pub(crate) const API_CONNECTIONS_MAX: usize = 16 * 1024;
 
 /// Time for a client to send a whole message, from its first byte on.
@@ -190,7 +189,6 @@ pub(crate) const ACCEPTS_PER_TURN: usize = 64;
 /// Pause after an accept that failed because there was no descriptor or memory.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Listen queue of every socket.
 pub(crate) const LISTEN_BACKLOG: i32 = 4096;
 
 /// Calls from the admin thread that may wait for a core.

@@ -41,7 +41,6 @@ mod sent_bytes;
 mod session;
 mod spare;
 
-/// All links of a core.
 pub(crate) struct Links {
     shell: Rc<Shell>,
     config: RefCell<Arc<LinkConfig>>,
@@ -61,18 +60,15 @@ pub(crate) struct Links {
     /// `None` if no link is closed for being idle.
     spare: Option<Spare>,
     unreachable: RefCell<Vec<NodeName>>,
-    /// Whether a dialled link may be congested.
     is_congested: Cell<bool>,
     /// Opens when no further link is accepted or dialled.
     pub(crate) closing: Gate,
-    /// Counters for the metrics.
     pub(crate) counts: LinkCounts,
 }
 
 /// Counters of a core's links since the start.
 #[derive(Default)]
 pub(crate) struct LinkCounts {
-    /// Links accepted from peers and native clients.
     pub(crate) accepted: Cell<u64>,
     pub(crate) dialled: Cell<u64>,
     /// Links that failed before they were up.
@@ -258,7 +254,6 @@ impl Links {
         }
     }
 
-    /// Removes an accepted link that has ended.
     pub(crate) fn remove_accepted(&self, number: u64) {
         self.accepted.borrow_mut().remove(number);
         self.forget_known();
@@ -286,7 +281,6 @@ impl Links {
             .all(|link| link.is_flushed())
     }
 
-    /// Ends every link.
     pub(crate) fn end_all(&self) {
         self.closing.open();
         self.for_each(PeerLink::end);

@@ -58,7 +58,6 @@ pub(crate) fn limit_unread(socket: &TcpListener) -> io::Result<()> {
     SockRef::from(socket).set_recv_buffer_size(API_UNREAD_BYTES_MAX)
 }
 
-/// Starts listening.
 pub(crate) fn open(socket: &TcpListener) -> io::Result<()> {
     let socket = SockRef::from(socket);
     // Accepted connections inherit this. It lets the node restart at once after they have closed.
@@ -89,7 +88,6 @@ pub(crate) trait Acceptor {
     /// Opens when no further connection is accepted.
     fn closing(&self) -> &Gate;
 
-    /// Most connections at a time.
     fn connections_max(&self) -> usize;
 
     /// Waits until there is room for the connections of one turn, and closes idle ones if needed.

@@ -180,7 +180,6 @@ where
     }
 }
 
-/// The syslog priority of a level.
 const fn priority(level: Level) -> u8 {
     match level {
         Level::ERROR => 3,

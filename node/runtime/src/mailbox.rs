@@ -373,7 +373,6 @@ impl<M> Inbox<M> {
 /// Slots of all rings of a node together, shared by the pairs of its cores.
 const SLOTS_OF_NODE: usize = 256 * 1024;
 
-/// Fewest slots of a ring.
 const SLOTS_MIN: usize = 64;
 
 /// Most slots of a ring: several turns' worth of mail.

@@ -60,7 +60,6 @@ pub(crate) struct Node {
     /// Notified when `current` is replaced.
     pub(crate) renewed: Notify,
     pub(crate) reloader: Reloader,
-    /// The workers' I/O driver.
     pub(crate) choice: DriverChoice,
     pub(crate) start: Instant,
     /// Time of the start since 1970.
@@ -73,7 +72,6 @@ pub(crate) struct Node {
     pub(crate) cluster: Arc<Cluster>,
     /// Questions of clients about the whole node.
     pub(crate) questions: flume::Receiver<Question>,
-    /// How far the start has come.
     pub(crate) phase: Mutex<Phase>,
     pub(crate) is_stopping: AtomicBool,
     pub(crate) retirement: Retirement,
@@ -101,7 +99,6 @@ pub(crate) struct Current {
     pub(crate) identity: Identity,
 }
 
-/// How far the start of a node has come.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
     /// The cores do not answer yet, for this reason.
@@ -109,7 +106,6 @@ pub(crate) enum Phase {
     /// The cores have been reading their logs since this moment.
     Recovering(Instant),
     Serving {
-        /// How long reading the logs took.
         recovery: Duration,
     },
 }
@@ -132,11 +128,9 @@ pub(crate) struct Started {
     /// Disconnected when all workers have ended.
     pub(crate) lost: flume::Receiver<()>,
     pub(crate) http: Vec<(Service, TcpListener)>,
-    /// The rest of the start.
     pub(crate) startup: Startup,
 }
 
-/// Why a core did not answer.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum NoAnswer {
     /// The core is stuck, or has ended.
@@ -289,7 +283,6 @@ impl Node {
         *self.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase;
     }
 
-    /// Whether the start is complete.
     pub(crate) fn is_serving(&self) -> bool {
         matches!(self.phase(), Phase::Serving { .. })
     }
@@ -319,7 +312,6 @@ fn launch(
     spawned.map_err(|error| system("starting a worker thread", error))
 }
 
-/// The settings that differ between workers.
 struct CorePlan {
     core: CoreConfig,
     cpu: Option<CoreId>,
@@ -359,7 +351,6 @@ fn core_plans(config: &Config) -> Result<Vec<CorePlan>, ServeError> {
     Ok(plans)
 }
 
-/// Memory for the records of each core.
 fn core_memory(config: &Config) -> u64 {
     config.memory_max / u64::from(config.shards)
 }
@@ -463,7 +454,6 @@ const fn system(what: &'static str, error: io::Error) -> ServeError {
     ServeError::System { what, error }
 }
 
-/// Resident memory of the process in bytes.
 pub(crate) fn resident_bytes() -> u64 {
     let pages = fs::read_to_string("/proc/self/statm").ok();
     let pages = pages.and_then(|text| text.split_whitespace().nth(1)?.parse::<u64>().ok());

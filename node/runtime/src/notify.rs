@@ -111,7 +111,6 @@ impl Drop for Opened<'_> {
     }
 }
 
-/// Which of two futures was first.
 pub(crate) enum First<A, B> {
     Left(A),
     Right(B),

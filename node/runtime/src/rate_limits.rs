@@ -29,7 +29,6 @@ pub(crate) struct RateLimits {
     slowed_requests: AtomicU64,
 }
 
-/// The configured limits for one address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Rules {
     quota: Option<Quota>,
@@ -58,7 +57,6 @@ pub(crate) struct Client {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Refused;
 
-/// Counts for the metrics, since the start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct LimitCounts {
     pub(crate) refused_connections: u64,
@@ -140,7 +138,6 @@ impl RateLimits {
         }
     }
 
-    /// Applies the limits of `config` to new connections.
     pub(crate) fn renew(&self, config: &Config) {
         let rules = Rules::of(config);
         if rules == self.rules() {

@@ -50,7 +50,6 @@ pub(crate) struct ReadyQueue {
     handshakes_served: Notify,
 }
 
-/// The reason why a connection waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Want {
     /// A turn to handle messages of another node.
@@ -104,7 +103,6 @@ impl ReadyQueue {
         self.is_turn_over.get()
     }
 
-    /// Whether frames of other nodes wait for their turn.
     pub(crate) fn has_peers(&self) -> bool {
         self.peers.len.get() > 0
     }
@@ -229,7 +227,6 @@ impl ReadyQueue {
         self.joined.notified().await;
     }
 
-    /// Whether connections wait that may be served now.
     pub(crate) fn has_work(&self) -> bool {
         self.has_room.take() || !self.is_empty()
     }

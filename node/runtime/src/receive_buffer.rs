@@ -16,7 +16,6 @@ pub(crate) struct ReceiveBuffer {
 }
 
 impl ReceiveBuffer {
-    /// The bytes that are not yet consumed.
     pub(crate) fn unread(&self) -> &[u8] {
         self.bytes.get(self.consumed..).unwrap_or_default()
     }
@@ -26,7 +25,6 @@ impl ReceiveBuffer {
         self.bytes.capacity()
     }
 
-    /// Drops `count` bytes from the front.
     pub(crate) fn consume(&mut self, count: usize) {
         self.consumed += count;
         debug_assert!(self.consumed <= self.bytes.len());

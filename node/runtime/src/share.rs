@@ -14,10 +14,8 @@ pub(crate) fn requests_of_core(config: &Config) -> usize {
     (config.requests_max / usize::from(config.shards)).max(REQUESTS_PER_SLICE)
 }
 
-/// A limit that all connections of a core share.
 pub(crate) struct Share {
     max: Cell<usize>,
-    /// The allowance of each connection.
     allowance: usize,
     taken: Cell<usize>,
     /// How much connections have given back since [`Share::begin_round`].
@@ -42,7 +40,6 @@ impl Share {
         })
     }
 
-    /// How much is free.
     pub(crate) fn free(&self) -> usize {
         self.max().saturating_sub(self.taken.get())
     }
@@ -58,7 +55,6 @@ impl Share {
         self.returned.get() >= self.max().max(self.taken())
     }
 
-    /// The limit.
     pub(crate) fn max(&self) -> usize {
         self.max.get()
     }
@@ -68,7 +64,6 @@ impl Share {
         self.max.set(max);
     }
 
-    /// How much all connections hold.
     pub(crate) fn taken(&self) -> usize {
         self.taken.get()
     }
@@ -89,7 +84,6 @@ impl Part {
         }
     }
 
-    /// Sets how much the connection holds.
     pub(crate) fn set(&self, held: usize) {
         let (
             Share {

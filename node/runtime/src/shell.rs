@@ -50,7 +50,6 @@ pub(crate) struct Shell {
     /// A copy of the core's correction of the wall clock, for callers that have borrowed the core.
     correction_ms: Cell<i64>,
     mail: MailPort<Parcel>,
-    /// Notified to end the turn.
     pub(crate) turn: Notify,
     alarm: Alarm,
     /// A core that does not run for longer may count as dead.
@@ -64,7 +63,6 @@ pub(crate) struct Shell {
     pub(crate) memory: Rc<Share>,
     /// Sets that limit.
     pub(crate) buffers: BufferPool,
-    /// Connections that wait to be served.
     pub(crate) ready: ReadyQueue,
     pub(crate) first_sends: Rc<FirstSends>,
     pub(crate) connections_max: ConnectionsMax,
@@ -113,7 +111,6 @@ pub(crate) trait Transport {
 
 /// The parts of the node that a shell is connected to.
 pub(crate) struct Ports {
-    /// The key of the data folder.
     pub(crate) key: Option<MasterKey>,
     pub(crate) number: u8,
     pub(crate) mail: MailPort<Parcel>,
@@ -192,7 +189,6 @@ impl Shell {
         self.transport.get().and_then(Weak::upgrade)
     }
 
-    /// Applies new limits.
     pub(crate) fn renew(&self, config: &Config) {
         self.requests.set_max(requests_of_core(config));
         self.buffers.set_max(config.buffers_max);
@@ -311,7 +307,6 @@ impl Shell {
         }
     }
 
-    /// Ends all loops.
     pub(crate) fn end_loops(&self) {
         self.ending.open();
         self.turn.notify();
@@ -418,7 +413,6 @@ impl Shell {
         self.clock.last_turn()
     }
 
-    /// The number of turns that have ended.
     pub(crate) fn turns(&self) -> u64 {
         self.turns.get()
     }
@@ -433,7 +427,6 @@ impl Shell {
         self.mail.counts()
     }
 
-    /// Reads the state of the core.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Core) -> T) -> T {
         look(&self.core.borrow())
     }

@@ -21,10 +21,8 @@ use super::limits::{
 };
 use super::receive_buffer::ReceiveBuffer;
 
-/// The reading half of a connection.
 pub(crate) struct Reader(OwnedReadHalf<TcpStream>);
 
-/// The writing half of a connection.
 pub(crate) struct Writer {
     half: OwnedWriteHalf<TcpStream>,
     /// The second handle, for sends that do not go through the event loop.
@@ -90,7 +88,6 @@ impl FirstSends {
         self.0.set(FIRST_SENDS);
     }
 
-    /// Whether this turn allows another send.
     pub(crate) fn is_any_left(&self) -> bool {
         self.0.get() > 0
     }
@@ -184,7 +181,6 @@ impl Closer {
         u64::try_from(bytes).unwrap_or(0)
     }
 
-    /// Whether the kernel has bytes that no receive has taken.
     pub(crate) fn has_unread(&self) -> bool {
         rustix::io::ioctl_fionread(&*self.0).is_ok_and(|bytes| bytes > 0)
     }

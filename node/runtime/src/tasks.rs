@@ -23,12 +23,10 @@ impl Tasks {
         }
     }
 
-    /// How many tasks run.
     pub(crate) fn live(&self) -> usize {
         self.live.get()
     }
 
-    /// Waits until no task runs.
     pub(crate) async fn all_ended(&self) {
         while self.live.get() > 0 {
             self.ended.notified().await;

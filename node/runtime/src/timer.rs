@@ -15,7 +15,6 @@ use rustix::time::{
     timerfd_settime,
 };
 
-/// The timer of one task.
 pub(crate) struct Timer(Option<TimerFd>);
 
 struct TimerFd {

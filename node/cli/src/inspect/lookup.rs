@@ -33,7 +33,6 @@ pub(crate) struct Lookup {
     json: bool,
 }
 
-/// The parts of the node's answer that are shown to people.
 #[derive(Deserialize, Debug)]
 struct Answer {
     owner: MemberName,

@@ -86,7 +86,6 @@ pub(crate) fn overview(admin: &AdminArgs) -> Result<String, Failure> {
     survey(admin).map(|(members, reports)| render(&members, &reports))
 }
 
-/// The hosts of the ring, and its members.
 fn render(members: &[RingMember], reports: &Reports) -> String {
     let places = if is_crowded(members) {
         hosts::render_shares(members)
@@ -159,7 +158,6 @@ pub(crate) fn shown(member: &MemberName) -> String {
     format!("{}/{}", member.node, member.vnode)
 }
 
-/// The same as [`shown`] for a [`RingMember`].
 fn shown_name(member: &RingMember) -> String {
     format!("{}/{}", member.node, member.vnode)
 }

@@ -51,7 +51,6 @@ enum Event {
     Reading(Result<Box<Reading>, Failure>),
     /// A key, or a new size of the terminal.
     Input(Option<KeyEvent>),
-    /// The output of a command.
     Output(String),
     /// No more keys can be read.
     InputLost(io::Error),

@@ -51,14 +51,12 @@ pub(crate) struct Backup {
     ring: RingArgs,
 }
 
-/// The summary of a backup.
 struct Contents {
     all: Progress,
     /// The reason why it is partial, if it is.
     lack: Option<String>,
 }
 
-/// Takes the entries of one block.
 type Sink<'a> = dyn FnMut(&[u8]) -> Result<(), Failure> + 'a;
 
 impl Backup {

@@ -187,7 +187,6 @@ pub(crate) fn parse_set(assignments: &[String]) -> Result<Vec<Flag>, Failure> {
     assignments.iter().map(parse).collect()
 }
 
-/// Runs the node until it is told to stop.
 fn serve(config: &Config, read_again: ReadConfig) -> Result<Exit, Failure> {
     match runtime::serve(config, read_again) {
         Ok(()) => Ok(Exit::Ok),

@@ -49,7 +49,6 @@ pub(crate) struct ClientArgs {
     timeout: Duration,
 }
 
-/// A client of one node.
 #[derive(Debug)]
 pub(crate) enum Client {
     /// Over HTTP, at the admin address or the TLS port.
@@ -59,7 +58,6 @@ pub(crate) enum Client {
     Native(Box<NativeClient>),
 }
 
-/// The parameters of a write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewValue<'a> {
     pub(crate) key: &'a Keys,
@@ -71,7 +69,6 @@ pub(crate) struct NewValue<'a> {
     pub(crate) sha256: Option<&'a str>,
 }
 
-/// A value that was read.
 #[derive(Debug)]
 pub(crate) struct Got {
     /// A collection is in its packed form.
@@ -84,7 +81,6 @@ pub(crate) struct Got {
     pub(crate) route: Option<String>,
 }
 
-/// A value that was stored or deleted.
 #[derive(Debug)]
 pub(crate) struct Written {
     /// The report for people, one line.
@@ -165,7 +161,6 @@ impl ClientArgs {
 }
 
 impl Client {
-    /// The name of the node's ring.
     pub(crate) fn ring(&self) -> Result<String, Failure> {
         let ring = match self {
             Self::Kv(kv) => kv.ring(),
@@ -240,7 +235,6 @@ impl Client {
 }
 
 impl Got {
-    /// The value for standard output.
     pub(crate) fn shown(&self) -> Cow<'_, [u8]> {
         match self.of {
             Type::String => print::value(&self.value),
@@ -281,7 +275,6 @@ fn shown_route(route: &Route) -> String {
     format!("{hops}, {timeouts}{cached}")
 }
 
-/// The failure for a request that the node refused.
 fn refused(failed: &Failed) -> Failure {
     let exit = match failed.code {
         FailureCode::Invalid => Exit::Usage,

@@ -33,7 +33,6 @@ pub(crate) struct Shell {
     admin: Option<Url>,
 }
 
-/// A line after parsing.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Line<'a> {
     Nothing,

@@ -31,7 +31,6 @@ impl Generation {
         Self::new(dir, manifest.generation, manifest.shards)
     }
 
-    /// Generation `number` in the data folder at `dir`.
     pub(crate) fn new(dir: &Path, number: u64, shards: u8) -> Self {
         Self {
             dir: dir.to_path_buf(),

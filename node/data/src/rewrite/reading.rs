@@ -20,7 +20,6 @@ pub struct ShardRead {
     pub report: RecoveryReport,
 }
 
-/// The size of all segments in the shard's folder at `path`.
 pub(crate) fn segment_bytes(path: &Path) -> Result<u64, RewriteError> {
     let listing = list(path)?;
     Ok(listing.files.iter().map(|file| file.bytes).sum())

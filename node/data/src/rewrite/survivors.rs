@@ -15,7 +15,6 @@ use storage::wal::standing::EncodedStanding;
 
 use crate::standings::Standings;
 
-/// The records of the new generation.
 pub(crate) struct Survivors {
     stores: Vec<Store>,
     standings: Standings,
@@ -102,12 +101,10 @@ impl Survivors {
         ends.fold(Ok(()), Result::and)
     }
 
-    /// Notes a version stamp that was found in a log.
     pub(crate) fn observe(&mut self, stamp: u64) {
         self.stamp = self.stamp.max(stamp);
     }
 
-    /// The greatest version stamp found.
     pub(crate) const fn stamp(&self) -> u64 {
         self.stamp
     }
@@ -138,7 +135,6 @@ impl Survivors {
     }
 }
 
-/// The shard that holds a slot.
 fn shard_of(slot: Slot, shards: usize) -> usize {
     usize::from(slot.core(u8::try_from(shards).unwrap_or(u8::MAX)))
 }

@@ -104,12 +104,10 @@ impl<'a> Watch<'a> {
         self.before = self.progress;
     }
 
-    /// Sets the number of records to be written.
     pub(crate) const fn expect_records(&mut self, records: u64) {
         self.progress.records_total = records;
     }
 
-    /// Counts a written record.
     pub(crate) const fn wrote_record(&mut self) {
         self.progress.records_written += 1;
     }

@@ -49,7 +49,6 @@ pub(super) fn write_shard(
     writer.finish()
 }
 
-/// A log that is being written, and its folder.
 pub(super) struct Writer<'a, 'b> {
     log: Log,
     disk: DiskFolder,

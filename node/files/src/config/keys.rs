@@ -121,7 +121,6 @@ pub(super) enum Kind {
     RoundTrips {
         set: fn(&mut Config, Vec<(NodeName, Duration)>),
     },
-    /// Host names without a port.
     Hosts {
         set: fn(&mut Config, Vec<String>),
     },
@@ -433,5 +432,4 @@ fn parse_host(text: &str) -> Result<String, String> {
     parse_name(&format!("{text}:1")).map(|name| name.host().to_owned())
 }
 
-/// The largest `requests_max`.
 pub(super) const REQUESTS_MAX: usize = 32_768;

@@ -23,7 +23,6 @@ pub enum Role {
 }
 
 impl Role {
-    /// The roles by the names that they have in the configuration.
     const NAMED: [(&str, Self); 3] = [
         ("read", Self::Read),
         ("write", Self::Write),

@@ -139,7 +139,6 @@ fn refuse_other_sites(config: &Config, asked: &Asked<'_>) -> Result<(), Refusal>
     Ok(())
 }
 
-/// The password that a client has sent.
 fn password(headers: &HeaderMap) -> Option<&[u8]> {
     let value = headers.get(header::AUTHORIZATION)?.as_bytes();
     let (scheme, password) = value.split_at_checked(SCHEME.len())?;

@@ -74,7 +74,6 @@ async fn is_deserted(node: &Node, members: &[RingMember]) -> Result<bool, NoAnsw
     .await
 }
 
-/// Writes the reply to a subcommand.
 pub(super) fn write(map: &SlotMap, part: Part, is_resp3: bool, out: &mut Vec<u8>) {
     let own = &map.hosts[0];
     match part {

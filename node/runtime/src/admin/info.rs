@@ -154,7 +154,6 @@ pub(super) async fn each_core<T: Send + 'static>(
     Ok(all)
 }
 
-/// The sections of INFO with their lines.
 fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Section> {
     let current = node.current();
     let config = &current.config;

@@ -73,7 +73,6 @@ pub(super) async fn some(node: &Node, request: ScanRequest) -> Result<Listing, R
     collect(node, request, steps_max, SOME_MIB_MAX).await
 }
 
-/// All names that match.
 pub(super) async fn all(node: &Node, scope: ScanRequest) -> Result<Listing, Refusal> {
     let request = ScanRequest {
         count: ALL_NAMES_MAX + 1,

@@ -256,12 +256,10 @@ const fn expiry(ttl_s: u32) -> Expiry {
     }
 }
 
-/// The ETag of a value.
 pub(super) fn tag(version: Version) -> String {
     format!("\"{version}\"")
 }
 
-/// The result of a write.
 fn stored(answer: Answer<Vec<u8>>) -> Result<Stored, Refusal> {
     match answer {
         Answer::Stored(stored) => Ok(stored),

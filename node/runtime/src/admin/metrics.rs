@@ -20,17 +20,14 @@ use storage::wal::log::{AppendError, LogReport};
 use crate::node::control::{CoreReport, total_doubt};
 use crate::node::{Node, resident_bytes};
 
-/// The text formats of the metrics page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Form {
-    /// Prometheus text, which every scraper understands.
     Prometheus,
     /// OpenMetrics, for scrapers that ask for it.
     OpenMetrics,
 }
 
 impl Form {
-    /// The format that a request's `Accept` header asks for.
     pub(crate) fn accepted(accept: &str) -> Self {
         if accept.contains("application/openmetrics-text") {
             Self::OpenMetrics
@@ -94,7 +91,6 @@ type Row = (
     fn(&CoreReport) -> u64,
 );
 
-/// The values of one scrape.
 #[derive(Debug)]
 struct Figures {
     counters: Vec<Figure<u64>>,
@@ -219,7 +215,6 @@ fn encode_histogram(mut encoder: MetricEncoder<'_>, histogram: &Histogram) -> fm
     encoder.encode_histogram::<[(&str, &str); 0]>(sum, count, &places, None)
 }
 
-/// The latencies that all cores together have measured.
 fn latencies(reports: &[CoreReport]) -> Latencies {
     let sum = |field: fn(&Latencies) -> &Histogram| {
         let each = reports.iter().map(|core| field(&core.counters.latencies));

@@ -24,7 +24,6 @@ pub(super) fn checks(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> 
     }
 }
 
-/// Whether all conditions are met.
 pub(super) fn is_ready(checks: &[Check]) -> bool {
     checks.iter().all(|(is_met, _)| *is_met)
 }

@@ -70,7 +70,6 @@ pub(super) async fn announce(node: &Node, lost: &NodeName) {
     }
 }
 
-/// This node in the role of the master.
 struct Master {
     host: Host,
     is_usable: bool,

@@ -63,7 +63,6 @@ struct Server {
     values: TowerToHyperService<axum::Router>,
 }
 
-/// The client of one connection.
 struct Visitor {
     is_local: bool,
     has_tls: bool,
@@ -305,7 +304,6 @@ impl Server {
     }
 }
 
-/// Waits for the TLS handshake of a client.
 async fn secure(mut stream: TcpStream, tls: &ServerTls) -> io::Result<TlsStream<TcpStream>> {
     let mut first = [0];
     if stream.peek(&mut first).await? > 0 && !server_tls::begins_tls(first[0]) {

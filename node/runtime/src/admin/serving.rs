@@ -19,7 +19,6 @@ use crate::limits::ADMIN_DEADLINE;
 use crate::node::control::CoreReport;
 use crate::node::{NoAnswer, Node, roster};
 
-/// The conditions of `/readyz?serving`.
 pub(super) async fn checks(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Check> {
     if !node.is_serving() {
         return readiness::checks(node, reports);

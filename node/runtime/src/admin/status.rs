@@ -81,10 +81,8 @@ struct MemoryStatus {
     store_bytes_max: u64,
 }
 
-/// The copies of the node's values.
 #[derive(Serialize)]
 struct CopiesStatus {
-    /// Slots whose values this node serves.
     slots_served: u64,
     /// Slots that it should serve, and does not yet.
     slots_unserved: u64,
@@ -111,7 +109,6 @@ struct DoubtStatus {
     given_up: u64,
 }
 
-/// The logs of all shards together.
 #[derive(Serialize)]
 struct LogStatus {
     fsync: String,

@@ -14,7 +14,6 @@ use super::{doubt, hosts};
 use crate::node::{NoAnswer, Node, roster, wall_clock};
 
 pub(super) struct Survey {
-    /// The name of the asked node.
     pub(super) own: String,
     pub(super) members: Vec<RingMember>,
     /// The reports by host. Silent hosts and older versions have none.

@@ -21,7 +21,6 @@ use crate::limits::WATCHERS_MAX;
 use crate::node::control::Call;
 use crate::node::{Node, wall_clock};
 
-/// A client that watches a key.
 struct Watcher {
     node: Arc<Node>,
     key: Key,

@@ -31,7 +31,6 @@ pub(crate) struct Sight {
 }
 
 impl Judge {
-    /// Whether the node is aside from now on.
     pub(crate) fn is_aside(&mut self, sight: Sight, now: Duration) -> bool {
         if !sight.depends_on_others() {
             self.do_others_serve = None;

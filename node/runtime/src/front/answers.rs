@@ -90,7 +90,6 @@ impl ApiConnections {
         }
     }
 
-    /// Lets the connection go on whose requests were answered last.
     pub(crate) fn end_answers(&self, answered: &mut Answered) {
         if let Some(connection) = answered.0.take() {
             self.go_on(&connection);

@@ -28,7 +28,6 @@ pub(super) struct Slice<'a> {
     pub(super) work: &'a mut usize,
 }
 
-/// A request that is parsed.
 pub(super) struct Head {
     /// Its first key.
     pub(super) key: Key,
@@ -37,7 +36,6 @@ pub(super) struct Head {
     pub(super) at: usize,
 }
 
-/// A protocol of clients.
 pub(super) trait Dialect {
     /// The reason why some bytes are no whole request.
     type Gap;
@@ -45,7 +43,6 @@ pub(super) trait Dialect {
     /// The first key and the length of the request at the start of `bytes`.
     fn parse(&mut self, at: usize, bytes: &[u8]) -> Result<(Key, usize), Self::Gap>;
 
-    /// Whether the next request has to wait for answers.
     fn must_pause(&self, slice: &Slice<'_>) -> bool;
 
     /// Carries out the request at the start of `bytes`. The error says why it has to wait, or that it

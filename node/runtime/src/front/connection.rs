@@ -23,7 +23,6 @@ pub(crate) struct ApiConnection {
     /// The number of its place in [`ApiConnections`], which its tickets contain.
     pub(crate) place: u32,
     pub(super) protocol: Protocol,
-    /// The certificates that the client has shown.
     pub(super) chain: RefCell<proto::tls::Chain>,
     /// Keeps the answers in order.
     pub(crate) queue: RefCell<ApiQueue>,
@@ -87,7 +86,6 @@ pub(crate) enum Served {
     Finished,
 }
 
-/// The protocol that a client speaks.
 pub(crate) enum Protocol {
     Dht,
     Resp(Box<RefCell<Session>>),
@@ -162,7 +160,6 @@ impl ApiConnection {
         self.moved.set(now);
     }
 
-    /// Sets the length of the reader's buffer.
     pub(crate) fn set_received(&self, bytes: usize) {
         self.received_bytes.set(bytes);
         self.account();
@@ -174,7 +171,6 @@ impl ApiConnection {
         self.account();
     }
 
-    /// Whether the client speaks the protocol of Redis.
     pub(super) const fn speaks_resp(&self) -> bool {
         matches!(self.protocol, Protocol::Resp(_))
     }
@@ -329,7 +325,6 @@ impl ApiConnection {
         });
     }
 
-    /// Wakes the writer if it has something to send.
     pub(super) fn wake_writer(&self) {
         if self.queue.borrow().may_send() {
             self.writer.notify();

@@ -35,7 +35,6 @@ use crate::rate_limits::Client;
 use crate::shell::Shell;
 use crate::slots::Slots;
 
-/// All connections of a core's clients.
 pub(crate) struct ApiConnections {
     pub(crate) shell: Rc<Shell>,
     /// How long the values of clients live.
@@ -51,7 +50,6 @@ pub(crate) struct ApiConnections {
     /// The words of the next commands of the connection that is being served.
     pub(super) words: RefCell<[Words; AHEAD_MAX]>,
     pub(super) heads: RefCell<Vec<Head>>,
-    /// The users of the Redis protocol.
     users: RefCell<Users>,
     /// If it is set, these clients have to use TLS.
     tls: RefCell<Option<ServerTls>>,
@@ -79,7 +77,6 @@ pub(crate) struct ApiConnections {
     pub(super) eviction: Eviction,
 }
 
-/// The counts of clients' connections on one core.
 #[derive(Default)]
 pub(crate) struct ApiCounts {
     pub(crate) connections: Cell<u64>,
@@ -103,7 +100,6 @@ pub(crate) struct ApiCounts {
 }
 
 impl ApiCounts {
-    /// Counts a PUT of the DHT API if it has failed.
     pub(super) fn note_put(&self, answer: &Answer<&[u8]>) {
         bump(
             &self.failed_puts,
@@ -181,7 +177,6 @@ impl ApiConnections {
         self.tls.borrow().clone()
     }
 
-    /// The users of the Redis protocol.
     pub(super) fn users(&self) -> Ref<'_, Users> {
         self.users.borrow()
     }
@@ -204,7 +199,6 @@ impl ApiConnections {
         self.answer_bytes.get()
     }
 
-    /// Takes a place for a new connection.
     pub(crate) fn insert(
         &self,
         watchdog: Rc<Watchdog>,

@@ -16,11 +16,8 @@ pub(super) struct Groups {
     first: u32,
     /// Whether further parts of the last group may start.
     is_open: bool,
-    /// The parts in progress.
     parts: Slots<Part>,
-    /// The number of parts that read.
     reading: usize,
-    /// Bytes of values that the parts hold.
     held_bytes: usize,
 }
 
@@ -29,7 +26,6 @@ pub(super) struct Groups {
 pub(crate) struct Group {
     /// The number of the answer.
     pub(super) answer: u32,
-    /// The sum of what the parts have counted.
     pub(crate) sum: u64,
     /// The error of the first part that has failed.
     pub(crate) failure: Option<Vec<u8>>,
@@ -56,17 +52,14 @@ impl Group {
 }
 
 impl Groups {
-    /// Bytes of values that the groups hold.
     pub(super) const fn held_bytes(&self) -> usize {
         self.held_bytes
     }
 
-    /// Whether there are reads in progress.
     pub(super) const fn are_reading(&self) -> bool {
         self.reading > 0
     }
 
-    /// The number of parts in progress.
     pub(super) fn parts_waiting(&self) -> usize {
         self.parts.len()
     }
@@ -76,7 +69,6 @@ impl Groups {
         self.is_open
     }
 
-    /// Begins a group and returns its number.
     pub(super) fn begin(&mut self, answer: u32) -> u32 {
         let offset = u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
         self.groups.push_back(Some(Group {

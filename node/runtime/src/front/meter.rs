@@ -13,7 +13,6 @@ use proto::time::Now;
 
 use crate::count::bump;
 
-/// The figures of one core.
 #[derive(Debug)]
 pub(crate) struct Figures {
     /// Calls and microseconds, by the number of the command.

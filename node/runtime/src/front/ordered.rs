@@ -39,7 +39,6 @@ pub(crate) struct ApiQueue {
     backlog_bytes: usize,
     /// Requests whose answers are sent in order.
     asked: VecDeque<Asked>,
-    /// The number of the first request in `asked`.
     first_asked: u32,
     /// Answers that were known at once, but wait for an earlier one.
     known: KnownAnswers,
@@ -57,7 +56,6 @@ pub(crate) struct ApiQueue {
     output_pipeline: Option<u32>,
     /// The tasks that wait for their turn to publish, by the numbers of their answers.
     publishers: BTreeMap<u32, Waker>,
-    /// Requests that have one answer together.
     pub(super) groups: Groups,
     /// PUTs that were sent to other nodes.
     writes: Vec<Write>,
@@ -93,14 +91,10 @@ pub(crate) enum Number {
     Task(u32),
 }
 
-/// How the answer to a request is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Form {
-    /// As a message of the DHT API.
     Dht,
-    /// As a reply of RESP.
     Resp(Reply),
-    /// As the reply to a script or to EXEC.
     Program(Replies),
 }
 
@@ -109,12 +103,12 @@ pub(crate) enum Form {
 pub(crate) enum Replies {
     /// That of its only command.
     One,
-    /// An array of all.
-    All { is_resp3: bool },
+    All {
+        is_resp3: bool,
+    },
 }
 
 impl Form {
-    /// Whether the answer may contain a long value.
     const fn has_value(self) -> bool {
         match self {
             Self::Dht | Self::Program(_) => true,
@@ -357,7 +351,6 @@ impl ApiQueue {
         number
     }
 
-    /// The form of the answer to a request in progress.
     #[inline]
     pub(crate) fn form(&self, number: u32) -> Option<Form> {
         Some(
@@ -379,7 +372,6 @@ impl ApiQueue {
         self.groups.begin(answer)
     }
 
-    /// Notes that all parts of a group have started.
     pub(crate) fn close_group(&mut self, number: u32) {
         if let Some(group) = self.groups.close(number) {
             self.end_group(&group);
@@ -420,7 +412,6 @@ impl ApiQueue {
         }
     }
 
-    /// The number of the PUT that is about to start.
     pub(crate) fn next_write(&mut self) -> u32 {
         let number = self.next_write;
         self.next_write = number.wrapping_add(1);
@@ -530,7 +521,6 @@ impl ApiQueue {
         true
     }
 
-    /// The number of requests in progress.
     pub(crate) fn in_flight(&self) -> usize {
         let shard_writes = self.shard_writes.len() - self.shard_writes_ended;
         self.waiting + self.writes.len() + shard_writes + self.groups.parts_waiting()
@@ -554,7 +544,6 @@ impl ApiQueue {
         self.is_broken
     }
 
-    /// Whether answers wait for the writer.
     pub(crate) fn has_output(&self) -> bool {
         !self.output.is_empty() || !self.backlog.is_empty()
     }
@@ -719,12 +708,10 @@ const KNOWN_PER_REQUEST: usize = 8;
 /// The key of a group.
 const NO_KEY: Key = Key::from_bytes([0; 32]);
 
-/// The next step of a connection's writer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
     /// Write the buffer it was given.
     Write,
-    /// Wait for answers.
     Wait,
     /// Stop: all answers are written, or the connection is lost.
     End,

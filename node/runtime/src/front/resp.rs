@@ -63,7 +63,6 @@ use crate::receive_buffer::ReceiveBuffer;
 pub(super) use pubsub::unsubscribe_all;
 pub(crate) use server::REDIS_VERSION;
 
-/// The state of a client's session.
 pub(crate) struct Session {
     /// The least length of the next command, of which only a part has arrived.
     next_bytes: usize,
@@ -77,7 +76,6 @@ pub(crate) struct Session {
     role: Option<Role>,
     /// The user that has logged in, if one has.
     login: Option<Rc<User>>,
-    /// Whether the client is on this host.
     is_local: bool,
     /// Only for clients of Redis Cluster. The node tells these which node has a key.
     redirects: Option<Redirects>,
@@ -88,7 +86,6 @@ pub(crate) struct Session {
     subscriptions: Subscriptions,
     /// Messages that have come in the middle of an answer.
     pushes: Vec<u8>,
-    /// Whether the next command has to wait for a task.
     awaits_task: bool,
     /// Whether the present command is answered, if it was tried as one step.
     attempt: Option<bool>,
@@ -103,7 +100,6 @@ pub(crate) struct Session {
 
 /// The end of a command without a regular answer.
 enum Stop {
-    /// The command has to wait.
     Wait(Served),
     /// The command has failed with this text, which begins with the kind of error.
     Error(String),
@@ -636,7 +632,6 @@ impl<'a> Turn<'a> {
         (key, self.core.prepare(&key))
     }
 
-    /// A word that is a whole number.
     fn number(&self, index: usize) -> Result<i64, Stop> {
         let number = whole_number(self.word(index));
         number.ok_or_else(|| Stop::Error(NOT_WHOLE.into()))
@@ -785,7 +780,6 @@ impl<'a> Turn<'a> {
         }
     }
 
-    /// Passes a request to the core as a part of a group.
     fn ask_part(&mut self, group: u32, request: Request<&[u8]>) -> Done {
         self.admit(&request)?;
         let (is_read, held_bytes) = (!request.is_write(), request.held_bytes());
@@ -794,7 +788,6 @@ impl<'a> Turn<'a> {
         Ok(())
     }
 
-    /// Checks whether a request may start now.
     #[inline(always)]
     fn admit(&mut self, request: &Request<&[u8]>) -> Done {
         if !request.is_call() {

@@ -29,7 +29,6 @@ use crate::shell::Shell;
 use crate::socket;
 use crate::socket::{Purpose, Reader, Writer};
 
-/// The clients of a port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Clients {
     Dht,
@@ -120,7 +119,6 @@ impl Acceptor for Door {
     }
 }
 
-/// Why reading ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End {
     /// The client sends nothing more; answers are still sent.

@@ -31,9 +31,7 @@ pub(super) struct Outgoing {
     tls: Option<Rc<RefCell<Session>>>,
 }
 
-/// Why the handshake with a client has failed.
 pub(super) enum Failure {
-    /// The connection has ended.
     Gone,
     Refused(SessionError),
 }

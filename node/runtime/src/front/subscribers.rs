@@ -48,7 +48,6 @@ impl Subscribers {
         ))
     }
 
-    /// Passes on a broker's message.
     pub(crate) fn deliver(&self, shell: &Shell, push: &[u8]) {
         let [topic, text] = Bulks(push).array();
         let topic = Topic::from_bytes(topic);
@@ -111,7 +110,6 @@ impl Subscribers {
     }
 }
 
-/// Adds a client to a topic, or removes it.
 pub(super) fn set(
     api: &Rc<ApiConnections>,
     client: &Rc<ApiConnection>,

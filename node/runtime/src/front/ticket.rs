@@ -10,21 +10,16 @@ use engine::request::Ticket;
 
 use super::ordered::Number;
 
-/// The source of a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Front {
-    /// A client's connection.
     Api(ApiTicket),
-    /// The admin server.
     Operator(u32),
 }
 
-/// A request of a client's connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ApiTicket {
     /// The connection's place, which it keeps until all its tickets have come back.
     pub(crate) place: u32,
-    /// The request's number on the connection.
     pub(crate) number: Number,
 }
 

@@ -7,7 +7,6 @@ use files::config::Config;
 pub(super) use files::config::users::{DEFAULT_USER, Role, User};
 use proto::id::Id;
 
-/// The users that may log in.
 pub(super) struct Users(Vec<Rc<User>>);
 
 impl Users {

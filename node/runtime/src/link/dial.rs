@@ -18,7 +18,6 @@ use crate::shell::Shell;
 use crate::socket;
 use crate::socket::{Closer, Purpose};
 
-/// Runs a dialled link.
 pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>) {
     let shell = &links.shell;
     let end = match connect(&links, &name, &link)

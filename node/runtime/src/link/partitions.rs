@@ -9,7 +9,6 @@ use std::time::Duration;
 use proto::peer::NodeName;
 use tokio::sync::watch;
 
-/// The blocked directions.
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(super) struct Partitions(Vec<[Option<NodeName>; 2]>);
 

@@ -23,7 +23,6 @@ pub(crate) struct SendQueue {
 }
 
 impl SendQueue {
-    /// Appends whole frames.
     pub(crate) fn push(&mut self, frames: Vec<u8>) {
         if frames.is_empty() {
             return;
@@ -99,7 +98,6 @@ impl SendQueue {
         }
     }
 
-    /// Bytes that wait to be sent.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

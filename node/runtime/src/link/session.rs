@@ -76,14 +76,9 @@ pub(crate) struct PeerLink {
     is_pinned: Cell<bool>,
 }
 
-/// The side that has dialled.
 pub(crate) enum Side {
     /// The peer has dialled this node.
-    Accepted {
-        /// The core's number for the link.
-        number: u64,
-        from: SocketAddr,
-    },
+    Accepted { number: u64, from: SocketAddr },
     /// This core has dialled the node of this name.
     Dialled(NodeName),
 }
@@ -212,7 +207,6 @@ impl PeerLink {
         watchdog.as_ref().is_some_and(|dog| dog.has_expired())
     }
 
-    /// Whether the link is ending.
     pub(crate) fn is_ending(&self) -> bool {
         self.ending.borrow().is_some()
     }
@@ -389,7 +383,6 @@ impl PeerLink {
         }
     }
 
-    /// Whether the peer has too many unread answers.
     fn is_flooded(&self) -> bool {
         let is_memory_left = !self.is_of_client() || self.memory.room() > 0;
         let bytes_max = if is_memory_left {
@@ -418,7 +411,6 @@ impl PeerLink {
     }
 }
 
-/// Runs a link that was accepted.
 pub(super) async fn accepted(
     links: Rc<Links>,
     link: Rc<PeerLink>,
@@ -431,7 +423,6 @@ pub(super) async fn accepted(
     report(&links, &link, &end);
 }
 
-/// Runs a link from its connection to its end.
 pub(super) async fn live(
     links: &Rc<Links>,
     link: &Rc<PeerLink>,

@@ -10,7 +10,6 @@ use tokio::time::sleep;
 
 use super::{Node, wall_clock};
 
-/// Runs until the task is dropped.
 pub(super) async fn run(node: Arc<Node>) {
     let (mut notices, mut client_notices) = (Notices::default(), Notices::default());
     let mut last = node.current().identity.stamps.clone();

@@ -24,7 +24,6 @@ pub(crate) struct Connections {
     pub(crate) shell: Rc<Shell>,
     pub(crate) api: Rc<ApiConnections>,
     pub(crate) links: Rc<Links>,
-    /// Requests of the admin thread in progress.
     pub(crate) pending: Pending,
     ring_log: RingLog,
     lookout: Lookout,
@@ -54,7 +53,6 @@ impl Connections {
         connections
     }
 
-    /// Applies new settings and certificates.
     pub(crate) fn renew(&self, Current { config, identity }: &Current) {
         self.api.renew(config, client_tls(identity));
         self.links.renew(&identity.links);
@@ -69,7 +67,6 @@ impl Connections {
     }
 }
 
-/// The certificate for clients, if they have to use TLS.
 fn client_tls(identity: &Identity) -> Option<ServerTls> {
     identity.clients.as_ref().map(|clients| clients.tls.clone())
 }

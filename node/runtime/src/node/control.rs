@@ -41,14 +41,11 @@ use crate::link::{Drain, LinkCounts};
 use crate::notify::race;
 use crate::shell::Shell;
 
-/// One call to one core.
 #[derive(Debug)]
 pub(crate) enum Call {
     /// An operator's request; core 0 knows the ring.
     Admin(AdminRequest, oneshot::Sender<AdminAnswer>),
-    /// Read or write a key.
     Request(Request<Vec<u8>>, oneshot::Sender<Answer<Vec<u8>>>),
-    /// Look up the owner of a position.
     Lookup(Id, LookupMode, oneshot::Sender<Answer<Vec<u8>>>),
     /// Look at the clients of the core, or add a watcher.
     Front(FrontCall),
@@ -72,7 +69,6 @@ pub(crate) enum Call {
     Renew(Arc<Current>, oneshot::Sender<()>),
     /// Join through these nodes.
     Bootstrappers(Vec<proto::peer::NodeName>),
-    /// Listen, and start or join the ring.
     Open(oneshot::Sender<Opened>),
     /// Refuse new requests of clients, and finish the requests in progress.
     Drain(Drain, oneshot::Sender<()>),
@@ -88,7 +84,6 @@ pub(crate) enum Call {
     Compare(oneshot::Sender<()>),
     /// Make all records of the log durable, and answer then.
     CloseLog(oneshot::Sender<()>),
-    /// End all links and all tasks.
     Finish,
 }
 
@@ -133,7 +128,6 @@ impl Call {
 /// The outcome of [`Call::Open`]. The error names the setting with the address that failed.
 pub(crate) type Opened = Result<(), (&'static str, io::Error)>;
 
-/// The faults of a shard.
 #[derive(Debug)]
 pub(crate) struct Health {
     /// Why the log takes no writes until a restart.
@@ -202,7 +196,6 @@ pub(crate) struct CoreReport {
     pub(crate) log: Option<LogReport>,
     /// The progress of reading the log, and at the end the findings.
     pub(crate) recovery: RecoveryReport,
-    /// Requests in progress.
     pub(crate) operations: usize,
     /// Other members in the routing view. Only core 0, which makes the view, knows them.
     pub(crate) members_known: usize,
@@ -332,7 +325,6 @@ pub(crate) fn doubt_advice(cores: &[CoreReport]) -> Option<String> {
     (doubt.in_doubt > 0).then(|| advise_on_doubt(doubt.in_doubt, &doubt.awaited, exclusion))
 }
 
-/// The slots in doubt of all cores together.
 pub(crate) fn total_doubt<'a>(cores: impl IntoIterator<Item = &'a DoubtReport>) -> DoubtReport {
     let mut total = DoubtReport::default();
     for core in cores {
@@ -515,5 +507,4 @@ async fn until(shell: Rc<Shell>, is_done: fn(&Core) -> bool, reply: oneshot::Sen
     let _ = reply.send(());
 }
 
-/// Pause between two checks while a node stops.
 const DRAIN_PAUSE: Duration = Duration::from_millis(2);

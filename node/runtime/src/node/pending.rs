@@ -17,11 +17,8 @@ pub(crate) struct Pending {
     waiting: RefCell<HashMap<u32, Waiting>>,
 }
 
-/// Where the answer to a request goes.
 pub(crate) enum Waiting {
-    /// The answer to a request that any client may send.
     Client(oneshot::Sender<Answer<Vec<u8>>>),
-    /// The answer to an operator's request.
     Admin(oneshot::Sender<AdminAnswer>),
 }
 
@@ -39,14 +36,12 @@ impl Pending {
         Front::Operator(number).ticket()
     }
 
-    /// Passes the core's answer to the caller of a client's request.
     pub(crate) fn answer(&self, number: u32, answer: Answer<Vec<u8>>) {
         if let Some(Waiting::Client(sender)) = self.waiting.borrow_mut().remove(&number) {
             let _ = sender.send(answer);
         }
     }
 
-    /// Passes the core's answer to the caller of an operator's request.
     pub(crate) fn answer_admin(&self, ticket: Ticket, answer: AdminAnswer) {
         let Front::Operator(number) = Front::of(ticket) else {
             return;

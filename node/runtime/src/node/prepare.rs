@@ -20,11 +20,8 @@ use crate::{driver, listen};
 /// The results of the checks, with which the node starts.
 pub(crate) struct Prepared {
     pub(crate) current: Arc<Current>,
-    /// The workers' I/O driver.
     pub(crate) choice: DriverChoice,
-    /// How many connections each core may have.
     pub(crate) connections_max: ConnectionsMax,
-    /// The listeners of each core.
     pub(crate) listeners: Vec<Listeners>,
     pub(crate) http: Vec<(Service, TcpListener)>,
     /// Without a data folder, records are in memory only.
@@ -110,7 +107,6 @@ fn data(config: &Config, path: &Path) -> Result<DataFolder, ServeError> {
     DataFolder::open_for(path, config).map_err(|error| ServeError::data(config, error))
 }
 
-/// Opens the address of an HTTP server.
 fn open(
     config: &Config,
     key: &'static str,

@@ -25,13 +25,10 @@ pub(crate) struct Reloader {
     turn: Mutex<()>,
 }
 
-/// Why a reload failed.
 #[derive(Debug, Error)]
 pub(crate) enum ReloadError {
-    /// The configuration is wrong.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Key or certificates cannot be used.
     #[error(transparent)]
     Trust(#[from] TrustError),
     /// The log's file cannot be opened.

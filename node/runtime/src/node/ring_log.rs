@@ -100,7 +100,6 @@ impl RingLog {
         self.reason.take();
     }
 
-    /// Logs a new reason to wait.
     fn tell_reason(&self, ring: &Ring, links: &Links) {
         let is_new = |reason: &String| self.reason.borrow().as_ref() != Some(reason);
         let (Some(reason), Some(first)) = (

@@ -16,13 +16,11 @@ use super::worker::{Go, Recovered};
 use super::{Node, Phase, reshard};
 use crate::error::ServeError;
 
-/// The rest of a node's start, and all that it needs.
 pub(crate) struct Startup {
     /// The data folder, locked as long as the node runs.
     pub(crate) data: Option<DataFolder>,
     /// Channels to the workers, each of which starts with a message.
     pub(crate) go: Vec<flume::Sender<Go>>,
-    /// The results of reading the logs.
     pub(crate) recovered: flume::Receiver<Recovered>,
 }
 

@@ -102,14 +102,12 @@ where
     result
 }
 
-/// Why a node ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum End {
     /// It was stopped, and may start again.
     Stopped,
     /// It was stopped together with the other nodes of its ring.
     StoppedWithAll,
-    /// An operator has retired it.
     Retired,
     /// Its log has failed. Unlike a retired node, it counts as down afterwards.
     Failed,

@@ -41,10 +41,8 @@ use crate::rate_limits::RateLimits;
 use crate::shell::{Ports, Shell};
 use crate::{busy_poll, driver, listen, return_memory};
 
-/// Everything a worker starts with.
 pub(crate) struct Worker {
     pub(crate) core: CoreConfig,
-    /// The ring's level in the data folder.
     pub(crate) level: Level,
     /// The I/O driver that the probe found.
     pub(crate) choice: DriverChoice,
@@ -59,15 +57,12 @@ pub(crate) struct Worker {
     pub(crate) mail: MailPort<Parcel>,
     pub(crate) claims: Claims,
     pub(crate) rate_limits: Arc<RateLimits>,
-    /// The map of the ring for clients of Redis Cluster.
     pub(crate) cluster: Arc<Cluster>,
     /// Where questions of clients about the whole node go.
     pub(crate) questions: flume::Sender<Question>,
-    /// Calls of the admin thread.
     pub(crate) calls: flume::Receiver<Call>,
     /// The zero of the monotonic clock.
     pub(crate) start: Instant,
-    /// Gets the result of reading the log.
     pub(crate) recovered: flume::Sender<Recovered>,
 }
 
@@ -79,21 +74,17 @@ pub(crate) struct Listeners {
     pub(crate) p2p: TcpListener,
 }
 
-/// The message that starts a worker.
 pub(crate) struct Go {
     /// The folder of its log, if the node has a data folder.
     pub(crate) folder: Option<PathBuf>,
     pub(crate) encryption: Option<Encryption>,
-    /// Whether an earlier process has founded the ring.
     pub(crate) is_founder: bool,
-    /// The ring's rank level in the data folder.
     pub(crate) rank_level: Level,
     pub(crate) delta_level: Level,
     /// Whether the folder may lack acknowledged writes.
     pub(crate) is_distrusted: bool,
 }
 
-/// The result of reading a shard's log.
 #[derive(Debug)]
 pub(crate) struct Recovered {
     pub(crate) shard: u8,
@@ -203,7 +194,6 @@ impl Worker {
 }
 
 impl Listeners {
-    /// Starts listening and accepts connections.
     pub(crate) fn open(self, connections: &Connections) -> Result<(), (&'static str, io::Error)> {
         let Connections {
             shell, api, links, ..

@@ -15,11 +15,9 @@ use super::{short, shown, shown_name};
 use crate::failure::Failure;
 use crate::print::count;
 
-/// The result of a check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Verdict {
     members: usize,
-    /// Violations of the invariant.
     violations: Vec<String>,
     /// Members that do not answer, so that their pointers cannot be checked.
     silent: Vec<String>,

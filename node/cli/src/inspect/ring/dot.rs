@@ -8,7 +8,6 @@ use engine::operators::member::RingMember;
 
 use super::{share, short, shown};
 
-/// The graph of `members`, which are in the order of the circle.
 pub(super) fn render(members: &[RingMember]) -> String {
     let mut graph = String::from("digraph ring {\n  layout=circo;\n  node [shape=box];\n");
     for member in members {

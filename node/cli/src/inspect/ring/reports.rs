@@ -9,7 +9,6 @@ use crate::admin;
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
 
-/// The reports by host.
 #[derive(Default)]
 pub(crate) struct Reports(pub(super) BTreeMap<String, HostReport>);
 

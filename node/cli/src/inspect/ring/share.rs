@@ -18,7 +18,6 @@ pub(crate) fn shares<'a>(members: impl IntoIterator<Item = &'a RingMember>) -> V
         .collect()
 }
 
-/// The part of the circle that each host owns.
 pub(super) fn of_hosts(members: &[RingMember]) -> BTreeMap<&str, f64> {
     let mut hosts: BTreeMap<_, _> = members.iter().map(|it| (it.node.as_str(), 0.0)).collect();
     let owners = || members.iter().filter(|member| super::is_inside(member));

@@ -9,7 +9,6 @@ use engine::operators::member::RingMember;
 use super::share::{of_hosts, place, shares};
 use super::{is_crowded, is_inside, shown_name};
 
-/// The picture of `members`, which are in the order of the circle.
 pub(super) fn render(members: &[RingMember]) -> String {
     if is_crowded(members) {
         return render_hosts(members);

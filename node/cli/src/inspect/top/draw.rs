@@ -15,7 +15,6 @@ use super::rates::WINDOW;
 use super::view::{Answer, View};
 use numbers::{latency, mebibytes, rate};
 
-/// The choice of the operator about colours.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Look {
     pub(super) has_colours: bool,
@@ -72,7 +71,6 @@ pub(super) fn draw(frame: &mut Frame, view: &View, look: Look) {
     frame.render_widget(Line::styled(keys, Modifier::DIM), foot);
 }
 
-/// The node, the ring, and the state of the ring.
 fn headline(view: &View, look: Look) -> Line<'_> {
     let mut line = Line::from(Span::styled(&*view.node, Modifier::BOLD));
     if let Some(answer) = &view.answer {
@@ -137,7 +135,6 @@ fn draw_figures(frame: &mut Frame, answer: &Answer, look: Look, area: Rect) {
     frame.render_widget(Paragraph::new(vec![first, second]), area);
 }
 
-/// Requests a second and latencies, one line for each operation.
 fn draw_loads(frame: &mut Frame, answer: &Answer, area: Rect) {
     let window = WINDOW.as_secs();
     let head = format!("{:8}{:>9}  p99 of {window} s", "REQUESTS", "A SECOND");

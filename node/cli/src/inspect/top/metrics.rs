@@ -1,6 +1,5 @@
 //! The metrics of a node that the view needs, read from the text of `/metrics`.
 
-/// The metrics of one node at one moment.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Metrics {
     /// Time of the node's start, since 1970.

@@ -13,13 +13,11 @@ pub(super) struct Prompt {
     output: Vec<String>,
 }
 
-/// The meaning of a key press.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Order {
     End,
     /// Moves the selection down, or up if negative.
     Move(isize),
-    /// Runs this command.
     Run(String),
 }
 

@@ -14,7 +14,6 @@ use crate::admin::AdminArgs;
 use crate::failure::Failure;
 use crate::values::shell;
 
-/// The answers of the node asked.
 #[derive(Debug)]
 pub(super) struct Reading {
     pub(super) status: NodeStatus,

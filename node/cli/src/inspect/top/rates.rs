@@ -15,7 +15,6 @@ pub(super) struct Rates {
     history: VecDeque<Option<u64>>,
 }
 
-/// The requests of one operation.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Load {
     pub(super) operation: String,
@@ -26,7 +25,6 @@ pub(super) struct Load {
 }
 
 impl Rates {
-    /// Adds the metrics that were asked for at `now`.
     pub(super) fn handle_metrics(&mut self, metrics: Metrics, now: Duration) {
         if let Some((last, before)) = self.readings.back() {
             let passed = now.saturating_sub(*last).as_secs_f64().round() as usize;

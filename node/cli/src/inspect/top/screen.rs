@@ -17,7 +17,6 @@ use super::prompt::Prompt;
 use super::view::View;
 use crate::failure::Failure;
 
-/// The terminal while the command uses it.
 #[derive(Debug)]
 pub(super) struct Screen {
     terminal: Terminal<CrosstermBackend<Stdout>>,

@@ -2,18 +2,15 @@
 
 use super::rates::Load;
 
-/// The whole screen.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct View {
     /// The name of the node asked, or its given address until it has answered.
     pub(super) node: String,
-    /// The reason why the node does not answer.
     pub(super) trouble: Option<String>,
     /// The last answer; `None` before the first one.
     pub(super) answer: Option<Answer>,
 }
 
-/// The state of the ring and of the node asked.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Answer {
     /// The age of the figures in seconds.
@@ -22,7 +19,6 @@ pub(super) struct Answer {
     /// The first difference from an ideal ring, if there is one.
     pub(super) flaw: Option<String>,
     pub(super) hosts: Vec<Host>,
-    /// The index of the selected host.
     pub(super) selected: Option<usize>,
     pub(super) records: u64,
     pub(super) memory: u64,
@@ -35,7 +31,6 @@ pub(super) struct Answer {
     pub(super) history: Vec<Option<u64>>,
 }
 
-/// The slots of the node asked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Slots {
     pub(super) served: u64,
@@ -45,11 +40,9 @@ pub(super) struct Slots {
     pub(super) lacking: u64,
 }
 
-/// A host of the ring.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Host {
     pub(super) name: String,
-    /// Whether this is the node asked.
     pub(super) is_asked: bool,
     pub(super) state: String,
     /// The part of the circle that it owns, from 0 to 1.

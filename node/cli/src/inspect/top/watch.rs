@@ -41,7 +41,6 @@ struct Copies {
 /// The state of the command: the latest answers and the selection.
 #[derive(Debug)]
 pub(super) struct Watch {
-    /// The address that the operator has given.
     given: String,
     /// The last answer of the node, and its time.
     last: Option<(Duration, Latest)>,

@@ -29,7 +29,6 @@ impl Spool {
         }
     }
 
-    /// The bytes that were read so far.
     pub(super) fn replay(&mut self) -> io::Result<impl Read> {
         self.copy.rewind()?;
         Ok(&mut self.copy)

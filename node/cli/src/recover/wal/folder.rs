@@ -70,7 +70,6 @@ impl FolderArgs {
         Ok((path, config, keys))
     }
 
-    /// Locks the folder and reads its manifest.
     pub(super) fn open(&self) -> Result<LockedFolder, Failure> {
         let (path, config, keys) = self.locate()?;
         let owner = config.as_ref().map(Owner::of);
@@ -117,7 +116,6 @@ impl LockedFolder {
         self.folder.manifest()
     }
 
-    /// The generation in use.
     pub(super) fn generation(&self) -> Generation {
         Generation::in_use(self.path(), self.manifest())
     }
@@ -141,7 +139,6 @@ impl LockedFolder {
 }
 
 impl FolderFacts {
-    /// The facts as text for people.
     pub(super) fn render(&self) -> String {
         let Manifest {
             format,

@@ -40,7 +40,6 @@ pub(crate) struct Inspect {
     json: bool,
 }
 
-/// The contents of a data folder.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 struct Report {
     schema: u32,
@@ -50,7 +49,6 @@ struct Report {
     shards: Vec<ShardReport>,
 }
 
-/// The contents of a shard's folder.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 struct ShardReport {
     shard: u16,

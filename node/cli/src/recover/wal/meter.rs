@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use data::rewrite::watch::{Phase, Progress, Watch};
 
-/// Shows the progress of `work`.
 pub(crate) fn watch<T>(work: impl FnOnce(&mut Watch<'_>) -> T) -> T {
     let mut meter = Meter::new();
     work(&mut Watch::new(&mut |progress| {
@@ -82,7 +81,6 @@ impl Drop for Meter {
     }
 }
 
-/// The progress, with the reading speed.
 fn line(progress: &Progress, elapsed: Duration) -> String {
     let us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
     match (progress.phase, progress.bytes_read.checked_div(us)) {

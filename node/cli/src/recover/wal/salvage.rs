@@ -50,13 +50,10 @@ struct Report {
     /// Records in the damaged ranges, including the commit records of the log itself.
     records_lost: u64,
     lost: Vec<LossReport>,
-    /// The data folder with the kept records.
     #[serde(skip_serializing_if = "Option::is_none")]
     written_to: Option<String>,
-    /// The new generation in that folder.
     #[serde(skip_serializing_if = "Option::is_none")]
     generation: Option<u64>,
-    /// The folder with the damaged files.
     #[serde(skip_serializing_if = "Option::is_none")]
     quarantine: Option<String>,
 }

@@ -31,7 +31,6 @@ pub(crate) struct Verify {
     json: bool,
 }
 
-/// The result for the whole log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 struct Report {
     schema: u32,
@@ -43,7 +42,6 @@ struct Report {
     shards: Vec<ShardReport>,
 }
 
-/// The result for one shard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(super) struct ShardReport {
     pub(super) shard: u16,
@@ -51,14 +49,12 @@ pub(super) struct ShardReport {
     segments: u64,
     records: u64,
     bytes: u64,
-    /// The lsn of the next new record.
     #[serde(skip_serializing_if = "Option::is_none")]
     next_lsn: Option<u64>,
     /// Bytes after the end of the log, which were written but never acknowledged.
     torn_bytes: u64,
     pub(super) damage: Vec<DamageReport>,
     pub(super) warnings: Vec<String>,
-    /// The reason why the shard's log cannot be used.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
 }

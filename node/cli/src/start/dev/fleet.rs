@@ -21,12 +21,10 @@ use super::orders::{Order, Reply};
 use super::plan::{Plan, PlannedNode};
 use crate::failure::Failure;
 
-/// The events that `dev` waits for.
 #[derive(Debug)]
 pub(super) enum Event {
     /// SIGINT or SIGTERM.
     Signal,
-    /// A node's process has ended.
     Ended {
         index: usize,
         status: io::Result<ExitStatus>,
@@ -87,7 +85,6 @@ impl Fleet {
         Ok(pid)
     }
 
-    /// The process id and the state of a node.
     pub(super) fn state(&self, index: usize) -> (u32, State) {
         let process = &self.processes[index];
         (process.pid, process.state)
@@ -121,7 +118,6 @@ impl Fleet {
         self.processes.iter().map(|process| process.pid)
     }
 
-    /// Whether every node has ended.
     pub(super) fn is_empty(&self) -> bool {
         self.processes
             .iter()

@@ -14,11 +14,8 @@ use crate::print;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Order {
-    /// Tell the state of all nodes.
     List,
-    /// Start one more node.
     Add,
-    /// Do something to the node with this index.
     Act(usize, Action),
 }
 
@@ -57,7 +54,6 @@ pub(super) struct NodeState {
 pub(super) struct LocalRing<'a> {
     pub(super) plan: &'a mut Plan,
     pub(super) fleet: &'a mut Fleet,
-    /// Ports of the first node.
     pub(super) first: Ports,
 }
 

@@ -136,7 +136,6 @@ impl Site {
         Err((StatusCode::SERVICE_UNAVAILABLE, why.into()))
     }
 
-    /// Lets the main thread carry out an order.
     async fn order(&self, order: Order) -> Result<Vec<NodeState>, Refusal> {
         let (reply, answer) = oneshot::channel();
         let _ = self.events.send(Event::Order(order, reply));

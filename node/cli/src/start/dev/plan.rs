@@ -25,7 +25,6 @@ use super::round_trips::RoundTrips;
 use crate::certificates::ca::{CLIENT_NAME, work_for_client, work_for_node};
 use crate::failure::Failure;
 
-/// The nodes of a local ring, ready to be started.
 #[derive(Debug)]
 pub(super) struct Plan {
     dir: PathBuf,
@@ -46,7 +45,6 @@ pub(super) struct PlannedNode {
 }
 
 impl Plan {
-    /// Writes all files of a ring with a node for each of `ports`.
     pub(super) fn write(
         dir: &Path,
         ports: &[Ports],
@@ -100,7 +98,6 @@ impl Plan {
         addresses.filter_map(port).collect()
     }
 
-    /// Writes the files of one more node.
     pub(super) fn add(&mut self, ports: &Ports) -> Result<&PlannedNode, Failure> {
         let mut node = PlannedNode::new(&self.dir, self.nodes.len(), ports)?;
         node.write_ini(&self.nodes[0].addresses[1], &self.settings)?;

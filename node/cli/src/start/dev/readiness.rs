@@ -111,7 +111,6 @@ fn answer(config: &Config, path: &str) -> Result<String, String> {
     Err(format!("{path} answers {}: {body}", response.status))
 }
 
-/// Time between two rounds of requests.
 pub(super) const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time limit of a request. A node that exceeds it is asked again in the next round.

@@ -50,7 +50,6 @@ pub(super) struct Change<'a> {
     pub(super) passwords: Passwords,
 }
 
-/// The configuration that a host will have.
 pub(super) struct Draft {
     pub(super) name: NodeName,
     pub(super) config: Config,

@@ -74,7 +74,6 @@ impl Passwords {
         users.join(", ")
     }
 
-    /// The hashes of the passwords that nodes accept.
     pub(super) fn hashes(&self) -> Vec<String> {
         self.accepted_old()
             .into_iter()

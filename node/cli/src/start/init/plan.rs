@@ -16,7 +16,6 @@ use crate::failure::Failure;
 #[serde(deny_unknown_fields)]
 pub(super) struct Plan {
     pub(super) ring: String,
-    /// The hosts of the ring.
     pub(super) bootstrappers: Vec<String>,
     /// Further hosts in each certificate.
     pub(super) san: Vec<String>,
@@ -153,7 +152,6 @@ pub(super) fn load(file: Option<&Path>, settings: &Settings) -> Result<Config, F
     Ok(Config::load(file, [], &flags)?)
 }
 
-/// The text of a new configuration.
 pub(super) fn text(settings: &Settings) -> String {
     let lines = |section| -> String {
         let keys = keys::KEYS.iter().filter(|key| key.section == section);

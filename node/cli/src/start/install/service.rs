@@ -17,7 +17,6 @@ pub(super) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
-/// The process of the service, if it runs.
 pub(super) fn process() -> Option<Process> {
     has_systemd().then_some(())?;
     let pid = run(

@@ -47,17 +47,14 @@ impl KnownAnswers {
         }
     }
 
-    /// The number of answers.
     pub(super) const fn len(&self) -> usize {
         self.count
     }
 
-    /// The length of all answers.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes.len() - self.start
     }
 
-    /// The size of the buffer in bytes.
     pub(super) const fn memory(&self) -> usize {
         self.bytes.capacity()
     }

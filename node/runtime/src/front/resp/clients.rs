@@ -12,7 +12,6 @@ use crate::front::connection::ApiConnection;
 use crate::front::connections::ApiConnections;
 use crate::front::ordered::ApiQueue;
 
-/// The clients that CLIENT LIST shows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Filter {
     All,
@@ -75,7 +74,6 @@ pub(super) fn set_name(turn: &mut Turn<'_>, name: Vec<u8>) {
     }
 }
 
-/// The lines of a core's clients.
 pub(crate) fn list(api: &ApiConnections, filter: &Filter) -> String {
     let is_meant = |it: &ApiConnection| {
         it.speaks_resp()

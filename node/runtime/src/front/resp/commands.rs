@@ -8,7 +8,6 @@ use super::{
 };
 use crate::front::users::Role;
 
-/// A command of the Redis protocol.
 #[derive(Clone, Copy)]
 pub(super) struct Command {
     /// Its name in small letters.
@@ -26,7 +25,6 @@ pub(super) struct Command {
     pub(super) run: Option<fn(&mut Turn<'_>) -> Done>,
 }
 
-/// The clients that may run a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Access {
     /// All, also before they have logged in.

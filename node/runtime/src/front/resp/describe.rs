@@ -130,7 +130,6 @@ fn label(out: &mut Vec<u8>, word: &str, is_resp3: bool) {
     reply::simple(out, word);
 }
 
-/// The flag and the category of a command.
 const fn labels(command: &Command) -> (&'static str, &'static str) {
     match command.access {
         _ if matches!(command.name.as_bytes(), [b'e', b'v', b'a', b'l', ..]) => {

@@ -49,7 +49,6 @@ fn parse_and_run(turn: &mut Turn<'_>, command: &Command) -> Done {
     }
 }
 
-/// Sends the command to the owner of a key as a program.
 pub(super) fn run_at_owner(turn: &mut Turn<'_>, key: Key, is_write: bool) -> Done {
     let request = program(turn, key, is_write)?;
     turn.ask(&mut request.borrowed(), Shape::Program)

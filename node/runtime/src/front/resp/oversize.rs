@@ -61,7 +61,6 @@ impl Session {
     }
 }
 
-/// Tells a client that it has broken the protocol.
 fn tell(queue: &mut ApiQueue, violation: Violation) -> Served {
     let text = format!("ERR Protocol error: {violation}");
     queue.answer_now(|out| reply::error(out, &text));

@@ -51,7 +51,6 @@ pub(crate) fn answer(
     });
 }
 
-/// Writes the reply to a script or to EXEC.
 pub(crate) fn write(outcome: &Outcome, form: Replies, out: &mut Vec<u8>) {
     match (form, outcome) {
         (Replies::All { .. }, Outcome::Done { replies, .. }) => {
@@ -65,7 +64,6 @@ pub(crate) fn write(outcome: &Outcome, form: Replies, out: &mut Vec<u8>) {
     }
 }
 
-/// The list of messages of each command.
 fn messages(outcome: &Outcome) -> Bulks<'_> {
     match outcome {
         Outcome::Done { messages, .. } => Bulks(messages),

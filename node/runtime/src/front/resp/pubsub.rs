@@ -16,7 +16,6 @@ use crate::front::connections::ApiConnections;
 use crate::front::ordered::load;
 use crate::front::subscribers;
 
-/// The topics of one client.
 #[derive(Default)]
 pub(super) struct Subscriptions {
     topics: BTreeSet<Topic>,

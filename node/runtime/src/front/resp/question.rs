@@ -8,18 +8,15 @@ use super::task::Job;
 use super::{Done, Turn};
 use crate::front::connections::ApiConnections;
 
-/// A question, and the channel for the encoded reply.
 #[derive(Debug)]
 pub(crate) struct Question {
     pub(crate) about: About,
     pub(crate) is_resp3: bool,
     pub(crate) database: u8,
-    /// Whether a client of Redis Cluster asks.
     pub(crate) is_cluster: bool,
     pub(crate) reply: oneshot::Sender<Vec<u8>>,
 }
 
-/// The subject of a question.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum About {
     /// The number of values.
@@ -52,7 +49,6 @@ pub(crate) enum About {
     Clients(super::clients::Filter),
 }
 
-/// A subcommand of `SLOWLOG`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Slowlog {
     Get(usize),
@@ -60,7 +56,6 @@ pub(crate) enum Slowlog {
     Reset,
 }
 
-/// A subcommand of `CLUSTER`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
     Slots,
@@ -72,7 +67,6 @@ pub(crate) enum Part {
     MyId,
 }
 
-/// A subcommand of `SENTINEL`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Discovery {
     Address,

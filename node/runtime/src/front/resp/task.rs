@@ -22,7 +22,6 @@ use crate::front::ordered::Access;
 pub(super) struct Task {
     pub(super) connections: Rc<ApiConnections>,
     pub(super) connection: Rc<ApiConnection>,
-    /// The number of its answer.
     number: u32,
 }
 
@@ -32,7 +31,6 @@ pub(super) trait Job: AsyncFnOnce(&Task, &mut Vec<u8>) + 'static {}
 impl<F: AsyncFnOnce(&Task, &mut Vec<u8>) + 'static> Job for F {}
 
 impl Turn<'_> {
-    /// Waits for the earlier requests of the connection.
     pub(super) fn await_earlier(&self) -> Done {
         if self.queue.in_flight() > 0 {
             Err(Stop::Wait(Served::Paused))
@@ -156,7 +154,6 @@ impl Task {
         }
     }
 
-    /// Carries out a PUBLISH with these words.
     pub(super) async fn answer_publish(
         &self,
         words: &[Vec<u8>; 3],

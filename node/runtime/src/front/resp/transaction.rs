@@ -38,14 +38,12 @@ pub(super) struct Phase {
     is_keyless: bool,
 }
 
-/// The source of a command's reply.
 pub(super) enum Step {
     Ready(Vec<u8>),
     /// The next reply of this slot's program.
     Slot(Slot),
     /// The next reply of each of these slots: MGET, MSET, DEL or EXISTS, key by key.
     Parts(Vec<Slot>),
-    /// The words of a PUBLISH.
     Publish([Vec<u8>; 3]),
     Job(BoxedJob),
 }
@@ -234,7 +232,6 @@ pub(super) fn end_phase(turn: &mut Turn<'_>) {
     }
 }
 
-/// Queues a command on keys.
 pub(super) fn queue_command(turn: &mut Turn<'_>, command: &Command) -> Done {
     let (words, mode) = (
         turn.all_words(),
@@ -416,7 +413,6 @@ const fn held_bytes(queued_bytes: usize, programs: usize) -> usize {
     queued_bytes + programs.saturating_sub(1) * (API_IN_FLIGHT_BYTES_MAX / API_IN_FLIGHT_MAX)
 }
 
-/// The form of the reply to EXEC.
 #[derive(Clone, Copy)]
 struct Form {
     commands: usize,

@@ -49,7 +49,6 @@ impl PeerLink {
         Some(self.queue.borrow().push_bytes()).filter(|it| *it > BACKLOG_BYTES_MAX)
     }
 
-    /// Whether the link stays open however long it is idle.
     pub(crate) fn is_pinned(&self) -> bool {
         self.is_pinned.get()
     }

@@ -11,7 +11,6 @@ use storage::wal::reader::Piece;
 
 use crate::failure::Failure;
 
-/// The contents of a segment.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub(super) struct SegmentReport {
     segment: u64,
@@ -129,7 +128,6 @@ impl SegmentReport {
         self.puts + self.deletes
     }
 
-    /// The segment's row in the table.
     pub(super) fn row(&self, shard: u16) -> [String; HEAD.len()] {
         let lsn = |lsn: Option<u64>| lsn.map_or("-".to_owned(), |lsn| lsn.to_string());
         [
