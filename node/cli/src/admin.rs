@@ -43,7 +43,10 @@ impl AdminArgs {
 
     fn text(&self, method: &str, path: &str) -> Result<String, Failure> {
         let (address, answer) = self.ask(method, path, &[])?;
-        body(address, &answer)
+        match answer.status {
+            200 => Ok(answer.text().into_owned()),
+            _ => Err(refusal(address, &answer)),
+        }
     }
 
     /// The response of the node's admin server, and the server's address.
@@ -60,10 +63,7 @@ impl AdminArgs {
             );
             let failure = Failure::from(error);
             match was_sent && matches!(method, "PUT" | "DELETE") {
-                true => Failure::new(
-                    failure.exit,
-                    format!("{}; the write may have been applied", failure.message),
-                ),
+                true => failure.and("the write may have been applied"),
                 false => failure,
             }
         })
@@ -195,13 +195,6 @@ pub(crate) fn parse<T: DeserializeOwned>(json: &str) -> Result<T, Failure> {
             format!("cannot parse the node's answer: {error}"),
         )
     })
-}
-
-fn body(address: SocketAddr, response: &Response) -> Result<String, Failure> {
-    if response.status == 200 {
-        return Ok(response.text().into_owned());
-    }
-    Err(refusal(address, response))
 }
 
 pub(crate) fn refusal(address: SocketAddr, response: &Response) -> Failure {

@@ -27,10 +27,14 @@ use super::survey::{Sample, Survey};
 pub struct DataFolder {
     path: PathBuf,
     manifest: Manifest,
-    rank_level: Level,
-    delta_level: Level,
+    /// The levels that the folder had when it was opened.
+    #[doc(hidden)]
+    pub rank_level: Level,
+    #[doc(hidden)]
+    pub delta_level: Level,
     is_new: bool,
-    keys: Keys,
+    #[doc(hidden)]
+    pub keys: Keys,
     /// Holds the lock until it is closed, at the latest by the end of the process.
     _lock: File,
 }
@@ -134,12 +138,8 @@ impl DataFolderError {
 }
 
 impl DataFolder {
-    /// Locks the folder at `path` for `owner`, and creates it if it is missing.
-    pub fn open(path: &Path, owner: &Owner) -> Result<Self, DataFolderError> {
-        Self::open_with(path, owner, None, Keys::default())
-    }
-
-    /// The same for a node with these settings. A new folder remembers the node's places.
+    /// Locks the folder at `path` for a node with these settings, and creates it if it is missing.
+    /// A new folder remembers the node's places.
     pub fn open_for(path: &Path, config: &Config) -> Result<Self, DataFolderError> {
         let places = NonZeroU16::new(config.virtual_nodes);
         let (owner, keys) = (Owner::of(config), Keys::of(config)?);
@@ -159,7 +159,7 @@ impl DataFolder {
         Ok(folder)
     }
 
-    fn open_with(
+    pub(crate) fn open_with(
         path: &Path,
         owner: &Owner,
         places: Option<NonZeroU16>,
@@ -228,22 +228,6 @@ impl DataFolder {
     #[must_use]
     pub const fn manifest(&self) -> &Manifest {
         &self.manifest
-    }
-
-    /// The rank level that the folder had when it was opened.
-    #[doc(hidden)]
-    pub const fn rank_level(&self) -> Level {
-        self.rank_level
-    }
-
-    #[doc(hidden)]
-    pub const fn delta_level(&self) -> Level {
-        self.delta_level
-    }
-
-    #[doc(hidden)]
-    pub const fn keys(&self) -> Keys {
-        self.keys
     }
 
     /// Reads the manifest again after it was replaced.

@@ -25,7 +25,7 @@ pub struct Place {
 }
 
 /// A record without its value.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct RecordReport {
     shard: u16,
     segment: u64,
@@ -67,16 +67,7 @@ impl RecordReport {
             offset: place.offset,
             lsn: placed.lsn.0,
             kind: "commit",
-            key: None,
-            name: None,
-            version: None,
-            expiry_ms: None,
-            end_ms: None,
-            value_bytes: None,
-            slot: None,
-            durable_lsn: None,
-            batch_bytes: None,
-            standing: None,
+            ..Self::default()
         };
         match &placed.entry {
             Entry::Commit(commit) => Self {

@@ -10,6 +10,7 @@
 #![doc(hidden)]
 
 pub mod backup;
+mod compat;
 pub mod distrust;
 #[doc(hidden)]
 pub mod encrypted;

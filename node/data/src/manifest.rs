@@ -191,27 +191,22 @@ impl Manifest {
 
     /// The rank level of the folder `dir`, which has this manifest.
     pub fn rank_level(&self, dir: &Path) -> Result<Level, ManifestError> {
-        Ok(stored_later(dir)?
-            .rank_level
-            .map(|it| it.0)
-            .unwrap_or(match self.level {
-                Level::Joining => Level::Joining,
-                _ if self.format == FORMAT_RANKED => Level::New,
-                // The node was in a ring without ranks.
-                _ => Level::Compatible,
-            }))
+        Ok(self.later_level(stored_later(dir)?.rank_level, FORMAT_RANKED))
     }
 
     /// The delta level of the folder `dir`, which has this manifest.
     pub fn delta_level(&self, dir: &Path) -> Result<Level, ManifestError> {
-        Ok(stored_later(dir)?
-            .delta_level
-            .map(|it| it.0)
-            .unwrap_or(match self.level {
-                Level::Joining => Level::Joining,
-                _ if self.format == FORMAT_DELTAS => Level::New,
-                _ => Level::Compatible,
-            }))
+        Ok(self.later_level(stored_later(dir)?.delta_level, FORMAT_DELTAS))
+    }
+
+    fn later_level(&self, stored: Option<NamedLevel>, format: u32) -> Level {
+        match (stored, self.level) {
+            (Some(NamedLevel(level)), _) => level,
+            (None, Level::Joining) => Level::Joining,
+            _ if self.format == format => Level::New,
+            // The node was in a ring without this format.
+            _ => Level::Compatible,
+        }
     }
 
     /// The high bits of the node's id, which each of its segments names.

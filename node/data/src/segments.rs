@@ -57,13 +57,10 @@ pub struct Listing {
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct OpenFile {
-    #[doc(hidden)]
     pub file: File,
     /// For error messages.
-    #[doc(hidden)]
     pub path: PathBuf,
     /// Whether a write survives a power cut as soon as it has ended.
-    #[doc(hidden)]
     pub is_durable: bool,
 }
 

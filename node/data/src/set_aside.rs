@@ -108,9 +108,7 @@ pub fn bytes_max(memory_max: u64) -> u64 {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[doc(hidden)]
 pub struct Appended {
-    #[doc(hidden)]
     pub saved: u64,
-    #[doc(hidden)]
     pub dropped: u64,
 }
 

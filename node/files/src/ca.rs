@@ -313,6 +313,13 @@ fn certificate<'a>(path: &Path, der: &'a [u8]) -> Result<X509Certificate<'a>, Ca
     parsed.map_err(|_| unusable(path, "not a certificate"))
 }
 
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> CaError {
+    |error| CaError::File {
+        path: path.into(),
+        error,
+    }
+}
+
 fn unusable(path: &Path, reason: impl std::fmt::Display) -> CaError {
     CaError::Unusable {
         path: path.into(),
@@ -335,34 +342,22 @@ fn refuse_existing(dir: &Path, names: &[&str]) -> Result<(), CaError> {
 }
 
 fn create_folder(dir: &Path) -> Result<(), CaError> {
-    fs::create_dir_all(dir).map_err(|error| CaError::File {
-        path: dir.into(),
-        error,
-    })
+    fs::create_dir_all(dir).map_err(failed(dir))
 }
 
 fn read(path: &Path) -> Result<String, CaError> {
-    input::text(path).map_err(|error| CaError::File {
-        path: path.into(),
-        error,
-    })
+    input::text(path).map_err(failed(path))
 }
 
 fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), CaError> {
     whole_file::create(path, text.as_bytes(), mode).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => CaError::Exists(path.into()),
-        _ => CaError::File {
-            path: path.into(),
-            error,
-        },
+        _ => failed(path)(error),
     })
 }
 
 fn replace(path: &Path, text: &str) -> Result<(), CaError> {
-    whole_file::replace(path, text.as_bytes(), PUBLIC).map_err(|error| CaError::File {
-        path: path.into(),
-        error,
-    })
+    whole_file::replace(path, text.as_bytes(), PUBLIC).map_err(failed(path))
 }
 
 /// Ten years: a ring's CA is replaced on purpose, not because it expires unnoticed.

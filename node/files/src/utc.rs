@@ -1,7 +1,16 @@
-//! Shows times in UTC. These functions run for each record or HTTP request, so they are inline and
-//! get the optimisation of their callers.
+//! Reads and shows times in UTC. These functions run for each record or HTTP request, so they are
+//! inline and get the optimisation of their callers.
+
+use std::time::{Duration, UNIX_EPOCH};
 
 use time::UtcDateTime;
+
+/// The time since 1970.
+#[doc(hidden)]
+#[inline]
+pub fn wall_clock() -> Duration {
+    UNIX_EPOCH.elapsed().unwrap_or_default()
+}
 
 /// `2026-11-22 06:02:20 UTC` for a number of seconds since 1970. A time after the year 9999 shows
 /// as the end of that year.

@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
+use axum::extract::{FromRequestParts, Path, State};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use engine::core::Core;
 use engine::operators::member::{HostStatus, MemberName, RingMember};
 use engine::operators::{AdminAnswer, AdminRequest};
 use files::config::{LogLevel, Routing};
@@ -17,7 +18,7 @@ use proto::id::Id;
 use proto::kademlia::Goal;
 use proto::key::{KEY_BYTES, Key};
 use proto::message::{Answer, Failed, FailureCode, LookupAnswer, LookupMode, Summary};
-use proto::peer::Peer;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use self::status::NodeStatus;
@@ -168,9 +169,8 @@ struct ReadyQuery {
 
 async fn readyz(
     State(node): State<Arc<Node>>,
-    query: Result<Query<ReadyQuery>, QueryRejection>,
+    Query(query): Query<ReadyQuery>,
 ) -> Result<Response, Refusal> {
-    let Query(query) = query.map_err(bad_query)?;
     let reports = node.reports().await;
     let is_to_stop = is_on(query.to_stop.as_deref());
     let mut checks = match is_to_stop {
@@ -227,10 +227,10 @@ async fn ring(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
 /// All members of the ring, with the state of their hosts.
 async fn hosts(node: &Node) -> Result<Vec<RingMember>, NoAnswer> {
     let mut members = members(node, AdminRequest::Hosts).await?;
-    let mut summary = Summary::default();
-    for core in 0..node.cores.len() {
-        summary = summary.plus(&node.ask(core, Call::Summary).await?);
-    }
+    let cores = node.run_all(|it| it.shell.look(Core::summary)).await?;
+    let summary = cores
+        .iter()
+        .fold(Summary::default(), |sum, it| sum.plus(it));
     let name = node.current().config.advertise.to_string();
     if let Some(own) = members.iter_mut().find(|member| member.node == name) {
         own.host = Some(HostStatus::from(&summary));
@@ -278,9 +278,8 @@ struct LookupReport {
 async fn lookup(
     State(node): State<Arc<Node>>,
     uri: Uri,
-    query: Result<Query<LookupQuery>, QueryRejection>,
+    Query(query): Query<LookupQuery>,
 ) -> Result<Response, Refusal> {
-    let Query(query) = query.map_err(bad_query)?;
     let key = parse_key(&name_in(uri.path()), is_on(query.hex.as_deref()))?;
     let mode = parse_mode(query.mode.as_deref(), is_on(query.trace.as_deref()))?;
     let target: Id = key.position();
@@ -316,10 +315,7 @@ fn lookup_report(key: &Key, target: &Id, mode: LookupMode, answer: &LookupAnswer
         target: target.to_string(),
         mode: mode_name(mode),
         owner: MemberName::from(&answer.owner),
-        predecessor: answer
-            .predecessor
-            .as_ref()
-            .map(|peer: &Peer| MemberName::from(peer)),
+        predecessor: answer.predecessor.as_ref().map(MemberName::from),
         rpcs: answer.route.rpcs,
         timeouts: answer.route.timeouts,
         cached: answer.route.cached,
@@ -390,9 +386,8 @@ async fn reload(State(node): State<Arc<Node>>) -> Result<String, Refusal> {
 }
 
 async fn repair(State(node): State<Arc<Node>>) -> Result<&'static str, Refusal> {
-    for core in 0..node.cores.len() {
-        node.ask(core, Call::Compare).await?;
-    }
+    node.run_all(|it| it.shell.input(Core::compare_copies))
+        .await?;
     Ok("all copies are being compared\n")
 }
 
@@ -444,10 +439,16 @@ pub(super) fn bad(why: &str) -> Refusal {
     Refusal(StatusCode::BAD_REQUEST, why.into())
 }
 
-#[expect(
-    clippy::needless_pass_by_value,
-    reason = "map_err passes the error by value"
-)]
-pub(super) fn bad_query(rejection: QueryRejection) -> Refusal {
-    Refusal(StatusCode::BAD_REQUEST, rejection.body_text())
+/// The query of a request. A malformed one is refused like any other wrong request.
+pub(super) struct Query<T>(T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Refusal> {
+        let query = axum::extract::Query::try_from_uri(&parts.uri);
+        query
+            .map(|it| Self(it.0))
+            .map_err(|it| bad(&it.body_text()))
+    }
 }

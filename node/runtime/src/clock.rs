@@ -2,7 +2,7 @@
 //! read again; the engine itself never reads a clock.
 
 use std::cell::Cell;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use proto::time::Now;
 use rustix::time::{ClockId, clock_gettime};
@@ -93,9 +93,7 @@ impl Clock {
         loop {
             let uptime = since_boot();
             let mono = self.start.elapsed();
-            let wall = SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .unwrap_or_default();
+            let wall = files::utc::wall_clock();
             // A pause between the readings would look like a jump.
             if since_boot().saturating_sub(uptime) < WALL_CLOCK_PERIOD {
                 let wall_ms = u64::try_from(wall.as_millis()).unwrap_or(u64::MAX);
@@ -136,6 +134,10 @@ fn since_boot() -> Duration {
     Duration::from_secs(seconds) + Duration::from_nanos(time.tv_nsec.unsigned_abs())
 }
 
+pub(crate) fn cpu_time(clock: ClockId) -> Duration {
+    clock_gettime(clock).try_into().unwrap_or_default()
+}
+
 /// How long wall-clock time is computed from the monotonic clock before the wall clock is read
 /// again.
 const WALL_CLOCK_PERIOD: Duration = Duration::from_millis(50);
@@ -147,14 +149,7 @@ pub(crate) fn thread_time() -> Duration {
     let (at, time) = LAST
         .get()
         .filter(|(at, _)| now - *at < Duration::from_millis(1))
-        .unwrap_or_else(|| {
-            (
-                now,
-                rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)
-                    .try_into()
-                    .unwrap_or_default(),
-            )
-        });
+        .unwrap_or_else(|| (now, cpu_time(ClockId::ThreadCPUTime)));
     LAST.set(Some((at, time)));
     time + (now - at)
 }

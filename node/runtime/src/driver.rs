@@ -7,6 +7,7 @@ use std::{io, thread};
 
 use files::config::IoDriver;
 use io_uring::{IoUring, Probe, opcode};
+use libc::{EACCES, EINVAL, EMFILE, ENOMEM, ENOSYS, EPERM};
 use monoio::time::TimeDriver;
 use monoio::{FusionRuntime, IoUringDriver, LegacyDriver, RuntimeBuilder};
 use thiserror::Error;
@@ -55,23 +56,24 @@ impl Driver {
     pub(crate) const fn is_uring(self) -> bool {
         matches!(self, Self::Deferred | Self::Plain)
     }
+
+    const fn because(self, reason: String) -> DriverChoice {
+        DriverChoice {
+            driver: self,
+            reason,
+        }
+    }
 }
 
 pub(crate) fn choose(setting: IoDriver) -> Result<DriverChoice, DriverError> {
+    let epoll = |reason| Ok(Driver::Epoll.because(reason));
     if setting == IoDriver::Epoll {
-        return Ok(DriverChoice {
-            driver: Driver::Epoll,
-            reason: "io_driver = epoll".into(),
-        });
+        return epoll("io_driver = epoll".into());
     }
-    match (probe(), setting) {
-        (Ok(choice), _) => Ok(choice),
-        (Err(reason), IoDriver::IoUring) => Err(DriverError::Demanded(reason)),
-        (Err(reason), _) => Ok(DriverChoice {
-            driver: Driver::Epoll,
-            reason,
-        }),
-    }
+    probe().or_else(|reason| match setting {
+        IoDriver::IoUring => Err(DriverError::Demanded(reason)),
+        _ => epoll(reason),
+    })
 }
 
 /// Builds the event loop of the calling thread. If io_uring fails now although the probe succeeded,
@@ -104,13 +106,7 @@ pub(crate) fn build(
 fn build_epoll(reason: String) -> Result<(WorkerRuntime, DriverChoice), DriverError> {
     let runtime = RuntimeBuilder::<LegacyDriver>::new().enable_timer().build();
     let runtime = runtime.map_err(DriverError::Epoll)?;
-    Ok((
-        runtime.into(),
-        DriverChoice {
-            driver: Driver::Epoll,
-            reason,
-        },
-    ))
+    Ok((runtime.into(), Driver::Epoll.because(reason)))
 }
 
 /// Whether a node can use io_uring on this host. Both results say why.
@@ -119,29 +115,16 @@ pub fn check_io_uring() -> Result<String, String> {
 }
 
 fn probe() -> Result<DriverChoice, String> {
-    let defer_error = match retry_no_memory(|| try_ring(Driver::Deferred)) {
-        Ok(()) => {
-            let reason = "io_uring with DEFER_TASKRUN and SINGLE_ISSUER works".into();
-            return Ok(DriverChoice {
-                driver: Driver::Deferred,
-                reason,
-            });
-        }
-        Err(error) => error,
+    let attempt = |driver: Driver, reason: &str| {
+        retry_no_memory(|| try_ring(driver)).map(|()| driver.because(reason.into()))
     };
-    if defer_error.raw_os_error() != Some(EINVAL) {
-        return Err(refusal(&defer_error));
-    }
-    match retry_no_memory(|| try_ring(Driver::Plain)) {
-        Ok(()) => {
-            let reason = "io_uring without DEFER_TASKRUN, which needs Linux 6.1".into();
-            Ok(DriverChoice {
-                driver: Driver::Plain,
-                reason,
-            })
-        }
-        Err(error) => Err(refusal(&error)),
-    }
+    let deferred = "io_uring with DEFER_TASKRUN and SINGLE_ISSUER works";
+    let plain = "io_uring without DEFER_TASKRUN, which needs Linux 6.1";
+    let choice = match attempt(Driver::Deferred, deferred) {
+        Err(error) if error.raw_os_error() == Some(EINVAL) => attempt(Driver::Plain, plain),
+        choice => choice,
+    };
+    choice.map_err(|error| refusal(&error))
 }
 
 fn try_ring(driver: Driver) -> io::Result<()> {
@@ -207,14 +190,6 @@ const OPERATIONS: [(u8, &str); 11] = [
 
 const NO_MEMORY_RETRIES: u32 = 20;
 const NO_MEMORY_PAUSE: Duration = Duration::from_millis(25);
-
-// Linux error numbers. They are the same on every architecture that this node runs on.
-const EPERM: i32 = 1;
-const ENOMEM: i32 = 12;
-const EACCES: i32 = 13;
-const EINVAL: i32 = 22;
-const EMFILE: i32 = 24;
-const ENOSYS: i32 = 38;
 
 #[cfg(test)]
 mod tests {

@@ -254,7 +254,7 @@ impl Links {
         }
     }
 
-    pub(crate) fn remove_accepted(&self, number: u64) {
+    fn remove_accepted(&self, number: u64) {
         self.accepted.borrow_mut().remove(number);
         self.forget_known();
         self.gone.notify();
@@ -374,12 +374,11 @@ impl Acceptor for Links {
         let watchdog = Watchdog::new(closer);
         shell.deadlines.arm(&watchdog, now + HANDSHAKE_DEADLINE);
         link.watch(watchdog);
-        shell.spawn(session::accepted(
-            Rc::clone(links),
-            link,
-            number,
-            reader,
-            writer,
-        ));
+        let links = Rc::clone(links);
+        shell.spawn(async move {
+            let end = session::live(&links, &link, reader, writer).await;
+            links.remove_accepted(number);
+            end::report(&links, &link, &end);
+        });
     }
 }

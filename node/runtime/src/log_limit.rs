@@ -23,32 +23,26 @@ impl LogLimit {
     pub(crate) fn pass(&mut self, kind: &'static str, peer: &str, now: Duration) -> Option<u64> {
         let is_recent = |said: &Said| now.saturating_sub(said.at) < LOG_PAUSE;
         let key = (kind, peer.to_owned());
-        if let Some(said) = self.said.get_mut(&key) {
-            if is_recent(said) {
+        match self.said.get_mut(&key) {
+            Some(said) if is_recent(said) => {
                 said.left_out += 1;
                 return None;
             }
-            let left_out = said.left_out;
-            *said = Said {
-                at: now,
-                left_out: 0,
-            };
-            return Some(left_out);
+            Some(_) => {}
+            None => {
+                if self.said.len() >= LOG_PEERS_MAX {
+                    self.said.retain(|_, said| is_recent(said));
+                }
+                if self.said.len() >= LOG_PEERS_MAX {
+                    return None;
+                }
+            }
         }
-        if self.said.len() >= LOG_PEERS_MAX {
-            self.said.retain(|_, said| is_recent(said));
-        }
-        if self.said.len() >= LOG_PEERS_MAX {
-            return None;
-        }
-        self.said.insert(
-            key,
-            Said {
-                at: now,
-                left_out: 0,
-            },
-        );
-        Some(0)
+        let said = Said {
+            at: now,
+            left_out: 0,
+        };
+        Some(self.said.insert(key, said).map_or(0, |last| last.left_out))
     }
 }
 

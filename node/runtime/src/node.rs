@@ -5,13 +5,14 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use core_affinity::CoreId;
 use engine::core::{Core, CoreConfig, CoreRenewal, OPERATIONS_MAX};
 use files::config::Config;
 use files::trust::Identity;
+use files::utc::wall_clock;
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::peer::Peer;
 use proto::roster::Remembered;
@@ -23,6 +24,7 @@ use storage::wal::settings::LogConfig;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
+use self::connections::Connections;
 use self::control::{Call, CoreReport};
 use self::prepare::Prepared;
 use self::reload::Reloader;
@@ -36,6 +38,7 @@ use super::front::resp::question::Question;
 use super::limits::{ADMIN_DEADLINE, CONTROL_QUEUE, OPERATIONS_BYTES_MAX};
 use super::mailbox::Mailboxes;
 use super::rate_limits::{RateLimits, Service};
+use super::shell::Ports;
 
 pub(crate) mod aliases;
 mod certificate_watch;
@@ -144,14 +147,7 @@ pub(crate) enum NoAnswer {
 impl Node {
     /// Starts the workers and waits until each has its event loop. They do not serve yet.
     pub(crate) fn start(prepared: Prepared, reloader: Reloader) -> Result<Started, ServeError> {
-        let Prepared {
-            current,
-            choice,
-            connections_max,
-            listeners,
-            http,
-            data,
-        } = prepared;
+        let (current, data) = (prepared.current, prepared.data);
         let (start, config) = (Instant::now(), &current.config);
         let (ready, readiness) = flume::unbounded();
         let (lost_sender, lost) = flume::bounded::<()>(1);
@@ -162,26 +158,25 @@ impl Node {
         let rate_limits = RateLimits::new(config);
         let claims = Claims::default();
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
-        for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(listeners) {
+        for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(prepared.listeners) {
             let (calls, call_queue) = flume::bounded(CONTROL_QUEUE);
             let (go_sender, go_receiver) = flume::bounded(1);
             let worker = Worker {
+                ports: Ports {
+                    number: plan.core.core,
+                    mail,
+                    claims: claims.clone(),
+                    rate_limits: Arc::clone(&rate_limits),
+                    connections_max: prepared.connections_max,
+                },
                 core: plan.core,
-                level: data
-                    .as_ref()
-                    .map(|it| it.manifest().level)
-                    .unwrap_or_default(),
-                choice: choice.clone(),
+                choice: prepared.choice.clone(),
                 cpu: plan.cpu,
                 busy_poll: plan.busy_poll,
                 listeners,
                 cluster: Arc::clone(&cluster),
                 questions: asked.clone(),
-                connections_max,
                 current: Arc::clone(&current),
-                mail,
-                claims: claims.clone(),
-                rate_limits: Arc::clone(&rate_limits),
                 calls: call_queue,
                 start,
                 recovered: recovered_sender.clone(),
@@ -213,7 +208,7 @@ impl Node {
             node,
             workers,
             lost,
-            http,
+            http: prepared.http,
             startup: Startup {
                 data,
                 go,
@@ -249,7 +244,29 @@ impl Node {
         &self,
         input: impl FnOnce(&mut Core, Now) -> T + Send + 'static,
     ) -> Result<T, NoAnswer> {
-        self.ask(0, |reply| Call::engine(input, reply)).await
+        self.run(0, |it| it.shell.input(input)).await
+    }
+
+    /// Runs `work` on the thread of a core, and returns its result.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        core: usize,
+        work: impl FnOnce(&Connections) -> T + Send + 'static,
+    ) -> Result<T, NoAnswer> {
+        let call = |reply: oneshot::Sender<T>| Call::Run(Box::new(|it| drop(reply.send(work(it)))));
+        self.ask(core, call).await
+    }
+
+    /// The same on all cores, one after the other.
+    pub(crate) async fn run_all<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Connections) -> T + Clone + Send + 'static,
+    ) -> Result<Vec<T>, NoAnswer> {
+        let mut all = Vec::new();
+        for core in 0..self.cores.len() {
+            all.push(self.run(core, work.clone()).await?);
+        }
+        Ok(all)
     }
 
     pub(crate) fn current(&self) -> Arc<Current> {
@@ -263,13 +280,14 @@ impl Node {
         self.renewed.notify_waiters();
     }
 
+    /// The report of core 0, which holds the ring.
+    pub(crate) async fn report(&self) -> Result<CoreReport, NoAnswer> {
+        self.run(0, CoreReport::of).await
+    }
+
     /// The reports of all cores, in their order.
     pub(crate) async fn reports(&self) -> Result<Vec<CoreReport>, NoAnswer> {
-        let mut reports = Vec::new();
-        for core in 0..self.cores.len() {
-            reports.push(self.ask(core, Call::Report).await?);
-        }
-        Ok(reports)
+        self.run_all(CoreReport::of).await
     }
 
     pub(crate) fn phase(&self) -> Phase {
@@ -326,7 +344,7 @@ fn core_plans(config: &Config) -> Result<Vec<CorePlan>, ServeError> {
     let is_pinned = config.busy_poll_us > 0 && shards == cpus.len();
     let mut busy_poll = Duration::from_micros(u64::from(config.busy_poll_us));
     if !busy_poll.is_zero() && shards > cpus.len() {
-        let (cpus, shards) = (cpus.len(), shards);
+        let cpus = cpus.len();
         tracing::warn!(
             cpus,
             shards,
@@ -337,11 +355,7 @@ fn core_plans(config: &Config) -> Result<Vec<CorePlan>, ServeError> {
     let mut plans = Vec::new();
     for index in 0..config.shards {
         let core = core_config(config, index, seed()?, seed()?);
-        let cpu = if is_pinned {
-            cpus.get(usize::from(index)).copied()
-        } else {
-            None
-        };
+        let cpu = cpus.get(usize::from(index)).copied().filter(|_| is_pinned);
         plans.push(CorePlan {
             core,
             cpu,
@@ -458,11 +472,4 @@ pub(crate) fn resident_bytes() -> u64 {
     let pages = fs::read_to_string("/proc/self/statm").ok();
     let pages = pages.and_then(|text| text.split_whitespace().nth(1)?.parse::<u64>().ok());
     pages.unwrap_or(0) * rustix::param::page_size() as u64
-}
-
-/// Time since 1970.
-pub(super) fn wall_clock() -> Duration {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
 }

@@ -111,13 +111,10 @@ pub(crate) trait Transport {
 
 /// The parts of the node that a shell is connected to.
 pub(crate) struct Ports {
-    pub(crate) key: Option<MasterKey>,
     pub(crate) number: u8,
     pub(crate) mail: MailPort<Parcel>,
     pub(crate) claims: Claims,
     pub(crate) rate_limits: Arc<RateLimits>,
-    /// The disk of the core's log; `None` without a log.
-    pub(crate) disk: Option<Disk>,
     pub(crate) connections_max: ConnectionsMax,
 }
 
@@ -131,23 +128,21 @@ struct Alarm {
 }
 
 impl Shell {
-    pub(crate) fn new(mut core: Core, clock: Clock, ports: Ports, config: &Config) -> Rc<Self> {
-        let Ports {
-            key,
-            number,
-            mail,
-            claims,
-            rate_limits,
-            disk,
-            connections_max,
-        } = ports;
+    pub(crate) fn new(
+        mut core: Core,
+        clock: Clock,
+        ports: Ports,
+        disk: Option<Disk>,
+        key: Option<MasterKey>,
+        config: &Config,
+    ) -> Rc<Self> {
         let (host, uptime) = clock.read_wall();
         core.handle_clock(host, uptime);
-        let buffers = BufferPool::new(claims, config.shards, config.buffers_max);
+        let buffers = BufferPool::new(ports.claims, config.shards, config.buffers_max);
         Rc::new(Self {
             pause_max: core.copies_config().pause_max(),
             core: RefCell::new(core),
-            number,
+            number: ports.number,
             disk,
             data_dir: config.data_dir.clone(),
             key,
@@ -155,7 +150,7 @@ impl Shell {
             refusal: RefCell::default(),
             clock,
             correction_ms: Cell::default(),
-            mail,
+            mail: ports.mail,
             turn: Notify::default(),
             alarm: Alarm::default(),
             is_watched: Cell::default(),
@@ -165,8 +160,8 @@ impl Shell {
             buffers,
             ready: ReadyQueue::default(),
             first_sends: Rc::default(),
-            connections_max,
-            rate_limits,
+            connections_max: ports.connections_max,
+            rate_limits: ports.rate_limits,
             sessions: Tasks::default(),
             loops: Tasks::default(),
             busy: Notify::default(),

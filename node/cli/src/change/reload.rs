@@ -65,7 +65,7 @@ impl ChangeArgs {
     fn ask(&self, path: &str) -> Result<Exit, Failure> {
         let mut admin = self.admin.clone();
         if let Some(file) = &self.config {
-            let config = serve::load(Some(file), &serve::SettingArgs::default())?;
+            let config = serve::load(file)?;
             admin.address = address::of_own(config.admin_address);
             // The node has taken another port if a second one has the default address.
             if config.may_move("admin_address")

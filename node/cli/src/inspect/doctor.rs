@@ -52,7 +52,7 @@ impl Doctor {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let mut findings = host::examine();
         if let Some(file) = &self.config {
-            match serve::load(Some(file), &serve::SettingArgs::default()) {
+            match serve::load(file) {
                 Ok(config) => {
                     findings.push(Finding::fine("configuration", file.display().to_string()));
                     let notes = config.notes.iter();
@@ -130,10 +130,8 @@ fn exit(findings: &[Finding]) -> Exit {
 impl Finding {
     fn fine(subject: &'static str, detail: impl Into<String>) -> Self {
         Self {
-            subject,
             verdict: Verdict::Fine,
-            detail: detail.into(),
-            advice: "",
+            ..Self::warn(subject, detail, "")
         }
     }
 

@@ -137,25 +137,16 @@ fn render(key: &Key, answer: &Answer) -> String {
                 it.outcome.clone(),
             ]
         });
-        let _ = write!(
-            text,
-            "\n{}",
-            table::render(
-                ["ROUND", "ASKED", "BUCKET", "OUTCOME"],
-                &Vec::from_iter(rows)
-            )
-        );
+        text.push('\n');
+        text += &table::render(["ROUND", "ASKED", "BUCKET", "OUTCOME"], rows);
     }
     if !answer.closest.is_empty() {
         let rows = answer
             .closest
             .iter()
             .map(|it| [it.node.clone(), it.id.clone()]);
-        let _ = write!(
-            text,
-            "\n{}",
-            table::render(["CLOSEST", "ID"], &Vec::from_iter(rows))
-        );
+        text.push('\n');
+        text += &table::render(["CLOSEST", "ID"], rows);
     }
     text
 }

@@ -131,25 +131,22 @@ fn is_crowded(members: &[RingMember]) -> bool {
 
 /// A table with one row for each member, in the order of the circle.
 fn render_members(members: &[RingMember]) -> String {
-    let rows: Vec<_> = members
-        .iter()
-        .map(|member| {
-            [
-                short(&member.id).to_owned(),
-                shown_name(member),
-                member.phase.clone(),
-                member
-                    .predecessor
-                    .as_ref()
-                    .map_or_else(|| "-".into(), shown),
-                member.successors.first().map_or_else(|| "-".into(), shown),
-                member.successors.len().to_string(),
-            ]
-        })
-        .collect();
+    let rows = members.iter().map(|member| {
+        [
+            short(&member.id).to_owned(),
+            shown_name(member),
+            member.phase.clone(),
+            member
+                .predecessor
+                .as_ref()
+                .map_or_else(|| "-".into(), shown),
+            member.successors.first().map_or_else(|| "-".into(), shown),
+            member.successors.len().to_string(),
+        ]
+    });
     table::render(
         ["ID", "MEMBER", "PHASE", "PREDECESSOR", "SUCCESSOR", "LIST"],
-        &rows,
+        rows,
     )
 }
 

@@ -47,10 +47,7 @@ pub(crate) fn render(answer: &str) -> Result<String, Failure> {
             .iter()
             .map(|it| ["bucket", "contacts", "replacements"].map(|field| it[field].to_string()));
         text.push('\n');
-        text.push_str(&table::render(
-            ["BUCKET", "CONTACTS", "REPLACEMENTS"],
-            &Vec::from_iter(rows),
-        ));
+        text.push_str(&table::render(["BUCKET", "CONTACTS", "REPLACEMENTS"], rows));
     }
     if !status.peers.is_empty() {
         let rows = status.peers.iter().map(|peer| {
@@ -60,9 +57,8 @@ pub(crate) fn render(answer: &str) -> Result<String, Failure> {
                 peer.rto_us.to_string(),
             ]
         });
-        let rows: Vec<_> = rows.collect();
         text.push('\n');
-        text.push_str(&table::render(["PEER", "RTT_US", "RTO_US"], &rows));
+        text.push_str(&table::render(["PEER", "RTT_US", "RTO_US"], rows));
     }
     Ok(text)
 }
@@ -111,10 +107,8 @@ fn facts(all: &Map<String, Value>) -> String {
             Value::Object(parts) => {
                 let parts = parts
                     .iter()
-                    .map(|(part, value)| (format!("{name}.{part}"), value));
-                text.push_str(&facts(
-                    &parts.map(|(name, value)| (name, value.clone())).collect(),
-                ));
+                    .map(|(part, value)| (format!("{name}.{part}"), value.clone()));
+                text.push_str(&facts(&parts.collect()));
             }
             Value::String(value) => text.push_str(&fact(name, value)),
             value => text.push_str(&fact(name, &value.to_string())),

@@ -9,7 +9,6 @@ mod spool;
 
 use std::io::{self, IsTerminal as _, Write};
 use std::path::PathBuf;
-use std::time::UNIX_EPOCH;
 
 use clap::Args;
 use data::backup::{Entry, Writer};
@@ -25,6 +24,7 @@ pub(crate) use self::restore::Restore;
 use self::ring::{RingArgs, garbled};
 use crate::failure::Failure;
 use crate::print;
+use crate::start::bundle::unwritable;
 use crate::values::private::EncryptArgs;
 
 /// Write all values of a running ring, or of stopped data folders, into a file
@@ -85,13 +85,12 @@ impl Backup {
             }
             _ => {}
         }
-        let draft = whole_file::draft(&self.file, whole_file::PRIVATE)
-            .map_err(|error| self.unwritable(&error))?;
+        let draft =
+            whole_file::draft(&self.file, whole_file::PRIVATE).map_err(unwritable(&self.file))?;
         let saved = self
             .save(draft.as_file())
             .map_err(|it| it.and("no backup was written"))?;
-        whole_file::finish(draft, &self.file, self.force)
-            .map_err(|error| self.unwritable(&error))?;
+        whole_file::finish(draft, &self.file, self.force).map_err(unwritable(&self.file))?;
         print::done(
             &format!("saved {} in {name}{}", saved.all.amount(), saved.warning()),
             self.ring.json,
@@ -104,9 +103,9 @@ impl Backup {
             return self.copy(out);
         };
         let mut out =
-            encrypted::Writer::new(encryptor, &mut out).map_err(|error| self.unwritable(&error))?;
+            encrypted::Writer::new(encryptor, &mut out).map_err(unwritable(&self.file))?;
         let saved = self.copy(&mut out)?;
-        out.finish().map_err(|error| self.unwritable(&error))?;
+        out.finish().map_err(unwritable(&self.file))?;
         Ok(saved)
     }
 
@@ -145,7 +144,7 @@ impl Backup {
         lack: Option<String>,
         source: impl FnOnce(&mut Sink<'_>) -> Result<(), Failure>,
     ) -> Result<Contents, Failure> {
-        let unwritable = |error| self.unwritable(&error);
+        let unwritable = &unwritable(&self.file);
         let writer = match &lack {
             Some(lack) => Writer::partial(out, lack),
             None => Writer::new(out),
@@ -157,13 +156,6 @@ impl Backup {
         })?;
         writer.finish().map_err(unwritable)?;
         Ok(Contents { all, lack })
-    }
-
-    fn unwritable(&self, error: &io::Error) -> Failure {
-        Failure::new(
-            Exit::Storage,
-            format!("cannot write {}: {error}", self.file.display()),
-        )
     }
 }
 
@@ -179,5 +171,5 @@ impl Contents {
 }
 
 fn wall_ms() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+    files::utc::wall_clock().as_millis() as u64
 }

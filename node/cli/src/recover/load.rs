@@ -4,7 +4,6 @@ use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _};
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use data::set_aside::{Bytes, Line};
@@ -158,9 +157,7 @@ fn request(line: &[u8]) -> Result<Option<(String, Vec<u8>)>, String> {
     path.extend(line.db.map(|it| format!("&db={it}")));
     path.extend(line.is_hash.then_some("&packed_hash=1"));
     if line.expiry_ms != 0 {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
+        let now = files::utc::wall_clock();
         match (line.expiry_ms / 1_000).saturating_sub(now.as_secs()) {
             0 => return Ok(None),
             left_s => path += &format!("&ttl={}s", left_s.min(u32::MAX.into())),

@@ -11,7 +11,6 @@ use files::ca::Work;
 use files::config::{Config, ENVIRONMENT_PREFIX, Flag, keys};
 use files::exit::Exit;
 use files::trust::Identity;
-use runtime::ReadConfig;
 use rustix::process::{Pid, Signal};
 
 use super::preset::Preset;
@@ -43,7 +42,7 @@ pub(crate) struct Serve {
 
 /// Settings on the command line, which override those of the file and the environment.
 #[derive(Args, Debug, Default)]
-pub(crate) struct SettingArgs {
+struct SettingArgs {
     /// Set any configuration key; may be given several times
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
@@ -118,17 +117,16 @@ impl Serve {
             })?;
         }
         crate::certificates::ca::work_for_node(&config)?;
-        serve(&config, Box::new(read))
+        runtime::serve(&config, Box::new(read))
+            .map_err(|error| Failure::new(error.exit(), error.to_string()))?;
+        Ok(Exit::Ok)
     }
 }
 
-/// The configuration from all four layers: defaults, file, environment and flags.
-pub(crate) fn load(
-    file: Option<&std::path::Path>,
-    settings: &SettingArgs,
-) -> Result<Config, Failure> {
+/// The configuration from the defaults, the file and the environment.
+pub(crate) fn load(file: &std::path::Path) -> Result<Config, Failure> {
     let environment = environment(std::env::vars_os())?;
-    Ok(Config::load(file, environment, &settings.flags()?)?)
+    Ok(Config::load(Some(file), environment, &[])?)
 }
 
 /// The environment variables with our prefix. One that is not Unicode is an error, because an
@@ -185,13 +183,6 @@ pub(crate) fn parse_set(assignments: &[String]) -> Result<Vec<Flag>, Failure> {
         })
     };
     assignments.iter().map(parse).collect()
-}
-
-fn serve(config: &Config, read_again: ReadConfig) -> Result<Exit, Failure> {
-    match runtime::serve(config, read_again) {
-        Ok(()) => Ok(Exit::Ok),
-        Err(error) => Err(Failure::new(error.exit(), error.to_string())),
-    }
 }
 
 /// Asks the kernel to kill this process when its parent ends. The parent may have ended just

@@ -201,7 +201,9 @@ impl Del {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let key = self.key.key()?;
         match self.client.connect()?.delete(&key)? {
-            Some(deleted) => tell(&deleted, self.json),
+            Some(Written { said, version }) => {
+                print::done(&said, self.json, serde_json::json!({ "version": version }))
+            }
             None => absent(self.json),
         }
     }
@@ -209,11 +211,6 @@ impl Del {
 
 fn mention(what: &str, value: Option<impl std::fmt::Display>) -> String {
     value.map(|it| format!(", {what} {it}")).unwrap_or_default()
-}
-
-fn tell(written: &Written, is_json: bool) -> Result<Exit, Failure> {
-    let more = serde_json::json!({ "version": written.version });
-    print::done(&written.said, is_json, more)
 }
 
 /// Reports that the value is absent. Without `--json` the report goes to standard error, so that a

@@ -143,7 +143,7 @@ impl ClientArgs {
     /// Prefers HTTP: the DHT API cannot delete, and reports a failed read as an absent value.
     fn connect_http(&self, node: AdminArgs) -> Result<Client, Failure> {
         let Some(error) = node.obstacle()? else {
-            return Ok(Client::Kv(KvClient::of(node)));
+            return Ok(Client::Kv(KvClient(node)));
         };
         let api = match &self.address {
             _ if node.address.has_tls() => return Err(error.into()),

@@ -54,31 +54,20 @@ impl Shell {
             shell: self,
             client: None,
         };
-        if io::stdin().is_terminal() {
-            let mut editor = Editor::new()?;
-            while let Some(line) = editor.next()? {
-                match session.carry_out(&line) {
-                    Ok(None) => break,
-                    Ok(Some(_)) => {}
-                    // Standard output is closed: its reader has gone.
-                    Err(failure) if failure.message.is_empty() => return Err(failure),
-                    Err(failure) => drop(failure.report()),
-                }
-            }
-            return Ok(Exit::Ok);
-        }
+        let mut editor = io::stdin().is_terminal().then(Editor::new).transpose()?;
         let mut first_failure = Exit::Ok;
-        while let Some(line) = piped_line()? {
+        while let Some(line) = editor.as_mut().map_or_else(piped_line, Editor::next)? {
             let exit = match session.carry_out(&line) {
                 Ok(None) => break,
                 Ok(Some(exit)) => exit,
+                // Standard output is closed: its reader has gone.
                 Err(failure) if failure.message.is_empty() => return Err(failure),
                 Err(failure) => {
                     failure.report();
                     failure.exit
                 }
             };
-            if first_failure == Exit::Ok {
+            if first_failure == Exit::Ok && editor.is_none() {
                 first_failure = exit;
             }
         }

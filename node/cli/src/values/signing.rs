@@ -1,7 +1,6 @@
 //! The flags and keys of signed values; `files::signed` has the envelope.
 
 use std::path::PathBuf;
-use std::time::UNIX_EPOCH;
 
 use clap::Args;
 use files::exit::Exit;
@@ -79,7 +78,7 @@ impl SignArgs {
         let ring = &self.ring.clone().map_or_else(|| client.ring(), Ok)?;
         let sequence = self
             .sequence
-            .unwrap_or_else(|| UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64);
+            .unwrap_or_else(|| files::utc::wall_clock().as_micros() as u64);
         *value = Address { ring, name }.sign(key, sequence, value);
         Ok(sequence)
     }

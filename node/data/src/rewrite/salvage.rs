@@ -46,17 +46,8 @@ pub struct Salvaged {
 }
 
 impl Salvage {
-    /// Reads the data folder at `dir`, which the caller has locked. It writes nothing.
-    pub fn examine(
-        dir: &Path,
-        manifest: &Manifest,
-        layout: &Layout,
-        watch: &mut Watch<'_>,
-    ) -> Result<Self, RewriteError> {
-        Self::examine_with_key(dir, manifest, layout, None, watch)
-    }
-
-    /// The same for a folder that may be encrypted. The new generation gets the same key.
+    /// Reads the data folder at `dir`, which the caller has locked. It writes nothing. The new
+    /// generation gets the same key.
     pub fn examine_with_key(
         dir: &Path,
         manifest: &Manifest,

@@ -18,10 +18,7 @@ use super::{
 pub fn revoke(dir: &Path, file: &Path) -> Result<bool, CaError> {
     // Two commands at once would each drop the other one's entry.
     let lock = std::fs::File::open(dir).and_then(|dir| dir.lock().map(|()| dir));
-    let _lock = lock.map_err(|error| CaError::File {
-        path: dir.into(),
-        error,
-    })?;
+    let _lock = lock.map_err(super::failed(dir))?;
     let (authority, ca_file) = (Authority::open(dir)?, dir.join(CA_CERT_FILE));
     let own = certificate(&ca_file, &authority.cert)?;
     let der = first_certificate(file)?;

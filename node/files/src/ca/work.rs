@@ -97,10 +97,7 @@ impl<'a> Work<'a> {
             .filter_map(Path::parent)
             .filter(|it| !it.as_os_str().is_empty())
         {
-            make_folder(dir).map_err(|error| CaError::File {
-                path: dir.into(),
-                error,
-            })?;
+            make_folder(dir).map_err(super::failed(dir))?;
         }
         if !self.key.exists() {
             write_new(self.key, &KeyPair::generate()?.serialize_pem(), PRIVATE)?;

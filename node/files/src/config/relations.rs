@@ -156,80 +156,78 @@ pub(super) fn may_move(key: &str, settings: &Settings) -> bool {
 fn broken(c: &Config) -> impl Iterator<Item = Rule> {
     let has_rate = c.requests_per_second.is_some();
     let rules = [
-        Rule {
-            why: "has no effect without requests_per_second".into(),
-            ..Rule::new(
-                "burst_size",
-                "requests_per_second",
-                has_rate || c.burst_size.is_none(),
-            )
-        },
-        Rule {
-            why: "client_cert and client_key have to be set together".into(),
-            ..Rule::new(
-                "client_cert",
-                "client_key",
-                c.client_cert.is_some() == c.client_key.is_some(),
-            )
-        },
-        Rule {
-            why: "has no effect without client_cert".into(),
-            ..Rule::new(
-                "client_ca",
-                "client_cert",
-                c.client_cert.is_some() || c.client_ca.is_none(),
-            )
-        },
         Rule::new(
+            "burst_size",
+            "requests_per_second",
+            has_rate || c.burst_size.is_none(),
+            "has no effect without requests_per_second",
+        ),
+        Rule::new(
+            "client_cert",
+            "client_key",
+            c.client_cert.is_some() == c.client_key.is_some(),
+            "client_cert and client_key have to be set together",
+        ),
+        Rule::new(
+            "client_ca",
+            "client_cert",
+            c.client_cert.is_some() || c.client_ca.is_none(),
+            "has no effect without client_cert",
+        ),
+        Rule::at_most(
             "write_quorum",
             "replication",
             c.write_quorum <= c.replication,
-        )
-        .above(c.replication),
-        Rule::new(
+            c.replication,
+        ),
+        Rule::at_most(
             "write_quorum_min",
             "write_quorum",
             c.write_quorum_min <= c.write_quorum,
-        )
-        .above(c.write_quorum),
-        Rule::new(
+            c.write_quorum,
+        ),
+        Rule::at_most(
             "replication",
             "successors",
             c.replication <= c.successors + 1,
-        )
-        .above(format!("{} + 1", c.successors)),
-        Rule::new(
+            format!("{} + 1", c.successors),
+        ),
+        Rule::at_most(
             "virtual_nodes",
             "virtual_nodes_max",
             c.virtual_nodes <= c.virtual_nodes_max,
-        )
-        .above(c.virtual_nodes_max),
-        Rule::new("ttl_min", "ttl_default", c.ttl_min <= c.ttl_default)
-            .above(show_duration(c.ttl_default)),
-        Rule::new("ttl_default", "ttl_max", c.ttl_default <= c.ttl_max)
-            .above(show_duration(c.ttl_max)),
-        Rule::new(
+            c.virtual_nodes_max,
+        ),
+        Rule::at_most(
+            "ttl_min",
+            "ttl_default",
+            c.ttl_min <= c.ttl_default,
+            show_duration(c.ttl_default),
+        ),
+        Rule::at_most(
+            "ttl_default",
+            "ttl_max",
+            c.ttl_default <= c.ttl_max,
+            show_duration(c.ttl_max),
+        ),
+        Rule::at_most(
             "ttl_default",
             "tombstone_age",
             c.ttl_default <= c.tombstone_age,
-        )
-        .above(show_duration(c.tombstone_age)),
-        Rule {
-            why: "needs a data folder: set data_dir".into(),
-            ..Rule::new(
-                "minority",
-                "data_dir",
-                c.minority == Minority::Serve || c.data_dir.is_some(),
-            )
-        },
-        Rule {
-            why: "needs a password: set requirepass".into(),
-            ..Rule::new(
-                "local_clients",
-                "requirepass",
-                c.trusts_local_clients || !c.requirepass.is_empty(),
-            )
-        },
+            show_duration(c.tombstone_age),
+        ),
+        Rule::new(
+            "minority",
+            "data_dir",
+            c.minority == Minority::Serve || c.data_dir.is_some(),
+            "needs a data folder: set data_dir",
+        ),
+        Rule::new(
+            "local_clients",
+            "requirepass",
+            c.trusts_local_clients || !c.requirepass.is_empty(),
+            "needs a password: set requirepass",
+        ),
         Rule::either(
             "encryption_key_file",
             "encryption_key",
@@ -260,24 +258,18 @@ fn founding_rules(c: &Config) -> [Rule; 2] {
         Minority::Refuse => count / 2 + 1,
     };
     [
-        Rule {
-            why: format!("must be at most {count}, the number of nodes in bootstrapper"),
-            ..Rule::new(
-                "bootstrap_expect",
-                "bootstrapper",
-                is_exempt || c.bootstrap_expect <= count,
-            )
-        },
-        Rule {
-            why: format!(
-                "must be at least {least} with {count} bootstrappers and minority = refuse"
-            ),
-            ..Rule::new(
-                "bootstrap_expect",
-                "minority",
-                is_exempt || c.bootstrap_expect >= least,
-            )
-        },
+        Rule::new(
+            "bootstrap_expect",
+            "bootstrapper",
+            is_exempt || c.bootstrap_expect <= count,
+            format!("must be at most {count}, the number of nodes in bootstrapper"),
+        ),
+        Rule::new(
+            "bootstrap_expect",
+            "minority",
+            is_exempt || c.bootstrap_expect >= least,
+            format!("must be at least {least} with {count} bootstrappers and minority = refuse"),
+        ),
     ]
 }
 
@@ -295,9 +287,10 @@ fn address_rules(c: &Config) -> Vec<Rule> {
     let mut rules = Vec::new();
     for (later, (key, address)) in addresses.iter().enumerate() {
         let earlier = addresses[..later].iter();
-        rules.extend(
-            earlier.map(|(other, taken)| Rule::new(key, other, address != taken).equal(taken)),
-        );
+        rules.extend(earlier.map(|(other, taken)| {
+            let why = format!("must differ from {other} = {taken}");
+            Rule::new(key, other, address != taken, why)
+        }));
     }
     rules
 }
@@ -322,10 +315,8 @@ fn reads_rules(c: &Config, settings: &Settings) -> [Rule; 2] {
     let is_confirmed = settings
         .get("reads")
         .is_some_and(|it| it.text.eq_ignore_ascii_case("confirmed"));
-    let rule = |other, holds: bool, why: &str| Rule {
-        why: why.into(),
-        ..Rule::new("reads", other, holds || !is_confirmed)
-    };
+    let rule =
+        |other, holds: bool, why: &str| Rule::new("reads", other, holds || !is_confirmed, why);
     [
         rule(
             "minority",
@@ -380,30 +371,23 @@ struct Rule {
 }
 
 impl Rule {
-    const fn new(key: &'static str, other: &'static str, holds: bool) -> Self {
+    fn new(key: &'static str, other: &'static str, holds: bool, why: impl Into<String>) -> Self {
         Self {
             key,
             other,
             holds,
-            why: String::new(),
+            why: why.into(),
         }
     }
 
     fn either(key: &'static str, other: &'static str, holds: bool) -> Self {
-        Self {
-            why: format!("cannot be set together with {other}"),
-            ..Self::new(key, other, holds)
-        }
+        let why = format!("cannot be set together with {other}");
+        Self::new(key, other, holds, why)
     }
 
-    fn above(self, limit: impl Display) -> Self {
-        let why = format!("must be at most {} = {limit}", self.other);
-        Self { why, ..self }
-    }
-
-    fn equal(self, other: impl Display) -> Self {
-        let why = format!("must differ from {} = {other}", self.other);
-        Self { why, ..self }
+    fn at_most(key: &'static str, other: &'static str, holds: bool, limit: impl Display) -> Self {
+        let why = format!("must be at most {other} = {limit}");
+        Self::new(key, other, holds, why)
     }
 
     /// Whether the relation is broken only by a default that the first release did not have. Files

@@ -9,13 +9,10 @@ use super::{Config, keys, relations};
 #[doc(hidden)]
 pub struct Renewal {
     /// The configuration that the node uses from now on.
-    #[doc(hidden)]
     pub config: Config,
     /// The keys whose new values apply at once.
-    #[doc(hidden)]
     pub changed: Vec<&'static str>,
     /// The keys whose new values need a restart.
-    #[doc(hidden)]
     pub waiting: Vec<&'static str>,
 }
 

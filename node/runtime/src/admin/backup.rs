@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use data::backup::{BLOCK_BYTES, Entry, LONG_BLOCK_BYTES_MAX};
 use engine::scan::ScanRequest;
+use files::utc::wall_clock;
 use futures_util::future::try_join_all;
 use proto::key::{ALL_DATABASES, Key};
 use proto::label::Kind;
@@ -21,9 +21,8 @@ use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Request};
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::{Refusal, bad, bad_query, keys, kv};
-use crate::node::control::Call;
-use crate::node::{NoAnswer, Node, wall_clock};
+use super::{Query, Refusal, bad, keys, kv};
+use crate::node::{NoAnswer, Node};
 
 #[derive(Deserialize)]
 pub(super) struct ListQuery {
@@ -36,9 +35,8 @@ pub(super) struct ListQuery {
 /// values that this node stores.
 pub(super) async fn list(
     State(node): State<Arc<Node>>,
-    query: Result<Query<ListQuery>, QueryRejection>,
+    Query(ListQuery { cursor, copies }): Query<ListQuery>,
 ) -> Result<impl IntoResponse, Refusal> {
-    let Query(ListQuery { cursor, copies }) = query.map_err(bad_query)?;
     if let Some(cursor) = copies {
         let (next, block) = copies::page(&node, &cursor, ring_time_ms(&node).await?).await?;
         return Ok(([("chordite-next", next)], block));
@@ -72,7 +70,7 @@ pub(super) async fn list(
         .write(&mut out);
     }
     // An older node cannot be asked for the further databases.
-    let databases = if node.ask(0, Call::Report).await?.format >= 5 {
+    let databases = if node.report().await?.format >= 5 {
         ALL_DATABASES
     } else {
         proto::key::DATABASES
@@ -151,7 +149,7 @@ pub(super) async fn restore(
 }
 
 async fn ring_time_ms(node: &Node) -> Result<u64, NoAnswer> {
-    let correction_ms = node.ask(0, Call::Report).await?.clock_correction_ms;
+    let correction_ms = node.report().await?.clock_correction_ms;
     Ok((wall_clock().as_millis() as u64).saturating_add_signed(correction_ms))
 }
 

@@ -34,7 +34,7 @@ async fn complete(node: &Node, member: &mut RingMember) {
 
 /// Lets every core of every host serve its slots in doubt with the records that are in reach.
 pub(super) async fn accept_loss(State(node): State<Arc<Node>>) -> Result<String, Refusal> {
-    if !node.ask(0, Call::Report).await?.is_member {
+    if !node.report().await?.is_member {
         let why = "this node is not a member of a ring, so nothing was given up: see its log";
         return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why.into()));
     }
@@ -77,16 +77,7 @@ pub(super) async fn accept_loss(State(node): State<Arc<Node>>) -> Result<String,
 /// The sum of the answers of a host's cores, if all of them answer.
 async fn ask_host(node: &Node, host: &str, accepts_loss: bool) -> Option<Doubt> {
     let host = NodeName::parse(host).ok()?;
-    let ask = |core| {
-        ask_core(
-            node,
-            Inquiry {
-                host: host.clone(),
-                core,
-                accepts_loss,
-            },
-        )
-    };
+    let ask = |core| ask_core(node, &host, core, accepts_loss);
     let mut total = ask(0).await?;
     for other in join_all((1..total.cores).map(ask)).await {
         total.merge(other?);
@@ -94,9 +85,14 @@ async fn ask_host(node: &Node, host: &str, accepts_loss: bool) -> Option<Doubt> 
     Some(total)
 }
 
-async fn ask_core(node: &Node, inquiry: Inquiry) -> Option<Doubt> {
-    let is_own = inquiry.host == node.current().config.advertise;
-    let via = if is_own { inquiry.core.into() } else { 0 };
+async fn ask_core(node: &Node, host: &NodeName, core: u8, accepts_loss: bool) -> Option<Doubt> {
+    let is_own = *host == node.current().config.advertise;
+    let via = if is_own { core.into() } else { 0 };
+    let inquiry = Inquiry {
+        host: host.clone(),
+        core,
+        accepts_loss,
+    };
     match node.ask(via, |reply| Call::Inquire(inquiry, reply)).await {
         Ok(AdminAnswer::Doubt(doubt)) => doubt,
         _ => None,

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use data::peers;
 use proto::peer::NodeName;
 use serde::Deserialize;
 
 use super::survey::Survey;
-use super::{Refusal, bad, bad_query};
+use super::{Query, Refusal, bad};
 use crate::node::{Node, roster};
 
 #[derive(Deserialize)]
@@ -21,9 +20,8 @@ pub(super) struct ForgetQuery {
 
 pub(super) async fn post(
     State(node): State<Arc<Node>>,
-    query: Result<Query<ForgetQuery>, QueryRejection>,
+    Query(query): Query<ForgetQuery>,
 ) -> Result<String, Refusal> {
-    let Query(query) = query.map_err(bad_query)?;
     let host = find(&Survey::take(&node).await?, query.host.trim())?;
     let said = format!(
         "{host} is forgotten; its copies still count towards majorities until other hosts replace them"

@@ -9,12 +9,11 @@ use proto::chord::FoundingRule;
 use proto::message::level::Level;
 
 use super::Refusal;
-use crate::node::control::Call;
 use crate::node::{NoAnswer, Node};
 
 pub(super) async fn post(State(node): State<Arc<Node>>) -> Result<&'static str, Refusal> {
     let refusal = |why| Refusal(StatusCode::CONFLICT, format!("no ring was founded: {why}"));
-    let is_blank = node.ask(0, Call::Report).await?.level == Level::Joining;
+    let is_blank = node.report().await?.level == Level::Joining;
     if !is_blank || !set_rule(&node, FoundingRule::Now).await? {
         return Err(refusal(
             "this node has met its ring already; see `chordite ready --level`",
@@ -28,7 +27,7 @@ pub(super) async fn post(State(node): State<Arc<Node>>) -> Result<&'static str, 
             tokio::time::sleep(PAUSE).await;
         }
         set_rule(&node, node.current().config.founding_rule()).await?;
-        node.ask(0, Call::Report).await
+        node.report().await
     });
     let report = ordered.await.map_err(|_| NoAnswer::Late)??;
     if report.is_member {

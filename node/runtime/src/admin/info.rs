@@ -1,19 +1,18 @@
 //! INFO, SLOWLOG and CLIENT LIST. Keys count at their servers, so the figures of all nodes add up to those of the ring.
 
 use std::fmt::Write as _;
-use std::rc::Rc;
 
+use engine::core::Core;
 use proto::key::ALL_DATABASES;
 use proto::message::scan::Tally;
 use proto::slot::Slot;
 use redis_commands::{bulks, reply};
 
-use crate::front::connections::ApiConnections;
 use crate::front::meter::SLOW_MAX;
 use crate::front::resp::clients::Filter;
 use crate::front::resp::question::Slowlog;
 use crate::front::resp::{REDIS_VERSION, clients, commands};
-use crate::node::control::{Call, CoreReport};
+use crate::node::control::CoreReport;
 use crate::node::{NoAnswer, Node, resident_bytes};
 
 /// The text of INFO: the sections with these names, or the usual ones.
@@ -52,21 +51,16 @@ pub(super) async fn text(
 }
 
 pub(super) async fn clients(node: &Node, filter: Filter) -> Result<String, NoAnswer> {
-    Ok(each_core(node, move |api| clients::list(api, &filter))
-        .await?
-        .concat())
+    let lines = node.run_all(move |it| clients::list(&it.api, &filter));
+    Ok(lines.await?.concat())
 }
 
 pub(super) async fn slowlog(node: &Node, part: Slowlog, out: &mut Vec<u8>) -> Result<(), NoAnswer> {
-    let mut all = each_core(node, move |api| {
-        Vec::from(if part == Slowlog::Reset {
-            api.figures.slow.take()
-        } else {
-            api.figures.slow.borrow().clone()
-        })
-    })
-    .await?
-    .concat();
+    let cores = node.run_all(move |it| match part {
+        Slowlog::Reset => Vec::from(it.api.figures.slow.take()),
+        _ => Vec::from(it.api.figures.slow.borrow().clone()),
+    });
+    let mut all = cores.await?.concat();
     all.sort_by_key(|it| std::cmp::Reverse(it.id));
     all.truncate(SLOW_MAX);
     match part {
@@ -96,10 +90,8 @@ pub(super) async fn slowlog(node: &Node, part: Slowlog, out: &mut Vec<u8>) -> Re
 }
 
 async fn command_lines(node: &Node) -> Result<String, NoAnswer> {
-    let (cores, mut lines) = (
-        each_core(node, |api| api.figures.commands.clone()).await?,
-        String::new(),
-    );
+    let cores = node.run_all(|it| it.api.figures.commands.clone()).await?;
+    let mut lines = String::new();
     for number in 0..=u8::MAX {
         let [calls, us] = [0, 1].map(|at| {
             cores
@@ -120,38 +112,21 @@ async fn command_lines(node: &Node) -> Result<String, NoAnswer> {
 }
 
 async fn keyspace(node: &Node) -> Result<String, NoAnswer> {
-    let cores = each_core(node, |api| {
-        api.shell.look(|core| {
-            let served =
-                Vec::from_iter(Slot::all().filter(|slot| core.tally_in(0, *slot).is_some()));
-            Vec::<Tally>::from_iter((0..ALL_DATABASES).map(|database| {
-                served
-                    .iter()
-                    .map(|slot| core.shard().store().tally_in(database, *slot))
-                    .sum()
-            }))
-        })
-    })
-    .await?;
+    let count = |core: &Core| {
+        let served = Vec::from_iter(Slot::all().filter(|slot| core.tally_in(0, *slot).is_some()));
+        Vec::<Tally>::from_iter((0..ALL_DATABASES).map(|database| {
+            served
+                .iter()
+                .map(|slot| core.shard().store().tally_in(database, *slot))
+                .sum()
+        }))
+    };
+    let cores = node.run_all(move |it| it.shell.look(count)).await?;
     let line = |database: usize| {
         let Tally { values, expiring } = cores.iter().map(|it| it[database]).sum();
         (values > 0).then(|| format!("db{database}:keys={values},expires={expiring},avg_ttl=0\r\n"))
     };
     Ok((0..ALL_DATABASES.into()).filter_map(line).collect())
-}
-
-pub(super) async fn each_core<T: Send + 'static>(
-    node: &Node,
-    look: impl FnOnce(&Rc<ApiConnections>) -> T + Clone + Send + Sync + 'static,
-) -> Result<Vec<T>, NoAnswer> {
-    let mut all = Vec::new();
-    for core in 0..node.cores.len() {
-        all.push(
-            node.ask(core, |reply| Call::front(look.clone(), reply))
-                .await?,
-        );
-    }
-    Ok(all)
 }
 
 fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Section> {

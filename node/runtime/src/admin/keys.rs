@@ -3,8 +3,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use engine::operators::AdminAnswer;
@@ -15,7 +14,7 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::{Refusal, bad, bad_query, json};
+use super::{Query, Refusal, bad, json};
 use crate::limits::ADMIN_DEADLINE;
 use crate::node::control::Call;
 use crate::node::{NoAnswer, Node};
@@ -34,9 +33,8 @@ pub(super) struct KeysQuery {
 /// `GET /keys`. A name that is not UTF-8 is an object with its bytes.
 pub(super) async fn get(
     State(node): State<Arc<Node>>,
-    query: Result<Query<KeysQuery>, QueryRejection>,
+    Query(query): Query<KeysQuery>,
 ) -> Result<Response, Refusal> {
-    let Query(query) = query.map_err(bad_query)?;
     let pattern = query.pattern.unwrap_or_else(|| "*".into()).into_bytes();
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(bad(&format!(

@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{self, Query, State};
+use axum::extract::{self, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::middleware::map_request;
 use axum::response::{IntoResponse as _, Response};
@@ -24,7 +23,7 @@ use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::conditions::{Conditions, exactly};
-use super::{Refusal, bad, bad_query, is_on, name_in, parse_key, watch};
+use super::{Query, Refusal, bad, is_on, name_in, parse_key, watch};
 use crate::limits::{ADMIN_PEER_DEADLINE, UPLOAD_BYTES_PER_S_MIN, time_earned};
 use crate::node::control::Call;
 use crate::node::{NoAnswer, Node};
@@ -64,15 +63,12 @@ struct KeyQuery {
     packed_hash: Option<String>,
 }
 
-type KeyQueryResult = Result<Query<KeyQuery>, QueryRejection>;
-
 async fn read(
     State(node): State<Arc<Node>>,
     uri: Uri,
-    query: KeyQueryResult,
+    Query(query): Query<KeyQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    let Query(query) = query.map_err(bad_query)?;
     let watched = watched(&uri);
     let key = key_of(watched.unwrap_or(uri.path()), &query)?;
     if watched.is_some() || is_on(query.watch.as_deref()) {
@@ -119,13 +115,13 @@ async fn write(
     State(node): State<Arc<Node>>,
     method: Method,
     uri: Uri,
-    query: KeyQueryResult,
+    query: Result<Query<KeyQuery>, Refusal>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
     // Many clients send the whole value before they read an answer.
     let value = receive(body, node.current().config.value_max).await?;
-    let Query(query) = query.map_err(bad_query)?;
+    let Query(query) = query?;
     let key = key_of(uri.path(), &query)?;
     let ttl_s = query.ttl.as_deref().map_or(Ok(0), ttl_s)?;
     if headers.contains_key(header::CONTENT_RANGE) {
@@ -281,8 +277,7 @@ pub fn stored_line(length: usize, stored: &Stored, ttl_s: u32) -> String {
         0 => "until deleted".to_owned(),
         seconds => {
             // With `minority = refuse`, the time in the version may be long past.
-            let end = (stored.version.wall_ms() / 1_000).max(crate::node::wall_clock().as_secs())
-                + seconds;
+            let end = (stored.version.wall_ms() / 1_000).max(utc::wall_clock().as_secs()) + seconds;
             format!("until {}", utc::show(end))
         }
     };
@@ -296,10 +291,9 @@ pub fn stored_line(length: usize, stored: &Stored, ttl_s: u32) -> String {
 async fn delete(
     State(node): State<Arc<Node>>,
     uri: Uri,
-    query: KeyQueryResult,
+    Query(query): Query<KeyQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    let Query(query) = query.map_err(bad_query)?;
     let key = key_of(uri.path(), &query)?;
     let conditions = Conditions::of_write(&headers)?;
     let stored = if conditions.is_empty() {

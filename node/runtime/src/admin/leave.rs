@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use files::config::{Config, Minority};
 use proto::peer::NodeName;
@@ -15,9 +14,8 @@ use serde::Deserialize;
 use storage::store::{Eviction, SLOT_TABLE_BYTES};
 
 use super::survey::Survey;
-use super::{Refusal, bad_query, is_on};
+use super::{Query, Refusal, is_on};
 use crate::node::Node;
-use crate::node::control::Call;
 
 #[derive(Deserialize)]
 pub(super) struct LeaveQuery {
@@ -29,11 +27,10 @@ pub(super) struct LeaveQuery {
 /// Answers when other nodes have all values of this one.
 pub(super) async fn post(
     State(node): State<Arc<Node>>,
-    query: Result<Query<LeaveQuery>, QueryRejection>,
+    Query(query): Query<LeaveQuery>,
 ) -> Result<String, Refusal> {
-    let Query(query) = query.map_err(bad_query)?;
     let relieved = node.retirement.done.notified();
-    if node.ask(0, Call::Report).await?.members_known == 0 {
+    if node.report().await?.members_known == 0 {
         let why = "there is no other node to take the values".to_owned();
         return Err(Refusal(StatusCode::CONFLICT, why));
     }

@@ -17,6 +17,7 @@ use rustix::process::{Resource, getrlimit};
 use rustix::time::ClockId;
 use storage::wal::log::{AppendError, LogReport};
 
+use crate::clock::cpu_time;
 use crate::node::control::{CoreReport, total_doubt};
 use crate::node::{Node, resident_bytes};
 
@@ -83,13 +84,8 @@ fn open_metrics(node: &Node, reports: &[CoreReport]) -> String {
     page
 }
 
-/// A metric of the cores: name, help, unit, and its value in a core's report.
-type Row = (
-    &'static str,
-    &'static str,
-    Option<Unit>,
-    fn(&CoreReport) -> u64,
-);
+/// A metric of the cores, whose value is in each core's report.
+type Row = Figure<fn(&CoreReport) -> u64>;
 
 #[derive(Debug)]
 struct Figures {
@@ -98,13 +94,8 @@ struct Figures {
     latencies: Latencies,
 }
 
-#[derive(Debug)]
-struct Figure<T> {
-    name: &'static str,
-    help: &'static str,
-    unit: Option<Unit>,
-    value: T,
-}
+/// The name, the help, the unit and the value of a metric.
+type Figure<T> = (&'static str, &'static str, Option<Unit>, T);
 
 impl Figures {
     #[expect(
@@ -114,26 +105,9 @@ impl Figures {
     fn of(node: &Node, reports: &[CoreReport]) -> Self {
         let sum = |(name, help, unit, field): Row| {
             let value = reports.iter().map(field).sum::<u64>();
-            Figure {
-                name,
-                help,
-                unit,
-                value,
-            }
+            (name, help, unit, value)
         };
-        let floating = |Figure {
-                            name,
-                            help,
-                            unit,
-                            value,
-                        }| {
-            Figure {
-                name,
-                help,
-                unit,
-                value: value as f64,
-            }
-        };
+        let floating = |(name, help, unit, value)| (name, help, unit, value as f64);
         let mut gauges: Vec<Figure<f64>> = gauges().map(sum).map(floating).into();
         gauges.extend(of_node(node, reports));
         gauges.extend(of_peers(reports));
@@ -150,31 +124,19 @@ impl Figures {
 
 impl Collector for Figures {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        for Figure {
-            name,
-            help,
-            unit,
-            value,
-        } in &self.counters
-        {
+        for (name, help, unit, value) in &self.counters {
             let metric = ConstCounter::new(*value);
             let kind = metric.metric_type();
             metric.encode(encoder.encode_descriptor(name, help, unit.as_ref(), kind)?)?;
         }
-        for Figure {
-            name,
-            help,
-            unit,
-            value,
-        } in &self.gauges
-        {
+        for (name, help, unit, value) in &self.gauges {
             let metric = ConstGauge::new(*value);
             let kind = metric.metric_type();
             metric.encode(encoder.encode_descriptor(name, help, unit.as_ref(), kind)?)?;
         }
         self.encode_latencies(&mut encoder)?;
         let (name, help) = ("cpu", "Processor time of the process");
-        let metric = ConstCounter::new(cpu_time().as_secs_f64());
+        let metric = ConstCounter::new(cpu_time(ClockId::ProcessCPUTime).as_secs_f64());
         let kind = metric.metric_type();
         metric.encode(encoder.encode_descriptor(name, help, Some(&Unit::Seconds), kind)?)?;
         let (name, help) = ("build_info", "1, with the version of this build");
@@ -228,11 +190,6 @@ fn latencies(reports: &[CoreReport]) -> Latencies {
     }
 }
 
-fn cpu_time() -> Duration {
-    let time = rustix::time::clock_gettime(ClockId::ProcessCPUTime);
-    Duration::try_from(time).unwrap_or_default()
-}
-
 /// Number of files that the process has open, and its limit.
 fn open_files() -> (usize, u64) {
     let open = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
@@ -242,12 +199,7 @@ fn open_files() -> (usize, u64) {
 
 fn of_limits(node: &Node) -> [Figure<u64>; 2] {
     let counts = node.rate_limits.counts();
-    let figure = |name, help, value| Figure {
-        name,
-        help,
-        unit: None,
-        value,
-    };
+    let figure = |name, help, value| (name, help, None, value);
     [
         figure(
             "rate_limited_connections",
@@ -272,7 +224,7 @@ fn of_peers(reports: &[CoreReport]) -> [Figure<f64>; 5] {
     }
     let count = |name, help, state| {
         let value = states.values().filter(|it| **it == state).fold(0.0, |sum, _| sum + 1.0);
-        Figure { name, help, unit: None, value }
+        (name, help, None, value)
     };
     let lateness = reports.iter().map(|core| core.lateness).max().unwrap_or_default();
     [
@@ -280,12 +232,12 @@ fn of_peers(reports: &[CoreReport]) -> [Figure<f64>; 5] {
         count("peers_suspect", "Peers whose answers are late", PeerState::Suspect),
         count("peers_relayed", "Peers that this node reaches only through a third host", PeerState::Relayed),
         count("peers_down", "Peers that this node still needs, and that no host reaches", PeerState::Down),
-        Figure {
-            name: "lateness",
-            help: "Recent lateness of this node's own timers, which stretches its timeouts",
-            unit: Some(Unit::Seconds),
-            value: lateness.as_secs_f64(),
-        },
+        (
+            "lateness",
+            "Recent lateness of this node's own timers, which stretches its timeouts",
+            Some(Unit::Seconds),
+            lateness.as_secs_f64(),
+        ),
     ]
 }
 
@@ -295,12 +247,6 @@ fn of_peers(reports: &[CoreReport]) -> [Figure<f64>; 5] {
 )]
 fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
     let is_member = reports.iter().all(|core| core.is_member);
-    let figure = |name, help, unit, value| Figure {
-        name,
-        help,
-        unit,
-        value,
-    };
     let seconds = || Some(Unit::Seconds);
     let bytes = Some(Unit::Bytes);
     let resident = u32::try_from(resident_bytes() / 1024).unwrap_or(u32::MAX);
@@ -311,13 +257,13 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
         .first()
         .is_some_and(|core| core.clock_correction_ms != 0);
     vec![
-        figure(
+        (
             "member",
             "1 while a member of the ring",
             None,
             f64::from(u8::from(is_member)),
         ),
-        figure(
+        (
             "ring_ideal",
             "1 while this node and its neighbours agree; the ring is ideal when all nodes say 1",
             None,
@@ -325,63 +271,63 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
                 reports.first().is_some_and(|core| core.is_settled),
             )),
         ),
-        figure(
+        (
             "clock_skew",
             "Greatest difference between this clock and that of another node",
             seconds(),
             clock_skew_ms(reports) as f64 / 1000.0,
         ),
-        figure(
+        (
             "clock_wrong",
             "1 while the node goes by the ring's time instead of this clock",
             None,
             f64::from(u8::from(is_clock_wrong)),
         ),
-        figure(
+        (
             "hosts_awaited",
             "Hosts that slots in doubt wait for",
             None,
             doubt.awaited.len() as f64,
         ),
-        figure(
+        (
             "hosts_down",
             "Hosts of the ring that this node misses, and that have not left",
             None,
             reports.first().map_or(0, |core| core.hosts_down.len()) as f64,
         ),
-        figure("cores", "Worker threads", None, f64::from(cores)),
-        figure("open_files", "Files and sockets open", None, open as f64),
-        figure(
+        ("cores", "Worker threads", None, f64::from(cores)),
+        ("open_files", "Files and sockets open", None, open as f64),
+        (
             "open_files_limit",
             "Limit of open files and sockets",
             None,
             open_limit as f64,
         ),
-        figure(
+        (
             "start_time",
             "Time of the start, since 1970",
             seconds(),
             node.start_wall.as_secs_f64(),
         ),
-        figure(
+        (
             "recovery",
             "Time that reading the log took",
             seconds(),
             node.phase().recovery().as_secs_f64(),
         ),
-        figure(
+        (
             "memory_resident",
             "Memory of the process",
             bytes,
             f64::from(resident) * 1024.0,
         ),
-        figure(
+        (
             "certificate_expiry",
             "End of the certificates in use, since 1970",
             seconds(),
             node.current().identity.expiry.end().as_secs_f64(),
         ),
-        figure(
+        (
             "client_certificate_expiry",
             "End of client_cert, since 1970; 0 without one",
             seconds(),

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use engine::core::Core;
 use engine::scan::ScanRequest;
-use proto::message::scan::ScanFilter;
+use proto::message::scan::{ScanFilter, Tally};
+use proto::slot::Slot;
 use redis_commands::packed::Type;
 use redis_commands::reply;
 
 use super::{Refusal, cluster, flush, info, keys, sentinel};
 use crate::front::resp::question::{About, Question};
 use crate::node::Node;
-use crate::node::control::Call;
 
 /// Answers questions until the node ends. A connection has at most one in progress.
 pub(super) async fn serve(node: Arc<Node>) {
@@ -109,10 +110,10 @@ async fn write_answer(
         About::Sentinel(part, service) => {
             sentinel::write(node, (*part, service), question.is_resp3, out).await;
         }
-        About::SlotSize(slot) => {
+        &About::SlotSize(slot) => {
             let core = usize::from(slot.core(u8::try_from(node.cores.len()).unwrap_or(1)));
-            let tally = node.ask(core, |reply| Call::Tally(*slot, reply)).await?;
-            match tally {
+            let tally = node.run(core, move |it| it.shell.look(|core| tally(core, slot)));
+            match tally.await? {
                 Some(tally) => reply::integer(out, tally.values.into()),
                 None => reply::error(
                     out,
@@ -128,6 +129,12 @@ async fn write_answer(
         }
     }
     Ok(())
+}
+
+/// The values that a core serves in a slot; `None` if it is in doubt.
+fn tally(core: &Core, slot: Slot) -> Option<Tally> {
+    let is_own = core.router().owns(&slot.position()) && core.replica().share(slot).is_some();
+    core.tally_in(0, slot).or((!is_own).then(Tally::default))
 }
 
 fn names(out: &mut Vec<u8>, names: &[Vec<u8>]) {

@@ -1,13 +1,14 @@
 //! The checks of `/readyz`: whether the node can take requests, and what it lacks. The cores are
 //! asked each time.
 
+use files::utc::wall_clock;
 use proto::message::health::ClockState;
 use storage::wal::log::AppendError;
 
 use crate::clock::explain_correction;
 use crate::node::control::{CoreReport, doubt_advice, total_doubt};
 use crate::node::start::Progress;
-use crate::node::{NoAnswer, Node, Phase, wall_clock};
+use crate::node::{NoAnswer, Node, Phase};
 
 /// One condition: whether it is met, and its name with the reason when it is not.
 pub(super) type Check = (bool, String);

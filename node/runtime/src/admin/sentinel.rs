@@ -7,7 +7,6 @@ use files::config::Config;
 use proto::peer::NodeName;
 use redis_commands::{bulks, reply};
 
-use super::info::each_core;
 use super::{cluster, serving};
 use crate::cluster::{Host, SlotMap, own_host};
 use crate::front::resp::question::Discovery;
@@ -62,11 +61,12 @@ pub(super) async fn announce(node: &Node, lost: &NodeName) {
     for name in services(config) {
         // The port of the lost host is not known. Clients read only the new address.
         let text = format!("{name} {} {port} {address} {port}", lost.host());
-        let _ = each_core(node, move |api| {
-            api.subscribers
-                .announce(&api.shell, b"+switch-master", text.as_bytes());
-        })
-        .await;
+        let told = node.run_all(move |it| {
+            it.api
+                .subscribers
+                .announce(&it.shell, b"+switch-master", text.as_bytes());
+        });
+        let _ = told.await;
     }
 }
 

@@ -9,7 +9,6 @@ use proto::peer::NodeName;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::info::each_core;
 use super::readiness::{self, Check};
 use super::sentinel;
 use super::survey::Survey;
@@ -77,9 +76,7 @@ async fn look(node: &Node) -> Result<Sight, NoAnswer> {
     let judge = timeout(ADMIN_DEADLINE, node.cluster.aside.judge.lock()).await;
     let mut judge = judge.map_err(|_| NoAnswer::Late)?;
     let was_aside = node.cluster.aside.is_on();
-    let cores = each_core(node, move |api| {
-        api.shell.look(|core| Sight::of(core, was_aside))
-    });
+    let cores = node.run_all(move |it| it.shell.look(|core| Sight::of(core, was_aside)));
     let sight = Sight::of_node(&cores.await?);
     let is_aside = judge.is_aside(sight, node.start.elapsed());
     let is_change = node.cluster.aside.set(is_aside);
@@ -92,7 +89,8 @@ async fn look(node: &Node) -> Result<Sight, NoAnswer> {
         node.cluster.aside.news.notify_one();
     }
     if is_aside {
-        each_core(node, move |api| dismissal::close(api, is_change)).await?;
+        node.run_all(move |it| dismissal::close(&it.api, is_change))
+            .await?;
     }
     Ok(sight)
 }

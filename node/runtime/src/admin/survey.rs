@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use engine::operators::member::{HostReport, HostStatus, RingMember};
 use files::trust::NOTICE;
-use files::utc;
+use files::utc::{self, wall_clock};
 use proto::message::report::Report;
 use proto::peer::NodeName;
 use serde::Serialize;
 
 use super::{doubt, hosts};
-use crate::node::{NoAnswer, Node, roster, wall_clock};
+use crate::node::{NoAnswer, Node, roster};
 
 pub(super) struct Survey {
     pub(super) own: String,

@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use data::manifest::FORMAT_DELTAS;
 use engine::cluster::levels::Levels;
@@ -17,8 +16,7 @@ use proto::message::level::Level;
 use proto::peer::NodeName;
 use serde::Deserialize;
 
-use super::{Refusal, bad, bad_query, hosts};
-use crate::node::control::Call;
+use super::{Query, Refusal, bad, hosts};
 use crate::node::{NoAnswer, Node};
 
 #[derive(Deserialize)]
@@ -30,9 +28,8 @@ pub(super) struct UpgradeQuery {
 
 pub(super) async fn post(
     State(node): State<Arc<Node>>,
-    query: Result<Query<UpgradeQuery>, QueryRejection>,
+    Query(query): Query<UpgradeQuery>,
 ) -> Result<(StatusCode, String), Refusal> {
-    let Query(query) = query.map_err(bad_query)?;
     let excused: Result<Vec<_>, _> = query
         .without
         .split_terminator(',')
@@ -136,9 +133,19 @@ async fn answers(
     let deadline = Instant::now() + PATIENCE;
     let mut tell = Some(tell);
     loop {
-        let levels = node
-            .ask(0, |reply| Call::Levels(tell.take(), reply))
-            .await?;
+        let command = tell.take();
+        let levels = node.run(0, move |it| {
+            if let Some(command) = command {
+                it.shell.input(|core, _| command(core));
+                // The level is stored before it is reported.
+                it.shell.settle_decided();
+            }
+            it.shell.look(|core| {
+                let all = [Some(core.levels()), core.rank_levels(), core.delta_levels()];
+                Vec::from_iter(all.into_iter().flatten().cloned())
+            })
+        });
+        let levels = levels.await?;
         let is_known = |host| {
             levels
                 .iter()

@@ -8,6 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
+use files::utc::wall_clock;
 use futures_util::stream;
 use proto::key::Key;
 use proto::message::Request;
@@ -18,8 +19,7 @@ use super::Refusal;
 use super::kv::{ask, tag};
 use crate::front::subscribers;
 use crate::limits::WATCHERS_MAX;
-use crate::node::control::Call;
-use crate::node::{Node, wall_clock};
+use crate::node::Node;
 
 struct Watcher {
     node: Arc<Node>,
@@ -65,12 +65,10 @@ impl Watcher {
     /// pause. Returns `None` at the end of the stream.
     async fn next(&mut self) -> Option<String> {
         if let (Some(sender), key) = (self.notices.0.take(), self.key) {
-            self.node
-                .ask(0, |reply| {
-                    Call::front(move |api| subscribers::watch(api, key, sender), reply)
-                })
-                .await
-                .ok()?;
+            let begun = self
+                .node
+                .run(0, move |it| subscribers::watch(&it.api, key, sender));
+            begun.await.ok()?;
         }
         let comment_at = Instant::now() + INTERVAL;
         while Instant::now() < comment_at {

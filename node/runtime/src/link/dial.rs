@@ -93,7 +93,7 @@ async fn connect_to(shell: &Shell, address: SocketAddr, link: &PeerLink) -> io::
     socket.set_nonblocking(true)?;
     match socket.connect(&address.into()) {
         Ok(()) => {}
-        Err(error) if error.raw_os_error() == Some(EINPROGRESS) => {}
+        Err(error) if error.raw_os_error() == Some(libc::EINPROGRESS) => {}
         Err(error) => return Err(error),
     }
     let stream = TcpStream::from(socket);
@@ -135,5 +135,3 @@ async fn resolve(links: &Links, name: &NodeName) -> io::Result<Vec<SocketAddr>> 
         First::Right(()) => Err(io::Error::other("this node stops")),
     }
 }
-
-const EINPROGRESS: i32 = 115;

@@ -1,7 +1,5 @@
 //! The reasons why a link ends, and the log line about it.
 
-use std::fmt;
-
 use proto::frame::FrameError;
 use proto::link::LinkError;
 
@@ -10,31 +8,34 @@ use super::session::PeerLink;
 use crate::count::bump;
 
 /// Why a link ended.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum LinkEnd {
-    /// The peer closed it.
+    #[error("the peer closed it")]
     Closed,
     /// TLS, the Hello exchange or the framing failed; the text says by whose fault.
+    #[error(transparent)]
     Failed(LinkError),
-    /// The connection broke.
+    #[error("the connection broke: {0}")]
     Broken(String),
     /// This node ended it and told the peer this reason.
+    #[error("refused by this node: {0}")]
     Refused(String),
-    /// The peer did not finish the handshake in time.
+    #[error("the peer did not finish the handshake in time")]
     Stalled,
-    /// The CAs or their revocation lists have changed.
+    #[error("ca_cert has changed, and the peer has shown no certificate that it trusts")]
     Untrusted,
-    /// This node closed it before the handshake was finished, to make room for other links.
+    #[error("closed during its handshake, to make room for others")]
     Displaced,
-    /// The peer does not read what is sent to it.
+    #[error("the peer does not read what is sent to it")]
     Stuck,
-    /// The network does not deliver what is sent to the peer.
+    #[error("the network does not deliver what is sent")]
     Undelivered,
-    /// The peer could not be dialled.
+    #[error("the peer cannot be reached: {0}")]
     Unreachable(String),
     /// This node has closed it, because it has too many links. No request waits for it.
+    #[error("it was idle")]
     Idle,
-    /// This node stops.
+    #[error("this node stops")]
     Stopped,
 }
 
@@ -64,50 +65,20 @@ pub(super) fn report(links: &Links, link: &PeerLink, end: &LinkEnd) {
     if matches!(end, LinkEnd::Stopped | LinkEnd::Closed) && link.is_up() {
         return tracing::debug!(peer, %end, "link ended");
     }
-    bump(
-        if link.is_up() {
-            &counts.broken
-        } else {
-            &counts.refused
-        },
-        1,
-    );
+    let (count, kind, what) = match link.is_up() {
+        true => (&counts.broken, "broken", "link ended"),
+        false => (&counts.refused, "refused", "no link"),
+    };
+    bump(count, 1);
     if links.closing.is_open() {
         return;
     }
     let now = shell.now().mono;
-    let kind = if link.is_up() { "broken" } else { "refused" };
     if let Some(left_out) = shell
         .log_limit
         .borrow_mut()
         .pass(kind, &link.log_key(), now)
     {
-        let what = if link.is_up() {
-            "link ended"
-        } else {
-            "no link"
-        };
         tracing::warn!(left_out, "{what} {peer}: {end}");
-    }
-}
-
-impl fmt::Display for LinkEnd {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closed => f.write_str("the peer closed it"),
-            Self::Failed(error) => error.fmt(f),
-            Self::Broken(error) => write!(f, "the connection broke: {error}"),
-            Self::Refused(reason) => write!(f, "refused by this node: {reason}"),
-            Self::Untrusted => f.write_str(
-                "ca_cert has changed, and the peer has shown no certificate that it trusts",
-            ),
-            Self::Stalled => f.write_str("the peer did not finish the handshake in time"),
-            Self::Displaced => f.write_str("closed during its handshake, to make room for others"),
-            Self::Stuck => f.write_str("the peer does not read what is sent to it"),
-            Self::Undelivered => f.write_str("the network does not deliver what is sent"),
-            Self::Unreachable(reason) => write!(f, "the peer cannot be reached: {reason}"),
-            Self::Idle => f.write_str("it was idle"),
-            Self::Stopped => f.write_str("this node stops"),
-        }
     }
 }

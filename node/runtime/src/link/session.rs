@@ -20,7 +20,7 @@ use proto::peer::NodeName;
 use storage::store::Eviction;
 
 use self::sending::write_frames;
-use super::end::{LinkEnd, report};
+use super::end::LinkEnd;
 use super::send_queue::SendQueue;
 use super::sent_bytes::SentBytes;
 use super::{Links, dial_back};
@@ -409,18 +409,6 @@ impl PeerLink {
     fn is_stranger(&self) -> bool {
         !self.is_up() && matches!(self.side, Side::Accepted { .. })
     }
-}
-
-pub(super) async fn accepted(
-    links: Rc<Links>,
-    link: Rc<PeerLink>,
-    number: u64,
-    reader: Reader,
-    writer: Writer,
-) {
-    let end = live(&links, &link, reader, writer).await;
-    links.remove_accepted(number);
-    report(&links, &link, &end);
 }
 
 pub(super) async fn live(

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use files::trust::{Expiry, Stamps};
-use files::utc;
+use files::utc::{self, wall_clock};
 use tokio::time::sleep;
 
-use super::{Node, wall_clock};
+use super::Node;
 
 pub(super) async fn run(node: Arc<Node>) {
     let (mut notices, mut client_notices) = (Notices::default(), Notices::default());

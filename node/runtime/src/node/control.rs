@@ -4,10 +4,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use engine::cluster::levels::Levels;
 use engine::cluster::peers::PeerState;
 use engine::core::Core;
 use engine::counters::Counters;
@@ -21,18 +19,14 @@ use proto::id::Id;
 use proto::kademlia::{self, Kademlia};
 use proto::message::health::ClockState;
 use proto::message::level::Level;
-use proto::message::scan::Tally;
-use proto::message::{Answer, LookupMode, Request, Summary};
+use proto::message::{Answer, LookupMode, Request};
 use proto::peer::NodeName;
-use proto::slot::Slot;
-use proto::time::Now;
 use replication::{CopiesReport, DoubtReport};
 use storage::shard::{Phase, ShardCounters, ShardMemory};
 use storage::wal::log::{AppendError, LogReport};
 use storage::wal::recovery::RecoveryReport;
 use tokio::sync::oneshot;
 
-use super::Current;
 use super::connections::Connections;
 use super::pending::Waiting;
 use super::worker::Listeners;
@@ -41,32 +35,17 @@ use crate::link::{Drain, LinkCounts};
 use crate::notify::race;
 use crate::shell::Shell;
 
-#[derive(Debug)]
 pub(crate) enum Call {
     /// An operator's request; core 0 knows the ring.
     Admin(AdminRequest, oneshot::Sender<AdminAnswer>),
     Request(Request<Vec<u8>>, oneshot::Sender<Answer<Vec<u8>>>),
     Lookup(Id, LookupMode, oneshot::Sender<Answer<Vec<u8>>>),
-    /// Look at the clients of the core, or add a watcher.
-    Front(FrontCall),
-    /// Give the engine an input that it answers at once.
-    Engine(EngineCall),
+    /// Do something that ends at once.
+    Run(Box<Work>),
     /// Take a step of a scan.
     Scan(ScanRequest, oneshot::Sender<AdminAnswer>),
-    /// Count the values that the core serves in a slot; `None` if it is in doubt.
-    Tally(Slot, oneshot::Sender<Option<Tally>>),
     /// Ask a core of any host for its slots in doubt.
     Inquire(Inquiry, oneshot::Sender<AdminAnswer>),
-    /// Report the levels of the node and its peers, then any rank levels, perhaps after a command.
-    Levels(Option<fn(&mut Core)>, oneshot::Sender<Vec<Levels>>),
-    /// Report the core's counts and figures.
-    Report(oneshot::Sender<CoreReport>),
-    /// Give the core's part in the summary of the node.
-    Summary(oneshot::Sender<Summary>),
-    /// Report the faults of the shard. This costs less than a whole report.
-    Health(oneshot::Sender<Health>),
-    /// Apply new settings and certificates.
-    Renew(Arc<Current>, oneshot::Sender<()>),
     /// Join through these nodes.
     Bootstrappers(Vec<proto::peer::NodeName>),
     Open(oneshot::Sender<Opened>),
@@ -80,54 +59,17 @@ pub(crate) enum Call {
     },
     /// Answer when this core has handed its records over.
     HandOver(oneshot::Sender<()>),
-    /// Compare the copies of all records now.
-    Compare(oneshot::Sender<()>),
     /// Make all records of the log durable, and answer then.
     CloseLog(oneshot::Sender<()>),
     Finish,
 }
 
-pub(crate) struct FrontCall(Box<OnFront>);
-
-type OnFront = dyn FnOnce(&Rc<ApiConnections>) + Send;
-
-impl std::fmt::Debug for FrontCall {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("FrontCall")
-    }
-}
-
-pub(crate) struct EngineCall(Box<OnEngine>);
-
-type OnEngine = dyn FnOnce(&mut Core, Now) + Send;
-
-impl std::fmt::Debug for EngineCall {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("EngineCall")
-    }
-}
-
-impl Call {
-    pub(super) fn engine<T: Send + 'static>(
-        input: impl FnOnce(&mut Core, Now) -> T + Send + 'static,
-        reply: oneshot::Sender<T>,
-    ) -> Self {
-        Self::Engine(EngineCall(Box::new(|core, now| {
-            drop(reply.send(input(core, now)));
-        })))
-    }
-
-    pub(crate) fn front<T: Send + 'static>(
-        look: impl FnOnce(&Rc<ApiConnections>) -> T + Send + 'static,
-        reply: oneshot::Sender<T>,
-    ) -> Self {
-        Self::Front(FrontCall(Box::new(|api| drop(reply.send(look(api))))))
-    }
-}
+type Work = dyn FnOnce(&Connections) + Send;
 
 /// The outcome of [`Call::Open`]. The error names the setting with the address that failed.
 pub(crate) type Opened = Result<(), (&'static str, io::Error)>;
 
+/// The faults of a shard. This costs less than a whole report.
 #[derive(Debug)]
 pub(crate) struct Health {
     /// Why the log takes no writes until a restart.
@@ -144,7 +86,7 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    fn of(core: &Core) -> Self {
+    pub(super) fn of(core: &Core) -> Self {
         let log_failure = match core.shard().phase() {
             Phase::Open(LogReport {
                 refusal: Some(AppendError::Poisoned { reason }),
@@ -256,7 +198,7 @@ pub(crate) struct LinkReport {
 }
 
 impl CoreReport {
-    fn of(connections: &Connections) -> Self {
+    pub(super) fn of(connections: &Connections) -> Self {
         let Connections {
             shell, api, links, ..
         } = connections;
@@ -338,17 +280,12 @@ pub(crate) fn total_doubt<'a>(cores: impl IntoIterator<Item = &'a DoubtReport>) 
 }
 
 impl ApiReport {
-    fn of(
-        ApiConnections {
-            counts,
-            subscribers,
-            ..
-        }: &ApiConnections,
-    ) -> Self {
+    fn of(api: &ApiConnections) -> Self {
+        let counts = &api.counts;
         Self {
             split_transactions: counts.split_transactions.get(),
             refusals: counts.refusals.counts(),
-            slow_subscribers: subscribers.closed.get(),
+            slow_subscribers: api.subscribers.closed.get(),
             connections: counts.connections.get(),
             commands: counts.commands.get(),
             gets: counts.gets.get(),
@@ -397,8 +334,7 @@ pub(crate) async fn serve(
                 let ticket = pending.start(Waiting::Client(reply));
                 shell.input(|core, now| core.handle_lookup(ticket, target, mode, now));
             }
-            Call::Front(FrontCall(call)) => call(&connections.api),
-            Call::Engine(EngineCall(input)) => shell.input(input),
+            Call::Run(work) => work(connections),
             Call::Scan(request, reply) => {
                 let ticket = pending.start(Waiting::Admin(reply));
                 shell.input(|core, now| core.handle_scan(ticket, request, now));
@@ -406,27 +342,6 @@ pub(crate) async fn serve(
             Call::Inquire(inquiry, reply) => {
                 let ticket = pending.start(Waiting::Admin(reply));
                 shell.input(|core, now| core.handle_inquiry(ticket, &inquiry, now));
-            }
-            Call::Tally(slot, reply) => drop(reply.send(shell.look(|core| tally(core, slot)))),
-            Call::Levels(command, reply) => {
-                if let Some(command) = command {
-                    shell.input(|core, _| command(core));
-                    // The level is stored before it is reported.
-                    shell.settle_decided();
-                }
-                let _ = reply.send(shell.look(|core| {
-                    let all = [Some(core.levels()), core.rank_levels(), core.delta_levels()];
-                    all.into_iter().flatten().cloned().collect()
-                }));
-            }
-            Call::Report(reply) => {
-                let _ = reply.send(CoreReport::of(connections));
-            }
-            Call::Summary(reply) => drop(reply.send(shell.look(Core::summary))),
-            Call::Health(reply) => drop(reply.send(shell.look(Health::of))),
-            Call::Renew(current, reply) => {
-                connections.renew(&current);
-                let _ = reply.send(());
             }
             Call::Bootstrappers(names) => shell.input(|core, _| {
                 if let Some(ring) = core.ring_mut() {
@@ -449,10 +364,6 @@ pub(crate) async fn serve(
                 let is_done = |core: &Core| core.replica().has_handed_over();
                 shell.spawn(until(Rc::clone(shell), is_done, reply));
             }
-            Call::Compare(reply) => {
-                shell.input(Core::compare_copies);
-                let _ = reply.send(());
-            }
             Call::Drain(what, reply) => {
                 connections.api.closing.open();
                 shell.input(|core, _| core.refuse_clients());
@@ -468,11 +379,6 @@ fn open(connections: &Rc<Connections>, listeners: Option<Listeners>) -> Opened {
     listeners.map_or(Ok(()), |it| it.open(connections))?;
     connections.shell.input(Core::start);
     Ok(())
-}
-
-fn tally(core: &Core, slot: Slot) -> Option<Tally> {
-    let is_own = core.router().owns(&slot.position()) && core.replica().share(slot).is_some();
-    core.tally_in(0, slot).or((!is_own).then(Tally::default))
 }
 
 /// Waits until all requests are answered and the links have sent the answers. It checks that at

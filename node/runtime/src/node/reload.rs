@@ -10,7 +10,6 @@ use sd_notify::NotifyState;
 use thiserror::Error;
 use tokio::sync::Mutex;
 
-use super::control::Call;
 use super::{Current, NoAnswer, Node};
 use crate::error::ServeError;
 use crate::logging::LogControl;
@@ -109,10 +108,8 @@ impl Node {
     async fn take_over(&self, config: Config, identity: Identity) -> Result<(), ReloadError> {
         self.rate_limits.renew(&config);
         let current = Arc::new(Current { config, identity });
-        for core in 0..self.cores.len() {
-            let current = Arc::clone(&current);
-            self.ask(core, |reply| Call::Renew(current, reply)).await?;
-        }
+        let renewed = Arc::clone(&current);
+        self.run_all(move |it| it.renew(&renewed)).await?;
         self.set_current(current);
         Ok(())
     }

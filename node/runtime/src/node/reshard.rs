@@ -10,6 +10,7 @@ use data::rewrite;
 use data::rewrite::watch::{Progress, Watch};
 use data::rewrite::{Layout, RewriteError, Rewritten};
 use files::config::Config;
+use files::utc::wall_clock;
 use proto::peer::Peer;
 use proto::time::Now;
 use sd_notify::NotifyState;
@@ -18,7 +19,7 @@ use tokio::task;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::start::{TELL_INTERVAL, TIMEOUT_EXTENSION_US};
-use super::{Node, Phase, seed, wall_clock};
+use super::{Node, Phase, seed};
 use crate::error::ServeError;
 
 /// Rewrites the log in `data` unless the node can use it as it is. May be dropped at any moment.
@@ -34,14 +35,14 @@ pub(super) async fn fit(node: &Node, mut data: DataFolder) -> Result<DataFolder,
             "the log has another number of shards: rewriting it"
         );
         format!("re-sharding from {from} to {to}")
-    } else if data.keys().differ_from(data.manifest()) {
+    } else if data.keys.differ_from(data.manifest()) {
         tracing::warn!("the encryption of the log changes: rewriting it");
         "changing the encryption".to_owned()
     } else {
         return Ok(data);
     };
     let stored = data
-        .keys()
+        .keys
         .stored(data.manifest())
         .map_err(|error| ServeError::data(&node.current().config, error.into()))?;
     let failed = |error| ServeError::reshard(&node.current().config, error);
@@ -66,11 +67,7 @@ pub(super) async fn fit(node: &Node, mut data: DataFolder) -> Result<DataFolder,
     };
     let reloaded = data.reload();
     reloaded.map_err(|error| ServeError::data(&node.current().config, error))?;
-    let Rewritten {
-        generation,
-        records,
-        ..
-    } = rewritten;
+    let (generation, records) = (rewritten.generation, rewritten.records);
     tracing::info!(from, to, generation, records, "the log is rewritten");
     Ok(data)
 }
@@ -90,7 +87,7 @@ fn rewrite(
         data.path(),
         data.manifest(),
         layout,
-        [stored, data.keys().current],
+        [stored, data.keys.current],
         &mut Watch::new(&mut tell),
     )
 }

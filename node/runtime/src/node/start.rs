@@ -7,6 +7,7 @@ use std::{fmt, future};
 
 use data::folder::DataFolder;
 use data::{distrust, keys};
+use engine::core::StoredLevels;
 use sd_notify::NotifyState;
 use storage::wal::recovery::RecoveryReport;
 use tokio::time::{MissedTickBehavior, interval_at};
@@ -41,11 +42,12 @@ impl Startup {
         }
         let since = Instant::now();
         node.set_phase(Phase::Recovering(since));
-        let is_founder = self
-            .data
-            .as_ref()
-            .is_some_and(|it| it.manifest().is_founder());
-        let rank_level = self.data.as_ref().map(DataFolder::rank_level);
+        let stored = self.data.as_ref().map(|data| StoredLevels {
+            names: data.manifest().level,
+            ranks: data.rank_level,
+            deltas: data.delta_level,
+            is_founder: data.manifest().is_founder(),
+        });
         let is_distrusted = (self.data.as_ref()).is_some_and(|it| distrust::is_declared(it.path()));
         if is_distrusted && node.current().config.allows_ranks() {
             tracing::warn!(
@@ -55,18 +57,12 @@ impl Startup {
         }
         for (shard, worker) in (0..).zip(self.go.drain(..)) {
             let folder = self.data.as_ref().map(|data| data.shard_path(shard));
-            let encryption = keys::encryption(self.data.as_ref().and_then(|it| it.keys().current))
+            let encryption = keys::encryption(self.data.as_ref().and_then(|it| it.keys.current))
                 .map_err(|error| super::system("reading random bytes", error))?;
             let _ = worker.send(Go {
                 folder,
                 encryption,
-                is_founder,
-                rank_level: rank_level.unwrap_or_default(),
-                delta_level: self
-                    .data
-                    .as_ref()
-                    .map(DataFolder::delta_level)
-                    .unwrap_or_default(),
+                stored: stored.unwrap_or_default(),
                 is_distrusted,
             });
         }
@@ -147,13 +143,8 @@ impl Progress {
     /// The progress of these cores; `elapsed` is the time since they began.
     pub(crate) fn of(cores: &[CoreReport], elapsed: Duration) -> Self {
         let percent = |core: &CoreReport| {
-            let RecoveryReport {
-                bytes_read,
-                bytes_total,
-                ..
-            } = core.recovery;
-            (bytes_read * 100)
-                .checked_div(bytes_total)
+            (core.recovery.bytes_read * 100)
+                .checked_div(core.recovery.bytes_total)
                 .unwrap_or(100)
                 .min(100)
         };

@@ -43,10 +43,7 @@ where
     S: Future<Output = ()> + Send + 'static,
 {
     let built = runtime::Builder::new_current_thread().enable_all().build();
-    let built = built.map_err(|error| ServeError::System {
-        what: "starting the admin runtime",
-        error,
-    })?;
+    let built = built.map_err(|error| super::system("starting the admin runtime", error))?;
     let (mut signals, hangups) = {
         let _context = built.enter();
         (Signals::new()?, listen(SignalKind::hangup())?)

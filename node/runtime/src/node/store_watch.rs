@@ -10,7 +10,7 @@ use proto::message::report::Vitals;
 use storage::store::Eviction;
 use tokio::time::timeout;
 
-use super::control::{Call, CoreReport, Health, total_doubt};
+use super::control::{CoreReport, Health, total_doubt};
 use super::doubt_log::DoubtLog;
 use super::memory_log::MemoryLog;
 use super::{Current, NoAnswer, Node, roster};
@@ -28,7 +28,7 @@ pub(super) async fn run(node: &Node) -> ServeError {
         let renewed = node.renewed.notified();
         let (mut dropped, mut shards) = (0, Vec::new());
         for shard in 0..node.cores.len() {
-            let Ok(health) = node.ask(shard, Call::Health).await else {
+            let Ok(health) = node.run(shard, |it| it.shell.look(Health::of)).await else {
                 continue;
             };
             if let Some(reason) = health.log_failure.clone().filter(|_| health.is_replicated) {

@@ -11,11 +11,9 @@ use std::time::{Duration, Instant};
 
 use core_affinity::CoreId;
 use data::segments::{Access, Listing, is_in_user_space};
-use engine::core::mail::Parcel;
 use engine::core::{Builder, Core, CoreConfig, StoredLevels};
 use files::config::{Config, Routing};
 use monoio::{FusionRuntime, time};
-use proto::message::level::Level;
 use storage::shard::Phase;
 use storage::wal::cipher::Encryption;
 use storage::wal::recovery::{FoundFile, RecoveryError, RecoveryReport};
@@ -24,10 +22,8 @@ use storage::wal::settings::SyncPolicy;
 use super::Current;
 use super::connections::Connections;
 use super::control::{self, Call};
-use crate::buffer_pool::Claims;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::descriptors::ConnectionsMax;
 use crate::disk::Disk;
 use crate::driver::{Driver, DriverChoice, DriverError};
 use crate::error::ShardError;
@@ -35,15 +31,12 @@ use crate::front::resp::question::Question;
 use crate::front::session::{Clients, Door};
 use crate::limits::FINISH_DEADLINE;
 use crate::listen::Acceptor;
-use crate::mailbox::MailPort;
 use crate::notify::{First, race};
-use crate::rate_limits::RateLimits;
 use crate::shell::{Ports, Shell};
 use crate::{busy_poll, driver, listen, return_memory};
 
 pub(crate) struct Worker {
     pub(crate) core: CoreConfig,
-    pub(crate) level: Level,
     /// The I/O driver that the probe found.
     pub(crate) choice: DriverChoice,
     /// The CPU to pin the thread to if it polls, which needs io_uring.
@@ -51,12 +44,8 @@ pub(crate) struct Worker {
     /// How long the event loop polls before it sleeps.
     pub(crate) busy_poll: Duration,
     pub(crate) listeners: Listeners,
-    pub(crate) connections_max: ConnectionsMax,
     pub(crate) current: Arc<Current>,
-    /// Its port to the other cores.
-    pub(crate) mail: MailPort<Parcel>,
-    pub(crate) claims: Claims,
-    pub(crate) rate_limits: Arc<RateLimits>,
+    pub(crate) ports: Ports,
     pub(crate) cluster: Arc<Cluster>,
     /// Where questions of clients about the whole node go.
     pub(crate) questions: flume::Sender<Question>,
@@ -78,9 +67,7 @@ pub(crate) struct Go {
     /// The folder of its log, if the node has a data folder.
     pub(crate) folder: Option<PathBuf>,
     pub(crate) encryption: Option<Encryption>,
-    pub(crate) is_founder: bool,
-    pub(crate) rank_level: Level,
-    pub(crate) delta_level: Level,
+    pub(crate) stored: StoredLevels,
     /// Whether the folder may lack acknowledged writes.
     pub(crate) is_distrusted: bool,
 }
@@ -123,21 +110,13 @@ impl Worker {
 
     /// Reads the log, then serves until told to finish. Returns whether every task has ended by
     /// then.
-    async fn live(
-        self,
-        Go {
-            folder,
-            encryption,
-            is_founder,
-            rank_level,
-            delta_level,
-            is_distrusted,
-        }: Go,
-        driver: Driver,
-    ) -> bool {
+    async fn live(self, go: Go, driver: Driver) -> bool {
         let (number, is_uring) = (self.core.core, driver.is_uring());
         let access = access(self.current.config.fsync);
-        let (disk, files) = match folder.map(|path| open_disk(path, access, number, is_uring)) {
+        let (disk, files) = match go
+            .folder
+            .map(|path| open_disk(path, access, number, is_uring))
+        {
             None => (None, Vec::new()),
             Some(Ok((disk, files))) => (Some(disk), files),
             Some(Err(error)) => {
@@ -149,28 +128,17 @@ impl Worker {
                 return true;
             }
         };
-        let stored = StoredLevels {
-            names: self.level,
-            ranks: rank_level,
-            deltas: delta_level,
-            is_founder,
-        };
         let core = Builder {
-            stored,
-            is_distrusted,
+            stored: go.stored,
+            is_distrusted: go.is_distrusted,
             ..builder(self.core, &self.current.config)
         }
         .build();
-        let ports = Ports {
-            key: encryption.as_ref().map(|it| it.key),
-            number,
-            mail: self.mail,
-            claims: self.claims,
-            rate_limits: self.rate_limits,
-            disk,
-            connections_max: self.connections_max,
-        };
-        let shell = Shell::new(core, Clock::new(self.start), ports, &self.current.config);
+        let (clock, key) = (
+            Clock::new(self.start),
+            go.encryption.as_ref().map(|it| it.key),
+        );
+        let shell = Shell::new(core, clock, self.ports, disk, key, &self.current.config);
         let connections = Connections::of(&shell, &self.current, self.cluster, self.questions);
         shell.spawn_loop(Rc::clone(&shell).run_turns());
         shell.spawn_loop(Rc::clone(&shell).run_alarm());
@@ -185,7 +153,7 @@ impl Worker {
         shell.spawn_loop(recover(
             Rc::clone(&shell),
             files,
-            encryption,
+            go.encryption,
             self.recovered,
         ));
         control::serve(&connections, self.calls, self.listeners).await;

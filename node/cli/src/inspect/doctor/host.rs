@@ -1,7 +1,7 @@
 //! Checks the host: kernel, io_uring, limits and clock. Only a clock at which no certificate is
 //! valid keeps a node from running.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use files::exit::Exit;
 use files::utc;
@@ -71,9 +71,7 @@ fn processors() -> u64 {
 
 /// Checks the clock: certificates and version stamps need it to be roughly right.
 fn clock() -> Finding {
-    let now = SystemTime::now()
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or(Duration::ZERO);
+    let now = utc::wall_clock();
     let detail = utc::show(now.as_secs());
     if now < CLOCK_MIN {
         let failure = Failure::new(Exit::Certificates, format!("{detail}, which is long past"));

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use files::config::{Config, memory};
 use files::exit::Exit;
@@ -78,8 +78,7 @@ fn certificates(config: &Config, identity: Result<Identity, TrustError>) -> Vec<
 }
 
 fn expiry(expiry: &Expiry) -> Finding {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    match expiry.notice(now.unwrap_or_default()) {
+    match expiry.notice(utc::wall_clock()) {
         Some(notice) => Finding::warn("expiry", notice, ""),
         None => {
             let end = utc::show(expiry.end().as_secs());

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use engine::operators::member::{MemberName, RingMember};
+use engine::operators::member::RingMember;
 use files::exit::Exit;
 use proto::chord::invariant::{self, MemberState};
 use proto::id::Id;
@@ -169,18 +169,10 @@ fn flaw(inside: &[&RingMember], rank: usize, successors: usize) -> Option<String
     let want = (others > 0).then(|| at(others));
     if predecessor.map(|other| &other.id) != want.map(|other| &other.id) {
         let found = predecessor.map_or_else(|| "none".to_owned(), shown);
-        let want = want.map_or_else(|| "none".to_owned(), |other| shown(&name_of(other)));
+        let want = want.map_or_else(|| "none".to_owned(), shown_name);
         return Some(format!("{name} has predecessor {found} instead of {want}"));
     }
     None
-}
-
-fn name_of(member: &RingMember) -> MemberName {
-    MemberName {
-        id: member.id.clone(),
-        node: member.node.clone(),
-        vnode: member.vnode,
-    }
 }
 
 /// The phase that a crawl reports for a member that others name but that does not answer.
@@ -188,6 +180,8 @@ const UNREACHABLE: &str = "unreachable";
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use engine::operators::member::MemberName;
+
     use super::*;
 
     fn verdict(members: &[RingMember], successors: usize) -> Verdict {

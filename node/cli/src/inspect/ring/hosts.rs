@@ -21,9 +21,7 @@ pub(super) fn render(members: &[RingMember], reports: &Reports) -> String {
             reports.0.get(&it.node),
         )
     });
-    let rows: Vec<_> = rows
-        .chain(down.iter().map(|host| row(host, "down", None, None)))
-        .collect();
+    let rows = rows.chain(down.iter().map(|host| row(host, "down", None, None)));
     let head = [
         "HOST",
         "STATE",
@@ -40,7 +38,7 @@ pub(super) fn render(members: &[RingMember], reports: &Reports) -> String {
         "MEMORY",
         "CERT_END",
     ];
-    table::render(head, &rows)
+    table::render(head, rows)
 }
 
 /// A table of the hosts with their parts of the circle.
@@ -53,8 +51,8 @@ pub(super) fn render_shares(members: &[RingMember]) -> String {
             phases(own),
         ]
     };
-    let rows: Vec<_> = share::of_hosts(members).into_iter().map(row).collect();
-    table::render(["HOST", "SHARE", "PHASES"], &rows)
+    let rows = share::of_hosts(members).into_iter().map(row);
+    table::render(["HOST", "SHARE", "PHASES"], rows)
 }
 
 /// The number of members in each phase: `joining 2, member 30`.

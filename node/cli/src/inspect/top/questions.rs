@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::{self, Sender};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use engine::operators::member::RingMember;
 
@@ -65,9 +65,7 @@ fn read(admin: &AdminArgs) -> Result<Reading, Failure> {
         status: admin::parse(&admin.get("/status")?)?,
         members: admin.ring()?,
         metrics: Metrics::parse(&admin.get("/metrics")?),
-        time: SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default(),
+        time: files::utc::wall_clock(),
     })
 }
 

@@ -4,7 +4,6 @@ use std::io::{self, Stdout};
 use std::sync::mpsc::Sender;
 use std::{panic, thread};
 
-use files::exit::Exit;
 use ratatui::Terminal;
 use ratatui::backend::CrosstermBackend;
 use ratatui::crossterm::cursor::Show;
@@ -61,7 +60,7 @@ fn restore() {
 }
 
 fn failed(error: &io::Error) -> Failure {
-    Failure::new(Exit::Usage, format!("cannot use the terminal: {error}"))
+    Failure::usage(format!("cannot use the terminal: {error}"))
 }
 
 /// Sends an event for each key and each change of the terminal's size.

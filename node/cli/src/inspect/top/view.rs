@@ -31,12 +31,15 @@ pub(super) struct Answer {
     pub(super) history: Vec<Option<u64>>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Deserialize)]
 pub(super) struct Slots {
+    #[serde(rename = "slots_served")]
     pub(super) served: u64,
     /// Slots that belong to the node, and that it does not serve yet.
+    #[serde(rename = "slots_unserved")]
     pub(super) unserved: u64,
     /// Slots of which some copy may lack values.
+    #[serde(rename = "slots_lacking")]
     pub(super) lacking: u64,
 }
 

@@ -21,7 +21,7 @@ pub(super) struct NodeStatus {
     successors: usize,
     memory: Memory,
     records: u64,
-    copies: Copies,
+    copies: Slots,
     peers: Vec<PeerStatus>,
 }
 
@@ -29,13 +29,6 @@ pub(super) struct NodeStatus {
 struct Memory {
     store_bytes: u64,
     store_bytes_max: u64,
-}
-
-#[derive(Clone, Copy, PartialEq, Debug, Deserialize)]
-struct Copies {
-    slots_served: u64,
-    slots_unserved: u64,
-    slots_lacking: u64,
 }
 
 /// The state of the command: the latest answers and the selection.
@@ -141,11 +134,7 @@ impl Watch {
             records: status.records,
             memory: status.memory.store_bytes,
             memory_max: status.memory.store_bytes_max,
-            slots: Slots {
-                served: status.copies.slots_served,
-                unserved: status.copies.slots_unserved,
-                lacking: status.copies.slots_lacking,
-            },
+            slots: status.copies,
             certificate_days: latest.certificate_days,
             loads: self.rates.loads(),
             history: self.rates.history(),

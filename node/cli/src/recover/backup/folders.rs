@@ -15,7 +15,6 @@ use super::{Sink, wall_ms};
 use crate::failure::Failure;
 use crate::recover::wal::meter;
 use crate::start::serve;
-use crate::start::serve::SettingArgs;
 
 #[derive(Args, Debug)]
 pub(super) struct FolderArgs {
@@ -39,8 +38,7 @@ impl FolderArgs {
         if self.from.is_empty() {
             return Ok(None);
         }
-        let load = |file| serve::load(Some(file), &SettingArgs::default());
-        let config = self.config.as_deref().map(load).transpose()?;
+        let config = self.config.as_deref().map(serve::load).transpose()?;
         let read = self
             .encryption_key_file
             .iter()

@@ -35,9 +35,11 @@ pub(super) struct FolderArgs {
 /// A data folder that no other process uses.
 pub(super) struct LockedFolder {
     folder: DataFolder,
-    node: u64,
+    /// The high bits of the id of the node that owns the folder.
+    pub(super) node: u64,
     pub(super) key: Option<MasterKey>,
-    config: Option<Config>,
+    /// The configuration that named the folder, if one did.
+    pub(super) config: Option<Config>,
 }
 
 /// The path and the manifest of the folder, which every report contains.
@@ -50,10 +52,7 @@ pub(super) struct FolderFacts {
 impl FolderArgs {
     /// The path of the folder, the configuration if one is named, and the keys.
     pub(super) fn locate(&self) -> Result<(PathBuf, Option<Config>, Keys), Failure> {
-        let config = match &self.config {
-            Some(file) => Some(serve::load(Some(file), &serve::SettingArgs::default())?),
-            None => None,
-        };
+        let config = self.config.as_deref().map(serve::load).transpose()?;
         let path = match (&self.dir, &config) {
             (Some(dir), _) => dir.clone(),
             (None, Some(config)) => data_dir(config)?,
@@ -120,16 +119,6 @@ impl LockedFolder {
         Generation::in_use(self.path(), self.manifest())
     }
 
-    /// The high bits of the id of the node that owns the folder.
-    pub(super) const fn node(&self) -> u64 {
-        self.node
-    }
-
-    /// The configuration that named the folder, if one did.
-    pub(super) const fn config(&self) -> Option<&Config> {
-        self.config.as_ref()
-    }
-
     pub(super) fn facts(&self) -> FolderFacts {
         FolderFacts {
             data_dir: self.path().display().to_string(),
@@ -140,24 +129,23 @@ impl LockedFolder {
 
 impl FolderFacts {
     pub(super) fn render(&self) -> String {
-        let Manifest {
-            format,
-            node,
-            ring,
-            shards,
-            generation,
-            ..
-        } = &self.manifest;
+        let manifest = &self.manifest;
         let facts = [
             ("data_dir", self.data_dir.clone()),
-            ("node", node.clone()),
-            ("ring", ring.clone()),
-            ("format", format.to_string()),
-            ("generation", generation.to_string()),
-            ("shards", shards.to_string()),
+            ("node", manifest.node.clone()),
+            ("ring", manifest.ring.clone()),
+            ("format", manifest.format.to_string()),
+            ("generation", manifest.generation.to_string()),
+            ("shards", manifest.shards.to_string()),
         ];
         let lines = facts.map(|(name, value)| format!("{name:<10}  {value}\n"));
         lines.concat()
+    }
+
+    /// The facts, a table, and the `lines` that do not fit into it.
+    pub(super) fn render_with(&self, table: &str, lines: &str) -> String {
+        let gap = if lines.is_empty() { "" } else { "\n" };
+        format!("{}\n{table}{gap}{lines}", self.render())
     }
 }
 

@@ -157,15 +157,9 @@ impl Report {
             let segments = shard.segments.iter();
             segments.map(|segment| segment.row(shard.shard))
         });
-        let mut text = self.folder.render();
-        text.push('\n');
-        text.push_str(&table::render(segment::HEAD, &rows.collect::<Vec<_>>()));
         let lines: String = self.shards.iter().map(ShardReport::lines).collect();
-        if !lines.is_empty() {
-            text.push('\n');
-            text.push_str(&lines);
-        }
-        text
+        self.folder
+            .render_with(&table::render(segment::HEAD, rows), &lines)
     }
 }
 

@@ -2,10 +2,10 @@
 //! removes nothing; `data::rewrite` does the work.
 
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use clap::Args;
-use data::rewrite::salvage::{Loss, Salvage as Reading, Salvaged};
+use data::rewrite::salvage::{Loss, Salvage as Reading};
 use data::rewrite::watch::Watch;
 use data::rewrite::{Layout, RewriteError};
 use files::config::Config;
@@ -98,15 +98,11 @@ impl Salvage {
             Some(out) => (out.as_path(), reading.copy(out, manifest, &layout, watch)?),
             None => (dir, reading.mend(dir, manifest, &layout, watch)?),
         };
-        let Salvaged {
-            rewritten,
-            quarantine,
-        } = salvaged;
         report.outcome = Outcome::Salvaged;
-        report.records_kept = rewritten.records;
-        report.generation = Some(rewritten.generation);
+        report.records_kept = salvaged.rewritten.records;
+        report.generation = Some(salvaged.rewritten.generation);
         report.written_to = Some(target.display().to_string());
-        report.quarantine = quarantine.map(|path| path.display().to_string());
+        report.quarantine = salvaged.quarantine.map(|path| path.display().to_string());
         Ok(report)
     }
 }
@@ -169,15 +165,14 @@ impl Report {
 /// The new log has as many shards as the old one. Its segments have the configured length, or that
 /// of the old segments.
 fn layout(folder: &LockedFolder) -> Result<Layout, Failure> {
-    let wall = SystemTime::now().duration_since(UNIX_EPOCH);
-    let wall_ms = wall.unwrap_or(Duration::ZERO).as_millis();
-    let segment_bytes = match folder.config() {
+    let wall_ms = files::utc::wall_clock().as_millis();
+    let segment_bytes = match &folder.config {
         Some(config) => config.segment_bytes,
         None => folder.generation().longest_segment()?,
     };
-    let configured_age = folder.config().map(|config| config.tombstone_age);
+    let configured_age = folder.config.as_ref().map(|config| config.tombstone_age);
     Ok(Layout {
-        node: folder.node(),
+        node: folder.node,
         shards: folder.manifest().shards,
         segment_bytes,
         // No limit here: the node checks at its next start whether all records fit into its memory.

@@ -1,8 +1,6 @@
 //! `chordite wal verify`: reads the log as a starting node does and reports the result. A starting
 //! node stops at the first damage; a second pass, as for a salvage, then finds the rest.
 
-use std::io;
-
 use clap::Args;
 use data::rewrite::reading::{ShardRead, list, read_with_key};
 use data::rewrite::recovery_exit;
@@ -16,7 +14,7 @@ use storage::wal::recovery::{DamagedRange, RecoveryConfig, RecoveryError};
 
 use super::SCHEMA;
 use super::folder::{FolderArgs, FolderFacts, LockedFolder};
-use super::meter::Meter;
+use super::meter;
 use crate::failure::Failure;
 use crate::{print, table};
 
@@ -81,7 +79,7 @@ pub(super) enum Verdict {
 impl Verify {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let folder = self.folder.open()?;
-        let report = Report::of(&folder)?;
+        let report = meter::watch(|watch| Report::of(&folder, watch))?;
         let text = if self.json {
             super::json(&report)?
         } else {
@@ -93,25 +91,18 @@ impl Verify {
 }
 
 impl Report {
-    fn of(folder: &LockedFolder) -> Result<Self, Failure> {
+    fn of(folder: &LockedFolder, watch: &mut Watch<'_>) -> Result<Self, Failure> {
         let generation = folder.generation();
-        let mut meter = Meter::new();
-        let mut tell = |progress: &_| -> io::Result<()> {
-            meter.tell(progress);
-            Ok(())
-        };
-        let mut watch = Watch::new(&mut tell);
         watch.begin(Phase::Reading, generation.segment_bytes()?);
         let mut shards = Vec::new();
         for (shard, path) in generation.shards() {
             let mut read = |is_salvage| {
-                let node = folder.node();
                 let config = RecoveryConfig {
-                    node,
+                    node: folder.node,
                     shard,
                     is_salvage,
                 };
-                read_with_key(&path, config, folder.key, &mut watch, |_| Ok(()))
+                read_with_key(&path, config, folder.key, watch, |_| Ok(()))
             };
             let found = read(false)?;
             // A recovery stops at the first damage; a salvage reads on and finds all of it.
@@ -157,14 +148,8 @@ impl Report {
         let head = [
             "SHARD", "VERDICT", "SEGMENTS", "RECORDS", "BYTES", "NEXT_LSN",
         ];
-        let mut text = self.folder.render();
-        text.push('\n');
-        text.push_str(&table::render(head, &rows.collect::<Vec<_>>()));
         let lines: String = self.shards.iter().map(ShardReport::lines).collect();
-        if !lines.is_empty() {
-            text.push('\n');
-            text.push_str(&lines);
-        }
+        let mut text = self.folder.render_with(&table::render(head, rows), &lines);
         text.push('\n');
         text.push_str(match self.verdict {
             Verdict::Ok => "ok: a node would start with it\n",

@@ -133,12 +133,10 @@ impl Fleet {
     ) -> Failure {
         let process = &mut self.processes[index];
         process.state = State::Ended;
-        let exit = status
-            .as_ref()
-            .ok()
-            .and_then(ExitStatus::code)
-            .and_then(exit_of);
-        let exit = exit.filter(|exit| *exit != Exit::Ok).unwrap_or(Exit::Bug);
+        let exit = match stop_exit(status) {
+            Exit::Ok => Exit::Bug,
+            exit => exit,
+        };
         let last = last_lines(&process.log);
         Failure::new(
             exit,

@@ -122,28 +122,18 @@ impl Plan {
 
     fn write_identities(&self) -> Result<(), Failure> {
         let config = &self.nodes[0].config;
-        if let Some(difficulty) = config.work() {
-            self.nodes
-                .iter()
-                .try_for_each(|node| self.write_identity(node))?;
-            return work_for_client(&config.ring, difficulty, &self.dir.join("client"));
-        }
-        let ca_dir = self.dir.join("ca");
-        if !ca_dir.join(ca::CA_CERT_FILE).exists() {
+        let (ca_dir, client_dir) = (self.dir.join("ca"), self.dir.join("client"));
+        if config.work().is_none() && !ca_dir.join(ca::CA_CERT_FILE).exists() {
             ca::init(&ca_dir)?;
         }
         for node in &self.nodes {
             self.write_identity(node)?;
         }
-        let ring = &self.nodes[0].config.ring;
+        if let Some(difficulty) = config.work() {
+            return work_for_client(&config.ring, difficulty, &client_dir);
+        }
         let client = NodeName::parse(CLIENT_NAME).expect("the client's name is one");
-        issue(
-            &ca_dir,
-            ring,
-            &client,
-            Role::Client,
-            &self.dir.join("client"),
-        )
+        issue(&ca_dir, &config.ring, &client, Role::Client, &client_dir)
     }
 
     fn write_identity(&self, node: &PlannedNode) -> Result<(), Failure> {

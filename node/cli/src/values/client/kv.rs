@@ -17,13 +17,9 @@ use crate::http::Response;
 
 /// A client of one node's admin server. Every request has its own connection.
 #[derive(Debug)]
-pub(crate) struct KvClient(AdminArgs);
+pub(crate) struct KvClient(pub(super) AdminArgs);
 
 impl KvClient {
-    pub(super) const fn of(node: AdminArgs) -> Self {
-        Self(node)
-    }
-
     pub(super) fn ring(&self) -> Option<String> {
         let status: serde_json::Value =
             serde_json::from_slice(&self.ask("GET", "/status", &[]).ok()??.body).ok()?;

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
-use files::exit::Exit;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -82,10 +81,7 @@ fn history_file() -> Option<PathBuf> {
 }
 
 fn failure(error: &ReadlineError) -> Failure {
-    Failure::new(
-        Exit::Usage,
-        format!("cannot read from the terminal: {error}"),
-    )
+    Failure::usage(format!("cannot read from the terminal: {error}"))
 }
 
 /// Completes the first word of a line.

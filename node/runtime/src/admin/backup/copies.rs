@@ -12,7 +12,6 @@ use storage::store::Store;
 
 use crate::admin::{Refusal, bad};
 use crate::node::Node;
-use crate::node::control::Call;
 
 /// A position in the stores, written as `NUMBER` or `NUMBER-KEY`.
 #[derive(Clone, Copy)]
@@ -33,20 +32,15 @@ pub(super) async fn page(
     let cursor = Cursor::parse(cursor).filter(|it| it.core() < cores);
     let cursor =
         cursor.ok_or_else(|| bad("copies is 0, or the header chordite-next of the last answer"))?;
-    let read = |reply| {
-        Call::front(
-            move |api| {
-                api.shell.look(|core| {
-                    let shard = core.shard();
-                    shard
-                        .is_serving()
-                        .then(|| fill(shard.store(), cursor, wall_ms))
-                })
-            },
-            reply,
-        )
-    };
-    let (mut next, block) = node.ask(cursor.core(), read).await?.ok_or_else(|| {
+    let read = node.run(cursor.core(), move |it| {
+        it.shell.look(|core| {
+            let shard = core.shard();
+            shard
+                .is_serving()
+                .then(|| fill(shard.store(), cursor, wall_ms))
+        })
+    });
+    let (mut next, block) = read.await?.ok_or_else(|| {
         Refusal(
             StatusCode::SERVICE_UNAVAILABLE,
             "the node has not read its log yet".into(),

@@ -11,6 +11,7 @@ use redis::{
 };
 
 use crate::failure::Failure;
+use crate::start::bundle;
 
 #[derive(Args, Debug)]
 pub(super) struct SourceArgs {
@@ -92,14 +93,8 @@ impl SourceArgs {
 
     fn server(&self, info: ConnectionInfo) -> Result<Server, Failure> {
         let read = |file: &Option<PathBuf>| {
-            let text = |path: &PathBuf| {
-                input::text(path).map_err(|error| {
-                    Failure::usage(format!("cannot read {}: {error}", path.display()))
-                })
-            };
-            file.as_ref()
-                .map(|it| text(it).map(String::into_bytes))
-                .transpose()
+            let text = file.as_deref().map(bundle::read).transpose();
+            text.map(|it| it.map(String::into_bytes))
         };
         let own = read(&self.source_cert)?.zip(read(&self.source_key)?);
         let certificates = TlsCertificates {
