@@ -32,6 +32,7 @@ mod order;
 pub mod pipelines;
 mod placement;
 mod promises;
+mod restore;
 pub mod run;
 mod scans;
 pub mod setup;

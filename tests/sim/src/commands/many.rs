@@ -20,7 +20,8 @@ use crate::nodes::tally::FaultKind;
 pub(super) struct Many {
     /// Number of seeds.
     seeds: u64,
-    /// The first seed.
+    /// The first seed. Those from 700000000 on have open rings, those from 800000000 on local reads,
+    /// and those from 900000000 on hosts with restored and distrusted disks.
     #[arg(long, default_value_t = 0)]
     from: u64,
     /// Route with Kademlia: this adds 1,000,000,000 to the seeds.

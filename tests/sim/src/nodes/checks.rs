@@ -37,6 +37,7 @@ impl Run {
         }
         self.look_at_upgrade();
         self.look_at_repair();
+        self.look_at_restore();
         self.look_at_ring()
     }
 

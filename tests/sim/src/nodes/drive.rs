@@ -83,6 +83,11 @@ impl Drive {
         }
     }
 
+    /// Replaces all files, while no process runs.
+    pub(super) fn restore(&mut self, image: DiskImage, seed: u64) {
+        self.disk = SimDisk::from_image(image, seed);
+    }
+
     /// The files that a starting process finds. It reads the disk and not the kernel's cache.
     pub(super) fn files(&mut self) -> Vec<FoundFile> {
         self.disk.forget_doomed();

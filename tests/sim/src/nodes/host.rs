@@ -41,6 +41,10 @@ pub(super) struct Host {
     pub(super) delta_level: Level,
     /// Whether its manifest says that it has founded a ring.
     pub(super) is_founder: bool,
+    /// Whether its folder has the note of `chordite wal distrust`.
+    pub(super) is_distrusted: bool,
+    /// The hosts that a restored folder remembers.
+    pub(super) restored_peers: Option<Remembered>,
     /// The nodes through which its last process was to join.
     pub(super) bootstrap: Vec<NodeName>,
     /// Whether its memory limit is below what it holds.
@@ -186,6 +190,8 @@ impl Host {
             rank_level: Level::Joining,
             delta_level: Level::Joining,
             is_founder: false,
+            is_distrusted: false,
+            restored_peers: None,
             bootstrap: Vec::new(),
             is_memory_full: false,
             closed_to: Vec::new(),

@@ -4,6 +4,7 @@
 use std::mem;
 use std::time::Duration;
 
+use engine::cluster::roster::Roster;
 use engine::core::{Builder, Core, StoredLevels};
 use engine::operators::{AdminAnswer, AdminRequest};
 use engine::request::Ticket;
@@ -14,6 +15,7 @@ use super::host::{Input, Place, Process, Seat, Stage};
 use super::link::{Cargo, LinkId};
 use super::net::{Side, nanos};
 use super::node_events::NodeEvent;
+use super::swarm::Variant;
 use super::tally::FaultKind;
 use super::world::{Deadline, Event, World};
 
@@ -35,6 +37,7 @@ impl World {
         let names = bootstrap.iter().map(|&node| self.names[node].clone());
         let names: Vec<_> = names.collect();
         let cores = self.setup.cores;
+        let is_open = self.variant == Variant::Open;
         let mut seats = Vec::new();
         for core in 0..cores {
             let seed = self.dice.roll();
@@ -50,7 +53,10 @@ impl World {
                     is_founder: host.is_founder,
                 },
                 kademlia: self.setup.kademlia,
-                has_proximity: !self.setup.seed.is_multiple_of(4),
+                has_proximity: !is_open && !self.setup.seed.is_multiple_of(4),
+                is_open,
+                has_local_reads: self.variant == Variant::LocalReads,
+                is_distrusted: host.is_distrusted,
                 eviction: self.setup.eviction,
                 doubt_rules: self.setup.doubt,
                 hosts_wanted: self.work.is_charged.then_some(self.setup.copies + 1),
@@ -62,7 +68,10 @@ impl World {
                 .and_then(Core::roster)
                 .filter(|_| self.setup.log.is_some());
             seats.push(Seat {
-                stored_peers: roster.map(|it| it.remembered().clone()),
+                stored_peers: roster
+                    .map(Roster::remembered)
+                    .or(host.restored_peers.as_ref())
+                    .cloned(),
                 ..Seat::new(core, self.setup.nodes, cores)
             });
         }
@@ -171,6 +180,8 @@ impl World {
         self.hosts[node].rank_level = Level::Joining;
         self.hosts[node].delta_level = Level::Joining;
         self.hosts[node].is_founder = false;
+        self.hosts[node].is_distrusted = false;
+        self.hosts[node].restored_peers = None;
         for core in 0..usize::from(self.setup.cores) {
             self.hosts[node].drives[core] = Drive::new(self.dice.roll());
             self.hosts[node].last[core] = None;

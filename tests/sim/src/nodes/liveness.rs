@@ -16,7 +16,7 @@ use super::history::History;
 use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
-use super::swarm::Profile;
+use super::swarm::{Profile, Variant};
 use super::world::World;
 use super::{pipelines, scans};
 use crate::log_oracle::Found;
@@ -35,6 +35,7 @@ impl Run {
         if !self.settle(&core)? {
             return Ok(());
         }
+        self.stale_until = self.stale_until.min(self.world.now());
         self.note_repair(&core, &before);
         if !self.is_tight() {
             self.check_copies(&core)?;
@@ -259,7 +260,8 @@ impl Run {
     /// Cuts a node off from an owner while all other nodes reach both. Checks that the node can
     /// still write or read a key of that owner.
     fn check_detour(&mut self, core: &[usize]) -> Result<(), String> {
-        if core.len() < 3 {
+        // An open ring has no witnesses, and does not promise a way around a broken link.
+        if core.len() < 3 || self.swarm.variant() == Variant::Open {
             return Ok(());
         }
         let at = self.dice.index(core.len());

@@ -192,8 +192,21 @@ fn check(run: &mut Run, client: usize, answer: Option<&Answer<Vec<u8>>>) -> Resu
     if !std::mem::replace(&mut it.is_counted, true) {
         run.marks.count_pipelines(Tally::of(given, promise));
     }
-    it.is_settled = is_certain && matches!(history.last(), Some((_, End::Done(_))));
-    judge(&history, promise).map_err(|why| {
+    let is_healed = run.world.now() >= run.stale_until;
+    it.is_settled = is_healed && is_certain && matches!(history.last(), Some((_, End::Done(_))));
+    // A local read keeps the order of the writes, but may miss some unless the ring has healed.
+    let mut current = history.clone();
+    if !run.stale_until.is_zero() {
+        let early = current
+            .iter_mut()
+            .take(history.len() - usize::from(is_healed));
+        early
+            .filter(|it| !it.0.is_write())
+            .for_each(|it| it.1 = End::Unknown);
+    }
+    let judged =
+        judge(&history, promise.min(Promise::Ordered)).and_then(|()| judge(&current, promise));
+    judged.map_err(|why| {
         let (connection, [first, second]) = (it.connection, it.pipeline.keys());
         format!(
             "the order of {connection:?} is broken ({promise:?}): {why}  Its keys are {first} and \

@@ -41,8 +41,8 @@ pub(super) struct Promises {
     has_accepted_loss: bool,
     /// The last node that began to leave for good, and the number of disturbances then.
     leaver: Option<(usize, u64)>,
-    /// The disks that were wiped after such a leave. They do not count as lost.
-    disks_retired: usize,
+    /// The disks that were wiped after such a leave, or restored in a sound ring. They end no promise.
+    pub(super) disks_retired: usize,
     /// The least and the most that a clock was ahead, in milliseconds.
     ahead_ms: (i64, i64),
 }
@@ -190,7 +190,7 @@ impl Run {
         ends + self.cuts()
     }
 
-    const fn has_lost_disks(&self) -> bool {
+    pub(super) const fn has_lost_disks(&self) -> bool {
         self.history.disks_lost > self.promises.disks_retired
     }
 

@@ -32,9 +32,10 @@ use super::node_events::{NodeEvent, NodeState};
 use super::order::check_order;
 use super::pipelines::{self, Pipelines};
 use super::promises::{Marking, Promises};
+use super::restore::Restores;
 use super::scans;
 use super::setup::Setup;
-use super::swarm::{Act, Profile, Swarm};
+use super::swarm::{Act, Profile, Swarm, Variant};
 use super::tally::Tally;
 use super::watch::Watcher;
 use super::workload::{self, Workload};
@@ -87,6 +88,9 @@ pub(super) struct Run {
     pub(super) workload: Workload,
     pub(super) pipelines: Pipelines,
     pub(super) promises: Promises,
+    pub(super) restores: Restores,
+    /// Reads before this time may show old values. It is zero unless the ring has local reads.
+    pub(super) stale_until: Duration,
     pub(super) listings: BTreeMap<Ticket, Result<Listing, ScanError>>,
     /// The run stops at this time, even when it is not done.
     until: Duration,
@@ -180,7 +184,8 @@ impl Run {
 
     pub(super) fn of(swarm: Swarm) -> Self {
         let seed = swarm.setup.seed;
-        let world = World::new(swarm.setup.clone());
+        let mut world = World::new(swarm.setup.clone());
+        world.variant = swarm.variant();
         let names = (0..swarm.setup.nodes).map(|node| {
             let peer = Peer::derive(&swarm.setup.params, &Setup::name(node), 0);
             let mut clock = VersionClock::new(peer.map_or(0, |peer| peer.id().high()));
@@ -204,6 +209,11 @@ impl Run {
             workload: Workload::new(&swarm),
             pipelines: Pipelines::new(seed),
             promises: Promises::default(),
+            restores: Restores::default(),
+            stale_until: match swarm.variant() {
+                Variant::LocalReads => Duration::MAX,
+                _ => Duration::ZERO,
+            },
             listings: BTreeMap::new(),
             until: Duration::MAX,
             world,
@@ -234,7 +244,7 @@ impl Run {
         self.plan(START_OF_CLIENTS, Todo::Pipeline { is_steady: true });
     }
 
-    fn run(&mut self) -> Result<(), String> {
+    pub(super) fn run(&mut self) -> Result<(), String> {
         self.begin()?;
         self.run_to(self.swarm.safety)?;
         self.count_promises()?;
@@ -460,7 +470,7 @@ impl Run {
             // Only this profile has a `tombstone_age` that is shorter than a run. A mirror sets aside the
             // writes that were never answered, and the other checks notice if it takes more.
             NodeEvent::SetAside { records, .. }
-                if self.swarm.profile == Profile::Log || self.swarm.setup.doubt.needs_majority =>
+                if self.swarm.profile == Profile::Log || self.swarm.has_ranks() =>
             {
                 self.history.tally.set_aside += records;
                 Ok(())

@@ -126,12 +126,39 @@ pub enum Act {
 /// The seeds from this one on route with Kademlia.
 pub const KADEMLIA_SEEDS: u64 = 1_000_000_000;
 
+/// The kinds of ring that have a range of seeds of their own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Variant {
+    Usual,
+    /// `admission = work`, with either setting of `minority`.
+    Open,
+    /// The ring of `init` with `reads = local`.
+    LocalReads,
+    /// The ring of `init`, whose hosts return with earlier images of their disks.
+    Restored,
+}
+
+impl Variant {
+    pub(super) const fn of(seed: u64) -> Self {
+        match seed {
+            700_000_000..800_000_000 => Self::Open,
+            800_000_000..900_000_000 => Self::LocalReads,
+            900_000_000..KADEMLIA_SEEDS => Self::Restored,
+            _ => Self::Usual,
+        }
+    }
+}
+
 impl Swarm {
     /// The choices that follow from `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed ^ 0x5a17_0f5e_ed00);
+        let variant = Variant::of(seed);
+        let is_init = matches!(variant, Variant::LocalReads | Variant::Restored);
         let profile = match dice.below(12) {
+            // Old reads and old disks matter only where hosts lose contact.
+            roll if is_init => [Profile::Ring, Profile::Mixed][usize::from(roll >= 6)],
             0..=3 => Profile::Log,
             4..=6 => Profile::Ring,
             7 => Profile::Calm,
@@ -139,7 +166,19 @@ impl Swarm {
             _ => Profile::Mixed,
         };
         let mut setup = setup(seed, profile, &mut dice);
-        let faults = faults(profile, &setup, &mut dice);
+        if is_init {
+            (setup.nodes, setup.copies, setup.write_quorum) = (setup.nodes.clamp(3, 5), 3, 2);
+            setup.doubt.needs_majority = true;
+            setup
+                .log
+                .iter_mut()
+                .for_each(|it| it.sync = SyncPolicy::Always);
+        }
+        let mut faults = faults(profile, &setup, &mut dice);
+        if variant == Variant::Restored {
+            // A restore begins only in a sound ring, which needs pauses between the other faults.
+            faults.iter_mut().for_each(|(_, mean)| *mean *= 3);
+        }
         let safety = Duration::from_millis(12_000 + dice.below(16_000));
         let load = load(profile, &mut dice);
         setup.slots = slots(load.keys + LEDGER_KEYS);
@@ -151,7 +190,8 @@ impl Swarm {
         });
         let serves = !setup.doubt.needs_majority;
         Self {
-            is_compatible: serves && dice.one_in(4),
+            // An open ring refuses old nodes.
+            is_compatible: serves && variant != Variant::Open && dice.one_in(4),
             may_refound: serves && dice.one_in(4),
             load,
             setup,
@@ -160,6 +200,15 @@ impl Swarm {
             is_calm: profile == Profile::Calm,
             profile,
         }
+    }
+
+    pub(super) const fn variant(&self) -> Variant {
+        Variant::of(self.setup.seed)
+    }
+
+    /// Whether the copies have ranks, so that the ring promises linearizable slots.
+    pub(super) fn has_ranks(&self) -> bool {
+        self.setup.doubt.needs_majority && self.variant() != Variant::Open
     }
 
     /// Whether an acknowledged write must survive a power cut.

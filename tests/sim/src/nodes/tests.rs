@@ -12,6 +12,7 @@ use proto::chord::invariant::is_ideal;
 use proto::key::Key;
 use proto::message::{Answer, Request};
 
+use super::campaign::Campaign;
 use super::{Asked, DiskMood, FaultKind, NodeEvent, NodeState, Path, Setup, World};
 
 fn key(number: u8) -> Key {
@@ -258,4 +259,34 @@ fn one_seed_gives_one_run() {
     let (first, again, other) = (run(7), run(7), run(8));
     assert_eq!(first, again);
     assert_ne!(first.0, other.0);
+}
+
+/// Runs a few seeds from this one on, or a quarter of `CHORDITE_SEEDS`. Returns the number of
+/// histories that were judged.
+fn pass_seeds(from: u64) -> u64 {
+    let count = std::env::var("CHORDITE_SEEDS").map_or(4, |it| it.parse::<u64>().unwrap() / 4);
+    let threads = 1;
+    let totals = Campaign {
+        from,
+        count,
+        threads,
+    }
+    .run(|_| ());
+    assert!(totals.failures.is_empty(), "{:#?}", totals.failures);
+    totals.judged.histories
+}
+
+#[test]
+fn open_rings_keep_the_promises_of_rings_that_merge() {
+    pass_seeds(700_000_001);
+}
+
+#[test]
+fn writes_are_linearizable_with_local_reads() {
+    assert!(pass_seeds(800_000_001) > 0);
+}
+
+#[test]
+fn histories_are_linearizable_with_distrusted_hosts() {
+    assert!(pass_seeds(900_000_001) > 0);
 }

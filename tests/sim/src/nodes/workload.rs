@@ -1,7 +1,7 @@
 //! The clients whose history must be linearizable. They use registers, counters, locks and accounts
 //! like those of `loadgen churn --history`, and the same checker judges their calls.
 //!
-//! They run in every seed with `minority = refuse` and `fsync = always`. `exemption` tells when the
+//! They run in every seed with ranks and `fsync = always`. `exemption` tells when the
 //! promise ends. The calls up to then are still judged.
 
 mod exemption;
@@ -69,7 +69,7 @@ enum Stage {
 impl Workload {
     pub(super) fn new(swarm: &Swarm) -> Self {
         Self {
-            is_active: swarm.setup.doubt.needs_majority && swarm.is_strict(),
+            is_active: swarm.has_ranks() && swarm.is_strict(),
             objects: Vec::new(),
             in_use: Vec::new(),
             numbers: BTreeMap::new(),
@@ -234,11 +234,20 @@ impl Run {
         let entries = workload.objects.iter().flat_map(|it| &it.entries);
         workload.tally = Tally::of(entries, is_whole);
         for object in &workload.objects {
-            let why = match checker::judge(&object.entries, SEARCH_LIMIT) {
-                Verdict::Linearizable => continue,
-                Verdict::Undecided => format!("{} is undecided: {SEARCH_LIMIT:?}\n", object.name),
-                Verdict::Illegal(conflict) => checker::describe(&conflict),
+            let find_fault = |entries: &[Entry]| match checker::judge(entries, SEARCH_LIMIT) {
+                Verdict::Linearizable => None,
+                Verdict::Undecided => {
+                    Some(format!("{} is undecided: {SEARCH_LIMIT:?}\n", object.name))
+                }
+                Verdict::Illegal(conflict) => Some(checker::describe(&conflict)),
             };
+            let mut fault = find_fault(&object.entries);
+            if fault.is_some() && !self.stale_until.is_zero() {
+                fault = object
+                    .with_old_reads(self.stale_until)
+                    .find_map(|it| find_fault(&it));
+            }
+            let Some(why) = fault else { continue };
             let key = object.keys()[0];
             return Err(format!(
                 "{why}  Its first key is {key}, in {:?}.",

@@ -30,6 +30,7 @@ use super::net::{Net, Side};
 use super::node_events::{NodeEvent, NodeState, Step};
 use super::observe::DoubtWatch;
 use super::setup::{COMPARE_INTERVAL, Setup};
+use super::swarm::Variant;
 use super::tally::Tally;
 use super::watch::{Digest, Line, Watcher};
 use super::work::Work;
@@ -38,6 +39,7 @@ use crate::disk::DiskImage;
 /// The simulated hosts and the network between them.
 pub struct World {
     pub(super) setup: Setup,
+    pub(super) variant: Variant,
     pub(super) names: Vec<NodeName>,
     /// Nanoseconds since the simulation began.
     pub(super) now: u64,
@@ -136,6 +138,7 @@ impl World {
         let hosts = (0..setup.nodes).map(&mut host).collect();
         Self {
             names: (0..setup.nodes).map(Setup::name).collect(),
+            variant: Variant::Usual,
             now: 0,
             agenda: Agenda::new(),
             hosts,

@@ -1,5 +1,7 @@
 //! One register, counter, lock or set of accounts: its keys, its next call and its history.
 
+use std::time::Duration;
+
 use harness::random::Dice;
 use history::{Call, Entry, KEYS, Outcome};
 use proto::key::Key;
@@ -92,6 +94,24 @@ impl Object {
             (Kind::Lock, _) => Call::SetIfAbsent(value),
             (Kind::Counter, _) => Call::Increment,
         }
+    }
+
+    /// The histories that must be linearizable if the reads before `until` may be old: the other
+    /// calls alone, and with each such read. That read may show any state before its answer.
+    pub(super) fn with_old_reads(&self, until: Duration) -> impl Iterator<Item = Vec<Entry>> {
+        let may_be_old =
+            |it: &Entry| !it.call.is_write() && Duration::from_micros(it.sent_us) < until;
+        let (mut reads, mut rest): (Vec<_>, Vec<_>) =
+            self.entries.iter().cloned().partition(may_be_old);
+        reads.iter_mut().for_each(|it| it.sent_us = 0);
+        for entry in &mut rest {
+            // The client's read may be older than its WATCH.
+            if let Call::TransferIf { from, amount, .. } = entry.call {
+                entry.call = Call::Transfer { from, amount };
+            }
+        }
+        let reads = std::iter::once(None).chain(reads.into_iter().map(Some));
+        reads.map(move |read| rest.iter().cloned().chain(read).collect())
     }
 
     pub(super) fn record(&mut self, mut entry: Entry) {

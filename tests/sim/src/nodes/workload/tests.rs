@@ -8,12 +8,16 @@ use crate::nodes::swarm::{Act, Profile, Swarm};
 
 /// Three hosts without faults, whose clients have worked for a while.
 fn ring(needs_majority: bool) -> Run {
+    ring_of(0, needs_majority)
+}
+
+fn ring_of(seed: u64, needs_majority: bool) -> Run {
     let mut swarm = Swarm::new(0);
     let slots = swarm.setup.slots;
     swarm.setup = Setup {
         slots,
         cores: 1,
-        ..Setup::new(0, 3)
+        ..Setup::new(seed, 3)
     };
     swarm.setup.doubt.needs_majority = needs_majority;
     (swarm.profile, swarm.faults) = (Profile::Ring, Vec::new());
@@ -71,4 +75,22 @@ fn lost_disks_end_the_promise_only_if_two_are_missing_at_once() {
     assert!(run.workload.is_active());
     run.act(Act::Wipe, 2);
     assert!(!run.workload.is_active());
+}
+
+#[test]
+fn an_owner_that_was_replaced_during_a_pause_shows_old_values_to_local_reads() {
+    let mut run = ring_of(800_000_000, true);
+    for node in (0..3).cycle().take(30) {
+        run.world.pause(node);
+        run.world.partition(node, (node + 1) % 3);
+        run.world.partition(node, (node + 2) % 3);
+        run.run_to(run.world.now() + Duration::from_millis(1_900))
+            .unwrap();
+        run.world.resume(node);
+        run.world.heal_all();
+        wait(&mut run, 2);
+    }
+    assert_eq!(run.judge_objects(), Ok(()));
+    run.stale_until = Duration::ZERO;
+    assert!(run.judge_objects().is_err());
 }
