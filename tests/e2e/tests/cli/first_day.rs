@@ -11,13 +11,14 @@ use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::serve::{Plan, Serve};
-use harness::test_slots::{Permit, UNITS_PER_CORE};
+use harness::test_slots::Permit;
 use harness::{binaries, http, ports};
 use rustix::process::Signal;
 
 #[test]
 fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
-    let _permit = Permit::take(UNITS_PER_CORE);
+    // A start takes seconds of processor time, and has to end within ten.
+    let _permit = Permit::take(12);
     let ring = RingBuilder::without_init(3).set(&["data_dir = data"]);
     let plans: [_; 3] = ring.plans(&Authority::create("same"));
     let admin = plans[1].admin().to_string();

@@ -68,7 +68,7 @@ fn publish(
         });
     }
     thread::scope(|scope| {
-        scope.spawn(|| Client::dial(address).check(&pipeline));
+        scope.spawn(|| Client::dial(address).check(pipeline));
         for (channel, text) in expected {
             let message = subscriber.get_message().expect("a message");
             let got: String = message.get_payload().expect("a text");
