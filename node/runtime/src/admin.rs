@@ -228,9 +228,7 @@ async fn ring(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
 async fn hosts(node: &Node) -> Result<Vec<RingMember>, NoAnswer> {
     let mut members = members(node, AdminRequest::Hosts).await?;
     let cores = node.run_all(|it| it.shell.look(Core::summary)).await?;
-    let summary = cores
-        .iter()
-        .fold(Summary::default(), |sum, it| sum.plus(it));
+    let summary = cores.iter().fold(Summary::default(), Summary::plus);
     let name = node.current().config.advertise.to_string();
     if let Some(own) = members.iter_mut().find(|member| member.node == name) {
         own.host = Some(HostStatus::from(&summary));

@@ -84,7 +84,7 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
         ("tests/harness", "chordite-client http_client proto", ""),
         (
             "tests/sim",
-            &format!("{pure} {figures} checker files harness"),
+            &format!("{pure} {figures} checker files runtime harness"),
             "",
         ),
         (
