@@ -65,7 +65,6 @@ pub(super) struct Gateway {
     pub(super) batches: Batches,
     /// Whether requests keep their names in this ring, so that they can be encoded when they arrive.
     may_batch: bool,
-    has_tunnels: bool,
     order: Order,
     pub(crate) fences: Fences,
     slot_map: SlotMap,
@@ -99,7 +98,6 @@ impl Gateway {
             operations: Operations::new(config.core, TAG_OPERATION),
             batches: Batches::new(config.core),
             may_batch: false,
-            has_tunnels: false,
             order: Order::new(config.shard.seed),
             fences: Fences::new(),
             own_until: Duration::ZERO,
@@ -163,7 +161,6 @@ impl Gateway {
 
     pub(super) const fn handle_capabilities(&mut self, capabilities: Capabilities) {
         self.may_batch = capabilities.sends_names;
-        self.has_tunnels = capabilities.has_tunnels;
     }
 
     /// Begins to load the owner of a slot into the processor's cache.

@@ -45,8 +45,6 @@ pub(crate) struct Capabilities {
     pub(crate) sends_names: bool,
     pub(crate) has_ranks: bool,
     pub(crate) has_deltas: bool,
-    /// Whether every node carries tunnels, as all do that know format 5.
-    pub(crate) has_tunnels: bool,
 }
 
 /// Whether the ring takes the requests that need a format.
@@ -112,7 +110,6 @@ impl Formats {
             names,
             deltas: Support::of(own(Format::Deltas)),
             sends_names,
-            has_tunnels: own(Format::Deltas).is_some_and(Level::refuses_old),
             has_ranks: sends_names && own(Format::Ranks).is_some_and(Level::refuses_old),
             has_deltas: names == Support::On && Support::of(Some(self.deltas.own())) == Support::On,
         }

@@ -1,7 +1,8 @@
 //! Relays requests whose owner this node cannot reach, although other nodes may. A third node serves
 //! such a request like one of a client, and does not relay it again.
 //!
-//! Only open rings and rings that may have older nodes relay. The others have tunnels.
+//! This is the fallback of tunnels. Open rings and old peers have none, and on a busy host the failure
+//! detector may open one only after the request's deadline.
 
 use std::time::Duration;
 
@@ -48,8 +49,7 @@ impl Gateway {
 
     /// Relays an operation to a third node, if the router knows one that may reach the owner.
     pub(super) fn relay(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let delay = self.relay_delay();
-        let is_held_back = !self.has_tunnels && self.hold_for_fence(number);
+        let (delay, is_held_back) = (self.relay_delay(), self.hold_for_fence(number));
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
@@ -58,9 +58,8 @@ impl Gateway {
             return;
         }
         operation.relay_at = Duration::MAX;
-        let may_be_applied =
-            matches!(operation.stage, Stage::Owner { .. }) && !operation.is_repeatable();
-        if self.has_tunnels || may_be_applied {
+        if matches!(operation.stage, Stage::Owner { .. }) && !operation.is_repeatable() {
+            // The owner may still apply it.
             return;
         }
         let silent = match &operation.stage {
