@@ -64,7 +64,8 @@ fn an_open_loop_over_the_dht_api_verifies_every_value() {
 
 #[test]
 fn a_closed_loop_over_the_native_api_counts_hops() {
-    let ring = RingBuilder::new(5).dev();
+    // On a busy machine a hop times out, and counts as a dead node.
+    let ring = RingBuilder::new(5).alone().dev();
     let targets: Vec<String> = ring.nodes.iter().map(|node| node.p2p.to_string()).collect();
     let identity = ring.dir.join("client").display().to_string();
     let (finished, out) = run(&[
