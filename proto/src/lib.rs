@@ -4,6 +4,26 @@
 //! This crate opens no socket or file and starts no thread. The caller passes in the time
 //! ([`time::Now`]), a seed and byte slices, so that the node, the load generator and the tests run
 //! the same code. Only the TLS part reads the system's clock and randomness, inside of rustls.
+//!
+//! A request becomes a frame, and the receiver reads it in place:
+//!
+//! ```
+//! use proto::message::{Action, Message, Request, RequestId};
+//! use proto::{codec, key::Key, peer::RingParams};
+//!
+//! let put = Request::put(Key::from_name("fruit"), 0, &b"apple"[..]);
+//! let mut bytes = Vec::new();
+//! codec::encode(&mut bytes, RequestId(7), &Message::Request(put));
+//!
+//! let params = RingParams { ring: "demo".into(), successors: 4, virtual_nodes_max: 1, value_max: 100 };
+//! let frame = codec::frames(&bytes).next().ok_or("the frame is whole")??;
+//! let Message::Request(read) = codec::decode(&params, frame.header.kind, frame.body)? else {
+//!     panic!("a request was sent");
+//! };
+//! assert_eq!(frame.header.request, RequestId(7));
+//! assert!(matches!(read.action, Action::Put { value: b"apple", .. }));
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
