@@ -18,7 +18,6 @@ pub mod export;
 pub mod folder;
 #[doc(hidden)]
 pub mod inspection;
-#[doc(hidden)]
 pub mod keys;
 pub mod manifest;
 pub mod peers;

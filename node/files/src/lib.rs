@@ -9,7 +9,6 @@
 #![doc(hidden)]
 
 pub mod ca;
-#[doc(hidden)]
 pub mod config;
 pub mod disk;
 pub mod exit;

@@ -155,4 +155,10 @@ fn an_item_may_move_to_an_internal_crate_and_the_client_may_grow() {
     assert!(offered.contains("chordite_client::increment: fn()"));
     let storage = format!("#![doc(hidden)] {RELEASED}");
     assert_eq!(lines_of("pub use storage::*;", &storage, ""), released);
+    // The documentation would lose a module that is hidden in its new crate.
+    let storage = format!("#![doc(hidden)] #[doc(hidden)] {RELEASED}");
+    assert_eq!(
+        lines_of("pub use storage::store;", &storage, ""),
+        Lines::new()
+    );
 }

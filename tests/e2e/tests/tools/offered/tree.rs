@@ -18,7 +18,7 @@ pub(super) struct Tree {
 #[derive(Default)]
 pub(super) struct Module {
     parent: Option<usize>,
-    /// Whether it is the root of a crate that offers nothing.
+    /// Whether it has `doc(hidden)`. The root of such a crate offers nothing.
     pub(super) is_hidden: bool,
     pub(super) items: Vec<Item>,
     names: Vec<Name>,
@@ -84,7 +84,7 @@ impl Tree {
                 continue;
             };
             let is_offered = is_offered(attributes, visibility);
-            let conditions = conditions(attributes);
+            let (conditions, is_hidden) = (conditions(attributes), is_hidden(attributes));
             let mut add = |text, source| {
                 names.push(Name {
                     text,
@@ -102,6 +102,7 @@ impl Tree {
                 Item::Mod(child) => {
                     let items = child.content.take().expect("it is loaded").1;
                     let child = self.add(items, &dir.join(&text), Some(number));
+                    self.modules[child].is_hidden = is_hidden;
                     add(text, Source::Own(Definition::Module(child)));
                 }
                 _ => add(text, Source::Own(Definition::Item(number, place))),
@@ -123,6 +124,7 @@ impl Tree {
             for definition in self.follow(module, name) {
                 match (&*name.text, definition) {
                     ("*", Definition::Module(other)) => offered.extend(self.offered(other)),
+                    (_, Definition::Module(other)) if self.modules[other].is_hidden => {}
                     (_, Definition::Item(other, place))
                         if is_hidden(head(self.item(other, place)).0) => {}
                     (text, definition) => offered.push((text, &*name.conditions, definition)),
