@@ -40,7 +40,7 @@ macro_rules! decisions {
 }
 
 decisions! {
-    // Whom to ask.
+    // The hosts that a claimant or an owner asks.
 
     /// A claim asks the nearest successors first, and the others only if the answers are inconclusive.
     asks_nearest_first: Merging | MajorityMerging | Ranked;

@@ -97,7 +97,7 @@ pub(super) enum Fate {
     Waits,
     /// The sender must not believe that this node has the records.
     Refused,
-    /// The same for a stream, whose refusal keeps its place among the acknowledgements.
+    /// The core refuses the records of a stream, in their place among the acknowledgements.
     StreamRefused,
     /// Each request in the batch is refused.
     BatchRefused,

@@ -36,7 +36,7 @@ pub(crate) enum GatewayOutput {
     Fence(Fence),
     /// Begin a request that has waited for an earlier one: see [`super::Gateway::begin`].
     Begin(RequestId),
-    /// The same for an operation whose pause has ended early.
+    /// Begin an operation whose pause has ended early.
     Wake(RequestId),
     /// Answer a request that ended without an answer of the owner.
     Answer(Asker, Answer<Vec<u8>>),
