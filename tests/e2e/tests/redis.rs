@@ -4,6 +4,7 @@ mod applications;
 mod budgets;
 pub(crate) mod collections;
 mod commands;
+mod costs;
 mod differential;
 mod flush;
 mod import;

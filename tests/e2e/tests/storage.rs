@@ -7,6 +7,7 @@ mod data_lost;
 mod disk_faults;
 mod failing_disk;
 mod full_disk;
+mod hanging_disk;
 mod kill_rounds;
 mod old_folders;
 mod power_cut;

@@ -1,0 +1,1 @@
+//! Commands on large values and large collections.

@@ -1,0 +1,1 @@
+//! Long replies wait for room.

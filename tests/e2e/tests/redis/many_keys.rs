@@ -1,0 +1,1 @@
+//! Commands on more keys of one slot than one atomic step can hold.

@@ -1,0 +1,1 @@
+//! A host whose disk hangs steps aside, and comes back.
