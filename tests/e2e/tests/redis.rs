@@ -10,6 +10,8 @@ mod flush;
 mod import;
 mod large;
 pub(crate) mod libraries;
+mod long_replies;
+mod many_keys;
 pub(crate) mod node_clients;
 mod one_connection;
 mod patterns;
