@@ -46,6 +46,8 @@ mod compat;
 pub mod recent;
 pub mod rewind;
 pub mod shard;
+#[doc(hidden)]
+pub mod slice;
 pub mod store;
 pub mod wal;
 

@@ -7,6 +7,7 @@
 //! So the store contains only records that may be served.
 
 mod apply;
+mod dropping;
 mod in_flight;
 mod mirror;
 mod pending;
@@ -28,6 +29,7 @@ use self::pending::Pending;
 pub use self::replay::{end_replay, restore};
 use self::standings::Standings;
 use super::recent::Recent;
+use super::slice::Slice;
 use super::store::record::RecordRef;
 use super::store::{Eviction, Probe, PutError, Segments, Store, StoreLimits, Swept, flushes};
 use super::wal::cipher::Encryption;
@@ -265,14 +267,14 @@ impl Shard {
             Backing::Open(log) => log.compacted(),
             Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => Segments::NONE,
         };
-        let budget = if self.keeps_expired {
-            0
+        let slice = if self.keeps_expired {
+            Slice::of(0)
         } else {
-            SWEEP_RECORDS_MAX
+            Slice::FULL
         };
-        let swept = self.store.sweep(now, budget, sought, is_in_use, on_expired);
+        let swept = self.store.sweep(now, slice, sought, is_in_use, on_expired);
         self.counters.expired += swept.expired;
-        flushes::purge(&mut self.store, PURGE_RECORDS_MAX);
+        flushes::purge(&mut self.store, Slice::FULL);
         if let Backing::Open(log) = &mut self.backing {
             log.handle_timeout(now);
             self.settle_log(now);
@@ -535,9 +537,3 @@ fn extended(memory_max: u64) -> u64 {
 
 /// The least addition to the cap: a few pages, for small stores.
 const RECOVERY_BYTES_MORE: u64 = 256 * 1024;
-
-/// The most records that one [`Shard::handle_timeout`] looks at: 0.15 ms of work in a large store.
-const SWEEP_RECORDS_MAX: usize = 256;
-
-/// The most flushed records that one [`Shard::handle_timeout`] removes.
-const PURGE_RECORDS_MAX: usize = 1024;

@@ -59,6 +59,7 @@ pub(crate) use self::slab::SlabCursor;
 use self::slab::{Handle, Slab};
 use self::slots::{LIST_RECORDS_MAX, Slots};
 use self::wheel::Wheel;
+use crate::slice::Slice;
 
 /// Bytes of memory that an empty store takes: the first record of each slot.
 pub const SLOT_TABLE_BYTES: u64 = SLOTS as u64 * 4;
@@ -463,7 +464,7 @@ impl Store {
 
     /// Removes expired records. It looks at no more than `budget` records.
     pub fn advance(&mut self, now: Now, budget: usize) -> Swept {
-        self.sweep(now, budget, Segments::NONE, |_, _| false, |_| {})
+        self.sweep(now, Slice::of(budget), Segments::NONE, |_, _| false, |_| {})
     }
 
     /// Like [`Store::advance`], but keeps the records of keys that are in use for at least another
@@ -474,14 +475,14 @@ impl Store {
     pub(crate) fn sweep(
         &mut self,
         now: Now,
-        budget: usize,
+        mut slice: Slice,
         sought: Segments,
         is_in_use: impl Fn(Probe, &Key) -> bool,
         mut on_expired: impl FnMut(&Key),
     ) -> Swept {
         let now_s = now.mono.as_secs();
         let mut expired = 0;
-        for _ in 0..budget {
+        while !slice.is_spent() {
             let popped = self
                 .wheel
                 .pop(&mut self.slab, now_s)
@@ -506,8 +507,10 @@ impl Store {
                 let due_s = due_s(expiry_ms, now).max(turned_s + 1);
                 let (wheel, slab) = self.wheel_mut(is_tombstone, handle);
                 wheel.link(slab, handle, due_s);
+                slice.spend(0);
                 continue;
             }
+            slice.spend(slot.value_len());
             self.remove_unlinked(probe.hash, handle);
             if !is_tombstone && !self.is_flushed(&key, version.stamp) {
                 expired += 1;

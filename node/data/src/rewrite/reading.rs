@@ -1,11 +1,17 @@
 //! Reads the log of one shard with the same code as a starting node, but carries out the disk jobs
 //! one after the other, on the calling thread.
 
+use std::collections::HashSet;
+use std::hash::BuildHasher as _;
 use std::path::Path;
 
+use proto::time::Now;
+use storage::shard::{end_replay, restore};
+use storage::store::{Store, StoreLimits};
 use storage::wal::cipher::MasterKey;
 use storage::wal::entry::Entry;
 use storage::wal::log::LogStart;
+use storage::wal::names::SegmentNumber;
 use storage::wal::recovery::{Recovery, RecoveryConfig, RecoveryError, RecoveryReport};
 
 use super::RewriteError;
@@ -43,8 +49,58 @@ pub fn read_with_key(
     watch: &mut Watch<'_>,
     mut sink: impl FnMut(&Entry<'_>) -> Result<(), String>,
 ) -> Result<ShardRead, RewriteError> {
-    read(path, config, key, watch, &mut sink)
+    read(path, config, key, watch, &mut |_, entries| {
+        entries.iter().try_for_each(&mut sink)
+    })
 }
+
+/// Reads a log, and also finds a delta without its base, as a starting node does. For that it reads a log
+/// with deltas again, and keeps only the values that they change in memory.
+#[doc(hidden)]
+pub fn verify(
+    path: &Path,
+    config: RecoveryConfig,
+    key: Option<MasterKey>,
+    watch: &mut Watch<'_>,
+    now: Now,
+) -> Result<ShardRead, RewriteError> {
+    let (mut changed, mut stamp) = (HashSet::new(), 0);
+    let found = read_with_key(path, config.clone(), key, watch, |entry| {
+        if let Entry::Record(record) = entry {
+            changed.extend(record.is_delta().then_some(record.key));
+        }
+        Ok(())
+    })?;
+    if changed.is_empty() || found.outcome.is_err() {
+        return Ok(found);
+    }
+    let mut store = Store::new(
+        StoreLimits {
+            memory_max: u64::MAX,
+        },
+        changed.hasher().hash_one(0),
+    );
+    let mut found = read(path, config, key, watch, &mut |segment, entries| {
+        for entry in entries {
+            match entry {
+                Entry::Record(it)
+                    if !changed.contains(&it.key) && it.key.flushed_database().is_none() =>
+                {
+                    stamp = it.version.stamp.max(stamp);
+                }
+                _ => restore(&mut store, &mut stamp, segment, &[*entry], now)
+                    .map_err(|error| error.to_string())?,
+            }
+        }
+        Ok(())
+    })?;
+    found.outcome = found
+        .outcome
+        .and_then(|start| end_replay(&mut store, stamp, now).map(|()| start));
+    Ok(found)
+}
+
+type Sink<'a> = &'a mut dyn FnMut(SegmentNumber, &[Entry<'_>]) -> Result<(), String>;
 
 /// This function is not generic, so that it is optimised even if its caller is not.
 fn read(
@@ -52,7 +108,7 @@ fn read(
     config: RecoveryConfig,
     key: Option<MasterKey>,
     watch: &mut Watch<'_>,
-    mut sink: &mut dyn FnMut(&Entry<'_>) -> Result<(), String>,
+    mut sink: Sink<'_>,
 ) -> Result<ShardRead, RewriteError> {
     let files = list(path)?.files;
     let mut disk = DiskFolder::new(path.to_path_buf(), Access::Read);
@@ -60,7 +116,7 @@ fn read(
     loop {
         while let Some(job) = recovery.poll_job() {
             watch.step()?;
-            recovery.handle_disk(disk.carry_out(job), &mut sink);
+            recovery.handle_disk_grouped(disk.carry_out(job), &mut sink);
             watch.is_reading(recovery.report());
         }
         if let Some(outcome) = recovery.poll_outcome() {

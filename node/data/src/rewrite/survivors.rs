@@ -49,25 +49,29 @@ impl Survivors {
     /// one must keep theirs: an order to forget lets an older version follow.
     pub(crate) fn apply(&mut self, entry: &Entry<'_>) -> Result<(), String> {
         self.standings.apply(entry);
-        let slot = match entry {
+        let shards = self.stores.len();
+        let only = |slot| shard_of(slot, shards)..shard_of(slot, shards) + 1;
+        let concerned = match entry {
             Entry::Commit(commit) => {
                 self.observe(commit.stamp);
                 return Ok(());
             }
-            Entry::Standing(_) => return Ok(()),
-            Entry::Record(record) => record.key.slot(),
-            Entry::DroppedSlot(slot) => *slot,
+            Entry::Standing(_) => 0..shards,
+            Entry::Record(record) => only(record.key.slot()),
+            Entry::DroppedSlot(slot) => only(*slot),
         };
-        let shard = shard_of(slot, self.stores.len());
-        let store = &mut self.stores[shard];
-        restore(
-            store,
-            &mut self.stamp,
-            SegmentNumber(0),
-            &[*entry],
-            self.now,
-        )
-        .map_err(|error| error.to_string())
+        self.stores[concerned]
+            .iter_mut()
+            .try_for_each(|store| {
+                restore(
+                    store,
+                    &mut self.stamp,
+                    SegmentNumber(0),
+                    &[*entry],
+                    self.now,
+                )
+            })
+            .map_err(|error| error.to_string())
     }
 
     /// Applies an entry of format 1. Nodes of that format kept their records when a key got another

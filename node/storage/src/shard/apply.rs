@@ -11,7 +11,7 @@ use super::in_flight::{InFlight, Write};
 use super::replay::{end_replay, restore, restore_keeping};
 use super::standings::Standings;
 use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended, pending};
-use crate::store::delta::{BASE_BYTES_MIN, Delta};
+use crate::store::delta::Delta;
 use crate::store::record::Record;
 use crate::store::{
     Before, Newest, Origin, Place, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
@@ -398,55 +398,6 @@ impl Shard {
         }
     }
 
-    /// Visits and removes all records of a slot, unless a write of it is in flight or the log refuses writes.
-    pub(crate) fn take_slot(&mut self, slot: Slot, visit: impl FnMut(&Record<'_>)) {
-        if !self.prepare_drop(slot) {
-            return;
-        }
-        if let Backing::Open(log) = &mut self.backing {
-            let Ok(lsn) = log.append(&Entry::DroppedSlot(slot), self.stamp) else {
-                return;
-            };
-            self.in_flight.push_keyless(lsn, slot);
-        }
-        // If the process ends before the log has the entry, the records are just there again.
-        self.store
-            .take_records(slot, self.store.records_in(slot), visit);
-    }
-
-    /// Like [`Shard::drop_slot`], but removes only some thousand records. The log learns of the drop
-    /// in the last step, so a restart before it may bring back any of the records.
-    pub fn drop_step(&mut self, slot: Slot) {
-        self.take_step(slot, |_| {});
-    }
-
-    /// The same, and visits each record that it removes.
-    #[doc(hidden)]
-    pub fn take_step(&mut self, slot: Slot, mut visit: impl FnMut(&Record<'_>)) {
-        if self.store.records_in(slot) <= DROP_RECORDS_MAX {
-            self.take_slot(slot, visit);
-        } else if self.prepare_drop(slot) {
-            for _ in 0..DROP_RECORDS_MAX {
-                let is_long =
-                    |it: &Record<'_>| it.value.is_some_and(|it| it.len() >= BASE_BYTES_MIN);
-                // Compaction may free the base of a delta once the value is gone. Without an entry that
-                // forgets the key, a restart would take that for damage.
-                if let Some(key) = self.store.first_in(slot).filter(is_long).map(|it| it.key) {
-                    let (probe, forget) = (self.store.probe(&key), Record::forget(key, self.stamp));
-                    if self.append(probe, &forget, Some(slot), None).is_err() {
-                        return;
-                    }
-                }
-                self.store.take_records(slot, 1, &mut visit);
-            }
-        }
-    }
-
-    /// Returns whether the records of a slot may go. The log must first have the standing that says so.
-    fn prepare_drop(&mut self, slot: Slot) -> bool {
-        self.is_serving() && !self.is_storing(slot) && self.flush_standings()
-    }
-
     /// Stores the records that the log has committed, and forgets those that it has dropped.
     pub(super) fn settle_log(&mut self, now: Now) {
         let Backing::Open(log) = &mut self.backing else {
@@ -663,8 +614,5 @@ impl ShardCounters {
         }
     }
 }
-
-/// The most records that one [`Shard::drop_step`] removes.
-const DROP_RECORDS_MAX: usize = 8_192;
 
 const DRAFTS_BYTES_MAX: u64 = 64 << 20;

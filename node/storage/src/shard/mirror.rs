@@ -9,6 +9,7 @@ use crate::store::Before;
 use crate::store::flushes;
 use crate::store::record::Record;
 use crate::wal::entry::Entry;
+use crate::wal::log::AppendError;
 
 impl Shard {
     /// Makes `record` the record of its key. A [`Record::forget`] leaves the key without a record.
@@ -35,6 +36,14 @@ impl Shard {
     ) -> Result<(), WriteError> {
         if record.is_delta() {
             return Err(WriteError::NotOpen);
+        }
+        // A flush can be lifted only after its purge, which in a large slot takes many slices.
+        if record.key.flushed_database().is_some()
+            && self.store.record(&record.key).is_some()
+            && self.store.flushes.has_hidden(slot)
+            && self.store.bound(slot, None, LIFT_STEPS_MAX).is_some()
+        {
+            return Err(AppendError::Busy.into());
         }
         // The other copy has not seen these flushes, so they were never acknowledged.
         for mark in self
@@ -85,3 +94,6 @@ impl Shard {
         Ok(())
     }
 }
+
+/// The most steps of a purge that a mirror takes by itself.
+const LIFT_STEPS_MAX: usize = 16;

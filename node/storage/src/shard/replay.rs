@@ -49,6 +49,8 @@ pub(super) fn restore_keeping(
         } else if let Entry::DroppedSlot(slot) = entry {
             store.drop_slot(*slot);
             replay::drop_orphans(store, *slot, |_, _| true);
+        } else if let Entry::Standing(entry) = entry {
+            replay::note_standing(store, *entry);
         }
     }
     replay::prune_expired(store, *stamp);

@@ -1,6 +1,7 @@
 //! A shard alone, and with a log on a disk in memory.
 
 mod deltas;
+mod dropping;
 mod standings;
 
 use proto::slot::Slot;

@@ -19,6 +19,7 @@ use super::record::{
 use super::slab::{Handle, Slab, SlabCursor};
 use super::wheel::Wheel;
 use super::{Eviction, Newest, Origin, Probe, PutError, PutOutcome, Store, check_length};
+use crate::slice::Slice;
 
 /// The place of a key's record, or the key's hash if it has none. It is valid until the store
 /// changes.
@@ -305,7 +306,7 @@ impl Store {
     #[cold]
     fn drop_tombstones(&mut self) -> bool {
         if self.flushes.is_purging() {
-            flushes::purge(self, TOMBSTONES_PER_ATTEMPT);
+            flushes::purge(self, Slice::FULL);
             return true;
         }
         let dropped = (0..TOMBSTONES_PER_ATTEMPT).take_while(|_| self.drop_tombstone());

@@ -8,6 +8,7 @@ use proto::slot::{SLOTS, Slot};
 
 use super::Store;
 use super::record::Record;
+use crate::slice::Slice;
 
 /// The tables have a fixed size, and do not count towards the memory cap.
 #[derive(Default)]
@@ -78,7 +79,7 @@ impl Flushes {
         !self.purges.is_empty()
     }
 
-    pub(super) fn has_hidden(&self, slot: Slot) -> bool {
+    pub(crate) fn has_hidden(&self, slot: Slot) -> bool {
         self.purges.contains_key(&slot)
     }
 
@@ -149,7 +150,7 @@ fn lift_flush(store: &mut Store, database: u8, slot: Slot) {
         return;
     }
     while store.flushes.has_hidden(slot) {
-        purge_step(store, slot);
+        purge_step(store, slot, &mut Slice::of(usize::MAX));
     }
     store.flushes.stamps[usize::from(database)][usize::from(slot.number())] = 0;
 }
@@ -161,30 +162,38 @@ pub(super) fn lift_flushes(store: &mut Store, slot: Slot) {
     }
 }
 
-/// Frees the memory of hidden records. It looks at about `budget` records.
-pub(crate) fn purge(store: &mut Store, mut budget: usize) {
-    while budget > 0
+/// Frees the memory of hidden records.
+pub(crate) fn purge(store: &mut Store, mut slice: Slice) {
+    while !slice.is_spent()
         && let Some(slot) = store.flushes.purges.keys().next().copied()
     {
-        budget = budget.saturating_sub(1 + purge_step(store, slot));
+        purge_step(store, slot, &mut slice);
     }
 }
 
-/// Returns the number of records that it has looked at.
-fn purge_step(store: &mut Store, slot: Slot) -> usize {
+fn purge_step(store: &mut Store, slot: Slot, slice: &mut Slice) {
     let after = store.flushes.purges.get(&slot).and_then(|it| it.after);
     let last = store.slots.step(slot, after);
     let handles = store.slots.within(&store.slab, slot, (after, last));
-    let records = handles.map(|it| store.slab.slot(it));
-    let records = Vec::from_iter(records.map(|it| (Key::from_bytes(*it.key()), it.version())));
-    for (key, version) in &records {
-        if store.is_flushed(key, version.stamp) {
-            store.remove(key, 0);
+    let (mut hidden, mut kept) = (Vec::new(), 0);
+    for record in handles.map(|it| store.slab.slot(it)) {
+        let key = Key::from_bytes(*record.key());
+        match store.is_flushed(&key, record.version().stamp) {
+            true => hidden.push((key, record.value_len())),
+            false => kept += 1,
         }
     }
+    for (key, bytes) in hidden {
+        if slice.is_spent() {
+            return;
+        }
+        store.remove(&key, 0);
+        slice.spend(bytes);
+    }
+    // The kept records count last, or they could use up every slice before any record is freed.
+    (0..=kept).for_each(|_| slice.spend(0));
     match (store.flushes.purges.get_mut(&slot), last) {
         (Some(purge), Some(_)) => purge.after = last,
         _ => drop(store.flushes.purges.remove(&slot)),
     }
-    records.len()
 }

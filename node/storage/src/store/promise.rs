@@ -320,8 +320,13 @@ mod tests {
                 Op::Sweep => {
                     let in_flight = &self.in_flight;
                     let is_in_use = |_, key: &Key| in_flight.iter().any(|it| it.key == *key);
-                    self.store
-                        .sweep(self.now, 64, Segments::NONE, is_in_use, |_| {});
+                    self.store.sweep(
+                        self.now,
+                        crate::slice::Slice::of(64),
+                        Segments::NONE,
+                        is_in_use,
+                        |_| {},
+                    );
                 }
             }
             self.check();

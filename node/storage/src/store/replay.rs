@@ -3,9 +3,10 @@
 //! Two things make deltas harder than whole values. A base may have expired by now, although a later
 //! delta has prolonged it. And compaction may have freed a base, whose rewrite then follows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::key::{KEY_BYTES, Key};
+use proto::mark::Term;
 use proto::message::copies::Copied;
 use proto::planted::{self, Bug, Shortcut};
 use proto::slot::Slot;
@@ -16,6 +17,8 @@ use super::copied::{copy_of, record_of};
 use super::delta::{BASE_BYTES_MIN, Delta};
 use super::record::{Record, is_expired, is_forgotten};
 use super::{Origin, Probe, PutError, PutOutcome, ScanCursor, Store, flushes};
+use crate::slice::Slice;
+use crate::wal::standing::StandingEntry;
 
 #[derive(Default)]
 pub(super) struct Replay {
@@ -25,6 +28,8 @@ pub(super) struct Replay {
     added_bytes: u64,
     /// For each key, the last delta whose base is missing.
     orphans: BTreeMap<(Slot, Key), Orphan>,
+    /// The slots whose last standing says that this host has no complete copy.
+    incomplete: BTreeSet<Slot>,
 }
 
 struct Orphan {
@@ -37,9 +42,31 @@ struct Orphan {
 /// has not expired, and the segment with its last delta.
 pub(crate) fn end(store: &mut Store, stamp: u64, now: Now) -> Option<(Key, u64)> {
     let wall_ms = now.wall_ms.max(wall_ms(stamp));
-    let mut orphans = store.replay.take()?.orphans.into_iter();
+    let replay = store.replay.take()?;
+    let orphans = replay.orphans.into_iter();
+    let mut orphans = orphans.filter(|((slot, _), _)| !replay.incomplete.contains(slot));
     let ((_, key), orphan) = orphans.find(|(_, it)| !is_expired(it.expiry_ms, wall_ms))?;
     Some((key, orphan.segment))
+}
+
+/// A host drops a copy from memory before the log has committed that, and a full disk may lose those
+/// entries. Compaction then frees the bases of deltas. That is no damage, because the standing already
+/// says that the copy does not count.
+pub(crate) fn note_standing(store: &mut Store, entry: StandingEntry<'_>) {
+    let standing = entry.standing();
+    let is_incomplete =
+        standing.is_void || standing.mark.is_none() && standing.term != Term::default();
+    for slot in entry.slots() {
+        if is_incomplete {
+            store.replay.get_or_insert_default().incomplete.insert(slot);
+        } else if store
+            .replay
+            .as_mut()
+            .is_some_and(|it| it.incomplete.remove(&slot))
+        {
+            drop_orphans(store, slot, |_, _| true);
+        }
+    }
 }
 
 /// Call this before expired values are swept in the middle of a log.
@@ -100,7 +127,7 @@ fn note_whole(store: &mut Store, record: &Record<'_>, origin: Origin, is_gone: b
     let slot = || origin.slot.unwrap_or_else(|| record.key.slot());
     if record.key.flushed_database().is_some() && record.value.is_none() {
         flushes::obey_mark(store, record);
-        flushes::purge(store, usize::MAX);
+        flushes::purge(store, Slice::of(usize::MAX));
         drop_orphans(store, slot(), |key, it| {
             !record.is_forget() && record.key.flushes(key) && it.stamp < record.version.stamp
         });

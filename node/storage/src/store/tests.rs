@@ -414,7 +414,13 @@ fn a_pass_finds_each_record_of_the_sought_segments_while_the_store_changes() {
         if steps % 4 == 0 {
             store.remove(&key_of(steps * 7 % 6_001), 0);
         }
-        store.sweep(Now::at_ms(steps * 30), 8, sought, |_, _| false, |_| {});
+        store.sweep(
+            Now::at_ms(steps * 30),
+            crate::slice::Slice::of(8),
+            sought,
+            |_, _| false,
+            |_| {},
+        );
     }
     assert!(found > 2_000 && store.tombstones() > 1_000, "{found}");
     let mut looks = u64::MAX;

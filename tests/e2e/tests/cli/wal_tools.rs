@@ -12,6 +12,7 @@ use harness::deadline::{self, millis, secs};
 use harness::dht::{self, Client, KeyBytes};
 use harness::process::{Finished, Process};
 use harness::random::Dice;
+use harness::resp;
 use harness::serve::{Plan, Serve};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -598,4 +599,21 @@ fn names(dir: &Path) -> Vec<String> {
 
 fn hex(key: &KeyBytes) -> String {
     key.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Regression: `verify` said that a node would start.
+#[test]
+fn verify_finds_a_delta_whose_base_is_missing() {
+    let plan = plan("orphan", 1);
+    let node = start(&plan);
+    for (tail, length) in [("v".repeat(2_000), 2_000), ("x".into(), 2_001)] {
+        let reply = resp::Client::dial(plan.resp()).ask(&[&["APPEND", "long", &tail]]);
+        assert_eq!(reply.ok(), Some(resp::Reply::Integer(length)));
+        // Several segments of live values follow, so that compaction has nothing to do.
+        fill(&node, tail.len()..tail.len() + 1_000);
+    }
+    stop(node);
+    expect(&wal(&["verify"], &plan), 0, &["a node would start"]);
+    fs::remove_file(first_segment(&plan, 0)).expect("the segment is there");
+    expect(&wal(&["verify"], &plan), 6, &["which no segment has"]);
 }

@@ -2,11 +2,12 @@
 //! node stops at the first damage; a second pass, as for a salvage, then finds the rest.
 
 use clap::Args;
-use data::rewrite::reading::{ShardRead, list, read_with_key};
+use data::rewrite::reading::{ShardRead, list, read_with_key, verify};
 use data::rewrite::recovery_exit;
 use data::rewrite::watch::{Phase, Watch};
 use data::segments::Listing;
 use files::exit::Exit;
+use proto::time::Now;
 use serde::Serialize;
 use storage::wal::disk::DiskErrorKind;
 use storage::wal::names::FileName;
@@ -94,20 +95,24 @@ impl Report {
     fn of(folder: &LockedFolder, watch: &mut Watch<'_>) -> Result<Self, Failure> {
         let generation = folder.generation();
         watch.begin(Phase::Reading, generation.segment_bytes()?);
+        let now = Now::at_ms(files::utc::wall_clock().as_millis() as u64);
         let mut shards = Vec::new();
         for (shard, path) in generation.shards() {
-            let mut read = |is_salvage| {
-                let config = RecoveryConfig {
-                    node: folder.node,
-                    shard,
-                    is_salvage,
-                };
-                read_with_key(&path, config, folder.key, watch, |_| Ok(()))
+            let config = |is_salvage| RecoveryConfig {
+                node: folder.node,
+                shard,
+                is_salvage,
             };
-            let found = read(false)?;
+            let found = verify(&path, config(false), folder.key, watch, now)?;
             // A recovery stops at the first damage; a salvage reads on and finds all of it.
             let all = match &found.outcome {
-                Err(RecoveryError::Damaged(_)) => Some(read(true)?),
+                Err(RecoveryError::Damaged(_)) => Some(read_with_key(
+                    &path,
+                    config(true),
+                    folder.key,
+                    watch,
+                    |_| Ok(()),
+                )?),
                 _ => None,
             };
             let mut report = ShardReport::of(shard, &found, all.as_ref());

@@ -1,0 +1,90 @@
+//! Slots that are dropped, and long values that are freed.
+
+use proto::label::Kind;
+use proto::mark::{Mark, Standing, Term};
+
+use super::*;
+use crate::store::delta::Delta;
+use crate::wal::standing::EncodedStanding;
+
+const ROOMY: ShardConfig = ShardConfig {
+    memory_max: 1 << 30,
+    ..CONFIG
+};
+
+fn name(number: usize) -> Key {
+    Key::from_name(format!("{{t}}{number}"))
+}
+
+fn filled(records: usize, value_bytes: usize, expiry_ms: u64) -> Shard {
+    let (mut shard, value) = (Shard::new(ROOMY), vec![1; value_bytes]);
+    for number in 0..records {
+        let record = Record::new(name(number), version(1, 1), expiry_ms, &value);
+        shard.apply(&record, None, Now::at_ms(1)).unwrap();
+    }
+    shard
+}
+
+/// Regression: a full disk lost the entries of the drop, compaction freed the base, and the node did
+/// not start.
+#[test]
+fn a_delta_without_its_base_is_no_damage_in_a_copy_that_was_dropped() {
+    let (key, term) = (name(0), Term { counter: 1, tie: 1 });
+    let encoded = Delta::encode(version(1, 1), (Kind::String, 3_000), [(0, &b"x"[..])]);
+    let orphan = Entry::Record(Record {
+        kind: Kind::Hash,
+        ..Record::new(key, version(1, 2), 0, &encoded)
+    });
+    let mark = Mark {
+        term,
+        step: 0,
+        origin: 1,
+        group: [proto::peer::NodeName::parse("a:1").unwrap()].into(),
+    };
+    let standings =
+        [(Some(&mark), false), (Some(&mark), true), (None, false)].map(|(mark, is_void)| {
+            let standing = Standing {
+                term,
+                mark: mark.cloned(),
+                is_void,
+                ..Standing::BLANK
+            };
+            EncodedStanding::new(&standing, &[key.slot()])
+        });
+    let [kept, void, unmarked] = standings.each_ref().map(|it| Entry::Standing(it.entry()));
+    let starts = |entries: &[Entry<'_>]| {
+        let (mut store, now) = (Shard::new(CONFIG).store, Now::at_ms(1));
+        restore(&mut store, &mut 0, SegmentNumber(1), entries, now).unwrap();
+        end_replay(&mut store, 0, now).is_ok()
+    };
+    assert!(starts(&[kept, orphan, void]) && starts(&[unmarked, orphan]));
+    assert!(starts(&[orphan, void, kept]), "the copy has come back");
+    assert!(!starts(&[orphan, kept]) && !starts(&[void, kept, orphan]));
+}
+
+/// Regression: the drop stopped at the first long value, whose entry no log took.
+#[test]
+fn a_shard_without_a_log_drops_a_large_slot_of_long_values() {
+    let (mut shard, slot) = (filled(10_000, 1_024, 0), name(0).slot());
+    let mut slice = Slice::FULL;
+    (0..2).for_each(|_| shard.drop_within(slot, &mut slice));
+    assert!((1..10_000).contains(&shard.memory().records));
+    shard.drop_step(slot);
+    assert_eq!(shard.memory().records, 0);
+}
+
+#[test]
+fn a_slice_frees_only_a_few_long_values() {
+    for expiry_ms in [0, 1_000] {
+        let (mut shard, now) = (filled(40, 1 << 20, expiry_ms), Now::at_ms(5_000));
+        if expiry_ms == 0 {
+            let mark = Record::tombstone(Key::flush_mark(name(0).slot(), 0), version(2, 1), 60_000);
+            shard.apply(&mark, None, now).unwrap();
+        }
+        for left in [32, 24, 16, 8, 0] {
+            assert!(shard.poll_timeout().is_some_and(|at| at <= now.mono));
+            shard.handle_timeout(now);
+            assert_eq!(shard.memory().records, left);
+        }
+    }
+}
