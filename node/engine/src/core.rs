@@ -423,6 +423,12 @@ impl Core {
         parts.into_iter().flatten().min()
     }
 
+    /// The work that [`Core::handle_timeout`] would do now, in words for the diagnostic log.
+    #[doc(hidden)]
+    pub fn due_work(&self, now: Now) -> &'static str {
+        self.owner.due_work(now).unwrap_or("timers")
+    }
+
     /// The next effect. Call this until it returns `None` at the end of a turn: the records that
     /// the turn has appended to the log then become one batch.
     #[doc(hidden)]

@@ -9,6 +9,7 @@
 
 mod absences;
 mod answers;
+mod backlog;
 mod calls;
 mod clocks;
 mod commands;
@@ -43,6 +44,7 @@ pub use redis_commands::outcome::whole_number;
 use replication::{Replica, SharedView};
 use storage::ShortValue;
 use storage::shard::{Phase, Shard, ShardConfig, WriteError};
+use storage::slice::Slice;
 use storage::store::delta::Delta;
 use storage::store::record::Record;
 use storage::store::{Eviction, Probe};
@@ -129,6 +131,8 @@ pub struct Owner {
     /// Hosts that forward their requests to this one, although its view does not name them.
     pub(crate) forwarders: BTreeSet<NodeName>,
     sweep: Sweep,
+    /// The budget for dropping released slots until the next timeout. The others ask again then.
+    drops: Slice,
     /// The number of the core's requests at its last timeout.
     requests_seen: u64,
     /// A wait ends this long before the client's deadline, so that the client gets the reason and not a
@@ -224,6 +228,7 @@ impl Owner {
             set_aside: Vec::new(),
             forwarders: BTreeSet::new(),
             sweep: Sweep::default(),
+            drops: DROPS,
             requests_seen: 0,
             margin: margin(config.request_deadline),
             counters: Counters::default(),
@@ -447,6 +452,9 @@ impl Owner {
         {
             return false;
         }
+        if self.waits_for_backlog(request, now) {
+            return false;
+        }
         if (self.evictor.is_on() || request.is_call()) && self.is_busy(request, probe, now) {
             return false;
         }
@@ -521,6 +529,7 @@ impl Owner {
     /// Call this at the time given by [`Owner::poll_timeout`]. Returns the hosts that have missed a
     /// deadline of progress.
     pub(crate) fn run_timers(&mut self, now: Now) -> BTreeSet<NodeName> {
+        self.drops = DROPS;
         self.shard.sweep(now, |key| {
             self.counters.expired +=
                 u64::from(self.is_alone || self.replica.is_serving(key.slot()));
@@ -564,6 +573,23 @@ impl Owner {
             self.evictor.poll_timeout(self.shard.store()),
         ];
         due.into_iter().flatten().min()
+    }
+
+    /// The background work that the next timeout has to do, in words for the diagnostic log.
+    pub(crate) fn due_work(&self, now: Now) -> Option<&'static str> {
+        let store = self.shard.store();
+        let work = [
+            ("replication and repair", self.replica.poll_timeout()),
+            ("eviction", self.evictor.poll_timeout(store)),
+            (
+                "freeing flushed keys",
+                store.flushes.is_purging().then_some(now.mono),
+            ),
+            ("expiry", store.next_sweep_s().map(Duration::from_secs)),
+            ("the log and its compaction", self.shard.poll_timeout()),
+        ];
+        let mut work = work.into_iter();
+        work.find_map(|(name, due)| (due? <= now.mono).then_some(name))
     }
 
     /// Makes all writes durable at once from now on, because the node stops.
@@ -750,6 +776,9 @@ impl Owner {
 fn margin(request_deadline: Duration) -> Duration {
     (SWEEP_INTERVAL * 2).min(request_deadline / 8)
 }
+
+/// The timers of slots are several milliseconds apart, so their slice is longer than others.
+const DROPS: Slice = Slice::of(4_096);
 
 /// The time for which a key is watched after a change has met a pending write. It is longer than
 /// the pause before the change is tried again.

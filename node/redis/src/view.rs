@@ -189,15 +189,15 @@ impl<'s> View<'s> {
         }
     }
 
-    /// All keys that the program has used, with its writes. A value is written whole if its replicas
-    /// may lack the base or half of it is dead, unless the program then writes too much.
-    pub fn finish(self, mut takes_delta: impl FnMut(&Key) -> bool) -> Vec<Used> {
+    /// All keys that the program has used, with its writes. A value is written whole if half of it is
+    /// dead, unless the program then writes too much.
+    pub fn finish(self) -> Vec<Used> {
         let mut spare_bytes = self.written_max().saturating_sub(self.written_bytes);
         let used = self.items.into_iter().map(|item| {
             let (key, probe) = (item.key, item.probe);
             let may_differ = item.is_written && self.has_format_5;
             let mut delta = may_differ.then(|| item.delta(self.value_max)).flatten();
-            if delta.is_some() && (!takes_delta(&key) || item.is_half_dead()) {
+            if delta.is_some() && item.is_half_dead() {
                 let more = item
                     .delta_bytes(self.value_max)
                     .map_or(0, |it| item.whole_bytes() - it);

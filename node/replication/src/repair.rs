@@ -313,6 +313,23 @@ impl Repair {
         }
     }
 
+    /// Whether records are on their way to or from a host.
+    pub(crate) fn is_transferring(&self, host: &NodeName) -> bool {
+        self.session(host)
+            .is_some_and(|it| matches!(it.stage, Stage::Fetching | Stage::Pushing))
+    }
+
+    /// Lets the sessions go on that have waited for room, if there is some now.
+    pub(crate) fn unblock(&mut self, sending: Sending, cx: &mut Context<'_>) {
+        for session in self
+            .sessions
+            .iter_mut()
+            .filter(|it| it.stage == Stage::Blocked)
+        {
+            session.transfer(sending, cx);
+        }
+    }
+
     /// Starts the sessions that wait for credit, if the slot gets it.
     pub(crate) fn start_queued(&mut self, sending: Sending, cx: &mut Context<'_>) {
         for session in &mut self.sessions {
@@ -367,8 +384,10 @@ impl Repair {
                         .filter_map(|it| floors::tombstone_of(&record_of(it))),
                 );
                 self.take((from, way), &new, is_beyond_cap, cx)?;
+                let bytes = records::bytes(records);
+                cx.host.scheduler.windows.0.note_fetched(from, bytes);
                 if !self.is_claim {
-                    cx.pace(records);
+                    cx.pace(bytes);
                 }
             }
             _ => {}

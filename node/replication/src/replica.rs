@@ -313,6 +313,10 @@ impl Replica {
                 self.confirm(slot, peer, number, copies.committed());
                 self.after_answers(copies, now);
             }
+            Response::Stored { write: None } if round.is_none() => {
+                let peer = self.host.outbox.senders.id(from);
+                self.host.outbox.senders.end_base(peer, slot);
+            }
             Response::Pong => {
                 let misses = |evidence: &Evidence| evidence.missing().any(|it| it == from);
                 self.step_all(

@@ -225,6 +225,10 @@ impl SlotState {
         if self.leadership.is_replica() {
             self.try_claim(cx);
         }
+        if !self.repair.sessions.is_empty() {
+            self.repair.unblock(self.sending(cx.host), cx);
+            self.end_sessions(cx);
+        }
         if self.leadership.is_claiming() {
             self.advance_claim(cx);
         }

@@ -132,7 +132,9 @@ impl Stream {
             "writes are sent in the order of the log"
         );
         let route = self.route.0.as_deref().expect("a write has a route");
-        self.priming.0.take_if(|it| !it.note(record, route));
+        self.priming
+            .0
+            .take_if(|it| !it.retain(|peer| route.targets.contains(peer)));
         let clock = self.bound();
         let mandate = route.mandate.map(|(term, origin)| Mandate {
             term,
@@ -351,7 +353,9 @@ impl Stream {
 
     /// Does not count on a host any more. The others get their full time to answer again.
     pub(crate) fn give_up(&mut self, peer: Option<PeerId>, now: Duration) {
-        self.priming.0 = None;
+        self.priming
+            .0
+            .take_if(|it| !it.retain(|other| Some(*other) != peer));
         self.reads.extend_wait(now);
         for write in &mut self.unanswered {
             write.asked.retain(|it| Some(*it) != peer);

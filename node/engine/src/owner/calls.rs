@@ -138,8 +138,7 @@ impl Owner {
         view.keep_indexes();
         let (used_time, [misses, hits], has_listed) =
             (view.budget.used(), view.reads, view.has_listed);
-        let outcome =
-            outcome.map(|it| (it, view.finish(|key| self.replica.takes_delta(slot, key))));
+        let outcome = outcome.map(|it| (it, view.finish()));
         programs.charge(used_time, now.mono);
         let (outcome, mut used) = match outcome {
             Ok(done) => done,

@@ -294,7 +294,7 @@ impl Owner {
                         self.displace(place);
                     }
                 }
-                Output::Drop { slot } => self.shard.drop_step(slot),
+                Output::Drop { slot } => self.shard.drop_within(slot, &mut self.drops),
                 Output::SetAside { records } => self.set_aside.extend(records),
                 _ => {
                     self.counters.count_copies(&output);

@@ -99,12 +99,10 @@ impl<'a> Txn<'a> {
 
     /// Adds bytes to the present value, if any, and sets its expiry. A long value gets a delta.
     fn extend(&mut self, bytes: &[u8], expiry_ms: u64) -> Result<Version, Failed> {
-        let (key, slot) = (self.request.key, self.slot());
         let is_long = self
             .get()?
             .is_some_and(|it| it.value.len() >= BASE_BYTES_MIN);
-        let is_delta =
-            is_long && self.owner.has_format_5 && self.owner.replica.takes_delta(slot, &key);
+        let is_delta = is_long && self.owner.has_format_5;
         let RecordRef {
             value,
             version,
@@ -178,6 +176,7 @@ impl<'a> Txn<'a> {
             records.push(record);
         }
         if !records.is_empty() {
+            self.owner.admit_writes(self.slot(), &records, self.now)?;
             self.commit(&mut records)?;
         }
         let versions = SmallVec::<[_; 2]>::from_iter(records.into_iter().map(|it| it.version));
@@ -403,11 +402,15 @@ impl Target for Txn<'_> {
             name = kept.as_deref();
         }
         let version = self.next_version(&self.request.key);
-        self.write(&mut Record {
+        let mut record = Record {
             name,
             kind,
             ..Record::new(key, version, expiry_ms, value)
-        })?;
+        };
+        if record.is_delta() {
+            self.owner.send_base(self.slot(), &key, name, self.now);
+        }
+        self.write(&mut record)?;
         Ok(version)
     }
 

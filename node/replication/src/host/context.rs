@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use proto::mark::{Mark, Standing, Term};
 use proto::message::ReplyTo;
-use proto::message::copies::Copied;
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::time::Now;
-use storage::store::copied::{copy_of, record_of};
+use storage::store::copied::copy_of;
 
 use super::Host;
 use super::scheduler::Work;
@@ -20,7 +19,6 @@ use crate::message::{Request, Response, Round};
 use crate::output::Output;
 use crate::rules::{Protocol, ranked};
 use crate::stream::outbox::intern;
-use crate::wire;
 
 /// All that a step of one slot may read and change besides the slot's own state.
 pub(crate) struct Context<'a> {
@@ -62,9 +60,8 @@ impl Context<'_> {
         scheduler.admit(self.slot, work, hosts, self.now.mono)
     }
 
-    /// Notes records that were sent or taken to make copies equal.
-    pub(crate) fn pace(&mut self, records: &[Copied]) {
-        let bytes = records.iter().map(|it| wire::size(&record_of(it))).sum();
+    /// Notes the bytes of records that were sent or taken to make copies equal.
+    pub(crate) fn pace(&mut self, bytes: usize) {
         let rate = self.host.config.repair_rate;
         self.host.scheduler.pace(bytes, rate, self.now.mono);
     }

@@ -14,9 +14,13 @@ use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
 use smallvec::SmallVec;
 
+use super::window::Windows;
+use crate::unhashed::Unhashed;
+
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Scheduler {
     accounts: BTreeMap<NodeName, Account>,
+    pub(crate) windows: Unhashed<Windows>,
     /// The hosts whose answers each slot waits for.
     awaited: BTreeMap<Slot, SmallVec<[NodeName; 4]>>,
     /// The slots in the queues. An entry of a queue counts only if its slot is here.
@@ -95,8 +99,16 @@ impl Scheduler {
         false
     }
 
+    /// The same for a slot that has credit, and wants to send or fetch records.
+    pub(crate) fn admit_records(&mut self, slot: Slot, host: &NodeName) -> bool {
+        self.windows.0.admit(host, slot, self.hurried == Some(slot))
+    }
+
     /// The next waiting slot that may try again.
     pub(crate) fn next(&mut self, now: Duration) -> Option<Slot> {
+        if let Some(slot) = self.windows.0.next() {
+            return Some(slot);
+        }
         while !self.waiting.is_empty() {
             let may_repair = self.rests_until(now).is_none();
             let mut accounts = self.accounts.values_mut().filter(|it| !it.is_spent);
@@ -110,7 +122,9 @@ impl Scheduler {
     }
 
     pub(crate) fn is_waiting(&self, slot: Slot) -> bool {
-        self.unswept.contains(slot) || self.waiting.contains_key(&slot)
+        self.unswept.contains(slot)
+            || self.waiting.contains_key(&slot)
+            || self.windows.0.is_waiting(slot)
     }
 
     /// The most slots whose timers one turn handles, and the time until the next such turn.
@@ -240,7 +254,7 @@ impl Scheduler {
     }
 }
 
-/// The most slots of a core that wait for one peer. Each may have a long message on its way.
+/// The most slots of a core that wait for one peer.
 const CREDIT: usize = 128;
 /// The least and the most slots in a portion of the sweep. A portion takes a fraction of a millisecond.
 const PORTION_MIN: usize = 8;

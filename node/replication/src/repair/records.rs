@@ -6,30 +6,35 @@ use proto::message::copies::{Copied, Entry};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
-use proto::version::stamp_at;
+use proto::version::{Version, stamp_at};
 use storage::store::copied::{copy_of, entry_of, record_of};
-use storage::store::record::is_expired;
+use storage::store::record::{Record, is_expired};
 use storage::store::{KeyRange, Newest};
 
 use crate::copies::Copies;
+use crate::message::Response;
 use crate::wire;
 
 /// The first records of a range in the order of their keys, and the bound up to which these are
-/// all. Before the end of the range, that bound is the key of the last one.
+/// all. Among many ended or flushed records, a page ends early and may be empty.
 pub(crate) fn page(
     slot: Slot,
-    (mut after, last): KeyRange,
+    (mut after, mut last): KeyRange,
     at_ms: u64,
     copies: &dyn Copies,
 ) -> (Vec<Entry>, Option<Key>) {
     let mut entries = Vec::new();
-    loop {
+    for step in 1.. {
         after = copies.walk_from(slot, after, &mut |record| {
             if !is_expired(record.end_ms, at_ms) && last.is_none_or(|last| record.key <= last) {
                 entries.push(entry_of(record));
             }
         });
         if after.is_none() || last.is_some() && after >= last || entries.len() > PAGE_ENTRIES_MAX {
+            break;
+        }
+        if step == PAGE_STEPS_MAX {
+            last = after;
             break;
         }
     }
@@ -40,6 +45,16 @@ pub(crate) fn page(
     entries.truncate(PAGE_ENTRIES_MAX);
     let last = entries.last().map(|entry| entry.key);
     (entries, last)
+}
+
+/// The answer to a `List`. Its last entry tells where the page ends, so a key without a record there is
+/// listed as one that has ended.
+pub(crate) fn list(slot: Slot, after: Option<Key>, at_ms: u64, copies: &dyn Copies) -> Response {
+    let (mut entries, last) = page(slot, (after, None), at_ms, copies);
+    let bound = last.filter(|key| entries.last().is_none_or(|it| it.key != *key));
+    entries.extend(bound.map(|key| entry_of(&Record::tombstone(key, Version::default(), 1))));
+    let is_last = last.is_none();
+    Response::Listed { entries, is_last }
 }
 
 /// This host's records of the listed keys.
@@ -83,6 +98,11 @@ pub(crate) fn fetch(
     (records, keys.len())
 }
 
+/// The bytes that records take in a message.
+pub(crate) fn bytes(records: &[Copied]) -> usize {
+    records.iter().map(|it| wire::size(&record_of(it))).sum()
+}
+
 /// The keys of which `one` has a newer record than `other`, or the same one with a later end. Both
 /// are in the order of their keys.
 pub(crate) fn newer(one: &[Entry], other: &[Entry]) -> Vec<Key> {
@@ -117,6 +137,49 @@ pub(crate) fn take_head_start(copies: &mut dyn Copies, now: Now) {
 const HEAD_START_MS: u64 = 500;
 
 const PAGE_ENTRIES_MAX: usize = 2_048;
+/// The most calls of [`Copies::walk_from`] for a page.
+const PAGE_STEPS_MAX: usize = 16;
 
 /// The most bytes of records in a message, unless a single one is longer.
-const FETCH_BYTES_MAX: usize = 120 * 1024;
+pub(crate) const FETCH_BYTES_MAX: usize = 120 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use storage::shard::{Shard, ShardConfig};
+
+    use super::*;
+
+    /// Regression: one page walked through all flushed records of a slot.
+    #[test]
+    fn pages_among_flushed_records_end_early_and_miss_no_other_record() {
+        let mut shard = Shard::new(ShardConfig {
+            memory_max: 1 << 30,
+            tombstone_age_ms: 60_000,
+            seed: 1,
+        });
+        let (key, now) = (
+            |number| Key::from_name(format!("{{t}}{number}")),
+            Now::at_ms(1_000),
+        );
+        let (slot, version) = (key(0).slot(), |stamp| Version { stamp, source: 1 });
+        let old = (0..50_000).map(|it| Record::new(key(it), version(1), 0, b"v"));
+        let mark = Record::tombstone(Key::flush_mark(slot, 0), version(2), 60_000);
+        let new = (0..50).map(|it| Record::new(key(it * 1_000), version(3), 0, b"v"));
+        for record in old.chain([mark]).chain(new) {
+            shard.apply(&record, None, now).unwrap();
+        }
+        let (mut after, mut pages, mut found) = (None, 0, 0);
+        while let Response::Listed { entries, is_last } = list(slot, after, now.wall_ms, &shard) {
+            pages += 1;
+            found += entries
+                .iter()
+                .filter(|it| !is_expired(it.end_ms, now.wall_ms))
+                .count();
+            if is_last {
+                break;
+            }
+            after = Some(entries.last().unwrap().key);
+        }
+        assert!(pages > 3 && found == 51, "{found} in {pages} pages");
+    }
+}

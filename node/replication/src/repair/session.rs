@@ -13,6 +13,7 @@ use proto::message::group::Mandate;
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
+use storage::store::record::is_expired;
 use storage::wal::names::Lsn;
 
 use super::{floors, mirror, records};
@@ -83,6 +84,8 @@ pub(crate) enum Stage {
     Pushing,
     /// Records wait until the rate limit allows more.
     Resting,
+    /// Records wait for room in the other host's window. The session keeps its credit.
+    Blocked,
     Done,
 }
 
@@ -152,9 +155,9 @@ impl SyncSession {
         }
     }
 
-    /// Whether the other host owes an answer.
+    /// Whether the other host owes an answer, to this session or to one that blocks it.
     pub(crate) const fn is_asking(&self) -> bool {
-        self.is_moving() || matches!(self.stage, Stage::Claimed { .. })
+        self.is_moving() || matches!(self.stage, Stage::Claimed { .. } | Stage::Blocked)
     }
 
     /// Leaves the queue. The digest of a claimed copy is known to differ.
@@ -211,14 +214,20 @@ impl SyncSession {
 
     /// Fetches or sends the next records of the page, or goes to the next page.
     pub(crate) fn transfer(&mut self, sending: Sending, cx: &mut Context<'_>) {
-        if !self.wanted.is_empty() {
-            let keys = self.wanted.iter().take(FETCH_KEYS_MAX).copied().collect();
-            let source = self.source();
-            return self.ask(Stage::Fetching, Request::Fetch { keys, source }, cx);
-        }
         if !self.pushes {
             self.owed.clear();
             self.to_send.clear();
+        }
+        let has_records = !self.wanted.is_empty() || !self.owed.is_empty();
+        if has_records && !cx.host.scheduler.admit_records(cx.slot, &self.host) {
+            self.stage = Stage::Blocked;
+            return;
+        }
+        if !self.wanted.is_empty() {
+            cx.host.scheduler.windows.0.begin_fetch(&self.host, cx.slot);
+            let keys = self.wanted.iter().take(FETCH_KEYS_MAX).copied().collect();
+            let source = self.source();
+            return self.ask(Stage::Fetching, Request::Fetch { keys, source }, cx);
         }
         if !self.owed.is_empty()
             && !sending.is_urgent
@@ -247,8 +256,14 @@ impl SyncSession {
         if records.is_empty() {
             return self.turn_page(cx);
         }
+        let bytes = records::bytes(&records);
+        cx.host
+            .scheduler
+            .windows
+            .0
+            .begin_push(&self.host, cx.slot, bytes);
         if !sending.is_urgent {
-            cx.pace(&records);
+            cx.pace(bytes);
         }
         let request = Request::Store {
             authority: self.authority(sending.mandate, sending.position, cx),
@@ -301,6 +316,10 @@ impl SyncSession {
     /// Compares the other host's page with the own records, as far as both reach.
     fn take_page(&mut self, listed: &[Entry], is_last: bool, cx: &Context<'_>) {
         let last = listed.last().map(|entry| entry.key).filter(|_| !is_last);
+        let listed = match listed {
+            [rest @ .., bound] if is_expired(bound.end_ms, self.at_ms) => rest,
+            all => all,
+        };
         let (own, last) = match self.pushes || self.floor > 0 || self.way != Way::Merge {
             true => records::page(cx.slot, (self.range.0, last), self.at_ms, cx.copies),
             false => (

@@ -9,49 +9,112 @@ use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
+use storage::store::copied::copy_of;
 use storage::store::record::Record;
 use storage::wal::names::Lsn;
 
 use super::Replica;
 use crate::copies::Copies;
-use crate::message::{Authority, Response};
+use crate::message::{Authority, Request, Response};
 use crate::slot::Loss;
 use crate::slot::follower::Requester;
-use crate::stream::priming::Priming;
 use crate::stream::route::{PeerId, Peers};
 use crate::stream::senders::Sent;
 use crate::wire::{self, unstreamed};
 
 impl Replica {
-    /// Whether all hosts that get the next write of a key should have its present value.
+    /// Whether a host that gets the writes of a slot has too many bytes left to acknowledge.
     #[doc(hidden)]
-    pub fn takes_delta(&mut self, slot: Slot, key: &Key) -> bool {
-        if !self.is_replicated(slot) {
-            return true;
+    pub fn is_backlogged(&mut self, slot: Slot) -> bool {
+        let targets = self.targets(slot);
+        targets
+            .iter()
+            .any(|it| self.host.outbox.senders.is_backlogged(*it))
+    }
+
+    /// Whether the next delta of a key has to follow [`Replica::send_base`].
+    #[doc(hidden)]
+    pub fn needs_base(&mut self, slot: Slot, key: &Key) -> bool {
+        !self.lacking_base(slot, key).is_empty()
+    }
+
+    /// Sends the newest value of a key to the hosts that may lack it. They take it as a part of their
+    /// repair, so it has no place in the stream.
+    #[doc(hidden)]
+    pub fn send_base(&mut self, slot: Slot, base: &Record<'_>, now: Now) {
+        for peer in self.lacking_base(slot, &base.key) {
+            let state = self.slots.get_mut(slot);
+            let sending = state.sending(&self.host);
+            let route = state.route(slot, &mut self.host);
+            let request = Request::Store {
+                authority: Authority {
+                    vnode: route.vnode,
+                    mandate: sending.mandate,
+                    expected: route.expected(peer, sending.position),
+                },
+                write: None,
+                records: vec![copy_of(base)],
+            };
+            state
+                .stream
+                .priming
+                .0
+                .get_or_insert_default()
+                .note_base(peer, base.key);
+            let outbox = &mut self.host.outbox;
+            outbox.number += 1;
+            outbox.senders.begin_base(
+                peer,
+                Sent::new(outbox.number, slot, base.content_bytes(), now.mono),
+            );
+            let host = outbox.senders.name(peer).clone();
+            self.host.ask(&host, slot, None, request);
         }
-        let (_, peers) = self.split_targets(slot);
-        Priming::takes_delta(&mut self.slots.get_mut(slot).stream.priming.0, peers, key)
+        self.wake_by(Some(now.mono + self.host.timeout()));
+    }
+
+    /// The hosts that get the next write of a key, and may lack its present value.
+    fn lacking_base(&mut self, slot: Slot, key: &Key) -> Peers {
+        let mut peers = self.targets(slot);
+        if peers.is_empty() {
+            return peers;
+        }
+        let state = self.slots.get_mut(slot);
+        // A host that was told that its copy is in sync refuses a repair.
+        let relied_on = state.stream.route().and_then(|it| it.relied_on.as_ref());
+        peers.retain(|peer| {
+            !relied_on.is_some_and(|it| it.contains(peer))
+                && !state
+                    .repair
+                    .is_in_sync(self.host.outbox.senders.name(*peer))
+        });
+        let priming = &mut state.stream.priming.0;
+        priming.take_if(|it| !it.retain(|peer| peers.contains(peer)));
+        peers.retain(|peer| !priming.as_ref().is_some_and(|it| it.has_base(*peer, key)));
+        peers
     }
 
     /// The number of other hosts that have all writes of a slot up to [`Replica::last_sent`] `upto`.
     #[doc(hidden)]
     pub fn count_caught_up(&mut self, slot: Slot, upto: u64) -> usize {
-        if !self.is_replicated(slot) {
-            return 0;
-        }
-        let (in_sync, _) = self.split_targets(slot);
-        let hosts = in_sync.iter().map(|it| self.host.outbox.senders.name(*it));
-        hosts.filter(|it| !self.is_lagging(it, upto)).count()
+        let targets = self.targets(slot);
+        let hosts = targets.iter().map(|it| self.host.outbox.senders.name(*it));
+        let is_in_sync = |host| {
+            self.slots
+                .get(slot)
+                .is_some_and(|it| it.repair.is_in_sync(host))
+        };
+        hosts
+            .filter(|it| is_in_sync(it) && !self.is_lagging(it, upto))
+            .count()
     }
 
-    /// The hosts that get the writes of a slot: those whose copies are in sync, and the others.
-    fn split_targets(&mut self, slot: Slot) -> (Peers, Peers) {
-        let state = self.slots.get_mut(slot);
-        let targets = Peers::from_slice(&state.route(slot, &mut self.host).targets);
-        let senders = &self.host.outbox.senders;
-        targets
-            .into_iter()
-            .partition(|it| state.repair.is_in_sync(senders.name(*it)))
+    /// The hosts that get the writes of a slot.
+    fn targets(&mut self, slot: Slot) -> Peers {
+        if !self.is_replicated(slot) {
+            return Peers::new();
+        }
+        Peers::from_slice(&self.slots.get_mut(slot).route(slot, &mut self.host).targets)
     }
 
     /// This core's link to a host is up, and the host takes a stream for each of so many cores.

@@ -74,9 +74,7 @@ impl SlotState {
             }
             Request::List { after, at_ms, .. } => {
                 floors::tell(to, cx);
-                let (entries, last) = records::page(cx.slot, (after, None), at_ms, cx.copies);
-                let is_last = last.is_none();
-                cx.reply(to, Response::Listed { entries, is_last });
+                cx.reply(to, records::list(cx.slot, after, at_ms, cx.copies));
             }
             Request::Fetch { keys, .. } => {
                 let (records, _) = records::fetch(cx.slot, &keys, |_| None, cx.copies);

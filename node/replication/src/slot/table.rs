@@ -128,6 +128,8 @@ impl Slots {
         if !is_waiting || state.asked().next().is_some() {
             host.scheduler.set_awaited(slot, state.asked());
         }
+        let is_awaited = |it: &_| state.repair.is_transferring(it);
+        host.scheduler.windows.0.release(slot, is_awaited);
         self.writing.set(slot, !state.stream.is_empty());
         due.inspect(|at| self.plan(slot, *at))
     }

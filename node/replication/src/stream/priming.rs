@@ -1,47 +1,29 @@
-//! Decides whether a change may travel as a delta. A copy that is not in sync may lack its base. So
-//! while a slot has such a copy, the first write of each long value is whole, and the later ones
-//! are deltas.
+//! Remembers which copies have got the base of a delta. A copy that is not in sync may lack it, so
+//! the first delta of each value follows a message with that value.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::key::Key;
-use storage::store::record::Record;
 
-use super::route::{Peers, Route};
+use super::route::PeerId;
 
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Priming {
-    /// The hosts whose copies were not in sync.
-    peers: Peers,
-    /// For each key that was to get a delta, whether all of these hosts have got its whole value.
-    keys: BTreeMap<Key, bool>,
-}
+/// For each peer, the keys of which it has got a whole value, and every write since.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Priming(BTreeMap<PeerId, BTreeSet<Key>>);
 
 impl Priming {
-    /// Whether `peers`, which are not in sync, have got the whole value of a key.
-    pub(crate) fn takes_delta(priming: &mut Option<Box<Self>>, peers: Peers, key: &Key) -> bool {
-        if peers.is_empty() {
-            *priming = None;
-            return true;
-        }
-        match priming {
-            Some(it) if peers.iter().all(|peer| it.peers.contains(peer)) => {
-                *it.keys.entry(*key).or_default()
-            }
-            _ => {
-                let keys = BTreeMap::from([(*key, false)]);
-                *priming = Some(Box::new(Self { peers, keys }));
-                false
-            }
-        }
+    pub(crate) fn has_base(&self, peer: PeerId, key: &Key) -> bool {
+        self.0.get(&peer).is_some_and(|keys| keys.contains(key))
     }
 
-    /// Notes a write that is sent. Returns false if one of the hosts misses it.
+    pub(crate) fn note_base(&mut self, peer: PeerId, key: Key) {
+        self.0.entry(peer).or_default().insert(key);
+    }
+
+    /// Forgets the other peers. Returns whether any is left.
     #[cold]
-    pub(crate) fn note(&mut self, record: &Record<'_>, route: &Route) -> bool {
-        if let Some(is_primed) = self.keys.get_mut(&record.key) {
-            *is_primed |= !record.is_delta();
-        }
-        self.peers.iter().all(|it| route.targets.contains(it))
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&PeerId) -> bool) -> bool {
+        self.0.retain(|peer, _| is_kept(peer));
+        !self.0.is_empty()
     }
 }

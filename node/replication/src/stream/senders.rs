@@ -37,7 +37,7 @@ struct Peer {
     name: NodeName,
     /// One for each of its cores, from the Hello of a link to its end.
     streams: Vec<Sender>,
-    /// The writes that went as a `Store` each, because there was no stream.
+    /// The records that went as a `Store` each: bases of deltas, and writes that found no stream.
     singles: VecDeque<Sent>,
 }
 
@@ -47,6 +47,8 @@ struct Sender {
     /// The position of the first write in `sent`.
     first: u64,
     sent: VecDeque<Sent>,
+    /// The sum of their bytes.
+    sent_bytes: usize,
     frame: Option<AppendFrame>,
     /// The length of the longest of the last few frames.
     usual_frame_bytes: usize,
@@ -57,6 +59,21 @@ pub(crate) struct Sent {
     pub(crate) number: u64,
     pub(crate) slot: Slot,
     at: Duration,
+    /// The length of its value.
+    bytes: u32,
+    is_base: bool,
+}
+
+impl Sent {
+    pub(crate) const fn new(number: u64, slot: Slot, bytes: usize, at: Duration) -> Self {
+        Self {
+            number,
+            slot,
+            at,
+            bytes: bytes as u32,
+            is_base: false,
+        }
+    }
 }
 
 type Outputs = VecDeque<Output>;
@@ -118,6 +135,7 @@ impl Senders {
         peer.singles = VecDeque::new();
         for sender in &mut peer.streams {
             sender.first += std::mem::take(&mut sender.sent).len() as u64;
+            sender.sent_bytes = 0;
         }
     }
 
@@ -132,7 +150,7 @@ impl Senders {
         outputs: &mut Outputs,
     ) {
         let (slot, value) = (record.slot, record.value.unwrap_or_default());
-        let sent = Sent { number, slot, at };
+        let sent = Sent::new(number, slot, value.len(), at);
         self.head.clear();
         record.encode_head(&mut self.head);
         for id in &route.targets {
@@ -158,6 +176,7 @@ impl Senders {
             });
             frame.push_after(before, &self.head, value);
             sender.sent.push_back(sent);
+            sender.sent_bytes += value.len();
             if frame.bytes() >= FRAME_BYTES && !record.is_continued {
                 peer.flush(core, outputs);
             }
@@ -181,8 +200,7 @@ impl Senders {
         let sender = streams
             .get_mut(core as usize)
             .filter(|it| it.first < ack.span.end())?;
-        let sent = sender.sent.pop_front()?;
-        sender.first += 1;
+        let sent = sender.pop()?;
         Some((sent, ack.is_stored && sender.first > ack.span.first))
     }
 
@@ -196,6 +214,28 @@ impl Senders {
             .into_iter()
             .flat_map(|it| &it.sent)
             .take(ack.span.count as usize)
+    }
+
+    pub(crate) fn is_backlogged(&self, id: PeerId) -> bool {
+        let peer = &self.peers[id.0 as usize];
+        let singles = peer.singles.iter().map(|it| it.bytes as usize);
+        let streams = peer.streams.iter().map(|it| it.sent_bytes);
+        singles.chain(streams).sum::<usize>() >= BACKLOG_BYTES_MAX
+    }
+
+    pub(crate) fn begin_base(&mut self, id: PeerId, sent: Sent) {
+        self.peers[id.0 as usize].singles.push_back(Sent {
+            is_base: true,
+            ..sent
+        });
+    }
+
+    /// A peer has stored the oldest base of a slot.
+    pub(crate) fn end_base(&mut self, id: PeerId, slot: Slot) {
+        let singles = &mut self.peers[id.0 as usize].singles;
+        if let Some(place) = singles.iter().position(|it| it.is_base && it.slot == slot) {
+            singles.remove(place);
+        }
     }
 
     /// A peer has stored the write of a `Store`.
@@ -223,8 +263,7 @@ impl Senders {
             return peer.singles.pop_front();
         }
         let sender = peer.streams.iter_mut().find(|it| is_overdue(&it.sent))?;
-        sender.first += 1;
-        sender.sent.pop_front()
+        sender.pop()
     }
 
     /// Whether a host has not acknowledged a write whose number is at most `upto`.
@@ -241,6 +280,16 @@ impl Senders {
         self.peers
             .iter()
             .flat_map(|peer| peer.oldest().map(|sent| (&peer.name, sent.at)))
+    }
+}
+
+impl Sender {
+    #[inline]
+    fn pop(&mut self) -> Option<Sent> {
+        let sent = self.sent.pop_front()?;
+        self.first += 1;
+        self.sent_bytes -= sent.bytes as usize;
+        Some(sent)
     }
 }
 
@@ -314,6 +363,9 @@ impl Hash for Senders {
         }
     }
 }
+
+/// Long writes wait while a peer has so many bytes of this core left to acknowledge.
+const BACKLOG_BYTES_MAX: usize = 16 << 20;
 
 /// A frame ends with the record or transaction that takes it to this length.
 const FRAME_BYTES: usize = 48 * 1024;

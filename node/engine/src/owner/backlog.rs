@@ -1,0 +1,75 @@
+//! Bounds the bytes on their way to a replica. While it has a backlog, long writes wait and short ones
+//! pass. A delta counts as long if a long base has to precede it.
+
+use proto::key::Key;
+use proto::message::{Action, Edit, Failed, FailureCode, Request};
+use proto::slot::Slot;
+use proto::time::Now;
+use storage::store::record::Record;
+
+use super::Owner;
+use crate::request::failure;
+
+impl Owner {
+    /// Whether a request has to wait, as far as that shows before it runs.
+    #[inline]
+    pub(super) fn waits_for_backlog(&mut self, request: &Request<&[u8]>, now: Now) -> bool {
+        let is_long = request.held_bytes() >= LONG_BYTES;
+        let may_be_delta = matches!(request.action, Action::Change(it) if matches!(it.edit, Edit::Keep | Edit::Append));
+        (is_long || may_be_delta)
+            && request.is_write()
+            && self.must_wait(&request.key, is_long, now)
+    }
+
+    /// Sends the bases for the deltas of a program. It fails if the program has to wait and run again.
+    /// The bases so far are not sent again then.
+    pub(super) fn admit_writes(
+        &mut self,
+        slot: Slot,
+        records: &[Record<'_>],
+        now: Now,
+    ) -> Result<(), Failed> {
+        for delta in records.iter().filter(|it| it.is_delta()) {
+            if self.must_wait(&delta.key, false, now) {
+                return Err(failure(FailureCode::Overloaded));
+            }
+            self.send_base(slot, &delta.key, delta.name, now);
+        }
+        let bytes: usize = records.iter().map(Record::content_bytes).sum();
+        match bytes >= LONG_BYTES && self.replica.is_backlogged(slot) {
+            true => Err(failure(FailureCode::Overloaded)),
+            false => Ok(()),
+        }
+    }
+
+    /// Call this before a delta is applied.
+    pub(super) fn send_base(&mut self, slot: Slot, key: &Key, name: Option<&[u8]>, now: Now) {
+        if !self.replica.needs_base(slot, key) {
+            return;
+        }
+        let (pending, probe) = (self.shard.pending(), self.shard.prepare(key));
+        let found = pending.read_newest(probe, key, now).flatten();
+        if let Some((found, newest)) = found.zip(pending.newest(probe, key, now)) {
+            let base = Record {
+                name,
+                kind: found.kind,
+                end_ms: newest.end_ms,
+                ..Record::new(*key, found.version, found.expiry_ms, found.value)
+            };
+            self.replica.send_base(slot, &base, now);
+        }
+    }
+
+    #[inline(never)]
+    fn must_wait(&mut self, key: &Key, is_long: bool, now: Now) -> bool {
+        let slot = key.slot();
+        let is_stored_long = || {
+            let found = self.shard.read(self.shard.prepare(key), key, now);
+            found.is_some_and(|it| it.value.len() >= LONG_BYTES)
+        };
+        (is_long || self.replica.needs_base(slot, key) && is_stored_long())
+            && self.replica.is_backlogged(slot)
+    }
+}
+
+const LONG_BYTES: usize = 16 * 1024;

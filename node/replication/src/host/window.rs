@@ -1,0 +1,141 @@
+//! Bounds the bytes of records that repairs have on their way to or from each peer. The length of an
+//! answer is not known in advance, so fetches begin one at a time, and go by the last answers.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use proto::peer::NodeName;
+use proto::slot::Slot;
+
+use crate::repair::records::FETCH_BYTES_MAX;
+
+/// The windows of the peers with which records are being exchanged.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Windows(BTreeMap<NodeName, Window>);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Window {
+    /// The bytes that each slot has on their way, and their sum.
+    used: BTreeMap<Slot, usize>,
+    bytes: usize,
+    /// The slots that wait for room. The peer's credit bounds their number.
+    queue: VecDeque<Slot>,
+    /// The expected length of the next answer.
+    fetch_bytes: usize,
+}
+
+impl Windows {
+    /// Whether a slot may send or fetch records. If not, it waits for [`Windows::next`].
+    pub(crate) fn admit(&mut self, host: &NodeName, slot: Slot, is_first: bool) -> bool {
+        let Some(window) = self.0.get_mut(host) else {
+            return true;
+        };
+        if window.has_room() || is_first {
+            window.queue.retain(|it| *it != slot);
+        }
+        if !window.has_room() && !window.queue.contains(&slot) {
+            match is_first {
+                true => window.queue.push_front(slot),
+                false => window.queue.push_back(slot),
+            }
+        }
+        window.has_room()
+    }
+
+    pub(crate) fn begin_push(&mut self, host: &NodeName, slot: Slot, bytes: usize) {
+        self.open(host).take(slot, bytes);
+    }
+
+    pub(crate) fn begin_fetch(&mut self, host: &NodeName, slot: Slot) {
+        let window = self.open(host);
+        window.take(slot, window.fetch_bytes);
+    }
+
+    pub(crate) fn note_fetched(&mut self, host: &NodeName, bytes: usize) {
+        let window = self.open(host);
+        window.fetch_bytes = bytes.max(window.fetch_bytes / 4 * 3).max(FETCH_BYTES_MAX);
+    }
+
+    /// Frees the room of a slot after its step, except with the peers that still owe their answers.
+    pub(crate) fn release(&mut self, slot: Slot, is_awaited: impl Fn(&NodeName) -> bool) {
+        self.0.retain(|host, window| {
+            if !is_awaited(host) {
+                window.bytes -= window.used.remove(&slot).unwrap_or(0);
+            }
+            !window.used.is_empty() || !window.queue.is_empty()
+        });
+    }
+
+    /// The next waiting slot that has room now.
+    pub(crate) fn next(&mut self) -> Option<Slot> {
+        let mut open = self.0.values_mut().filter(|it| it.has_room());
+        open.find_map(|it| it.queue.pop_front())
+    }
+
+    pub(crate) fn is_waiting(&self, slot: Slot) -> bool {
+        self.0.values().any(|it| it.queue.contains(&slot))
+    }
+
+    fn open(&mut self, host: &NodeName) -> &mut Window {
+        self.0.entry(host.clone()).or_insert_with(|| Window {
+            used: BTreeMap::new(),
+            bytes: 0,
+            queue: VecDeque::new(),
+            fetch_bytes: WINDOW_BYTES,
+        })
+    }
+}
+
+impl Window {
+    const fn has_room(&self) -> bool {
+        self.bytes < WINDOW_BYTES
+    }
+
+    fn take(&mut self, slot: Slot, bytes: usize) {
+        self.bytes = self.bytes + bytes - self.used.insert(slot, bytes).unwrap_or(0);
+    }
+}
+
+/// One message may exceed it.
+const WINDOW_BYTES: usize = 2 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_value_holds_back_the_other_slots_of_its_peer_alone() {
+        let [slow, other] = ["a:1", "b:1"].map(|it| NodeName::parse(it).unwrap());
+        let (mut windows, [long, next, hurried]) = (Windows::default(), [1, 2, 3].map(Slot::new));
+        windows.begin_push(&slow, long, 7_000_000);
+        assert!(windows.admit(&other, next, false));
+        assert!(!windows.admit(&slow, next, false) && !windows.admit(&slow, hurried, true));
+        windows.release(long, |_| true);
+        assert_eq!(windows.next(), None);
+        windows.release(long, |_| false);
+        assert_eq!(
+            [(); 3].map(|()| windows.next()),
+            [Some(hurried), Some(next), None]
+        );
+        windows.release(next, |_| false);
+        assert_eq!(windows, Windows::default());
+    }
+
+    #[test]
+    fn fetches_overlap_only_while_the_answers_are_short() {
+        let host = NodeName::parse("a:1").unwrap();
+        let overlap = |answers: &[usize]| {
+            let mut windows = Windows::default();
+            answers
+                .iter()
+                .for_each(|it| windows.note_fetched(&host, *it));
+            Slot::all().position(|slot| {
+                let must_wait = !windows.admit(&host, slot, false);
+                windows.begin_fetch(&host, slot);
+                must_wait
+            })
+        };
+        assert_eq!(overlap(&[]), Some(1));
+        assert_eq!(overlap(&[100; 20]), Some(18));
+        assert_eq!(overlap(&[100, 100, 7_000_000, 100]), Some(1));
+    }
+}
