@@ -35,7 +35,7 @@ pub(crate) async fn run(shell: Rc<Shell>) {
         // Return memory only if the core needs much less than before: memory that is soon needed
         // again is cheaper to keep.
         if most - held >= held.max(BYTES_MIN) || most_stored - stored >= BYTES_MIN.max(stored / 8) {
-            collect();
+            shell.timed("returning memory to the system", collect);
             (most, most_stored) = (held, stored);
         }
     }

@@ -5,6 +5,8 @@
 //! leave in one send. The clock is read once, and again for messages of other nodes and cores.
 
 mod persistence;
+pub(crate) mod slices;
+mod turns;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -17,12 +19,15 @@ use std::time::Duration;
 use engine::core::Core;
 use engine::core::effect::Effect;
 use engine::core::mail::Parcel;
+use engine::latency::Histogram;
 use files::config::Config;
 use proto::peer::NodeName;
 use proto::time::Now;
 use storage::wal::cipher::MasterKey;
 use storage::wal::log::AppendError;
 
+use self::slices::Slices;
+use self::turns::{Cause, LONG_TURN, LONG_WAIT, LongTurn, REQUESTS, Turns};
 use super::buffer_pool::{BufferPool, Claims};
 use super::clock::{self, Clock};
 use super::deadlines::Deadlines;
@@ -73,6 +78,7 @@ pub(crate) struct Shell {
     pub(crate) busy: Notify,
     turned: Notify,
     turns: Cell<u64>,
+    timing: RefCell<Turns>,
     /// The format that the diagnostic log has named last.
     logged_format: Cell<u8>,
     /// The disk of the core's log; `None` without a log.
@@ -164,6 +170,7 @@ impl Shell {
             busy: Notify::default(),
             turned: Notify::default(),
             turns: Cell::default(),
+            timing: RefCell::default(),
             logged_format: Cell::new(0),
             log_limit: RefCell::default(),
             transport: OnceCell::new(),
@@ -192,6 +199,9 @@ impl Shell {
             self.mail.stay_awake();
             self.turn.notify();
             self.first_sends.allow();
+            self.timing
+                .borrow_mut()
+                .begin(self.clock.now().mono, clock::thread_time());
             self.check_wall();
             self.notice_pause();
         }
@@ -234,8 +244,9 @@ impl Shell {
         }
         let pause = self.clock.pause();
         if pause > self.pause_max {
-            let now = self.now();
-            self.core.borrow_mut().handle_pause(now);
+            self.timed("claims after a pause", || self.input(Core::handle_pause));
+            // On a starved host that work would count as the next pause. No slot was served during it.
+            self.clock.pause();
             self.warn("pause", |_| {
                 let shard = self.number;
                 tracing::warn!(
@@ -254,6 +265,24 @@ impl Shell {
         let result = hand(&mut core, now);
         self.take_correction(&core);
         result
+    }
+
+    /// Does work that may make a turn long, and also returns the time that it took.
+    pub(crate) fn timed<T>(&self, cause: Cause, work: impl FnOnce() -> T) -> (T, Duration) {
+        self.now();
+        let began = self.switch_to(cause);
+        let result = work();
+        (result, self.switch_to(REQUESTS).saturating_sub(began))
+    }
+
+    fn switch_to(&self, cause: Cause) -> Duration {
+        let now = self.read_clock();
+        self.timing.borrow_mut().switch(cause, now);
+        now
+    }
+
+    pub(crate) fn turn_lengths(&self) -> Histogram {
+        self.timing.borrow().lengths
     }
 
     /// Unlike an input, this reads no clock. At the end of a turn that would begin the next one, for ever.
@@ -285,7 +314,7 @@ impl Shell {
 
     /// Tells the core when a timeout is due, and ends overdue connections, until the worker ends.
     pub(crate) async fn run_alarm(self: Rc<Self>) {
-        let mut timer = Timer::new();
+        let (mut timer, mut slices) = (Timer::new(), Slices::default());
         while !self.ending.is_open() {
             let changed = self.alarm.changed.notified();
             let Some(at) = self.alarm.at.get() else {
@@ -294,7 +323,8 @@ impl Shell {
             };
             let sleep = timer.sleep_until(self.clock.instant_of(at));
             if let First::Left(()) = race(sleep, changed).await {
-                self.ring_alarm();
+                self.ring_alarm(&mut slices);
+                slices.pause(&self).await;
             }
         }
     }
@@ -311,7 +341,7 @@ impl Shell {
     /// Passes mail of other cores to this one until the worker ends. A turn handles a limited
     /// number of mails. The rest waits until all other tasks have had their turn.
     pub(crate) async fn run_mail(self: Rc<Self>) {
-        let mut parcels = Vec::new();
+        let (mut parcels, mut slices) = (Vec::new(), Slices::default());
         loop {
             let First::Left(first) = race(self.mail.recv(), self.ending.opened()).await else {
                 return;
@@ -324,11 +354,14 @@ impl Shell {
                 parcels.push(parcel);
                 next = (budget > 0).then(|| self.mail.try_recv()).flatten();
             }
-            for parcel in parcels.drain(..) {
-                self.renew_time();
-                self.input(|core, now| core.handle_parcel(parcel, now));
-            }
+            slices.run(&self, "mail of other shards", || {
+                for parcel in parcels.drain(..) {
+                    self.renew_time();
+                    self.input(|core, now| core.handle_parcel(parcel, now));
+                }
+            });
             self.turned.notified().await;
+            slices.pause(&self).await;
         }
     }
 
@@ -422,6 +455,7 @@ impl Shell {
     }
 
     fn end_turn(self: &Rc<Self>) {
+        self.switch_to("answers, messages and the log");
         self.settle();
         let transport = self.transport();
         let unreachable = transport.as_ref().map(|it| it.take_unreachable());
@@ -433,6 +467,11 @@ impl Shell {
         transport.iter().for_each(|transport| transport.flush());
         self.disk.iter().for_each(Disk::end_turn);
         self.set_alarm();
+        let long = self
+            .timing
+            .borrow_mut()
+            .end(self.read_clock(), clock::thread_time);
+        long.inspect(|it| self.tell_long_turn(it));
         self.clock.end_turn();
         self.mail.may_sleep();
         self.buffers.balance();
@@ -444,6 +483,34 @@ impl Shell {
         self.turns.set(self.turns.get() + 1);
         self.busy.notify();
         self.turned.notify();
+    }
+
+    #[cold]
+    fn tell_long_turn(&self, &LongTurn { length, cpu, cause }: &LongTurn) {
+        let shard = self.number;
+        if cpu >= LONG_TURN {
+            self.warn("long turn", |left_out| {
+                tracing::warn!(
+                    shard,
+                    ?length,
+                    ?cpu,
+                    cause,
+                    left_out,
+                    "a long turn has delayed other requests"
+                );
+            });
+        } else if length >= LONG_WAIT {
+            self.warn("long turn: waiting", |left_out| {
+                tracing::info!(
+                    shard,
+                    ?length,
+                    ?cpu,
+                    cause,
+                    left_out,
+                    "a long turn has waited for the processor or the kernel"
+                );
+            });
+        }
     }
 
     fn carry_out_all(self: &Rc<Self>, poll: fn(&mut Core) -> Option<Effect>) {
@@ -520,23 +587,26 @@ impl Shell {
         }
     }
 
-    fn ring_alarm(&self) {
+    fn ring_alarm(self: &Rc<Self>, slices: &mut Slices) {
         self.alarm.at.set(None);
         let now = self.now();
         self.deadlines.expire(now.mono);
-        let is_due = self
-            .core
-            .borrow()
-            .poll_timeout()
-            .is_some_and(|at| at <= now.mono);
-        if is_due {
-            let began = self.read_clock();
-            self.input(Core::handle_timeout);
+        let is_due = || {
+            self.look(Core::poll_timeout)
+                .is_some_and(|at| at <= now.mono)
+        };
+        if is_due() {
+            let time = slices.run(self, self.look(|core| core.due_work(now)), || {
+                self.input(Core::handle_timeout);
+                // Compaction works when the log is asked for its jobs, and has to count too.
+                if is_due() {
+                    self.settle();
+                }
+            });
             // A turn handles few frames, and all timeouts. Without a rest, long timeouts would keep the core
             // from the answers that they wait for.
-            let ended = self.read_clock();
-            let rest = (ended.saturating_sub(began) * TIMEOUT_REST).min(self.pause_max / 4);
-            self.alarm.rests_until.set(ended + rest);
+            let rest = (time * TIMEOUT_REST).min(self.pause_max / 4);
+            self.alarm.rests_until.set(self.read_clock() + rest);
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod applications;
 mod budgets;
+mod catching_up;
 pub(crate) mod collections;
 mod commands;
 mod costs;
@@ -21,6 +22,7 @@ mod redis_py;
 mod scan;
 mod scripts;
 mod sentinel;
+mod turns;
 
 use std::net::SocketAddr;
 

@@ -92,6 +92,7 @@ struct Figures {
     counters: Vec<Figure<u64>>,
     gauges: Vec<Figure<f64>>,
     latencies: Latencies,
+    turn_lengths: Histogram,
 }
 
 /// The name, the help, the unit and the value of a metric.
@@ -118,6 +119,9 @@ impl Figures {
             counters,
             gauges,
             latencies: latencies(reports),
+            turn_lengths: reports
+                .iter()
+                .fold(Histogram::default(), |sum, it| sum.plus(&it.turn_lengths)),
         }
     }
 }
@@ -162,6 +166,11 @@ impl Figures {
             let labels = [("operation", operation)];
             encode_histogram(requests.encode_family(&labels)?, histogram)?;
         }
+        let (name, help) = ("turn_duration", "Length of a turn of a shard's event loop");
+        encode_histogram(
+            encoder.encode_descriptor(name, help, unit, kind)?,
+            &self.turn_lengths,
+        )?;
         let (name, help) = ("wal_commit_duration", "Time to write a batch of the log");
         let commits = encoder.encode_descriptor(name, help, unit, kind)?;
         encode_histogram(commits, &self.latencies.commits)

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use std::{fmt, iter};
 
+use engine::core::Core;
 use engine::request::AHEAD_MAX;
 use monoio::time;
 use proto::codec::{batch, kind};
@@ -17,6 +18,7 @@ use proto::key::KEY_BYTES;
 use proto::link::{Link, LinkConfig, LinkError};
 use proto::message::Role;
 use proto::peer::NodeName;
+use proto::time::Now;
 use storage::store::Eviction;
 
 use self::sending::write_frames;
@@ -247,7 +249,7 @@ impl PeerLink {
         }
         let mut machine = self.machine.borrow_mut();
         let (mut taken, load) = (0, Cell::new(0));
-        let broken = shell.input(|core, now| {
+        let hand = |core: &mut Core, now: Now| {
             self.heard_at.set(now.mono);
             if machine.has_chunks() && *role == Role::Node {
                 core.handle_chunk(name, matches!(self.side, Side::Dialled(_)), now);
@@ -270,7 +272,8 @@ impl PeerLink {
                 }
             }
             Ok(load.get() >= frames_max)
-        });
+        };
+        let (broken, _) = shell.timed("messages on links", || shell.input(hand));
         drop(machine);
         if *role == Role::Client {
             self.requests.set(self.requests.held() + taken * FRAME_LOAD);

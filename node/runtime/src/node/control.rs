@@ -9,6 +9,7 @@ use std::time::Duration;
 use engine::cluster::peers::PeerState;
 use engine::core::Core;
 use engine::counters::Counters;
+use engine::latency::Histogram;
 use engine::operators::inquiries::Inquiry;
 use engine::operators::member::advise_on_doubt;
 use engine::operators::{AdminAnswer, AdminRequest};
@@ -34,6 +35,7 @@ use crate::front::connections::ApiConnections;
 use crate::link::{Drain, LinkCounts};
 use crate::notify::race;
 use crate::shell::Shell;
+use crate::shell::slices::Slices;
 
 pub(crate) enum Call {
     /// An operator's request; core 0 knows the ring.
@@ -167,6 +169,7 @@ pub(crate) struct CoreReport {
     pub(crate) links: LinkReport,
     /// Parcels sent to other cores, and wakes for them.
     pub(crate) mail: (u64, u64),
+    pub(crate) turn_lengths: Histogram,
 }
 
 /// A copy of `ApiCounts` for the admin thread.
@@ -255,6 +258,7 @@ impl CoreReport {
                 links_open: links.open(),
                 links: LinkReport::of(&links.counts),
                 mail: shell.mail_counts(),
+                turn_lengths: shell.turn_lengths(),
             }
         })
     }
@@ -318,9 +322,11 @@ pub(crate) async fn serve(
     listeners: Listeners,
 ) {
     let (shell, pending) = (&connections.shell, &connections.pending);
-    let mut listeners = Some(listeners);
-    while let Ok(call) = calls.recv_async().await {
-        match call {
+    let (mut listeners, mut slices) = (Some(listeners), Slices::default());
+    while let Ok(call) = calls.recv_async().await
+        && !matches!(call, Call::Finish)
+    {
+        slices.run(shell, "scans and requests over HTTP", || match call {
             Call::Admin(request, reply) => {
                 let ticket = pending.start(Waiting::Admin(reply));
                 shell.input(|core, now| core.handle_admin(ticket, request, now));
@@ -369,8 +375,9 @@ pub(crate) async fn serve(
                 shell.input(|core, _| core.refuse_clients());
                 shell.spawn(drain(Rc::clone(connections), what, reply));
             }
-            Call::Finish => return,
-        }
+            Call::Finish => {}
+        });
+        slices.pause(shell).await;
     }
 }
 

@@ -1,5 +1,7 @@
 //! FLUSHDB and FLUSHALL: one flush mark for each slot, which is written like any delete.
 
+use std::pin::pin;
+
 use futures_util::{StreamExt as _, stream};
 use proto::key::{ALL_DATABASES, Key, slot_of_database};
 use proto::message::{Answer, Request};
@@ -34,10 +36,14 @@ pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
                     .refusals
                     .note(&String::from_utf8_lossy(why));
             } else if has_marks {
-                let marks = slots
-                    .into_iter()
-                    .map(|slot| task.ask(Request::delete(Key::flush_mark(slot, database))));
-                let mut answers = stream::iter(marks).buffer_unordered(MARKS_AT_ONCE);
+                let slices = stream::iter(slots.chunks(MARKS_PER_SLICE)).then(async |slots| {
+                    task.connections.shell.give_way().await;
+                    stream::iter(slots)
+                });
+                let marks = slices
+                    .flatten()
+                    .map(|slot| task.ask(Request::delete(Key::flush_mark(*slot, database))));
+                let mut answers = pin!(marks.buffer_unordered(MARKS_AT_ONCE));
                 // A mark is never sent again: it would delete the writes that have followed the first one.
                 while let Some(answer) = answers.next().await {
                     if let Answer::Failed(failed) = answer {
@@ -54,3 +60,4 @@ pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
 }
 
 const MARKS_AT_ONCE: usize = 4_096;
+const MARKS_PER_SLICE: usize = 256;
