@@ -592,6 +592,12 @@ impl Core {
         self.owner.shard()
     }
 
+    /// The memory of the indexes of collections.
+    #[doc(hidden)]
+    pub fn index_bytes(&self) -> usize {
+        self.owner.index_bytes()
+    }
+
     /// Whether the core may take another request that holds `bytes` of a value.
     #[must_use]
     pub fn has_room(&self, bytes: usize) -> bool {

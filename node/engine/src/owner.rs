@@ -501,6 +501,7 @@ impl Owner {
     /// The next job for the disk. Call this at the end of a turn until it returns `None`. All
     /// records that were appended since the last batch form the next one.
     pub fn poll_job(&mut self, now: Now) -> Option<DiskJob> {
+        self.programs.indexes.recent.tend(&self.shard, now);
         let job = self.shard.poll_job(now);
         self.take_dropped(now);
         if let Some(job) = &job {

@@ -228,6 +228,11 @@ impl Config {
         (!text.is_empty()).then(|| text.into())
     }
 
+    #[doc(hidden)]
+    pub fn script_time_max(&self) -> Option<Duration> {
+        parse_duration(&self.settings.get("script_time_max")?.text)
+    }
+
     /// The difficulty of an open ring; `None` if the ring has an authority.
     #[must_use]
     pub fn work(&self) -> Option<u8> {

@@ -10,6 +10,8 @@ pub enum Abort {
     Elsewhere(Key),
     /// Only the disk has the newest value of a key now.
     Pending,
+    /// The program has built enough indexes for one turn. They are kept for its next attempt.
+    Indexing,
 }
 
 impl Abort {

@@ -1,8 +1,11 @@
 //! Commands on the bits of strings. Bit 0 is the highest one of the first byte.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
-use super::abort::Abort;
+use storage::ShortValue;
+use storage::patched::Patched;
+
 use super::args::{Args, SYNTAX};
 use super::call::{Call, Done, Fault};
 use super::outcome::whole_number;
@@ -12,7 +15,10 @@ use super::view::Data;
 
 pub(super) fn getbit(call: &mut Call<'_, '_>) -> Done {
     let at = offset(call.args.word(2), 1)?;
-    let bit = get(call.string(1)?.unwrap_or_default(), at);
+    let bit = get(
+        &call.string(1)?.unwrap_or_default().read(at / 8..at / 8 + 1),
+        at % 8,
+    );
     call.count(bit)
 }
 
@@ -21,10 +27,13 @@ pub(super) fn setbit(call: &mut Call<'_, '_>) -> Done {
     let bit = whole_number(call.args.word(3))
         .filter(|it| matches!(it, 0 | 1))
         .ok_or("ERR bit is not an integer or out of range")?;
-    let value = call.string_mut(at / 8 + 1)?;
-    let old = get(value, at);
-    set(value, at, bit == 1);
-    call.item(1)?.is_written |= old != (bit == 1);
+    let value = call.string(1)?.unwrap_or_default();
+    let mut byte = [value.read(at / 8..at / 8 + 1)[0]];
+    let old = get(&byte, at % 8);
+    if old != (bit == 1) || at / 8 >= value.len() {
+        set(&mut byte, at % 8, bit == 1);
+        call.write_string(at / 8, &byte)?;
+    }
     call.count(old)
 }
 
@@ -34,9 +43,11 @@ pub(super) fn bitcount(call: &mut Call<'_, '_>) -> Done {
         .string(1)?
         .filter(|_| !is_reversed(span.first, span.last))
         .unwrap_or_default();
-    let count: u32 = masks(span.bits(value))
-        .map(|(at, mask)| (value[at] & mask).count_ones())
+    let bits = span.bits(value.len());
+    let count: u32 = blocks(value, bits.clone(), false)
+        .map(|(_, it)| count_ones(&it))
         .sum();
+    call.view.budget.visit(0, bits.len() / 8)?;
     call.count(count)
 }
 
@@ -50,10 +61,16 @@ pub(super) fn bitpos(call: &mut Call<'_, '_>) -> Done {
     let Some(value) = call.string(1)? else {
         return call.count(-i64::from(flip == 0));
     };
-    let bits = span.bits(value);
-    let found = masks(bits.clone())
-        .map(|(at, mask)| (at, (value[at] ^ flip) & mask))
-        .find(|(_, byte)| *byte != 0);
+    let bits = span.bits(value.len());
+    let found = blocks(value, bits.clone(), flip != 0)
+        .filter(|(_, block)| block.iter().fold(0, |any, it| any | it ^ flip) != 0)
+        .find_map(|(start, block)| {
+            (start..)
+                .zip(block.iter().map(|it| it ^ flip))
+                .find(|it| it.1 != 0)
+        });
+    let end = found.map_or(bits.end / 8, |(at, _)| at);
+    call.view.budget.visit(0, end - bits.start / 8)?;
     // Without an end, zeros follow the string.
     let beyond = (flip != 0 && !has_end && !bits.is_empty()).then_some(bits.end);
     call.count(
@@ -66,30 +83,29 @@ pub(super) fn bitpos(call: &mut Call<'_, '_>) -> Done {
 
 pub(super) fn bitop(call: &mut Call<'_, '_>) -> Done {
     let args = call.args;
-    let combine: fn(u8, u8) -> u8 = match &args.word(1).to_ascii_uppercase()[..] {
-        b"AND" => |one, other| one & other,
-        b"OR" => |one, other| one | other,
-        b"XOR" => |one, other| one ^ other,
-        b"NOT" if args.words.len() == 4 => |one, _| !one,
+    let combine: fn(&mut [u8], &[u8]) = match &args.word(1).to_ascii_uppercase()[..] {
+        b"AND" => |result, it| merge(result, it, |one, other| one & other),
+        b"OR" => |result, it| merge(result, it, |one, other| one | other),
+        b"XOR" => |result, it| merge(result, it, |one, other| one ^ other),
+        b"NOT" if args.words.len() == 4 => |result, it| merge(result, it, |one, _| !one),
         b"NOT" => return Err("ERR BITOP NOT must be called with a single source key.".into()),
         _ => return Err(SYNTAX.into()),
     };
-    let mut result = call.string(3)?.unwrap_or_default().to_vec();
+    let mut bytes = 0;
+    for index in 3..args.words.len() {
+        bytes = bytes.max(call.string(index)?.map_or(0, |it| it.len()));
+    }
+    call.view.budget.visit(0, bytes * (args.words.len() - 2))?;
+    let mut result = call
+        .string(3)?
+        .unwrap_or_default()
+        .read(0..bytes)
+        .into_owned();
     for index in 4 - usize::from(args.is(1, "NOT"))..args.words.len() {
-        let value = call.string(index)?.unwrap_or_default();
-        result.resize(result.len().max(value.len()), 0);
-        if result.len() * (index - 3) > BITOP_BYTES_MAX {
-            return Err(Abort::limit(format_args!(
-                "BITOP combines at most {BITOP_BYTES_MAX} bytes"
-            ))
-            .into());
-        }
-        for (byte, other) in result
-            .iter_mut()
-            .zip(value.iter().chain(std::iter::repeat(&0)))
-        {
-            *byte = combine(*byte, *other);
-        }
+        combine(
+            &mut result,
+            &call.string(index)?.unwrap_or_default().whole(),
+        );
     }
     call.count(result.len())?;
     if result.is_empty() {
@@ -113,22 +129,23 @@ pub(super) fn bitfield(call: &mut Call<'_, '_>) -> Done {
         if call.args.is(0, "BITFIELD_RO") {
             return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
         }
-        let value = call.string_mut(end.div_ceil(8))?;
-        let mut is_changed = false;
-        for field in fields {
-            let old = field.get(value);
-            match field.apply(value) {
-                Some(number) => reply::integer(&mut out, number as i64),
-                None => reply::nil(&mut out, is_resp3),
-            }
-            is_changed |= old != field.get(value);
+        if call.string(1)?.map_or(0, |it| it.len()) < end.div_ceil(8) {
+            call.write_string(end.div_ceil(8), &[])?;
         }
-        call.item(1)?.is_written |= is_changed;
-    } else {
-        let value = call.string(1)?.unwrap_or_default();
-        fields
-            .iter()
-            .for_each(|field| reply::integer(&mut out, field.get(value) as i64));
+    }
+    call.string(1)?;
+    for mut field in fields {
+        let (start, end) = (field.bits.start / 8, field.bits.end.div_ceil(8));
+        field.bits = field.bits.start - start * 8..field.bits.end - start * 8;
+        let old = call.string(1)?.unwrap_or_default().read(start..end);
+        let mut new = ShortValue::from_slice(&old);
+        match field.apply(&mut new) {
+            Some(number) => reply::integer(&mut out, number as i64),
+            None => reply::nil(&mut out, is_resp3),
+        }
+        if new[..] != old[..] {
+            call.write_string(start, &new)?;
+        }
     }
     call.out = out;
     Ok(())
@@ -164,8 +181,8 @@ impl Span {
         })
     }
 
-    fn bits(&self, value: &[u8]) -> Range<usize> {
-        let units = range(self.first, self.last, value.len() * 8 / self.unit_bits);
+    fn bits(&self, bytes: usize) -> Range<usize> {
+        let units = range(self.first, self.last, bytes * 8 / self.unit_bits);
         units.start * self.unit_bits..units.end * self.unit_bits
     }
 }
@@ -268,15 +285,39 @@ fn offset(word: &[u8], unit_bits: i64) -> Result<usize, &'static str> {
         .ok_or("ERR bit offset is not an integer or out of range")
 }
 
-/// The place of each byte with some of these bits, and their mask.
-fn masks(bits: Range<usize>) -> impl Iterator<Item = (usize, u8)> {
-    (bits.start / 8..bits.end.div_ceil(8)).map(move |at| {
-        (
-            at,
-            u8::MAX >> bits.start.saturating_sub(at * 8)
-                & u8::MAX << (at * 8 + 8).saturating_sub(bits.end),
-        )
-    })
+/// The bytes with some of these bits, in blocks with their offsets. Their other bits read as `filler`.
+fn blocks(
+    value: Patched<'_>,
+    bits: Range<usize>,
+    filler: bool,
+) -> impl Iterator<Item = (usize, Cow<'_, [u8]>)> {
+    let last = bits.end.div_ceil(8);
+    (bits.start / 8..last)
+        .step_by(BLOCK_BYTES)
+        .map(move |start| {
+            let end = last.min(start + BLOCK_BYTES);
+            let mut block = value.read(start..end);
+            for at in (start * 8..bits.start).chain(bits.end..end * 8) {
+                set(block.to_mut(), at - start * 8, filler);
+            }
+            (start, block)
+        })
+}
+
+fn count_ones(bytes: &[u8]) -> u32 {
+    let (words, rest) = bytes.as_chunks();
+    let words = words.iter().map(|it| u64::from_ne_bytes(*it).count_ones());
+    words.chain(rest.iter().map(|it| it.count_ones())).sum()
+}
+
+/// Zeros follow `other`, which is no longer than `result`.
+fn merge(result: &mut [u8], other: &[u8], combine: impl Fn(u8, u8) -> u8) {
+    let (common, rest) = result.split_at_mut(other.len());
+    common
+        .iter_mut()
+        .zip(other)
+        .for_each(|(it, other)| *it = combine(*it, *other));
+    rest.iter_mut().for_each(|it| *it = combine(*it, 0));
 }
 
 fn get(value: &[u8], at: usize) -> bool {
@@ -289,5 +330,5 @@ fn set(value: &mut [u8], at: usize, bit: bool) {
     value[at / 8] ^= u8::from(bit != get(value, at)) << (7 - at % 8);
 }
 
-const BITOP_BYTES_MAX: usize = 32 << 20;
+const BLOCK_BYTES: usize = 2048;
 const WRONG_FIELD: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";

@@ -1,5 +1,8 @@
-//! The time of a program. Its work is counted in steps of a few nanoseconds, and the clock is read
-//! only after many of them.
+//! The work of a program, which is counted in steps of about two nanoseconds.
+//!
+//! Plain commands have a limit on their steps. These follow from the sizes of their values, so the
+//! machine's load decides nothing. A program with a script has a limit on its time instead, and the
+//! clock is read only after many steps.
 
 use std::time::Duration;
 
@@ -13,9 +16,11 @@ pub type Stopwatch = fn() -> Duration;
 pub struct Budget {
     stopwatch: Option<Stopwatch>,
     start: Duration,
-    limit: Duration,
+    /// `None` for plain commands.
+    limit: Option<Duration>,
     steps: u64,
-    /// The number of steps at which the time is checked next.
+    steps_max: u64,
+    /// The number of steps at which the limit is checked next.
     due: u64,
     /// The time that does not count.
     excused: Duration,
@@ -27,54 +32,82 @@ impl Budget {
         Self {
             stopwatch,
             start: stopwatch.map(|read| read()).unwrap_or_default(),
-            limit,
+            limit: Some(limit),
             steps: 0,
+            steps_max: STEPS_MAX,
             due: STEPS_PER_CHECK,
             excused: Duration::ZERO,
         }
     }
 
+    /// Raises the limit on steps to those that take about this time.
+    pub fn allow(&mut self, time: Duration) {
+        self.steps_max = self.steps_max.max(time.as_nanos() as u64 / STEP_NS);
+    }
+
+    pub(super) const fn lift_time_limit(&mut self) {
+        self.limit = None;
+    }
+
     pub fn used(&self) -> Duration {
         match self.stopwatch {
             Some(read) => read().saturating_sub(self.start),
-            None => Duration::from_nanos(self.steps * STEP_NS),
+            None => time_of(self.steps),
         }
     }
 
-    /// Does work whose result is kept. Up to the limit, its time does not count, or a command on a
-    /// long collection could never end.
-    pub(super) fn excuse<T>(&mut self, work: impl FnOnce() -> T) -> T {
-        let (before, result) = (self.used(), work());
-        self.excused = self
-            .limit
-            .min(self.excused + self.used().saturating_sub(before));
-        result
+    /// Does work whose result is kept, so its time does not count.
+    pub(super) fn excuse(&mut self, work: impl FnOnce()) {
+        let before = self.limit.map(|_| self.used());
+        work();
+        self.excused += before.map_or(Duration::ZERO, |it| self.used().saturating_sub(it));
     }
 
+    /// Counts work. Call this before the work, unless that is bounded by the size of one value.
     #[inline]
     pub(super) fn spend(&mut self, steps: usize) -> Result<(), Abort> {
-        self.steps += steps as u64;
-        if self.steps < self.due {
-            return Ok(());
+        if self.steps + steps as u64 >= self.due {
+            self.afford(steps)?;
+            self.due = self.steps + steps as u64 + STEPS_PER_CHECK;
         }
-        self.check()
+        self.steps += steps as u64;
+        Ok(())
     }
 
+    /// Counts a pass over members that have so many bytes together.
+    pub(super) fn visit(&mut self, members: usize, bytes: usize) -> Result<(), Abort> {
+        self.spend(members * MEMBER_STEPS + bytes / BYTES_PER_STEP)
+    }
+
+    /// Checks that so many further steps are within the limit.
     #[cold]
-    fn check(&mut self) -> Result<(), Abort> {
-        if self.used() <= self.limit + self.excused {
-            self.due = self.steps + STEPS_PER_CHECK;
+    pub(super) fn afford(&self, steps: usize) -> Result<(), Abort> {
+        let Some(limit) = self.limit else {
+            let fits = self.steps + steps as u64 <= self.steps_max;
+            return fits.then_some(()).ok_or_else(|| Abort::limit(TOO_MUCH));
+        };
+        let used = self.used().saturating_sub(self.excused);
+        if used <= limit && used + time_of(steps as u64) <= time_of(self.steps_max).max(limit) {
             return Ok(());
         }
         Err(Abort::limit(format_args!(
-            "a script or transaction may take {} ms, and this one has reached that time limit",
-            self.limit.as_millis()
+            "a script may take {} ms (script_time_max), and this one has reached that time limit",
+            limit.as_millis()
         )))
     }
 }
 
+const fn time_of(steps: u64) -> Duration {
+    Duration::from_nanos(steps * STEP_NS)
+}
+
 /// To copy, hash or scan so many bytes is a step.
 pub(super) const BYTES_PER_STEP: usize = 8;
+/// The steps to find a member, or to put it into an order.
+pub(super) const MEMBER_STEPS: usize = 25;
+/// Enough for any command on the longest values, and well within the default `reach_timeout`.
+pub(super) const STEPS_MAX: u64 = 150_000_000;
 /// `STEPS_PER_HOOK` in `lua/meter.h` is the same.
 const STEPS_PER_CHECK: u64 = 1 << 15;
 const STEP_NS: u64 = 2;
+const TOO_MUCH: &str = "these keys and values are too many or too large for one step: use fewer in each command or transaction";

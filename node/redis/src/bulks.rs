@@ -69,3 +69,6 @@ pub fn extend<'a>(out: &mut Vec<u8>, items: impl IntoIterator<Item = &'a [u8]>) 
 pub fn number(item: &[u8]) -> u64 {
     item.try_into().map_or(0, u64::from_le_bytes)
 }
+
+/// The bytes of an empty item.
+pub(super) const BULK_BYTES_MIN: usize = 6;

@@ -1,8 +1,7 @@
 //! One command of a program, with its access to the view.
 
-use std::borrow::Cow;
-
 use proto::message::{Change, Returned};
+use storage::patched::Patched;
 
 use super::abort::Abort;
 use super::args::{Args, wrong_count};
@@ -124,18 +123,17 @@ impl<'s> Call<'_, 's> {
         self.view.item(self.mode.database, self.args.word(index))
     }
 
-    pub(super) fn string(&mut self, index: usize) -> Result<Option<&[u8]>, Fault> {
+    pub(super) fn string(&mut self, index: usize) -> Result<Option<Patched<'_>>, Fault> {
         match &self.item(index)?.data {
             None => Ok(None),
-            Some(Data::String(value)) => Ok(Some(value)),
+            Some(Data::String(value)) => Ok(Some(value.get())),
             Some(Data::Collection(_)) => Err(WRONG_TYPE.into()),
         }
     }
 
-    /// The string of the first key for writing, filled up with zeros to at least `bytes`.
-    /// The caller notes any other change.
-    pub(super) fn string_mut(&mut self, bytes: usize) -> Result<&mut [u8], Fault> {
-        self.string(1)?;
+    /// Writes into the string of the first key. Zeros fill the gap before `at`.
+    pub(super) fn write_string(&mut self, at: usize, part: &[u8]) -> Done {
+        let (old_bytes, bytes) = (self.string(1)?.map_or(0, |it| it.len()), at + part.len());
         if bytes > self.view.value_max {
             return Err(format!(
                 "ERR string exceeds maximum allowed size of {} bytes (value_max)",
@@ -143,14 +141,17 @@ impl<'s> Call<'_, 's> {
             )
             .into());
         }
+        self.view.budget.visit(1, bytes.saturating_sub(old_bytes))?;
         let item = self.item(1)?;
-        let Data::String(value) = item.data.get_or_insert(Data::String(Cow::default())) else {
+        let Data::String(value) = item
+            .data
+            .get_or_insert_with(|| Data::String(Vec::new().into()))
+        else {
             unreachable!("the type was checked")
         };
-        let value = value.to_mut();
-        item.is_written |= bytes > value.len();
-        value.resize(bytes.max(value.len()), 0);
-        Ok(value)
+        value.write(at, part);
+        item.is_written = true;
+        Ok(())
     }
 
     /// The collection of the key in a word; an empty one if it has no value.
@@ -198,7 +199,13 @@ impl<'s> Call<'_, 's> {
         let item = self.view.item(self.mode.database, self.args.word(index))?;
         match &item.data {
             None => reply.write_absent(out),
-            Some(Data::String(value)) => reply.write_found(value, item.expiry_ms, wall_ms, out),
+            Some(Data::String(value)) if shape == Shape::Length => {
+                reply::integer(out, value.len() as i64)
+            }
+            Some(Data::String(value)) => {
+                let shown = if reply.has_value() { value.len() } else { 0 };
+                reply.write_found(&value.get().read(0..shown), item.expiry_ms, wall_ms, out);
+            }
             Some(Data::Collection(it)) => {
                 reply.write_collection(it.of(), item.expiry_ms, wall_ms, out);
             }

@@ -4,7 +4,7 @@ use proto::label::Kind;
 use proto::message::{Answer, Change, Changed, Edit, Failed, Returned, Route};
 use proto::version::Version;
 use storage::ShortValue;
-use storage::store::record::RecordRef;
+use storage::patched::PatchedRecord;
 
 use super::outcome::{Effect, outcome};
 
@@ -12,7 +12,7 @@ use super::outcome::{Effect, outcome};
 /// it until the program has ended.
 pub trait Target {
     /// The value after all earlier writes.
-    fn get(&self) -> Result<Option<RecordRef<'_>>, Failed>;
+    fn get(&self) -> Result<Option<PatchedRecord<'_>>, Failed>;
 
     fn put(&mut self, kind: Kind, value: &[u8], expiry_ms: u64) -> Result<Version, Failed>;
 
@@ -36,7 +36,7 @@ pub fn apply(
     let outcome = outcome(change, found, value_max, wall_ms)?;
     let mut returned = found
         .filter(|_| change.returned == Returned::Old)
-        .map(|it| ShortValue::from_slice(it.value));
+        .map(|it| ShortValue::from_slice(&it.value.whole()));
     let (version, expiry_ms, bytes) = match &outcome.effect {
         Effect::Nothing => found
             .map(|it| (it.version, it.expiry_ms, it.value.len()))
@@ -57,9 +57,9 @@ pub fn apply(
             )
         }
         Effect::Expire(expiry_ms) => {
-            let value = found.map_or(&[][..], |it| it.value);
+            let value = found.map(|it| it.value).unwrap_or_default();
             if change.returned == Returned::New {
-                returned = Some(ShortValue::from_slice(value));
+                returned = Some(ShortValue::from_slice(&value.whole()));
             }
             let bytes = value.len();
             (target.expire(*expiry_ms)?, *expiry_ms, bytes)

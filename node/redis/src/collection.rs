@@ -1,363 +1,343 @@
-//! A hash, set, sorted set or list while a program works on it: the stored bytes ([`super::packed`]),
-//! the entries that the program has changed, and an index of their offsets.
+//! A hash, set, sorted set or list while a program works on it: its bytes ([`super::packed`]), and
+//! their [`Index`].
 
-use std::cmp::Ordering;
-use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-use hashbrown::HashTable;
-use proto::version::Version;
-use storage::store::delta::Delta;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use super::edited::Edited;
+use super::index::{Entries, Index, Link, hash, rank_key, score_key};
+use super::packed::{DEAD, Pair, Type};
 
-use super::packed::{DEAD, Entry, Pair, Type, score};
-
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Collection<'a> {
-    bytes: Bytes<'a>,
-    /// `None` until [`Collection::open`].
-    index: Option<Index>,
-    /// The length of the value with its edits.
-    end: usize,
-    edited_bytes: usize,
-    /// Whether an entry has changed its length in place, which no delta can express.
-    is_resized: bool,
-}
-
-#[derive(Clone, Debug)]
-struct Bytes<'a> {
     of: Type,
-    base: &'a [u8],
-    /// New entries by their offsets. A removed entry of the base has only its first byte here.
-    edits: BTreeMap<u32, Vec<u8>>,
-}
-
-/// The offsets of the live entries. The owner keeps it for the next command on a long value.
-#[derive(Clone, Debug)]
-pub struct Index {
-    by_member: HashTable<u32>,
-    /// By score and member in a sorted set, by position in a list, and otherwise by offset.
-    order: VecDeque<u32>,
-    /// The length of the value without its dead entries.
-    live_bytes: usize,
-    seed: u64,
+    pub(super) bytes: Edited<'a>,
+    /// `None` until [`Collection::open`].
+    pub(super) index: Option<Box<Index>>,
+    value_max: usize,
+    /// Whether the ranks are out of date, during [`Collection::change_scores`].
+    defers_ranks: bool,
+    /// The buffer for a new entry.
+    entry: Vec<u8>,
 }
 
 impl<'a> Collection<'a> {
-    /// `base` is empty for a new collection.
-    pub(super) fn new(of: Type, base: &'a [u8]) -> Self {
+    pub(super) const fn new(of: Type, bytes: Edited<'a>) -> Self {
         Self {
-            bytes: Bytes {
-                of,
-                base,
-                edits: BTreeMap::new(),
-            },
+            of,
+            bytes,
             index: None,
-            end: base.len().max(of.sign().len()),
-            edited_bytes: 0,
-            is_resized: false,
+            value_max: 0,
+            defers_ranks: false,
+            entry: Vec::new(),
+        }
+    }
+
+    /// The same members for another key.
+    pub(super) fn copy(&self) -> Self {
+        Self {
+            index: self.index.as_ref().map(|it| Box::new(it.copy())),
+            value_max: self.value_max,
+            ..Self::new(self.of, self.bytes.copy())
         }
     }
 
     pub(super) const fn of(&self) -> Type {
-        self.bytes.of
+        self.of
     }
 
-    pub(super) const fn base(&self) -> &'a [u8] {
-        self.bytes.base
-    }
-
-    pub(super) const fn is_open(&self) -> bool {
-        self.index.is_some()
-    }
-
-    /// Call this before any use of members. `index` is that of the base, if it was kept.
-    pub(super) fn open(&mut self, index: Option<Index>, seed: u64) {
-        self.index = index.or_else(|| Some(Index::build(self.of(), self.base(), seed)));
-    }
-
-    pub(super) const fn take_index(&mut self) -> Option<Index> {
-        self.index.take()
+    /// Call this before any use of members. `kept` is the index of the stored value.
+    pub(super) fn open(&mut self, kept: Option<Box<Index>>, value_max: usize) {
+        self.value_max = value_max;
+        self.index = kept.or_else(|| {
+            let mut index = Box::new(Index::build(self.of, &self.bytes.get().whole()));
+            self.bytes.base().inspect(|it| index.commit(*it));
+            Some(index)
+        });
     }
 
     pub(super) fn len(&self) -> usize {
-        self.index().order.len()
+        self.index().by_hash.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.index.as_ref().is_some_and(|it| it.order.is_empty())
-    }
-
-    /// The member with this rank, which is below [`Collection::len`].
-    pub(super) fn at(&self, rank: usize) -> Pair<'_> {
-        self.bytes.entry(self.index().order[rank]).pair
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = Pair<'_>> {
-        (0..self.len()).map(|rank| self.at(rank))
-    }
-
-    /// The number of first members for which `is_before` holds.
-    pub(super) fn partition_point(&self, is_before: impl Fn(Pair<'_>) -> bool) -> usize {
-        let order = &self.index().order;
-        order.partition_point(|at| is_before(self.bytes.entry(*at).pair))
+        self.index.is_some() && self.len() == 0
     }
 
     pub(super) fn get(&self, member: &[u8]) -> Option<&[u8]> {
-        Some(self.bytes.entry(self.find(member)?).pair[1])
+        let (_, found) = self
+            .entries()
+            .find(&self.index().by_hash, hash(member), member);
+        Some(found?.1.pair[1])
+    }
+
+    /// All members: by rank if the type has ranks, and otherwise in the order of their entries.
+    pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = Pair<'_>> {
+        let mut offsets = offsets(&self.index().by_rank.to_vec());
+        if offsets.is_empty() {
+            offsets = self::offsets(&self.index().by_hash.to_vec());
+            offsets.sort_unstable();
+        }
+        self.pairs(offsets)
+    }
+
+    /// The length of the value without its dead entries, as far as these are known.
+    pub(super) fn packed_bytes(&self) -> usize {
+        self.index
+            .as_ref()
+            .map_or(self.bytes.len(), |it| it.live_bytes)
+    }
+
+    /// The value without its dead entries, which the index does not fit.
+    pub(super) fn pack(&self) -> Vec<u8> {
+        self.of.pack(self.iter())
+    }
+
+    fn pairs(&self, offsets: Vec<u32>) -> impl ExactSizeIterator<Item = Pair<'_>> {
+        let entries = self.entries();
+        offsets.into_iter().map(move |at| entries.get(at).pair)
+    }
+
+    fn entries(&self) -> Entries<'_> {
+        Entries(self.of, self.bytes.get())
+    }
+
+    fn index(&self) -> &Index {
+        self.index.as_ref().expect("it is open")
+    }
+
+    fn parts(&mut self) -> (Entries<'_>, &mut Index) {
+        (
+            Entries(self.of, self.bytes.get()),
+            self.index.as_mut().expect("it is open"),
+        )
+    }
+}
+
+/// The members in the order of their hashes, where each has a *place* below [`Collection::len`].
+impl Collection<'_> {
+    pub(super) fn at_place(&self, place: usize) -> Pair<'_> {
+        self.entries()
+            .get(self.index().by_hash.run_at(place)[0].at)
+            .pair
+    }
+
+    pub(super) fn at_places(&self, places: Range<usize>) -> impl Iterator<Item = Pair<'_>> {
+        self.pairs(offsets(&self.index().by_hash.range(places)))
+    }
+
+    /// The places of about `count` members from a cursor on, and the next cursor, which is 0 at the end.
+    pub(super) fn page(&self, cursor: u64, count: usize) -> (Range<usize>, u32) {
+        let tree = &self.index().by_hash;
+        let (start, _) = tree.search(|it| u64::from(it.key) < cursor);
+        if count >= tree.len() - start {
+            return (start..tree.len(), 0);
+        }
+        // No cursor lies between members with the same hash.
+        let last = tree.run_at(start + count - 1)[0].key;
+        let (end, next) = tree.search(|it| it.key <= last);
+        (start..end, next.map_or(0, |it| it.key))
+    }
+
+    pub(super) fn remove_places(&mut self, places: &[usize]) {
+        let tree = &self.index().by_hash;
+        self.remove_entries(places.iter().map(|it| tree.run_at(*it)[0].at).collect());
+    }
+}
+
+/// The ranks of a sorted set or a list.
+impl Collection<'_> {
+    pub(super) fn at(&self, rank: usize) -> Pair<'_> {
+        self.entries()
+            .get(self.index().by_rank.run_at(rank)[0].at)
+            .pair
+    }
+
+    pub(super) fn range(
+        &self,
+        ranks: Range<usize>,
+        is_reversed: bool,
+    ) -> impl ExactSizeIterator<Item = Pair<'_>> {
+        let mut offsets = offsets(&self.index().by_rank.range(ranks));
+        if is_reversed {
+            offsets.reverse();
+        }
+        self.pairs(offsets)
     }
 
     pub(super) fn rank(&self, member: &[u8]) -> Option<usize> {
-        Some(self.index().rank(&self.bytes, self.find(member)?))
+        let key = rank_key(self.of, [member, self.get(member)?])?;
+        Some(self.entries().find(&self.index().by_rank, key, member).0)
     }
 
-    /// Returns whether the member is new.
-    pub(super) fn insert(&mut self, member: &[u8], value: &[u8]) -> bool {
-        let (old, mut entry) = (self.find(member), Vec::new());
-        self.of().append(&mut entry, [member, value]);
-        let old_bytes = old.map(|at| self.bytes.entry(at).bytes);
-        let stays = old_bytes == Some(entry.len()) || self.end < ORDERED_BYTES_MAX;
-        let Some((at, old_bytes)) = old.zip(old_bytes).filter(|_| stays) else {
-            self.remove(member);
-            self.append(entry);
-            return old.is_none();
-        };
-        self.is_resized |= old_bytes != entry.len();
-        let (bytes, index) = (&mut self.bytes, self.index.as_mut().expect("it is open"));
-        let moves = bytes.of == Type::SortedSet;
-        if moves {
-            index.order.remove(index.rank(bytes, at));
-        }
-        index.live_bytes = index.live_bytes - old_bytes + entry.len();
-        self.edited_bytes += entry.len() + PATCH_BYTES;
-        bytes.edits.insert(at, entry);
-        if moves {
-            index.order.insert(index.rank(bytes, at), at);
-        }
-        false
+    /// The number of members below a score, or up to it.
+    pub(super) fn count_below(&self, score: f64, has_equal: bool) -> usize {
+        let end = score_key(score) + u64::from(has_equal);
+        self.index().by_rank.search(|it| it.key < end).0
     }
 
-    pub(super) fn remove(&mut self, member: &[u8]) -> bool {
-        let rank = self.rank(member);
-        rank.inspect(|rank| self.remove_ranks(*rank..rank + 1))
-            .is_some()
+    /// The number of first members for which `is_before` holds.
+    pub(super) fn partition_point(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
+        let entries = self.entries();
+        self.index()
+            .by_rank
+            .search(|it| is_before(entries.get(it.at).pair[0]))
+            .0
     }
 
     pub(super) fn remove_ranks(&mut self, ranks: Range<usize>) {
-        let (bytes, index) = (&mut self.bytes, self.index.as_mut().expect("it is open"));
-        for at in index.order.drain(ranks) {
-            let entry = bytes.entry(at);
-            let found = index
-                .by_member
-                .find_entry(hash(entry.pair[0], index.seed), |it| *it == at);
-            found.expect("a live entry is in the index").remove();
-            index.live_bytes -= entry.bytes;
-            self.edited_bytes += 1 + PATCH_BYTES;
-            bytes.edits.entry(at).or_insert_with(|| vec![DEAD])[0] = DEAD;
+        self.remove_entries(offsets(&self.index().by_rank.range(ranks)));
+    }
+
+    /// Runs `work`, which inserts up to `count` members and uses no rank. Many are sorted at the end.
+    pub(super) fn change_scores<T>(
+        &mut self,
+        count: usize,
+        work: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        self.defers_ranks = count >= BULK_MIN.max(self.len() / 2);
+        let result = work(self);
+        if std::mem::take(&mut self.defers_ranks) {
+            let (entries, index) = self.parts();
+            let links = index
+                .by_hash
+                .to_vec()
+                .into_iter()
+                .filter_map(|Link { at, .. }| {
+                    rank_key(entries.0, entries.get(at).pair).map(|key| Link { key, at })
+                });
+            index.by_rank.replace(&entries.sorted(links.collect()));
         }
-    }
-
-    fn append(&mut self, entry: Vec<u8>) {
-        let (bytes, index) = (&mut self.bytes, self.index.as_mut().expect("it is open"));
-        let (at, seed) = (self.end as u32, index.seed);
-        self.end += entry.len();
-        self.edited_bytes += entry.len() + PATCH_BYTES;
-        index.live_bytes += entry.len();
-        bytes.edits.insert(at, entry);
-        let hash_of = |at: &u32| hash(bytes.entry(*at).pair[0], seed);
-        index.by_member.insert_unique(hash_of(&at), at, hash_of);
-        let is_last = index
-            .order
-            .back()
-            .is_none_or(|last| bytes.compare(*last, at).is_lt());
-        index.order.insert(
-            if is_last {
-                index.order.len()
-            } else {
-                index.rank(bytes, at)
-            },
-            at,
-        );
-    }
-
-    fn find(&self, member: &[u8]) -> Option<u32> {
-        let index = self.index();
-        let is_it = |at: &u32| self.bytes.entry(*at).pair[0] == member;
-        index
-            .by_member
-            .find(hash(member, index.seed), is_it)
-            .copied()
-    }
-
-    const fn index(&self) -> &Index {
-        self.index.as_ref().expect("it is open")
+        result
     }
 }
 
-/// The ways to write it.
+/// Changes of members.
 impl Collection<'_> {
-    pub(super) fn is_changed(&self) -> bool {
-        !self.bytes.edits.is_empty()
-    }
-
-    /// The length of [`Collection::pack`].
-    pub(super) fn packed_bytes(&self) -> usize {
-        self.index.as_ref().map_or(self.end, |it| it.live_bytes)
-    }
-
-    /// The most bytes of the patches in [`Collection::delta`], if there is a delta whose result fits.
-    pub(super) fn delta_bytes(&self, value_max: usize) -> Option<usize> {
-        (!self.is_resized && self.end <= value_max).then_some(self.edited_bytes)
-    }
-
-    pub(super) fn is_half_dead(&self) -> bool {
-        self.end > 2 * self.packed_bytes()
-    }
-
-    pub(super) fn pack(&self) -> Vec<u8> {
-        if !self.is_open() {
-            return self.base().to_vec();
+    /// Returns whether the member is new. A set that has it does not change.
+    pub(super) fn insert(&mut self, member: &[u8], value: &[u8]) -> bool {
+        let key = hash(member);
+        let (place, old) = self.entries().find(&self.index().by_hash, key, member);
+        let old = old.map(|(at, entry)| (at, entry.bytes));
+        if old.is_some() && self.of == Type::Set {
+            return false;
         }
-        let mut out = Vec::with_capacity(self.packed_bytes() + 32);
-        out.extend(self.of().sign());
-        self.iter()
-            .for_each(|pair| self.of().append(&mut out, pair));
-        out
-    }
-
-    pub(super) fn delta(&self, base: Version) -> Vec<u8> {
-        let patches = self
-            .bytes
-            .edits
-            .iter()
-            .map(|(at, it)| (*at as usize, &it[..]));
-        Delta::encode(base, (self.of().kind(), self.end), patches)
-    }
-}
-
-impl Bytes<'_> {
-    #[inline]
-    fn entry(&self, at: u32) -> Entry<'_> {
-        let bytes = self
-            .edits
-            .get(&at)
-            .map_or_else(|| &self.base[at as usize..], Vec::as_slice);
-        self.of.entry(bytes).expect("the index has valid entries")
-    }
-
-    fn compare(&self, one: u32, other: u32) -> Ordering {
-        match self.of {
-            Type::SortedSet | Type::List => {
-                compare(self.of, self.entry(one).pair, self.entry(other).pair)
+        self.entry.clear();
+        self.of.append(&mut self.entry, [member, value]);
+        let at = match old {
+            Some((at, bytes))
+                if bytes == self.entry.len() || self.bytes.len() < ORDERED_BYTES_MAX =>
+            {
+                self.unrank(at);
+                self.overwrite(at, bytes);
+                at
             }
-            _ => one.cmp(&other),
+            _ => {
+                old.inspect(|(at, _)| self.remove_entry(place, *at));
+                let at = self.add_entry();
+                self.parts().1.by_hash.insert(place, Link { key, at });
+                at
+            }
+        };
+        if let Some(key) = rank_key(self.of, [member, value]).filter(|_| !self.defers_ranks) {
+            let (entries, index) = self.parts();
+            let (rank, _) = entries.find(&index.by_rank, key, member);
+            index.by_rank.insert(rank, Link { key, at });
         }
+        old.is_none()
+    }
+
+    /// Returns how many of the members were there.
+    pub(super) fn remove(&mut self, members: &[&[u8]]) -> usize {
+        let (entries, tree, len) = (self.entries(), &self.index().by_hash, self.len());
+        let found = members
+            .iter()
+            .filter_map(|it| entries.find(tree, hash(it), it).1);
+        self.remove_entries(found.map(|(at, _)| at).collect());
+        len - self.len()
+    }
+
+    fn remove_entries(&mut self, mut offsets: Vec<u32>) {
+        offsets.sort_unstable();
+        offsets.dedup();
+        if offsets.len() < BULK_MIN.max(self.len() / 16) {
+            for at in offsets {
+                let (entries, index) = self.parts();
+                let place = entries.rank(&index.by_hash, hash(entries.get(at).pair[0]), at);
+                self.remove_entry(place, at);
+            }
+            return;
+        }
+        for at in offsets {
+            self.kill(at);
+        }
+        let (Entries(_, value), index) = self.parts();
+        index.relocate(|at| (value.entry_at(at as usize)[0] != DEAD).then_some(at));
+    }
+
+    fn remove_entry(&mut self, place: usize, at: u32) {
+        self.unrank(at);
+        let (hole, (_, index)) = (self.kill(at), self.parts());
+        index.by_hash.remove(place);
+        index.holes.truncate(HOLES_MAX - 1);
+        index.holes.push_front(hole);
+    }
+
+    fn unrank(&mut self, at: u32) {
+        let (is_deferred, (entries, index)) = (self.defers_ranks, self.parts());
+        if !is_deferred && let Some(key) = rank_key(entries.0, entries.get(at).pair) {
+            index.by_rank.remove(entries.rank(&index.by_rank, key, at));
+        }
+    }
+
+    fn kill(&mut self, at: u32) -> Range<u32> {
+        let (entries, index) = self.parts();
+        let bytes = entries.get(at).bytes;
+        index.live_bytes -= bytes;
+        self.bytes.write(at as usize, &[DEAD]);
+        at..at + bytes as u32
+    }
+
+    /// Appends the new entry. A value that cannot grow fills a hole instead, to avoid a rewrite.
+    fn add_entry(&mut self) -> u32 {
+        let (end, bytes) = (self.bytes.len(), self.entry.len());
+        let (is_full, (_, index)) = (end + bytes > self.value_max, self.parts());
+        let hole = is_full.then(|| index.holes.iter().position(|it| it.len() == bytes));
+        let at = hole
+            .and_then(|it| index.holes.remove(it?))
+            .map_or(end as u32, |it| it.start);
+        index.live_bytes += bytes;
+        self.bytes.write(at as usize, &self.entry);
+        at
+    }
+
+    /// Puts the new entry into the place of one with `old` bytes.
+    fn overwrite(&mut self, at: u32, old: usize) {
+        let (start, new) = (at as usize, self.entry.len());
+        if new == old {
+            return self.bytes.write(start, &self.entry);
+        }
+        self.bytes.splice(start..start + old, &self.entry);
+        let (_, index) = self.parts();
+        index.live_bytes = index.live_bytes + new - old;
+        index.relocate(|it| {
+            Some(if it > at {
+                it + new as u32 - old as u32
+            } else {
+                it
+            })
+        });
     }
 }
 
-impl Index {
-    fn build(of: Type, base: &[u8], seed: u64) -> Self {
-        let mut entries = Vec::from_iter(of.entries(base));
-        let mut by_member = HashTable::with_capacity(entries.len());
-        for (at, entry) in &entries {
-            let has_room = |_: &u32| unreachable!("the table has room for all entries");
-            by_member.insert_unique(hash(entry.pair[0], seed), *at as u32, has_room);
-        }
-        if matches!(of, Type::SortedSet | Type::List) {
-            entries.sort_by(|(_, one), (_, other)| compare(of, one.pair, other.pair));
-        }
-        Self {
-            by_member,
-            order: entries.iter().map(|(at, _)| *at as u32).collect(),
-            live_bytes: of.sign().len() + entries.iter().map(|(_, it)| it.bytes).sum::<usize>(),
-            seed,
-        }
-    }
-
-    pub(super) fn heap_bytes(&self) -> usize {
-        self.by_member.allocation_size() + self.order.capacity() * size_of::<u32>()
-    }
-
-    /// The place in the order that an entry has, or would have.
-    fn rank(&self, bytes: &Bytes<'_>, at: u32) -> usize {
-        self.order
-            .partition_point(|it| bytes.compare(*it, at).is_lt())
-    }
-}
-
-fn compare(of: Type, one: Pair<'_>, other: Pair<'_>) -> Ordering {
-    let scores = (of == Type::SortedSet).then(|| score(one[1]).partial_cmp(&score(other[1])));
-    scores
-        .flatten()
-        .unwrap_or(Ordering::Equal)
-        .then_with(|| one[0].cmp(other[0]))
-}
-
-fn hash(member: &[u8], seed: u64) -> u64 {
-    xxh3_64_with_seed(member, seed)
+fn offsets<K: Copy>(links: &[Link<K>]) -> Vec<u32> {
+    links.iter().map(|it| it.at).collect()
 }
 
 /// In a shorter hash, a field keeps its place when its value changes its length, as it does in Redis.
 const ORDERED_BYTES_MAX: usize = 2048;
-
-/// The head of a patch in a delta.
-const PATCH_BYTES: usize = 8;
+/// Fewer changes never rebuild an order.
+const BULK_MIN: usize = 8;
+const HOLES_MAX: usize = 64;
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-    use proto::label::Kind;
-    use storage::store::record::Record;
-
-    use super::*;
-    use crate::packed;
-
-    proptest! {
-        #![proptest_config(ProptestConfig { cases: 48, rng_seed: proptest::test_runner::RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
-
-        /// Each program works on the bytes and the index that the last one has left.
-        #[test]
-        fn deltas_and_kept_indexes_follow_a_map(
-            of in prop::sample::select(vec![Type::Hash, Type::Set, Type::SortedSet]),
-            programs in prop::collection::vec(prop::collection::vec((0..60u8, 0..5u8), 1..12), 1..30),
-        ) {
-            let (mut model, mut stored, mut kept) = (BTreeMap::new(), Vec::new(), None);
-            for program in programs {
-                let mut collection = Collection::new(of, &stored);
-                collection.open(kept.take(), 7);
-                for (member, step) in program {
-                    let member = vec![member; 100];
-                    let value = match of {
-                        Type::Hash => vec![step; usize::from(step / 2)],
-                        Type::SortedSet => f64::from(step).to_le_bytes().to_vec(),
-                        _ => Vec::new(),
-                    };
-                    match step {
-                        0 => prop_assert_eq!(collection.remove(&member), model.remove(&member).is_some()),
-                        _ => prop_assert_eq!(collection.insert(&member, &value), model.insert(member, value).is_none()),
-                    }
-                }
-                let mut wanted = Vec::from_iter(model.iter().map(|(member, value)| [&member[..], value]));
-                let mut found = Vec::from_iter(collection.iter());
-                if of != Type::SortedSet {
-                    found.sort_unstable();
-                }
-                wanted.sort_by(|one, other| compare(of, *one, *other));
-                prop_assert_eq!(found, wanted);
-                let whole = collection.pack();
-                prop_assert_eq!(whole.len(), collection.packed_bytes());
-                if stored.is_empty() || collection.delta_bytes(usize::MAX).is_none() {
-                    stored = whole;
-                    continue;
-                }
-                let delta = collection.delta(Version::default());
-                kept = collection.take_index();
-                let record = Record { kind: Kind::Hash, ..Record::new(proto::key::Key::from_name("k"), Version::default(), 0, &delta) };
-                Delta::of(&record).unwrap().apply(&mut stored);
-                let compacted = packed::compacted(Kind::Hash, &stored);
-                prop_assert_eq!(compacted.len(), whole.len());
-                prop_assert_eq!(packed::is_valid(&compacted), !model.is_empty());
-            }
-        }
-    }
-}
+mod tests;

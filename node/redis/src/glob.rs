@@ -19,6 +19,18 @@ pub fn matches_counting(pattern: &[u8], text: &[u8], steps: &mut usize) -> bool 
     backtrack(pattern, text, steps, steps_max).unwrap_or_else(|| shift_and(pattern, text, steps))
 }
 
+/// About the most steps for a long text. A prefix fails or matches at once.
+pub(super) fn steps_max(pattern: &[u8], text_bytes: usize) -> usize {
+    match pattern
+        .strip_suffix(b"*")
+        .unwrap_or(pattern)
+        .contains(&b'*')
+    {
+        true => text_bytes * (4 + pattern.len().div_ceil(64)),
+        false => pattern.len(),
+    }
+}
+
 /// Fast for usual patterns. Others take the product of both lengths, so it gives up at `steps_max`.
 fn backtrack(
     mut pattern: &[u8],

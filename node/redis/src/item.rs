@@ -1,20 +1,21 @@
 //! A key while a program works on it, and the write that is left of that: a whole value, a delta or a
 //! delete.
 
-use std::borrow::Cow;
-use std::ptr;
-
 use proto::key::Key;
 use proto::label::{self, Kind};
 use proto::message::Failed;
 use proto::payload::Payload;
 use proto::version::Version;
+use storage::patched::PatchedRecord;
 use storage::store::Probe;
-use storage::store::delta::{BASE_BYTES_MIN, Delta};
-use storage::store::record::{HEAD_BYTES, RecordRef};
+use storage::store::delta::BASE_BYTES_MIN;
+use storage::store::record::HEAD_BYTES;
 
 use super::change::Target;
-use super::collection::{Collection, Index};
+use super::collection::Collection;
+use super::edited::Edited;
+use super::index::Index;
+use super::index_cache::IndexCache;
 use super::packed::Type;
 
 pub(super) struct Item<'s> {
@@ -23,17 +24,18 @@ pub(super) struct Item<'s> {
     pub(super) data: Option<Data<'s>>,
     pub(super) expiry_ms: u64,
     pub(super) is_written: bool,
-    /// The value before the program.
-    pub(super) base: Option<RecordRef<'s>>,
+    /// That of the value before the program.
+    pub(super) version: Option<Version>,
+    /// The index of that value after its replacement, because the program may still fail.
+    retired: Option<Box<Index>>,
     /// The name, if the key is its hash.
     pub(super) name: Option<Vec<u8>>,
     /// Its part of the bytes that the program writes.
     pub(super) counted_bytes: usize,
 }
 
-#[derive(Clone)]
 pub(super) enum Data<'s> {
-    String(Cow<'s, [u8]>),
+    String(Edited<'s>),
     Collection(Collection<'s>),
 }
 
@@ -43,22 +45,26 @@ pub struct Write {
     pub name: Option<Vec<u8>>,
     pub value: Option<(Kind, Vec<u8>)>,
     pub expiry_ms: u64,
-    /// That of a collection after a delta.
-    pub index: Option<Index>,
+    /// That of a collection after this write: see [`IndexCache::settle`].
+    pub index: Option<Box<Index>>,
 }
 
 impl<'s> Item<'s> {
-    pub(super) fn new(key: Key, probe: Probe, base: Option<RecordRef<'s>>) -> Self {
+    pub(super) fn new(key: Key, probe: Probe, base: Option<PatchedRecord<'s>>) -> Self {
         Self {
             key,
             probe,
-            data: base.map(|it| match Type::of(it.kind, it.value) {
-                Type::String => Data::String(it.value.into()),
-                of => Data::Collection(Collection::new(of, it.value)),
+            data: base.map(|it| {
+                let bytes = Edited::stored(it.value, it.version);
+                match Type::of(it.kind, it.value.entry_at(0)) {
+                    Type::String => Data::String(bytes),
+                    of => Data::Collection(Collection::new(of, bytes)),
+                }
             }),
             expiry_ms: base.map_or(0, |it| it.expiry_ms),
             is_written: false,
-            base,
+            version: base.map(|it| it.version),
+            retired: None,
             name: None,
             counted_bytes: 0,
         }
@@ -75,63 +81,54 @@ impl<'s> Item<'s> {
 
     /// The most bytes of its patches, if a delta is sure to be shorter than the value.
     pub(super) fn delta_bytes(&self, value_max: usize) -> Option<usize> {
-        let bytes = match self.data.as_ref()? {
-            Data::String(value) => self.version_of(value).map(|_| 0),
-            Data::Collection(it) => self.version_of(it.base()).and(it.delta_bytes(value_max)),
-        };
-        bytes.filter(|it| *it < self.whole_bytes())
-    }
-
-    /// The version of the key's value before the program, if that is long and lies in `bytes`.
-    pub(super) fn version_of(&self, bytes: &[u8]) -> Option<Version> {
-        let base = self.base.filter(|it| it.value.len() >= BASE_BYTES_MIN);
-        base.filter(|it| ptr::eq(it.value, bytes))
-            .map(|it| it.version)
-    }
-
-    /// The index of the value before the program with its version, if it is worth keeping.
-    pub(super) fn take_unchanged_index(&mut self) -> Option<(Version, Index)> {
-        let Some(Data::Collection(it)) = self.data.as_ref().filter(|_| !self.is_written) else {
-            return None;
-        };
-        let version = self.version_of(it.base()).filter(|_| !it.is_changed())?;
-        let Some(Data::Collection(it)) = &mut self.data else {
-            return None;
-        };
-        Some((version, it.take_index()?))
-    }
-
-    /// Its value as a delta, if that saves anything.
-    pub(super) fn delta(&self, value_max: usize) -> Option<Vec<u8>> {
-        let base = self.base.filter(|it| it.value.len() >= BASE_BYTES_MIN)?;
-        match (self.data.as_ref()?, self.delta_bytes(value_max)) {
-            (Data::Collection(it), bytes) => bytes.map(|_| it.delta(base.version)),
-            (Data::String(value), Some(_)) => {
-                Some(Delta::encode(base.version, (Kind::String, value.len()), []))
-            }
-            (Data::String(value), None) => Some(Delta::between(base.version, base.value, value))
-                .filter(|it| it.len() < value.len() / 2 && value.len() >= BASE_BYTES_MIN),
-        }
+        let bytes = Some(self.data.as_ref()?.bytes()).filter(|it| it.len() <= value_max)?;
+        bytes.delta_bytes().filter(|it| *it < self.whole_bytes())
     }
 
     pub(super) fn is_half_dead(&self) -> bool {
-        matches!(&self.data, Some(Data::Collection(it)) if it.is_half_dead())
+        self.data
+            .as_ref()
+            .is_some_and(|it| it.bytes().len() > 2 * self.whole_bytes())
     }
 
-    /// `delta` is the result of [`Item::delta`], unless the value is to be written whole.
-    pub(super) fn into_write(self, delta: Option<Vec<u8>>) -> Write {
-        let delta = delta.map(|it| (Payload::Delta.kind(), it));
-        let (value, index) = match (self.data, delta) {
-            (Some(Data::Collection(mut it)), Some(delta)) => (Some(delta), it.take_index()),
-            (_, Some(delta)) => (Some(delta), None),
-            (Some(Data::Collection(it)), None) => (Some((it.of().kind(), it.pack())), None),
-            (Some(Data::String(value)), None) => (Some((Kind::String, value.into_owned())), None),
-            (None, None) => (None, None),
-        };
+    /// Ends its use without a write.
+    pub(super) fn abandon(&mut self, cache: &mut IndexCache) {
+        if let Some(Data::Collection(it)) = &mut self.data
+            && !it.bytes.is_changed()
+            && let Some(index) = it.index.take()
+        {
+            cache.keep(self.key, index);
+        }
+        self.clear();
+        if let Some(index) = self.retired.take() {
+            cache.settle(self.key, index, None);
+        }
+    }
+
+    pub(super) fn into_write(mut self, is_delta: bool, cache: &mut IndexCache) -> Write {
+        let (expiry_ms, mut index) = (self.expiry_ms, None);
+        let value = self.data.as_mut().map(|data| {
+            let kind = data.of().kind();
+            let bytes = match data {
+                Data::String(bytes) => bytes,
+                Data::Collection(it) if !is_delta && it.packed_bytes() < it.bytes.len() => {
+                    return (kind, it.pack());
+                }
+                Data::Collection(it) => {
+                    index = it.index.take_if(|_| it.bytes.len() >= BASE_BYTES_MIN);
+                    &mut it.bytes
+                }
+            };
+            match is_delta.then(|| bytes.delta(kind)).flatten() {
+                Some(delta) => (Payload::Delta.kind(), delta),
+                None => (kind, bytes.take()),
+            }
+        });
+        self.abandon(cache);
         Write {
             name: self.name,
             value,
-            expiry_ms: self.expiry_ms,
+            expiry_ms,
             index,
         }
     }
@@ -141,22 +138,34 @@ impl<'s> Item<'s> {
         let has_label = label::is_needed(self.data.as_ref()?.of().kind(), self.name.is_some());
         let label_bytes =
             usize::from(has_label) * label::HEAD_BYTES + self.name.as_ref().map_or(0, Vec::len);
-        let stored = self
-            .base
-            .filter(|_| !self.is_written)
-            .map(|it| it.value.len());
-        Some(HEAD_BYTES + label_bytes + stored.unwrap_or_else(|| self.whole_bytes()))
+        let value_bytes = match self.is_written {
+            true => self.whole_bytes(),
+            false => self.data.as_ref()?.bytes().len(),
+        };
+        Some(HEAD_BYTES + label_bytes + value_bytes)
     }
+
     pub(super) fn set(&mut self, data: Data<'s>, expiry_ms: u64) {
+        self.clear();
         (self.data, self.expiry_ms, self.is_written) = (Some(data), expiry_ms, true);
+    }
+
+    /// Drops the value, without noting a write.
+    pub(super) fn clear(&mut self) {
+        if let Some(Data::Collection(it)) = &mut self.data
+            && let Some(index) = it.index.take_if(|it| it.version().is_some())
+        {
+            self.retired = Some(index);
+        }
+        (self.data, self.expiry_ms) = (None, 0);
     }
 
     /// Returns whether there was a value.
     pub(super) fn remove(&mut self) -> bool {
         // An absent key has an empty collection until the command ends.
         let is_empty = |it: &Data<'_>| matches!(it, Data::Collection(it) if it.is_empty());
-        let was_there = self.data.take().is_some_and(|it| !is_empty(&it));
-        self.expiry_ms = 0;
+        let was_there = self.data.as_ref().is_some_and(|it| !is_empty(it));
+        self.clear();
         self.is_written |= was_there;
         was_there
     }
@@ -165,13 +174,13 @@ impl<'s> Item<'s> {
 /// A write gets its version only when the program has ended, and no command of Redis shows one.
 impl Target for Item<'_> {
     /// A change does not read the fields of a hash.
-    fn get(&self) -> Result<Option<RecordRef<'_>>, Failed> {
+    fn get(&self) -> Result<Option<PatchedRecord<'_>>, Failed> {
         Ok(self.data.as_ref().map(|data| {
             let (kind, value) = match data {
-                Data::String(value) => (Kind::String, &value[..]),
-                Data::Collection(it) => (it.of().kind(), &[][..]),
+                Data::String(value) => (Kind::String, value.get()),
+                Data::Collection(it) => (it.of().kind(), Default::default()),
             };
-            RecordRef {
+            PatchedRecord {
                 value,
                 version: Version::default(),
                 expiry_ms: self.expiry_ms,
@@ -193,7 +202,7 @@ impl Target for Item<'_> {
 
     fn append(&mut self, bytes: &[u8], expiry_ms: u64) -> Result<Version, Failed> {
         if let Some(Data::String(value)) = &mut self.data {
-            value.to_mut().extend_from_slice(bytes);
+            value.write(value.len(), bytes);
         }
         self.expire(expiry_ms)
     }
@@ -204,7 +213,26 @@ impl Target for Item<'_> {
     }
 }
 
-impl Data<'_> {
+impl<'s> Data<'s> {
+    /// The same value for another key, and the bytes that this has copied.
+    pub(super) fn copy(&self) -> (Self, usize) {
+        let bytes = self.bytes().own_bytes();
+        match self {
+            Self::String(it) => (Self::String(it.copy()), bytes),
+            Self::Collection(it) => {
+                let index_bytes = it.index.as_ref().map_or(0, |it| it.heap_bytes());
+                (Self::Collection(it.copy()), bytes + index_bytes)
+            }
+        }
+    }
+
+    const fn bytes(&self) -> &Edited<'s> {
+        match self {
+            Self::String(it) => it,
+            Self::Collection(it) => &it.bytes,
+        }
+    }
+
     pub(super) const fn of(&self) -> Type {
         match self {
             Self::String(_) => Type::String,

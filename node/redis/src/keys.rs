@@ -3,6 +3,7 @@
 use super::args::SYNTAX;
 use super::call::{Call, Done, Fault};
 use super::reply;
+use super::view::Data;
 
 pub(super) fn del(call: &mut Call<'_, '_>) -> Done {
     let mut count = 0;
@@ -95,11 +96,13 @@ fn copy_to(
     if (database, name) == (call.mode.database, call.args.word(1)) {
         return Err("ERR source and destination objects are the same".into());
     }
+    let is_free = call.view.item(database, name)?.data.is_none() || replaces;
     let source = call.item(1)?;
-    let (data, expiry_ms) = (source.data.clone(), source.expiry_ms);
-    let target = call.view.item(database, name)?;
-    Ok(data
-        .filter(|_| replaces || target.data.is_none())
-        .map(|data| target.set(data, expiry_ms))
-        .is_some())
+    let Some((data, bytes)) = source.data.as_ref().filter(|_| is_free).map(Data::copy) else {
+        return Ok(false);
+    };
+    let expiry_ms = source.expiry_ms;
+    call.view.budget.visit(0, bytes)?;
+    call.view.item(database, name)?.set(data, expiry_ms);
+    Ok(true)
 }

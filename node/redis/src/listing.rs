@@ -1,8 +1,6 @@
 //! KEYS, SCAN and DBSIZE in scripts, for the databases that lie in one slot. A cursor is the first 44
 //! bits of the hash in the next key, so that it survives as a number of Lua.
 
-use std::collections::BTreeSet;
-
 use proto::key::{KEY_BYTES, Key, slot_of_database};
 
 use super::abort::Abort;
@@ -65,20 +63,27 @@ fn list(
     }
     let (first, end) = (key_at(any, cursor, 0), key_at(any, CURSOR_MAX, u8::MAX));
     let before = cursor.checked_sub(1).map(|it| key_at(any, it, u8::MAX));
-    let (mut keys, mut after) = (BTreeSet::new(), before);
+    let (mut keys, mut after, mut seen) = (Vec::new(), before, 0);
     loop {
-        let last = view.list_keys(after, |key| {
-            keys.extend((first..=end).contains(&key).then_some(key));
+        let mut steps = 0;
+        let last = view.list_keys(after, |key, name| {
+            if (first..=end).contains(&key) {
+                seen += 1;
+                let may_match =
+                    name.is_none_or(|it| glob::matches_counting(pattern, it, &mut steps));
+                keys.extend(may_match.then_some(key));
+            }
         })?;
+        view.budget.spend(steps)?;
         after = last.filter(|it| *it < end);
-        if after.is_none() || keys.len() > count {
+        if after.is_none_or(|it| seen > count && cursor_of(&it) > cursor) {
             break;
         }
     }
-    let next = keys
-        .iter()
-        .nth(count)
-        .map(|it| cursor_of(it).max(cursor.saturating_add(1)));
+    keys.sort_unstable();
+    keys.dedup();
+    let next = keys.get(count).copied().or(after);
+    let next = next.map(|it| cursor_of(&it).max(cursor.saturating_add(1)));
     let mut names = Vec::new();
     for key in keys
         .iter()
@@ -86,9 +91,9 @@ fn list(
     {
         // A key without a name has the empty one, or one that is too long to keep.
         let name = view.name_of(key).filter(|it| !it.is_empty() || *key == any);
-        let steps = KEY_STEPS + name.map_or(0, <[u8]>::len) * pattern.len();
+        let mut steps = KEY_STEPS;
         names.extend(
-            name.filter(|it| glob::matches(pattern, it))
+            name.filter(|it| glob::matches_counting(pattern, it, &mut steps))
                 .map(<[u8]>::to_vec),
         );
         view.budget.spend(steps)?;
@@ -125,6 +130,6 @@ pub(super) const NEEDS_ONE_SLOT: &str = "CROSSSLOT a script can list keys only i
 const HASH_AT: usize = 11;
 const CURSOR_SHIFT: u32 = 20;
 const CURSOR_MAX: u64 = u64::MAX >> CURSOR_SHIFT;
-/// The store lists some hundred keys at a time, so a smaller step saves nothing.
-const COUNT_MIN: usize = 256;
+/// The store lists up to so many keys at a time, so a smaller step saves nothing.
+const COUNT_MIN: usize = 1024;
 const KEY_STEPS: usize = 64;

@@ -44,7 +44,7 @@ pub(super) fn lrange(call: &mut Call<'_, '_>) -> Done {
     let (list, out) = call.show(1, List)?;
     let ranks = between(first, last, list.len());
     reply::array(out, ranks.len());
-    bulks::extend(out, ranks.map(|it| list.at(it)[1]));
+    bulks::extend(out, list.range(ranks, false).map(|it| it[1]));
     Ok(())
 }
 
@@ -55,7 +55,9 @@ pub(super) fn ltrim(call: &mut Call<'_, '_>) -> Done {
         call.collection(1, List)?,
     );
     let kept = between(first, last, list.len());
+    let removed = list.len() - kept.len();
     list.remove_ranks(kept.end..list.len());
     list.remove_ranks(0..kept.start);
+    call.view.budget.visit(removed, 0)?;
     call.ok()
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use super::abort::Abort;
 use super::args::SYNTAX;
+use super::budget::Budget;
+use super::bulks::BULK_BYTES_MIN;
 use super::call::{Call, Done};
 use super::packed::{Pair, Type, score};
 use super::{reply, scores};
@@ -42,10 +44,7 @@ pub(super) fn count(call: &mut Call<'_, '_>, of: Type) -> Done {
 
 pub(super) fn remove(call: &mut Call<'_, '_>, of: Type) -> Done {
     let (args, collection) = (call.args, call.collection(1, of)?);
-    let removed = args.words[2..]
-        .iter()
-        .filter(|it| collection.remove(it))
-        .count();
+    let removed = collection.remove(&args.words[2..]);
     call.count(removed)
 }
 
@@ -95,47 +94,54 @@ pub(super) fn random(call: &mut Call<'_, '_>, of: Type) -> Done {
     let (collection, out) = call.show(1, of)?;
     let len = collection.len();
     let Some(count) = count else {
-        let member = sample(seed, len, false)
-            .next()
-            .map(|it| collection.at(it)[0]);
+        let member = sample(seed, len, len.min(1), true)
+            .pop()
+            .map(|it| collection.at_place(it)[0]);
         reply::maybe(out, member, is_resp3);
         return Ok(());
     };
     let (repeats, count) = (count < 0 && len > 0, count.unsigned_abs() as usize);
     let count = if repeats { count } else { count.min(len) };
+    limit.check(count.saturating_mul(BULK_BYTES_MIN))?;
     listing.begin(out, count);
-    for rank in sample(seed, len, repeats).take(count) {
-        listing.add(out, collection.at(rank));
+    for place in sample(seed, len, count, repeats) {
+        listing.add(out, collection.at_place(place));
         limit.check(out.len())?;
     }
     Ok(())
 }
 
-/// Random ranks below `len`. Unless it `repeats` them, this is a shuffle that keeps only its swaps.
-pub(super) fn sample(seed: u64, len: usize, repeats: bool) -> impl Iterator<Item = usize> {
-    let mut swapped = BTreeMap::new();
-    (0..if repeats { usize::MAX } else { len }).map(move |turn| {
-        let random = xxhash_rust::xxh3::xxh3_64_with_seed(&turn.to_le_bytes(), seed) as usize;
-        if repeats {
-            return random % len;
+/// So many random places below `len`. Unless it `repeats` them, this is the start of a shuffle.
+pub(super) fn sample(seed: u64, len: usize, count: usize, repeats: bool) -> Vec<usize> {
+    let random =
+        |turn: usize| xxhash_rust::xxh3::xxh3_64_with_seed(&turn.to_le_bytes(), seed) as usize;
+    if repeats || count == 1 {
+        return (0..count).map(|turn| random(turn) % len).collect();
+    }
+    // Of the places beyond this list, only the swapped ones are kept.
+    let (mut places, mut swapped) = (
+        Vec::from_iter(0..if count > len / 32 { len } else { count }),
+        BTreeMap::new(),
+    );
+    for turn in 0..count {
+        match turn + random(turn) % (len - turn) {
+            at if at < places.len() => places.swap(turn, at),
+            at => places[turn] = swapped.insert(at, places[turn]).unwrap_or(at),
         }
-        let (at, first) = (
-            turn + random % (len - turn),
-            *swapped.get(&turn).unwrap_or(&turn),
-        );
-        swapped.insert(at, first).unwrap_or(at)
-    })
+    }
+    places.truncate(count);
+    places
 }
 
-/// One step returns all members, as Redis does for a small collection.
+/// A small collection comes whole, as in Redis, and so does any other without COUNT.
 pub(super) fn scan(call: &mut Call<'_, '_>, of: Type) -> Done {
-    let (args, mut pattern) = (call.args, b"*".to_vec());
+    let (args, mut pattern, mut count) = (call.args, b"*".to_vec(), None);
     let mut listing = Listing {
         of,
         has_values: of != Type::Set,
         is_resp3: false,
     };
-    args.cursor(2)?;
+    let cursor = args.cursor(2)?;
     let mut options = 3..if call.collection(1, of)?.is_empty() {
         0
     } else {
@@ -144,38 +150,44 @@ pub(super) fn scan(call: &mut Call<'_, '_>, of: Type) -> Done {
     while let Some(index) = options.next() {
         match (&args.word(index).to_ascii_uppercase()[..], of) {
             (b"MATCH", _) => pattern = args.pattern(options.next().ok_or(SYNTAX)?)?,
-            (b"COUNT", _) if args.number(options.next().ok_or(SYNTAX)?)? > 0 => {}
+            (b"COUNT", _) if args.number(options.next().ok_or(SYNTAX)?)? > 0 => {
+                count = Some(args.count(index + 1)?)
+            }
             (b"NOVALUES", Type::Hash) | (b"NOSCORES", Type::SortedSet) => {
                 listing.has_values = false;
             }
             _ => return Err(SYNTAX.into()),
         }
     }
-    let names = call.collection(1, of)?.iter().map(|it| it[0].len());
-    // A prefix fails or matches at once.
-    let prefix = pattern.strip_suffix(b"*").unwrap_or(&pattern);
-    let is_prefix = !prefix.iter().any(|it| b"*[".contains(it));
-    let width = if is_prefix { 1 } else { pattern.len() };
-    let comparisons = names.sum::<usize>() * width;
-    if comparisons > COMPARISONS_MAX {
-        return Err(Abort::limit(format_args!(
-            "the pattern is too long for a {} of this size",
-            of.name()
-        ))
-        .into());
+    let place = call.view.touch(call.mode.database, args.word(1))?;
+    let ((opened, budget), out) = (call.view.opened(&[place]), &mut call.out);
+    let (pairs, next) = match count.filter(|_| opened[0].len() > UNPAGED_MAX) {
+        Some(count) => {
+            let (places, next) = opened[0].page(cursor, count);
+            (Vec::from_iter(opened[0].at_places(places)), next)
+        }
+        None => (opened[0].iter().collect(), 0),
+    };
+    budget.visit(pairs.len(), 0)?;
+    let mut found = Vec::with_capacity(pairs.len());
+    for pair in pairs {
+        found.extend(matches(&pattern, pair[0], budget)?.then_some(pair));
     }
-    call.view.budget.spend(comparisons)?;
-    let (collection, out) = call.show(1, of)?;
-    let found = Vec::from_iter(
-        collection
-            .iter()
-            .filter(|it| glob::matches(&pattern, it[0])),
-    );
     reply::array(out, 2);
-    reply::bulk(out, b"0");
+    reply::bulk(out, itoa::Buffer::new().format(next).as_bytes());
     listing.begin(out, found.len());
     found.into_iter().for_each(|pair| listing.add(out, pair));
     Ok(())
+}
+
+fn matches(pattern: &[u8], member: &[u8], budget: &mut Budget) -> Result<bool, Abort> {
+    // A single member can be long enough to exceed the budget.
+    if member.len() > LONG_MEMBER_BYTES {
+        budget.afford(glob::steps_max(pattern, member.len()))?;
+    }
+    let mut steps = 0;
+    let is_match = glob::matches_counting(pattern, member, &mut steps);
+    budget.spend(steps).map(|()| is_match)
 }
 
 fn write_value(out: &mut Vec<u8>, of: Type, value: Option<&[u8]>, is_resp3: bool) {
@@ -186,4 +198,6 @@ fn write_value(out: &mut Vec<u8>, of: Type, value: Option<&[u8]>, is_resp3: bool
     }
 }
 
-const COMPARISONS_MAX: usize = 32 << 20;
+/// The most members of a collection that is never scanned in pages.
+const UNPAGED_MAX: usize = 128;
+const LONG_MEMBER_BYTES: usize = 64 << 10;

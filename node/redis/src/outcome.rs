@@ -1,11 +1,14 @@
 //! Computes the effect of a change on the record that its key has.
 
+use std::borrow::Cow;
+
 use proto::label::Kind;
 use proto::message::{Change, Condition, Edit, Expiry, Failed, FailureCode};
 use rust_decimal::Decimal;
 use storage::ShortValue;
+use storage::patched::PatchedRecord;
 use storage::store::delta::BASE_BYTES_MIN;
-use storage::store::record::{RecordRef, TIME_MS_MAX, is_expired};
+use storage::store::record::{TIME_MS_MAX, is_expired};
 
 use super::packed;
 use super::reply::WRONG_TYPE;
@@ -36,7 +39,7 @@ pub(crate) enum Effect {
 #[inline(always)]
 pub(crate) fn outcome(
     change: &Change<&[u8]>,
-    found: Option<RecordRef<'_>>,
+    found: Option<PatchedRecord<'_>>,
     value_max: usize,
     wall_ms: u64,
 ) -> Result<Outcome, Failed> {
@@ -59,7 +62,7 @@ pub(crate) fn outcome(
             effect: Effect::Nothing,
         });
     }
-    let present = found.map_or(&[][..], |found| found.value);
+    let present = found.map(|found| found.value).unwrap_or_default();
     let extends = change.edit == Edit::Append
         && present.len() >= BASE_BYTES_MIN
         && change.returned != proto::message::Returned::New;
@@ -70,9 +73,11 @@ pub(crate) fn outcome(
         Edit::PutHash | Edit::Run | Edit::Query | Edit::Broker => {
             return Err(invalid("the value is no packed hash".into()));
         }
-        Edit::Append => Some([present, change.operand].concat().into()),
+        Edit::Append => Some([&present.whole(), change.operand].concat().into()),
         Edit::Add => Some(sum(found, change.operand)?),
-        Edit::AddFraction => Some(fraction_sum(found.map(|it| it.value), change.operand)?.into()),
+        Edit::AddFraction => {
+            Some(fraction_sum(found.map(digits).as_deref(), change.operand)?.into())
+        }
     };
     let bytes = match change.edit {
         Edit::Keep => present.len(),
@@ -100,7 +105,7 @@ pub(crate) fn outcome(
 
 /// Whether the condition of a change holds. A value that does not expire counts as one that expires
 /// later than all others.
-fn holds(change: &Change<&[u8]>, found: Option<RecordRef<'_>>, expiry_ms: u64) -> bool {
+fn holds(change: &Change<&[u8]>, found: Option<PatchedRecord<'_>>, expiry_ms: u64) -> bool {
     let Some(found) = found else {
         return matches!(change.condition, Condition::Always | Condition::IsAbsent);
     };
@@ -118,11 +123,19 @@ fn holds(change: &Change<&[u8]>, found: Option<RecordRef<'_>>, expiry_ms: u64) -
     }
 }
 
+/// Enough of a value to read its number, or to tell that it is none.
+#[inline(always)]
+fn digits(found: PatchedRecord<'_>) -> Cow<'_, [u8]> {
+    found
+        .value
+        .read(0..found.value.len().min(FRACTION_BYTES_END))
+}
+
 /// Adds two whole numbers. An absent value counts as 0.
 #[inline(always)]
-fn sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<ShortValue, Failed> {
+fn sum(found: Option<PatchedRecord<'_>>, operand: &[u8]) -> Result<ShortValue, Failed> {
     let not_whole = || invalid("value is not an integer or out of range".into());
-    let present = found.map_or(Some(0), |found| whole_number(found.value));
+    let present = found.map_or(Some(0), |found| whole_number(&digits(found)));
     let present = present.ok_or_else(not_whole)?;
     let added = whole_number(operand).ok_or_else(not_whole)?;
     let sum = present.checked_add(added);
@@ -170,10 +183,11 @@ pub(super) fn fraction_sum(found: Option<&[u8]>, operand: &[u8]) -> Result<Vec<u
 /// Reads a number as a float, and exactly if it has few enough digits. The float decides whether
 /// the text is a number, because `Decimal` also takes `1_000`.
 pub(super) fn fraction(text: &[u8]) -> Option<(f64, Option<Decimal>)> {
+    let text = Some(text).filter(|it| it.len() < FRACTION_BYTES_END)?;
     let text = std::str::from_utf8(text).ok()?;
     let float: f64 = text.parse().ok()?;
     let overflows = float.is_infinite() && text.bytes().any(|byte| byte.is_ascii_digit());
-    let is_number = !(float.is_nan() || overflows) && text.len() < FRACTION_BYTES_END;
+    let is_number = !(float.is_nan() || overflows);
     is_number.then(|| (float, decimal(text)))
 }
 
@@ -200,11 +214,11 @@ mod tests {
 
     const NOW_MS: u64 = 1_000;
 
-    fn found(value: &[u8], expiry_ms: u64) -> Option<RecordRef<'_>> {
+    fn found(value: &[u8], expiry_ms: u64) -> Option<PatchedRecord<'_>> {
         let version = Version::default();
-        Some(RecordRef {
+        Some(PatchedRecord {
             kind: Default::default(),
-            value,
+            value: storage::patched::Patched::new(value),
             version,
             expiry_ms,
         })
@@ -216,7 +230,10 @@ mod tests {
     }
 
     /// The value and the expiry after a change; `None` if the record stays or goes.
-    fn applied(change: &Change<&[u8]>, present: Option<RecordRef<'_>>) -> Option<(String, u64)> {
+    fn applied(
+        change: &Change<&[u8]>,
+        present: Option<PatchedRecord<'_>>,
+    ) -> Option<(String, u64)> {
         match outcome(change, present, 100, NOW_MS)
             .expect("it fits")
             .effect
@@ -225,9 +242,10 @@ mod tests {
                 String::from_utf8_lossy(value.as_deref().unwrap_or(change.operand)).into_owned(),
                 expiry_ms,
             )),
-            Effect::Expire(expiry_ms) => {
-                Some((String::from_utf8_lossy(present?.value).into(), expiry_ms))
-            }
+            Effect::Expire(expiry_ms) => Some((
+                String::from_utf8_lossy(&present?.value.whole()).into(),
+                expiry_ms,
+            )),
             Effect::Nothing | Effect::Delete | Effect::Append(_) => None,
         }
     }

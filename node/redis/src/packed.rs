@@ -143,7 +143,7 @@ impl Type {
         if matches!(self, Self::Set) { 1 } else { 2 }
     }
 
-    fn pack<'a>(self, pairs: impl Iterator<Item = Pair<'a>>) -> Vec<u8> {
+    pub(super) fn pack<'a>(self, pairs: impl Iterator<Item = Pair<'a>>) -> Vec<u8> {
         let mut out = self.sign().to_vec();
         pairs.for_each(|pair| self.append(&mut out, pair));
         out

@@ -7,8 +7,8 @@ use super::args::{Args, SYNTAX};
 use super::call::{Call, Done, Fault};
 use super::collection::Collection;
 use super::members::Listing;
+use super::packed::Pair;
 use super::packed::Type::SortedSet;
-use super::packed::{Pair, score};
 use super::{scores, set_algebra};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,8 +58,8 @@ pub(super) fn list(call: &mut Call<'_, '_>, fixed: Option<(By, bool)>) -> Done {
 pub(super) fn store(call: &mut Call<'_, '_>) -> Done {
     let selection = Selection::parse(call.args, 2, None)?;
     let pairs = selection.pairs(call.collection(2, SortedSet)?);
-    let members = Vec::from_iter(pairs.map(|[member, value]| (member.to_vec(), score(value))));
-    set_algebra::store(call, SortedSet, members)
+    let (count, packed) = (pairs.len(), SortedSet.pack(pairs));
+    set_algebra::store(call, SortedSet, count, packed)
 }
 
 pub(super) fn count(call: &mut Call<'_, '_>, by: By) -> Done {
@@ -74,7 +74,8 @@ pub(super) fn remove(call: &mut Call<'_, '_>, by: By) -> Done {
         call.collection(1, SortedSet)?,
     );
     let ranks = bounds.ranks(set);
-    set.remove_ranks(ranks.clone());
+    call.view.budget.visit(2 * ranks.len(), 0)?;
+    call.collection(1, SortedSet)?.remove_ranks(ranks.clone());
     call.count(ranks.len())
 }
 
@@ -136,7 +137,10 @@ impl<'a> Selection<'a> {
             ranks.start += offset.min(ranks.len());
             ranks.end = ranks.start + count.min(ranks.len());
         }
-        ranks.map(move |rank| set.at(if is_reversed { len - 1 - rank } else { rank }))
+        if is_reversed {
+            ranks = len - ranks.end..len - ranks.start;
+        }
+        set.range(ranks, is_reversed)
     }
 }
 
@@ -161,15 +165,13 @@ impl<'a> Bounds<'a> {
     }
 
     fn ranks(&self, set: &Collection<'_>) -> Range<usize> {
-        let count = |bound: &Bound<'_>, has_equal: bool| {
-            set.partition_point(|[member, value]| {
-                let order = match bound {
-                    Bound::Score(it) => score(value).partial_cmp(it).unwrap_or(Ordering::Equal),
-                    Bound::Member(it) => member.cmp(it),
-                    Bound::End(order) => *order,
-                };
-                order.is_lt() || order.is_eq() && has_equal
-            })
+        let count = |bound: &Bound<'_>, has_equal: bool| match bound {
+            Bound::Score(it) => set.count_below(*it, has_equal),
+            Bound::Member(it) => {
+                set.partition_point(|member| member < *it || has_equal && member == *it)
+            }
+            Bound::End(Ordering::Less) => set.len(),
+            Bound::End(_) => 0,
         };
         match self {
             Self::Ranks(first, last) => between(*first, *last, set.len()),

@@ -44,6 +44,9 @@ impl Runner {
     ) -> Result<Vec<u8>, Abort> {
         let mut program = Bulks(program);
         let [watches, scripts] = program.array();
+        if scripts.is_empty() {
+            view.budget.lift_time_limit();
+        }
         let outcome = self.watch(watches, view, absence).and_then(|is_unchanged| {
             if !is_unchanged {
                 return Ok(Outcome::Conflict.encode());

@@ -1,5 +1,7 @@
 //! Reads and writes the scores of sorted sets as Redis does.
 
+use std::io::Write as _;
+
 use super::reply;
 
 /// A number without spaces around it. One that overflows or underflows is none, and neither is NaN.
@@ -21,7 +23,28 @@ pub(super) fn parse_bound(text: &[u8]) -> Option<f64> {
 }
 
 pub(super) fn write(out: &mut Vec<u8>, score: f64, is_resp3: bool) {
-    reply::line(out, b',', &text(score), is_resp3);
+    let (mut whole, mut buffer) = (itoa::Buffer::new(), [0; 32]);
+    let usual = match score as i64 {
+        it if it as f64 == score && (1..1 << 53).contains(&it.unsigned_abs()) => {
+            Some(whole.format(it))
+        }
+        _ => plain_fraction(score, &mut buffer),
+    };
+    match usual {
+        Some(text) => reply::line(out, b',', text, is_resp3),
+        None => reply::line(out, b',', &text(score), is_resp3),
+    }
+}
+
+/// The [`text`] of a usual score with a fraction, in a third of the time.
+fn plain_fraction(score: f64, buffer: &mut [u8; 32]) -> Option<&str> {
+    let mut rest = (1e-3..1e15)
+        .contains(&score.abs())
+        .then_some(&mut buffer[..])?;
+    write!(rest, "{score}").ok()?;
+    let unused = rest.len();
+    let text = str::from_utf8(&buffer[..buffer.len() - unused]).ok()?;
+    (score.abs() < 1e4 || text.split_once('.')?.1.len() < 7).then_some(text)
 }
 
 /// The shortest digits that give the same number. Very large and very small numbers get an exponent.
@@ -57,6 +80,13 @@ mod tests {
         for wanted in "0 -0 3 -1.5 0.1 inf -inf 1e+20 1.5e-7 0.0001 1767052800000000000".split(' ')
         {
             assert_eq!(parse(wanted.as_bytes()).map(text).as_deref(), Some(wanted));
+        }
+        for digits in [1.0, -1.5, 1.234_567_8, 1.0 / 3.0] {
+            for score in (-9..22).map(|it| digits * 10f64.powi(it)) {
+                let mut out = Vec::new();
+                write(&mut out, score, true);
+                assert_eq!(out, format!(",{}\r\n", text(score)).as_bytes());
+            }
         }
         for wrong in ["", " 1", "1 ", "nan", "1e999", "1e-999", "one"] {
             assert_eq!(parse(wrong.as_bytes()), None, "{wrong}");

@@ -1,14 +1,16 @@
 //! Unions, intersections and differences of sets and sorted sets. All keys lie in one slot.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::args::SYNTAX;
 use super::call::{Call, Done, Fault};
 use super::collection::Collection;
+use super::combination::{Combination, Scored, or_zero};
+use super::index::score_key;
 use super::members::Listing;
-use super::packed::{Type, score};
-use super::view::Data;
+use super::packed::Type;
+use super::reply::WRONG_TYPE;
+use super::view::{Data, check_length};
 use super::{scores, sets};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -25,22 +27,24 @@ struct Sources {
     keys: Range<usize>,
     weights: Vec<f64>,
     aggregate: fn(f64, f64) -> f64,
+    /// The most members of an intersection.
+    limit: usize,
+    is_stored: bool,
 }
 
 /// SUNION, SINTER and SDIFF.
 pub(super) fn of_sets(call: &mut Call<'_, '_>, operation: Operation) -> Done {
-    let found = Sources::new(Type::Set, 1..call.args.words.len()).combine(call, operation)?;
-    sets::write(
-        &mut call.out,
-        found.keys().map(Vec::as_slice).collect(),
+    let (sources, is_resp3) = (
+        Sources::new(Type::Set, 1..call.args.words.len()),
         call.mode.is_resp3,
     );
+    let (found, out) = sources.combine(call, operation)?;
+    sets::write(out, found.into_iter().map(|it| it.0).collect(), is_resp3);
     Ok(())
 }
 
 pub(super) fn store_sets(call: &mut Call<'_, '_>, operation: Operation) -> Done {
-    let found = Sources::new(Type::Set, 2..call.args.words.len()).combine(call, operation)?;
-    store(call, Type::Set, found)
+    Sources::new(Type::Set, 2..call.args.words.len()).store(call, operation)
 }
 
 pub(super) fn sintercard(call: &mut Call<'_, '_>) -> Done {
@@ -53,27 +57,28 @@ pub(super) fn sintercard(call: &mut Call<'_, '_>) -> Done {
     if count > args.words.len() - 2 {
         return Err("ERR Number of keys can't be greater than number of args".into());
     }
-    count_common(call, &Sources::new(Type::Set, 2..2 + count))
+    count_common(call, Sources::new(Type::Set, 2..2 + count))
 }
 
 pub(super) fn zintercard(call: &mut Call<'_, '_>) -> Done {
     let sources = Sources::counted(call, 1)?;
-    count_common(call, &sources)
+    count_common(call, sources)
 }
 
 /// ZUNION, ZINTER and ZDIFF.
 pub(super) fn of_sorted(call: &mut Call<'_, '_>, operation: Operation) -> Done {
     let mut sources = Sources::counted(call, 1)?;
     let has_values = sources.read_options(call, operation, true)?;
-    let found = in_order(sources.combine(call, operation)?);
     let listing = Listing {
         of: Type::SortedSet,
         has_values,
         is_resp3: call.mode.is_resp3,
     };
-    listing.begin(&mut call.out, found.len());
+    let (mut found, out) = sources.combine(call, operation)?;
+    found.sort_unstable_by_key(|(member, score)| (score_key(*score), *member));
+    listing.begin(out, found.len());
     for (member, score) in found {
-        listing.add(&mut call.out, [&member, &score.to_le_bytes()]);
+        listing.add(out, [member, &score.to_le_bytes()]);
     }
     Ok(())
 }
@@ -81,26 +86,21 @@ pub(super) fn of_sorted(call: &mut Call<'_, '_>, operation: Operation) -> Done {
 pub(super) fn store_sorted(call: &mut Call<'_, '_>, operation: Operation) -> Done {
     let mut sources = Sources::counted(call, 2)?;
     sources.read_options(call, operation, false)?;
-    let found = sources.combine(call, operation)?;
-    store(call, Type::SortedSet, in_order(found))
+    sources.store(call, operation)
 }
 
 /// Replaces the value of the first key, whatever its type.
-pub(super) fn store(
-    call: &mut Call<'_, '_>,
-    of: Type,
-    members: impl IntoIterator<Item = (Vec<u8>, f64)>,
-) -> Done {
-    call.item(1)?.remove();
-    let target = call.collection(1, of)?;
-    for (member, score) in members {
-        target.insert(&member, &score.to_le_bytes());
+pub(super) fn store(call: &mut Call<'_, '_>, of: Type, count: usize, packed: Vec<u8>) -> Done {
+    call.view.budget.visit(count, packed.len())?;
+    let target = call.item(1)?;
+    target.remove();
+    if count > 0 {
+        target.set(Data::Collection(Collection::new(of, packed.into())), 0);
     }
-    let count = target.len();
     call.count(count)
 }
 
-fn count_common(call: &mut Call<'_, '_>, sources: &Sources) -> Done {
+fn count_common(call: &mut Call<'_, '_>, mut sources: Sources) -> Done {
     let (args, mut limit) = (call.args, 0);
     for index in (sources.keys.end..args.words.len()).step_by(2) {
         if !args.is(index, "LIMIT") || index + 1 == args.words.len() {
@@ -110,14 +110,11 @@ fn count_common(call: &mut Call<'_, '_>, sources: &Sources) -> Done {
             .count(index + 1)
             .map_err(|_| "ERR LIMIT can't be negative")?;
     }
-    let count = sources.combine(call, Operation::Intersection)?.len();
-    call.count(if limit == 0 { count } else { count.min(limit) })
-}
-
-fn in_order(members: BTreeMap<Vec<u8>, f64>) -> Vec<(Vec<u8>, f64)> {
-    let mut members = Vec::from_iter(members);
-    members.sort_by(|one, other| (one.1 + 0.0).total_cmp(&(other.1 + 0.0)));
-    members
+    if limit > 0 {
+        sources.limit = limit;
+    }
+    let count = sources.combine(call, Operation::Intersection)?.0.len();
+    call.count(count)
 }
 
 impl Sources {
@@ -126,6 +123,8 @@ impl Sources {
             of,
             weights: vec![1.0; keys.len()],
             keys,
+            limit: usize::MAX,
+            is_stored: false,
             aggregate: |sum, it| or_zero(sum + it),
         }
     }
@@ -183,60 +182,63 @@ impl Sources {
         Ok(has_scores)
     }
 
-    /// A command on sorted sets takes sets too.
-    fn open<'c, 's>(
-        &self,
-        call: &'c mut Call<'_, 's>,
-        index: usize,
-    ) -> Result<&'c mut Collection<'s>, Fault> {
-        let is_set =
-            matches!(&call.item(index)?.data, Some(Data::Collection(it)) if it.of() == Type::Set);
-        call.collection(index, if is_set { Type::Set } else { self.of })
+    /// Returns the place of a key in the view. A command on sorted sets takes sets too.
+    fn open(&self, call: &mut Call<'_, '_>, index: usize) -> Result<usize, Fault> {
+        let place = call.view.touch(call.mode.database, call.args.word(index))?;
+        if call.view.open(place, self.of)?.is_none() {
+            call.view.open(place, Type::Set)?.ok_or(WRONG_TYPE)?;
+        }
+        Ok(place)
     }
 
-    fn combine(
-        &self,
-        call: &mut Call<'_, '_>,
-        operation: Operation,
-    ) -> Result<BTreeMap<Vec<u8>, f64>, Fault> {
-        let mut sources = Vec::new();
-        for (index, weight) in self.keys.clone().zip(&self.weights) {
-            sources.push((self.open(call, index)?.len(), index, *weight));
+    fn store(mut self, call: &mut Call<'_, '_>, operation: Operation) -> Done {
+        self.is_stored = true;
+        let ((found, _), mut packed) = (self.combine(call, operation)?, self.of.sign().to_vec());
+        let count = found.len();
+        for (member, score) in found {
+            self.of.append(&mut packed, [member, &score.to_le_bytes()]);
         }
+        store(call, self.of, count, packed)
+    }
+
+    /// Returns the members of the result, and the buffer for the reply.
+    fn combine<'c>(
+        &self,
+        call: &'c mut Call<'_, '_>,
+        operation: Operation,
+    ) -> Result<(Vec<Scored<'c>>, &'c mut Vec<u8>), Fault> {
+        let places = self.keys.clone().map(|index| self.open(call, index));
+        let places = places.collect::<Result<Vec<_>, _>>()?;
+        let (value_max, reply_limit, seed) = (
+            call.view.value_max,
+            call.view.reply_limit(),
+            call.view.hash_seed(),
+        );
+        let (opened, budget) = call.view.opened(&places);
+        let mut sources = Vec::from_iter(opened.into_iter().zip(self.weights.iter().copied()));
         // Redis adds the scores in this order, which decides how the sum is rounded.
         if operation != Operation::Difference {
-            sources.sort_by_key(|(len, ..)| *len);
+            sources.sort_by_key(|(it, _)| it.len());
         }
-        let mut found = BTreeMap::<Vec<u8>, f64>::new();
-        for (turn, (len, index, weight)) in sources.into_iter().enumerate() {
-            let source = self.open(call, index)?;
-            let weighed = |value: &[u8]| weight * if value.is_empty() { 1.0 } else { score(value) };
-            let is_added = turn == 0 || operation == Operation::Union;
-            let looks = if is_added { len } else { found.len() };
-            if is_added {
-                for [member, value] in source.iter() {
-                    let score = or_zero(weighed(value));
-                    let known = found.entry(member.to_vec());
-                    known
-                        .and_modify(|it| *it = (self.aggregate)(*it, score))
-                        .or_insert(score);
-                }
-            } else {
-                found.retain(|member, score| {
-                    let value = source.get(member);
-                    value.inspect(|it| *score = (self.aggregate)(*score, weighed(it)));
-                    value.is_some() == (operation == Operation::Intersection)
-                });
+        let mut combination = Combination {
+            budget,
+            aggregate: self.aggregate,
+            seed,
+        };
+        let mut found = match operation {
+            Operation::Union if self.is_stored => {
+                combination.union(&sources, |it| check_length(it, value_max))
             }
-            call.view.budget.spend(looks * MEMBER_STEPS)?;
+            Operation::Union => combination.union(&sources, |it| reply_limit.check(it)),
+            Operation::Intersection => combination.intersection(&sources, self.limit),
+            Operation::Difference => combination.difference(&sources),
+        }?;
+        if self.of == Type::Set && found.len() <= SORTED_MAX {
+            found.sort_unstable_by_key(|it| it.0);
         }
-        Ok(found)
+        Ok((found, &mut call.out))
     }
 }
 
-/// Redis takes the sum of opposite infinities, and the product of one with 0, as 0.
-const fn or_zero(score: f64) -> f64 {
-    if score.is_nan() { 0.0 } else { score }
-}
-
-const MEMBER_STEPS: usize = 64;
+/// A set with no more members is easier to read in order, and cheap to sort.
+const SORTED_MAX: usize = 512;

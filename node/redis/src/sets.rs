@@ -10,7 +10,7 @@ pub(super) fn sadd(call: &mut Call<'_, '_>) -> Done {
     let (args, set) = (call.args, call.collection(1, Set)?);
     let added = args.words[2..]
         .iter()
-        .filter(|it| set.get(it).is_none() && set.insert(it, &[]))
+        .filter(|it| set.insert(it, &[]))
         .count();
     call.count(added)
 }
@@ -28,20 +28,14 @@ pub(super) fn spop(call: &mut Call<'_, '_>) -> Done {
         return Err(SYNTAX.into());
     }
     let count = (args.words.len() > 2).then(|| args.count(2)).transpose()?;
-    let set = call.collection(1, Set)?;
-    let ranks = members::sample(seed, set.len(), false).take(count.unwrap_or(1));
-    let popped = Vec::from_iter(ranks.map(|rank| set.at(rank)[0].to_vec()));
-    for member in &popped {
-        set.remove(member);
-    }
+    let (set, out) = call.show(1, Set)?;
+    let places = members::sample(seed, set.len(), count.unwrap_or(1).min(set.len()), false);
+    let mut popped = places.iter().map(|it| set.at_place(*it)[0]);
     match count {
-        Some(_) => write(
-            &mut call.out,
-            popped.iter().map(Vec::as_slice).collect(),
-            is_resp3,
-        ),
-        None => reply::maybe(&mut call.out, popped.first().map(Vec::as_slice), is_resp3),
+        Some(_) => write(out, popped.collect(), is_resp3),
+        None => reply::maybe(out, popped.next(), is_resp3),
     }
+    call.collection(1, Set)?.remove_places(&places);
     Ok(())
 }
 
@@ -53,7 +47,7 @@ pub(super) fn smove(call: &mut Call<'_, '_>) -> Done {
     call.collection(2, Set)?;
     let is_there = call.collection(1, Set)?.get(member).is_some();
     if is_there && args.word(1) != args.word(2) {
-        call.collection(1, Set)?.remove(member);
+        call.collection(1, Set)?.remove(&[member]);
         call.collection(2, Set)?.insert(member, &[]);
     }
     call.count(is_there)

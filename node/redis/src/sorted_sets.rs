@@ -1,7 +1,7 @@
 //! Commands on single members of sorted sets. [`super::ranges`] has those on ranges.
 
 use super::args::{SYNTAX, wrong_count};
-use super::call::{Call, Done, Fault};
+use super::call::{Call, Done};
 use super::members::Listing;
 use super::packed::Type::SortedSet;
 use super::packed::score;
@@ -40,24 +40,28 @@ pub(super) fn zadd(call: &mut Call<'_, '_>) -> Done {
         .collect::<Option<Vec<_>>>()
         .ok_or("ERR value is not a valid float")?;
     let (set, mut count, mut last) = (call.collection(1, SortedSet)?, 0, None);
-    for (given, member) in pairs {
-        let old = set.get(member).map(score);
-        if if old.is_some() { only_new } else { only_known } {
-            continue;
+    set.change_scores(pairs.len(), |set| {
+        for (given, member) in pairs {
+            let old = set.get(member).map(score);
+            if if old.is_some() { only_new } else { only_known } {
+                continue;
+            }
+            let new = old.filter(|_| adds).map_or(given, |old| old + given);
+            if new.is_nan() {
+                return Err("ERR resulting score is not a number (NaN)");
+            }
+            if old.is_some_and(|old| only_greater && new <= old || only_less && new >= old) {
+                continue;
+            }
+            last = Some(new);
+            if old != Some(new) {
+                // Adding 0 turns −0 into 0, as Redis does in a small set.
+                count +=
+                    usize::from(set.insert(member, &(new + 0.0).to_le_bytes()) || counts_changes);
+            }
         }
-        let new = old.filter(|_| adds).map_or(given, |old| old + given);
-        if new.is_nan() {
-            return Err("ERR resulting score is not a number (NaN)".into());
-        }
-        if old.is_some_and(|old| only_greater && new <= old || only_less && new >= old) {
-            continue;
-        }
-        last = Some(new);
-        if old != Some(new) {
-            // Adding 0 turns −0 into 0, as Redis does in a small set.
-            count += usize::from(set.insert(member, &(new + 0.0).to_le_bytes()) || counts_changes);
-        }
-    }
+        Ok(())
+    })?;
     match last {
         _ if !adds => return call.count(count),
         Some(score) => scores::write(&mut call.out, score, is_resp3),
@@ -105,16 +109,15 @@ pub(super) fn zpop<const IS_MAX: bool>(call: &mut Call<'_, '_>) -> Done {
         return Err(SYNTAX.into());
     }
     let count = (args.words.len() > 2).then(|| args.count(2)).transpose()?;
-    let popped = pop(call, 1, count.unwrap_or(1), IS_MAX)?;
+    let popped = count.unwrap_or(1).min(call.collection(1, SortedSet)?.len());
     let is_nested = is_resp3 && count.is_some();
     Listing {
         of: SortedSet,
         has_values: true,
         is_resp3: is_nested,
     }
-    .begin(&mut call.out, popped.len());
-    write_popped(call, popped, is_nested);
-    Ok(())
+    .begin(&mut call.out, popped);
+    pop(call, (1, popped), IS_MAX, is_nested)
 }
 
 pub(super) fn zmpop(call: &mut Call<'_, '_>) -> Done {
@@ -134,47 +137,40 @@ pub(super) fn zmpop(call: &mut Call<'_, '_>) -> Done {
         return Err(SYNTAX.into());
     }
     for index in 2..side {
-        let popped = pop(call, index, count.unwrap_or(1), args.is(side, "MAX"))?;
-        if !popped.is_empty() {
+        let popped = count
+            .unwrap_or(1)
+            .min(call.collection(index, SortedSet)?.len());
+        if popped > 0 {
             reply::array(&mut call.out, 2);
             reply::bulk(&mut call.out, args.word(index));
-            reply::array(&mut call.out, popped.len());
-            write_popped(call, popped, true);
-            return Ok(());
+            reply::array(&mut call.out, popped);
+            return pop(call, (index, popped), args.is(side, "MAX"), true);
         }
     }
     reply::nil_array(&mut call.out, call.mode.is_resp3);
     Ok(())
 }
 
+/// Lists and removes `count` members of the key in a word, which has as many.
 fn pop(
     call: &mut Call<'_, '_>,
-    index: usize,
-    count: usize,
+    (index, count): (usize, usize),
     is_max: bool,
-) -> Result<Vec<(Vec<u8>, f64)>, Fault> {
-    let set = call.collection(index, SortedSet)?;
-    let count = count.min(set.len());
+    is_nested: bool,
+) -> Done {
+    let (is_resp3, (set, out)) = (call.mode.is_resp3, call.show(index, SortedSet)?);
     let ranks = if is_max {
         set.len() - count..set.len()
     } else {
         0..count
     };
-    let pairs = ranks.clone().map(|rank| set.at(rank));
-    let mut popped = Vec::from_iter(pairs.map(|[member, value]| (member.to_vec(), score(value))));
-    if is_max {
-        popped.reverse();
-    }
-    set.remove_ranks(ranks);
-    Ok(popped)
-}
-
-fn write_popped(call: &mut Call<'_, '_>, popped: Vec<(Vec<u8>, f64)>, is_nested: bool) {
-    for (member, score) in popped {
+    for [member, value] in set.range(ranks.clone(), is_max) {
         if is_nested {
-            reply::array(&mut call.out, 2);
+            reply::array(out, 2);
         }
-        reply::bulk(&mut call.out, &member);
-        scores::write(&mut call.out, score, call.mode.is_resp3);
+        reply::bulk(out, member);
+        scores::write(out, score(value), is_resp3);
     }
+    call.collection(index, SortedSet)?.remove_ranks(ranks);
+    Ok(())
 }

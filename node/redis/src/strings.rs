@@ -43,7 +43,7 @@ pub(super) fn getrange(call: &mut Call<'_, '_>) -> Done {
         .string(1)?
         .filter(|_| !is_reversed(first, last))
         .unwrap_or_default();
-    reply::bulk(&mut out, &value[range(first, last, value.len())]);
+    reply::bulk(&mut out, &value.read(range(first, last, value.len())));
     call.out = out;
     Ok(())
 }
@@ -52,10 +52,9 @@ pub(super) fn setrange(call: &mut Call<'_, '_>) -> Done {
     let start = usize::try_from(call.args.number(2)?).map_err(|_| "ERR offset is out of range")?;
     let part = call.args.word(3);
     if !part.is_empty() {
-        call.string_mut(start + part.len())?[start..][..part.len()].copy_from_slice(part);
-        call.item(1)?.is_written = true;
+        call.write_string(start, part)?;
     }
-    let bytes = call.string(1)?.map_or(0, <[u8]>::len);
+    let bytes = call.string(1)?.map_or(0, |it| it.len());
     call.count(bytes)
 }
 

@@ -9,13 +9,13 @@ use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
 use smallvec::SmallVec;
-use storage::recent::Recent;
 use storage::shard::Shard;
-use storage::store::{Probe, Store};
+use storage::store::Probe;
 
 use super::abort::Abort;
-use super::budget::{BYTES_PER_STEP, Budget};
-use super::collection::{Collection, Index};
+use super::budget::{BYTES_PER_STEP, Budget, MEMBER_STEPS, STEPS_MAX};
+use super::collection::Collection;
+use super::index_cache::{self, IndexCache};
 use super::item::Write;
 pub(super) use super::item::{Data, Item};
 use super::packed::Type;
@@ -36,6 +36,9 @@ pub struct View<'s> {
     /// The places of the items of the present command.
     touched: SmallVec<[usize; 4]>,
     written_bytes: usize,
+    /// The memory of the indexes of its stored values, and the steps for those that it has built.
+    index_bytes: usize,
+    index_steps: usize,
     /// Reads of absent and of present keys.
     #[doc(hidden)]
     pub reads: [u64; 2],
@@ -46,7 +49,7 @@ pub struct View<'s> {
 /// The state that the views of a core share.
 #[derive(Debug, Default)]
 pub struct Indexes {
-    pub recent: Recent<Index>,
+    pub recent: IndexCache,
     /// The number of random choices so far.
     draws: u64,
 }
@@ -85,6 +88,8 @@ impl<'s> View<'s> {
             places: BTreeMap::new(),
             touched: SmallVec::new(),
             written_bytes: 0,
+            index_bytes: 0,
+            index_steps: 0,
             reads: [0; 2],
             has_listed: false,
         }
@@ -100,7 +105,7 @@ impl<'s> View<'s> {
 
     pub(super) fn version(&mut self, key: Key) -> Result<Option<Version>, Abort> {
         let place = self.place(key)?;
-        Ok(self.items[place].base.map(|it| it.version))
+        Ok(self.items[place].version)
     }
 
     pub(super) fn item(&mut self, database: u8, name: &[u8]) -> Result<&mut Item<'s>, Abort> {
@@ -116,24 +121,65 @@ impl<'s> View<'s> {
         of: Type,
     ) -> Result<Option<&mut Collection<'s>>, Abort> {
         let place = self.touch(database, name)?;
+        self.open(place, of)
+    }
+
+    /// The same for the item at a place.
+    pub(super) fn open(
+        &mut self,
+        place: usize,
+        of: Type,
+    ) -> Result<Option<&mut Collection<'s>>, Abort> {
         let item = &mut self.items[place];
-        let version = match &item.data {
-            Some(Data::Collection(it)) => item.version_of(it.base()),
-            _ => None,
-        };
-        let empty = || Data::Collection(Collection::new(of, &[]));
+        let empty = || Data::Collection(Collection::new(of, of.sign().to_vec().into()));
         let collection = match item.data.get_or_insert_with(empty) {
-            Data::Collection(it) if it.of() == of => it,
-            _ => return Ok(None),
+            Data::Collection(it) if it.of() != of => return Ok(None),
+            Data::Collection(it) => it,
+            Data::String(_) => return Ok(None),
         };
-        if !collection.is_open() {
-            let seed = self.shard.store().seed();
-            match version.map(|it| self.indexes.recent.take(&item.key, it)) {
-                Some(None) => self.budget.excuse(|| collection.open(None, seed)),
-                kept => collection.open(kept.flatten(), seed),
+        if collection.index.is_some() {
+            return Ok(Some(collection));
+        }
+        let steps = |it: &Collection<'_>| {
+            let orders = if of == Type::SortedSet { 2 } else { 1 };
+            it.len() * orders * MEMBER_STEPS / 2 + it.bytes.len() / BYTES_PER_STEP
+        };
+        match collection
+            .bytes
+            .base()
+            .map(|it| self.indexes.recent.take(&item.key, it))
+        {
+            Some(Some(kept)) => collection.open(Some(kept), self.value_max),
+            // The answer must not depend on which indexes there are, as long as all can be kept.
+            Some(None) if self.index_bytes <= index_cache::room(self.shard.store()) / 2 => {
+                if self.index_steps as u64 > STEPS_MAX / 8 {
+                    return Err(Abort::Indexing);
+                }
+                self.budget.excuse(|| collection.open(None, self.value_max));
+                self.index_steps += steps(collection);
+            }
+            _ => {
+                collection.open(None, self.value_max);
+                self.budget.spend(steps(collection))?;
+                return Ok(Some(collection));
             }
         }
+        self.index_bytes += collection.index.as_ref().map_or(0, |it| it.heap_bytes());
         Ok(Some(collection))
+    }
+
+    /// The collections that are open at these places, and the budget for work on them.
+    pub(super) fn opened(&mut self, places: &[usize]) -> (Vec<&Collection<'s>>, &mut Budget) {
+        let collections = places.iter().map(|place| match &self.items[*place].data {
+            Some(Data::Collection(it)) => it,
+            _ => unreachable!("it is open"),
+        });
+        (collections.collect(), &mut self.budget)
+    }
+
+    /// The secret seed for hashes of clients' bytes.
+    pub(super) const fn hash_seed(&self) -> u64 {
+        self.shard.store().seed()
     }
 
     /// Ends a command: removes empty collections, and checks the limits.
@@ -142,30 +188,26 @@ impl<'s> View<'s> {
         for &place in &self.touched {
             let item = &mut self.items[place];
             if let Some(Data::Collection(it)) = &item.data {
-                item.is_written |= it.is_changed();
+                item.is_written |= it.bytes.is_changed();
                 if it.is_empty() {
-                    (item.data, item.expiry_ms) = (None, 0);
+                    item.clear();
                 }
             }
             self.reads[usize::from(item.data.is_some())] += u64::from(is_read);
-            let whole = item.whole_bytes();
-            let delta = item
-                .delta_bytes(self.value_max)
-                .filter(|_| self.has_format_5);
-            let is_string = matches!(item.data, Some(Data::String(_)));
-            self.budget
-                .spend(delta.filter(|_| !is_string).unwrap_or(whole) / BYTES_PER_STEP)?;
             if !item.is_written {
                 continue;
             }
-            if whole > self.value_max {
-                return Err(Abort::limit(format_args!(
-                    "a value has at most {} bytes (value_max), this one would have {whole}",
-                    self.value_max
-                )));
-            }
+            let whole = item.whole_bytes();
+            check_length(whole, self.value_max)?;
+            let delta = item
+                .delta_bytes(self.value_max)
+                .filter(|_| self.has_format_5);
             let bytes = delta.map_or(whole, |it| it + DELTA_BYTES)
-                + item.name.as_ref().map_or(0, Vec::len)
+                + item
+                    .data
+                    .as_ref()
+                    .and(item.name.as_ref())
+                    .map_or(0, Vec::len)
                 + RECORD_BYTES;
             self.written_bytes =
                 self.written_bytes + bytes - std::mem::replace(&mut item.counted_bytes, bytes);
@@ -179,33 +221,41 @@ impl<'s> View<'s> {
         Ok(())
     }
 
-    /// Keeps the indexes of the collections that the program has not changed. Call this at its end.
-    pub fn keep_indexes(&mut self) {
+    /// Ends a program that has failed.
+    pub fn abandon(mut self) {
         for item in &mut self.items {
-            if let Some((version, index)) = item.take_unchanged_index() {
-                self.indexes
-                    .keep(item.key, version, index, self.shard.store());
-            }
+            item.abandon(&mut self.indexes.recent);
         }
     }
 
     /// All keys that the program has used, with its writes. A value is written whole if half of it is
-    /// dead, unless the program then writes too much.
+    /// dead, unless the program then writes too much or memory is full.
     pub fn finish(self) -> Vec<Used> {
         let mut spare_bytes = self.written_max().saturating_sub(self.written_bytes);
-        let used = self.items.into_iter().map(|item| {
+        let cache = &mut self.indexes.recent;
+        let used = self.items.into_iter().map(|mut item| {
             let (key, probe) = (item.key, item.probe);
-            let may_differ = item.is_written && self.has_format_5;
-            let mut delta = may_differ.then(|| item.delta(self.value_max)).flatten();
-            if delta.is_some() && item.is_half_dead() {
-                let more = item
-                    .delta_bytes(self.value_max)
-                    .map_or(0, |it| item.whole_bytes() - it);
-                if let Some(left) = spare_bytes.checked_sub(more) {
-                    (spare_bytes, delta) = (left, None);
-                }
+            if !item.is_written {
+                item.abandon(cache);
+                return Used {
+                    key,
+                    probe,
+                    write: None,
+                };
             }
-            let write = item.is_written.then(|| item.into_write(delta));
+            let mut delta = item
+                .delta_bytes(self.value_max)
+                .filter(|_| self.has_format_5);
+            let has_room =
+                || item.whole_bytes() + ROOM_BYTES < index_cache::free_bytes(self.shard.store());
+            if let Some(bytes) = delta
+                && item.is_half_dead()
+                && has_room()
+                && let Some(left) = spare_bytes.checked_sub(item.whole_bytes() - bytes)
+            {
+                (spare_bytes, delta) = (left, None);
+            }
+            let write = Some(item.into_write(delta.is_some(), cache));
             Used { key, probe, write }
         });
         used.collect()
@@ -217,15 +267,16 @@ impl<'s> View<'s> {
         self.now.mono.as_nanos() as u64 ^ self.indexes.draws << 32
     }
 
-    /// Visits the next keys that may have a value, like [`Store::walk_from`].
+    /// Visits the next keys that may have a value, like [`storage::store::Store::walk_from`]. A stored
+    /// key comes with its name.
     pub(super) fn list_keys(
         &mut self,
         after: Option<Key>,
-        mut visit: impl FnMut(Key),
+        mut visit: impl FnMut(Key, Option<&[u8]>),
     ) -> Result<Option<Key>, Abort> {
         self.has_listed = true;
         let last = self.shard.store().walk_from(self.slot, after, |it| {
-            it.value.inspect(|_| visit(it.key));
+            it.value.inspect(|_| visit(it.key, it.name));
         });
         let range = (
             after.map_or(Bound::Unbounded, Bound::Excluded),
@@ -236,7 +287,7 @@ impl<'s> View<'s> {
         let others = others.filter(|it| std::ops::RangeBounds::contains(&range, it));
         others
             .chain(self.places.range(range).map(|(key, _)| *key))
-            .for_each(visit);
+            .for_each(|key| visit(key, None));
         self.budget.spend(LISTING_STEPS)?;
         Ok(last)
     }
@@ -261,7 +312,8 @@ impl<'s> View<'s> {
         self.value_max.max(VALUE_BYTES_MAX) + NAME_BYTES_MAX
     }
 
-    fn touch(&mut self, database: u8, name: &[u8]) -> Result<usize, Abort> {
+    /// The place of a key that the present command uses.
+    pub(super) fn touch(&mut self, database: u8, name: &[u8]) -> Result<usize, Abort> {
         // Comparing a long name costs less than hashing it again.
         let is_named =
             |it: &Item<'_>| it.name.as_deref() == Some(name) && it.key.database() == database;
@@ -297,6 +349,7 @@ impl<'s> View<'s> {
         if key.database() >= proto::key::DATABASES && !self.has_format_5 {
             return Err(Abort::limit(super::table::NEEDS_FORMAT_5));
         }
+        self.budget.spend(KEY_STEPS)?;
         let (probe, place) = (self.shard.prepare(&key), self.items.len());
         let found = self.shard.pending().read_newest(probe, &key, self.now);
         let found = found.ok_or(Abort::Pending)?;
@@ -308,17 +361,13 @@ impl<'s> View<'s> {
     }
 }
 
-impl Indexes {
-    /// They take up to a sixteenth of the memory cap, and do not count towards it.
-    pub fn keep(&mut self, key: Key, version: Version, index: Index, store: &Store) {
-        let bytes = index.heap_bytes() + size_of::<(Key, Version, Index)>();
-        self.recent.insert(
-            key,
-            version,
-            (index, bytes),
-            (store.memory_max() / 16) as usize,
-        );
+pub(super) fn check_length(bytes: usize, value_max: usize) -> Result<(), Abort> {
+    if bytes <= value_max {
+        return Ok(());
     }
+    Err(Abort::limit(format_args!(
+        "a value has at most {value_max} bytes (value_max), this one would have {bytes}"
+    )))
 }
 
 impl ReplyLimit {
@@ -343,3 +392,7 @@ const DELTA_BYTES: usize = 32;
 const UNINDEXED_ITEMS: usize = 8;
 /// The work for one step of a walk.
 const LISTING_STEPS: usize = 16 << 10;
+/// The work to find a key, and to end its use.
+const KEY_STEPS: usize = 400;
+/// More than the memory that a store needs for a record, besides its value.
+const ROOM_BYTES: usize = 64 << 10;

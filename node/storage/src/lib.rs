@@ -43,7 +43,7 @@
 #![warn(missing_docs)]
 
 mod compat;
-pub mod recent;
+pub mod patched;
 pub mod rewind;
 pub mod shard;
 #[doc(hidden)]

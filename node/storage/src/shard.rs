@@ -7,6 +7,7 @@
 //! So the store contains only records that may be served.
 
 mod apply;
+mod drafts;
 mod dropping;
 mod in_flight;
 mod mirror;
@@ -28,7 +29,6 @@ use self::in_flight::InFlight;
 use self::pending::Pending;
 pub use self::replay::{end_replay, restore};
 use self::standings::Standings;
-use super::recent::Recent;
 use super::slice::Slice;
 use super::store::record::RecordRef;
 use super::store::{Eviction, Probe, PutError, Segments, Store, StoreLimits, Swept, flushes};
@@ -55,7 +55,6 @@ pub struct Shard {
     store: Store,
     backing: Backing,
     in_flight: InFlight,
-    drafts: Recent<Vec<u8>>,
     standings: Standings,
     committed: Lsn,
     dropped: VecDeque<Dropped>,
@@ -175,7 +174,6 @@ impl Shard {
             store: Store::new(StoreLimits { memory_max }, config.seed),
             backing: Backing::Memory,
             in_flight: InFlight::new(),
-            drafts: Recent::default(),
             standings: Standings::default(),
             committed: Lsn(0),
             dropped: VecDeque::new(),

@@ -1,5 +1,7 @@
 //! Makes a core with all its settings, for the node, the simulator and the benchmarks.
 
+use std::time::Duration;
+
 use proto::chord::FoundingRule;
 use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
@@ -22,8 +24,10 @@ pub struct Builder {
     pub has_proximity: bool,
     /// Makes the core a cache.
     pub eviction: Eviction,
-    /// Limits programs by their processor time instead of by their steps.
+    /// Limits scripts by their processor time instead of by their steps.
     pub stopwatch: Option<Stopwatch>,
+    /// The time limit of a script, instead of a fifth of `reach_timeout`.
+    pub script_time_max: Option<Duration>,
     /// Whether any host can be a peer.
     pub is_open: bool,
     /// The rules for slots in doubt.
@@ -62,6 +66,7 @@ impl Builder {
             has_proximity: false,
             eviction: Eviction::default(),
             stopwatch: None,
+            script_time_max: None,
             is_open: false,
             doubt_rules: DoubtRules::standard(config.log.is_some()),
             has_local_reads: false,
@@ -87,6 +92,7 @@ impl Builder {
         core.choose_doubt_rules(self.doubt_rules);
         core.owner.set_eviction(self.eviction);
         core.owner.programs.stopwatch = self.stopwatch;
+        core.owner.programs.script_time_max = self.script_time_max;
         core.owner.reads_locally = self.has_local_reads;
         core.owner.marking.distrusts = self.is_distrusted;
         if let Some(ring) = &mut core.ring {

@@ -50,11 +50,12 @@ impl Owner {
         let (pending, probe) = (self.shard.pending(), self.shard.prepare(key));
         let found = pending.read_newest(probe, key, now).flatten();
         if let Some((found, newest)) = found.zip(pending.newest(probe, key, now)) {
+            let value = found.value.whole();
             let base = Record {
                 name,
                 kind: found.kind,
                 end_ms: newest.end_ms,
-                ..Record::new(*key, found.version, found.expiry_ms, found.value)
+                ..Record::new(*key, found.version, found.expiry_ms, &value)
             };
             self.replica.send_base(slot, &base, now);
         }

@@ -25,7 +25,10 @@ pub(crate) struct Programs {
     runner: Runner,
     pub(super) indexes: Indexes,
     pub(crate) stopwatch: Option<Stopwatch>,
+    /// No further program starts when others have run for so long without a pause.
     pub(crate) time_max: Duration,
+    /// The time limit of a script, if it is not `time_max`.
+    pub(crate) script_time_max: Option<Duration>,
     /// A long program advances this by more than its own time, so that other work gets a share of the shard.
     busy_until: Duration,
 }
@@ -33,6 +36,16 @@ pub(crate) struct Programs {
 impl Programs {
     pub(super) fn may_run(&self, now: Duration) -> bool {
         self.busy_until <= now + self.time_max
+    }
+
+    /// Restores the indexes after a program whose writes were refused.
+    #[cold]
+    fn take_back(&mut self, used: &mut [Used]) {
+        for Used { key, write, .. } in used {
+            if let Some(index) = write.as_mut().and_then(|it| it.index.take()) {
+                self.indexes.recent.settle(*key, index, None);
+            }
+        }
     }
 
     /// A short program delays other work no more than a command does, so it leaves no pause.
@@ -46,6 +59,12 @@ impl Programs {
 pub(crate) struct NotNow;
 
 impl Owner {
+    /// The memory of the indexes of collections.
+    #[doc(hidden)]
+    pub const fn index_bytes(&self) -> usize {
+        self.programs.indexes.recent.bytes()
+    }
+
     /// Carries out a call, as [`Owner::handle_request`] does other requests. `is_ring_new` says that
     /// the neighbours have changed recently.
     pub(crate) fn handle_call(
@@ -117,7 +136,10 @@ impl Owner {
         let mut request = *request;
         let slot = request.slot();
         let programs = &mut self.programs;
-        let budget = Budget::new(programs.stopwatch, programs.time_max);
+        let script_time_max = programs.script_time_max.unwrap_or(programs.time_max);
+        let mut budget = Budget::new(programs.stopwatch, script_time_max);
+        budget.allow(3 * programs.time_max);
+        programs.indexes.recent.shrink(self.shard.store());
         let value_max = self.config.value_max as usize;
         let mut view = View::new(
             (&self.shard, &mut programs.indexes),
@@ -135,10 +157,15 @@ impl Owner {
         let outcome = programs
             .runner
             .run(program, request.is_write(), &mut view, absence);
-        view.keep_indexes();
         let (used_time, [misses, hits], has_listed) =
             (view.budget.used(), view.reads, view.has_listed);
-        let outcome = outcome.map(|it| (it, view.finish()));
+        let outcome = match outcome {
+            Ok(it) => Ok((it, view.finish())),
+            Err(abort) => {
+                view.abandon();
+                Err(abort)
+            }
+        };
         programs.charge(used_time, now.mono);
         let (outcome, mut used) = match outcome {
             Ok(done) => done,
@@ -156,6 +183,7 @@ impl Owner {
             Err(Abort::Elsewhere(key)) => {
                 return Ok((Outcome::encode_elsewhere(&key), Trace::default()));
             }
+            Err(Abort::Indexing) => return Err(failure(FailureCode::Overloaded)),
             Err(Abort::Pending) => {
                 // The program has stopped at its first pending key and may use more, so watch all keys.
                 self.watched.fill(now.mono + WATCH_TIME);
@@ -169,6 +197,7 @@ impl Owner {
         let probe = self.shard.prepare(&request.key);
         let mut trace = Txn::new(self, &request, probe, now)
             .commit_program(&mut used)
+            .inspect_err(|_| self.programs.take_back(&mut used))
             .map_err(|failed| self.retry_after_eviction(failed, &used, now))?;
         if has_listed && !trace.has_written {
             let committed = || {

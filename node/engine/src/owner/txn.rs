@@ -13,9 +13,10 @@ use redis_commands::change::Target;
 use redis_commands::view::Used;
 use smallvec::SmallVec;
 use storage::ShortValue;
+use storage::patched::PatchedRecord;
 use storage::shard::{Applied, WriteError};
 use storage::store::delta::{BASE_BYTES_MIN, Delta};
-use storage::store::record::{Record, RecordRef};
+use storage::store::record::Record;
 use storage::store::{Newest, Probe};
 
 use super::Owner;
@@ -103,7 +104,7 @@ impl<'a> Txn<'a> {
             .get()?
             .is_some_and(|it| it.value.len() >= BASE_BYTES_MIN);
         let is_delta = is_long && self.owner.has_format_5;
-        let RecordRef {
+        let PatchedRecord {
             value,
             version,
             kind,
@@ -115,8 +116,8 @@ impl<'a> Txn<'a> {
             return self.put(Payload::Delta.kind(), &delta, expiry_ms);
         }
         let whole = match bytes {
-            [] => ShortValue::from_slice(value),
-            _ => [value, bytes].concat().into(),
+            [] => ShortValue::from_slice(&value.whole()),
+            _ => [&value.whole(), bytes].concat().into(),
         };
         self.put(kind, &whole, expiry_ms)
     }
@@ -188,7 +189,8 @@ impl<'a> Txn<'a> {
                 self.owner
                     .programs
                     .indexes
-                    .keep(key, version, index, self.owner.shard.store());
+                    .recent
+                    .settle(key, index, Some(version));
             }
         }
         let last_read = || {
@@ -377,7 +379,7 @@ impl<'a> Txn<'a> {
 impl Target for Txn<'_> {
     /// See [`Owner::can_run`] for the error.
     #[inline]
-    fn get(&self) -> Result<Option<RecordRef<'_>>, Failed> {
+    fn get(&self) -> Result<Option<PatchedRecord<'_>>, Failed> {
         let found = self
             .owner
             .shard

@@ -15,7 +15,7 @@ use storage::wal::settings::SEGMENT_BYTES_MORE;
 use super::error::ConfigError;
 use super::keys::REQUESTS_MAX;
 use super::layers::{Setting, Settings};
-use super::value::{is_none, show_duration, show_size};
+use super::value::{is_none, parse_duration, show_duration, show_size};
 use super::{Config, Minority, memory};
 
 /// Names the files that a node of an open ring makes itself, unless the operator has.
@@ -99,6 +99,13 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
             .max(memory::BUFFERS_BYTES_PER_SHARD * shards as u64);
         setting.text = show_size(config.buffers_max);
     }
+    if let Some(setting) = settings
+        .get_mut("script_time_max")
+        .filter(|it| it.is_default())
+        && parse_duration(&setting.text) > Some(config.reach_timeout * 2 / 5)
+    {
+        setting.text = show_duration(config.reach_timeout * 2 / 5);
+    }
     let limit = memory::cgroup_limit();
     if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
         && let Some(fitting) = limit.map(memory::within)
@@ -134,8 +141,9 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
 /// The broken relations with which a node does not start.
 pub(super) fn errors(config: &Config, settings: &Settings) -> Vec<ConfigError> {
     let reads = reads_rules(config, settings).into_iter();
+    let others = reads.chain([script_rule(config, settings)]);
     let fatal = broken(config)
-        .chain(reads.filter(|rule| !rule.holds))
+        .chain(others.filter(|rule| !rule.holds))
         .filter(|rule| !rule.is_excused(config, settings));
     fatal.map(|rule| rule.error(settings)).collect()
 }
@@ -360,6 +368,16 @@ fn segment_rule(c: &Config) -> Rule {
             show_size(u64::from(least)),
         ),
     }
+}
+
+/// A shard answers no peer while it runs a script.
+fn script_rule(c: &Config, settings: &Settings) -> Rule {
+    let holds = parse_duration(&settings["script_time_max"].text) <= Some(c.reach_timeout / 2);
+    let why = format!(
+        "could make this host count as down: it must be at most half of reach_timeout = {}",
+        show_duration(c.reach_timeout)
+    );
+    Rule::new("script_time_max", "reach_timeout", holds, why)
 }
 
 /// One relation between `key` and `other`.

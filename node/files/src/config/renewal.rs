@@ -69,6 +69,9 @@ impl Config {
                 renewal.waiting.push(key);
             }
         }
+        if new.script_time_max() != self.script_time_max() {
+            renewal.waiting.push("script_time_max");
+        }
         ConfigError::of_all(relations::errors(&renewal.config, &renewal.config.settings))?;
         Ok(renewal)
     }
@@ -92,6 +95,29 @@ mod tests {
         assert_eq!(requests_max(&["shards=1"]), 800);
         assert_eq!(requests_max(&["shards=16"]), 12_800);
         assert_eq!(requests_max(&["shards=16", "requests_max=800"]), 800);
+    }
+
+    #[test]
+    fn the_limit_of_scripts_fits_reach_timeout_and_waits_for_a_restart() {
+        let ms = |settings: &[&str]| config(settings).script_time_max().unwrap().as_millis();
+        assert_eq!(
+            [
+                ms(&[]),
+                ms(&["reach_timeout=5s"]),
+                ms(&["reach_timeout=51ms"])
+            ],
+            [200, 200, 20]
+        );
+        assert_eq!(ms(&["reach_timeout=2s", "script_time_max=1s"]), 1_000);
+        let error = Config::load(None, [], &[Flag::set("script_time_max=251ms").unwrap()]);
+        assert!(
+            error
+                .unwrap_err()
+                .to_string()
+                .contains("half of reach_timeout = 500ms")
+        );
+        let renewal = config(&[]).renewed(&config(&["script_time_max=50ms"]));
+        assert_eq!(renewal.unwrap().waiting, ["script_time_max"]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Converts between the values of Lua and those of RESP, by the rules of Redis.
 
+use proto::limits::program_bytes_max;
 use proto::resp::COMMAND_BYTES_MAX;
 use smallvec::SmallVec;
 
@@ -34,6 +35,7 @@ pub(super) fn call_with_words(stack: &Stack<'_>, run: &mut Run<'_, '_>) -> Resul
     // For each number: its index among the words, and the end of its digits.
     let mut numbers = SmallVec::<[(usize, usize); 8]>::new();
     let (mut words, mut bytes) = (SmallVec::<[&[u8]; 16]>::new(), 0);
+    let bytes_max = program_bytes_max(run.view.value_max).max(COMMAND_BYTES_MAX);
     for at in 1..stack.top() + 1 {
         let word = match stack.get(at) {
             Value::String(text) => text,
@@ -48,9 +50,9 @@ pub(super) fn call_with_words(stack: &Stack<'_>, run: &mut Run<'_, '_>) -> Resul
             _ => return call::finish(Err(NO_WORD.into()), &words, run.view, run.reply),
         };
         bytes += word.len();
-        if bytes + digits.len() > COMMAND_BYTES_MAX {
+        if bytes + digits.len() > bytes_max {
             return Err(Abort::limit(format_args!(
-                "a command has at most {COMMAND_BYTES_MAX} bytes"
+                "a command has at most {bytes_max} bytes, which follows from value_max"
             )));
         }
         words.push(word);

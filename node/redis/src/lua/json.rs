@@ -11,7 +11,7 @@ use crate::call::{Done, Fault};
 pub(super) fn decode(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
     stack.resize(1);
     let text = stack.text(1).ok_or("bad argument #1 (string expected)")?;
-    check_length(text)?;
+    check_length(text, run)?;
     run.view.budget.spend(text.len())?;
     let text = text.to_vec();
     parser::parse(stack, run, &text)?;
@@ -42,13 +42,13 @@ fn write(
             return Err(refusal("number: must not be NaN or Inf"));
         }
         Value::Number(_) => out.extend(push_text(stack, at)?),
-        Value::String(it) => quote(it, out),
+        Value::String(it) => quote(it, run, out),
         Value::Table if depth == DEPTH_MAX => return Err(refusal("table: excessive nesting")),
         Value::Table => write_table(stack, run, (at, depth + 1), out)?,
         Value::Function => return Err(refusal("function")),
     }
     stack.resize(top);
-    check_length(out)?;
+    check_length(out, run)?;
     Ok(stack.spend(run, VALUE_STEPS)?)
 }
 
@@ -85,9 +85,9 @@ fn write_table(
     let start = out.len();
     stack.for_each(table, |stack, key| {
         out.extend((out.len() > start).then_some(b','));
-        quote(push_text(stack, key)?, out);
+        quote(push_text(stack, key)?, run, out);
         out.push(b':');
-        check_length(out)?;
+        check_length(out, run)?;
         write(stack, run, (key + 1, depth), out)
     })?;
     out.push(b'}');
@@ -100,9 +100,12 @@ fn push_text<'a>(stack: &'a mut Stack<'_>, at: Place) -> Result<&'a [u8], Fault>
     text.ok_or_else(|| refusal("table: a key must be a number or string"))
 }
 
-fn quote(text: &[u8], out: &mut Vec<u8>) {
+fn quote(text: &[u8], run: &Run<'_, '_>, out: &mut Vec<u8>) {
     out.push(b'"');
-    for byte in text.iter().take(BYTES_MAX) {
+    for byte in text {
+        if out.len() > bytes_max(run) {
+            return;
+        }
         match ESCAPED.iter().position(|it| it == byte) {
             Some(at) => out.extend([b'\\', ESCAPES[at]]),
             None if byte.is_ascii_control() => out.extend(format!("\\u{byte:04x}").bytes()),
@@ -112,13 +115,18 @@ fn quote(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-fn check_length(text: &[u8]) -> Result<(), Abort> {
-    if text.len() <= BYTES_MAX {
+fn check_length(text: &[u8], run: &Run<'_, '_>) -> Result<(), Abort> {
+    if text.len() <= bytes_max(run) {
         return Ok(());
     }
     Err(Abort::limit(format_args!(
-        "JSON has at most {BYTES_MAX} bytes"
+        "JSON has at most {} bytes (value_max)",
+        bytes_max(run)
     )))
+}
+
+fn bytes_max(run: &Run<'_, '_>) -> usize {
+    run.view.value_max.max(proto::limits::VALUE_BYTES_MAX)
 }
 
 fn refusal(what: &str) -> Fault {
@@ -126,7 +134,6 @@ fn refusal(what: &str) -> Fault {
 }
 
 const VALUE_STEPS: usize = 8;
-const BYTES_MAX: usize = proto::limits::VALUE_BYTES_MAX;
 /// The bytes with a short escape code, and the letters of those codes.
 const ESCAPED: &[u8; 8] = b"\"\\/\x08\x0c\n\r\t";
 const ESCAPES: &[u8; 8] = b"\"\\/bfnrt";

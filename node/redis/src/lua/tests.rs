@@ -225,7 +225,7 @@ fn all_work_ends_at_the_time_limit() {
         "for i = 1, 9000 do long:byte(1, 7000) end",
         "local function f(...) for i = 1, 9000 do select('#', ...) end end f(long:byte(1, 7000))",
         "for i = 1, 9000 do pcall(t) end",
-        "redis.call('set', 'a', long) for i = 1, 900 do redis.call('strlen', 'a') end",
+        "redis.call('set', 'a', long) for i = 1, 900 do redis.call('bitcount', 'a') end",
     ] {
         let source = format!(
             "local t, long = {{}}, ('0'):rep(2^9):rep(2^9)

@@ -469,7 +469,7 @@ fn counters() -> [Row; 65] {
 }
 
 #[rustfmt::skip]
-fn gauges() -> [Row; 30] {
+fn gauges() -> [Row; 31] {
     [
         ("store_records", "Records held", None, |c| c.memory.records),
         ("store_tombstones", "Tombstones held", None, |c| c.memory.tombstones),
@@ -481,6 +481,7 @@ fn gauges() -> [Row; 30] {
         ("slots_in_doubt", "Slots that wait for hosts with their data", None, |c| c.doubt.in_doubt),
         ("slots_without_room", "Slots that do not fit here", None, |c| c.doubt.without_room),
         ("store_used", "Memory of the store", bytes(), |c| c.memory.bytes_used),
+        ("store_indexes", "Memory of the indexes of collections, which use the room that the store leaves", bytes(), |c| c.index_bytes),
         ("store_payload", "Keys and values held", bytes(), |c| c.memory.payload_bytes),
         ("store_limit", "Memory cap of the store", bytes(), |c| c.memory.memory_max),
         ("api_connections_open", "Connections of clients open", None, |c| c.api_open as u64),

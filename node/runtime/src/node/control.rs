@@ -135,6 +135,7 @@ pub(crate) struct CoreReport {
     pub(crate) clock_correction_ms: i64,
     pub(crate) clock_skew_ms: u64,
     pub(crate) shard: ShardCounters,
+    pub(crate) index_bytes: u64,
     pub(crate) memory: ShardMemory,
     /// The figures of the log, if it is open.
     pub(crate) log: Option<LogReport>,
@@ -233,6 +234,7 @@ impl CoreReport {
                 clock_correction_ms: core.clock().correction_ms(),
                 clock_skew_ms: core.clock_skew_ms(),
                 shard: *core.shard().counters(),
+                index_bytes: core.index_bytes() as u64,
                 memory: core.shard().memory(),
                 log,
                 recovery: recovery.cloned().unwrap_or_default(),

@@ -194,6 +194,7 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
         has_proximity: config.has_proximity(),
         eviction: config.eviction,
         stopwatch: Some(crate::clock::thread_time),
+        script_time_max: config.script_time_max(),
         is_open: config.work().is_some(),
         doubt_rules: config.doubt_rules(),
         has_local_reads: config.has_local_reads(),

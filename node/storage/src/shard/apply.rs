@@ -37,28 +37,8 @@ impl Shard {
     /// The same for a delta.
     #[doc(hidden)]
     pub fn keep_draft(&mut self, record: &Record<'_>, delta: &Delta<'_>) {
-        if !self.has_log() {
-            return;
-        }
-        let key = record.key;
-        let draft = match self.drafts.take(&key, delta.base) {
-            Some(mut draft) => {
-                delta.apply(&mut draft);
-                Some(draft)
-            }
-            None if self.pending().unchanged_value(&key, delta).is_some() => None,
-            None => self
-                .in_flight
-                .rebuild_value(&self.store, &key)
-                .and_then(|it| it.value),
-        };
-        if let Some(draft) = draft {
-            let (bytes, bytes_max) = (
-                draft.capacity(),
-                (self.store.memory_max() / 32).min(DRAFTS_BYTES_MAX),
-            );
-            self.drafts
-                .insert(key, record.version, (draft, bytes), bytes_max as usize);
+        if self.has_log() {
+            self.in_flight.keep_draft(&self.store, record, delta);
         }
     }
 
@@ -456,7 +436,6 @@ impl Shard {
                 counters.dropped_writes += u64::from(!write.is_keyless);
                 write.promise.into_iter().for_each(|it| store.release(it));
             });
-            self.drafts = Default::default();
             self.dropped.push_back(dropped);
         }
         self.standings.settle(log);
@@ -614,5 +593,3 @@ impl ShardCounters {
         }
     }
 }
-
-const DRAFTS_BYTES_MAX: u64 = 64 << 20;

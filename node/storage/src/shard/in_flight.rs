@@ -15,6 +15,7 @@ use proto::rank::FORGET_END_MS;
 use proto::slot::Slot;
 use proto::version::Version;
 
+use super::drafts::Drafts;
 use crate::ShortValue;
 use crate::rewind::pop_and_rewind;
 use crate::store::copied::{copy_of, record_of};
@@ -36,6 +37,7 @@ pub(super) struct InFlight {
     values: Kept<((u64, Kind), ShortValue)>,
     /// All deltas among the writes. Compaction needs them on every host.
     deltas: Kept<Copied>,
+    pub(super) drafts: Drafts,
     /// The names and expiries of the values among them that a script may list.
     names: Kept<(Vec<u8>, u64)>,
     /// The number of the last write of a flush mark, or 0.
@@ -91,6 +93,7 @@ impl InFlight {
             first: 1,
             values: VecDeque::new(),
             deltas: VecDeque::new(),
+            drafts: Drafts::default(),
             names: VecDeque::new(),
             last_mark: 0,
         }
@@ -225,6 +228,13 @@ impl InFlight {
         (whole, deltas)
     }
 
+    /// The write that gives a key this version.
+    pub(super) fn lsn_of(&self, key: &Key, version: Version) -> Option<Lsn> {
+        let mut writes = self.writes.iter().rev();
+        let found = writes.find(|(it, _)| it.newest.version == version && it.key == *key);
+        found.map(|(it, _)| it.lsn)
+    }
+
     pub(super) fn has_deltas(&self) -> bool {
         !self.deltas.is_empty()
     }
@@ -263,12 +273,21 @@ impl InFlight {
         let (write, _) = pop_and_rewind(&mut self.writes)?;
         self.first += 1;
         pop_kept(&mut self.values, write.lsn);
-        pop_kept(&mut self.deltas, write.lsn);
+        if self.deltas.front().is_some_and(|it| it.0 == write.lsn) {
+            self.pop_delta();
+        }
         pop_kept(&mut self.names, write.lsn);
         if self.writes.is_empty() {
             self.buckets.truncate(BUCKETS_KEPT);
         }
         Some(write)
+    }
+
+    #[inline(never)]
+    fn pop_delta(&mut self) {
+        if let Some((lsn, delta)) = pop_and_rewind(&mut self.deltas) {
+            self.drafts.commit(&record_of(&delta).key, lsn);
+        }
     }
 
     /// Removes the writes from `from` on, and passes each to `forgotten`.
@@ -277,6 +296,7 @@ impl InFlight {
         self.values.retain(|(lsn, ..)| *lsn < from);
         self.names.retain(|(lsn, ..)| *lsn < from);
         self.deltas.retain(|(lsn, _)| *lsn < from);
+        self.drafts = Drafts::default();
         let dropped = self.writes.drain(kept..);
         dropped.for_each(|(write, _)| forgotten(&write));
         self.rebuild(self.buckets.len());

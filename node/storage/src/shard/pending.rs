@@ -1,7 +1,4 @@
 //! The newest state of a key: its committed record, with the writes in flight on top.
-//!
-//! The store gets a delta only when it is committed. So the owner keeps a *draft* of a value that it
-//! changes, on which the next change builds. Drafts are a cache: without one, a change waits for the disk.
 
 use proto::key::{ALL_DATABASES, Key};
 use proto::message::copies::Copied;
@@ -9,11 +6,12 @@ use proto::time::Now;
 
 use super::in_flight::{InFlight, Last};
 use super::{Backing, Shard};
+use crate::patched::{Patched, PatchedRecord};
 use crate::store::copied::copy_of;
 use crate::store::delta::Delta;
-use crate::store::record::{Record, RecordRef, is_expired};
+use crate::store::record::{Record, is_expired};
 use crate::store::{Newest, Probe, Store};
-use crate::wal::log::Fate;
+use crate::wal::log::{Fate, Log};
 
 /// A view of a shard that includes its writes in flight.
 #[derive(Clone, Copy)]
@@ -83,36 +81,58 @@ impl<'a> Pending<'a> {
 
     /// The value that a key has after all writes in flight; `None` if only the disk has it now.
     #[inline]
-    pub fn read_newest(self, probe: Probe, key: &Key, now: Now) -> Option<Option<RecordRef<'a>>> {
+    pub fn read_newest(
+        self,
+        probe: Probe,
+        key: &Key,
+        now: Now,
+    ) -> Option<Option<PatchedRecord<'a>>> {
         let (Some(last), Backing::Open(log)) = (self.last_write(probe, key), &self.shard.backing)
         else {
-            return Some(self.shard.read(probe, key, now));
+            return Some(self.shard.read(probe, key, now).map(Into::into));
         };
         if last.is_delete {
             return Some(None);
         }
-        let mut record = match self.shard.in_flight.value(last.lsn) {
+        let record = match self.shard.in_flight.value(last.lsn) {
             Some(((expiry_ms, kind), value)) => Record {
                 kind,
                 ..Record::new(*key, last.newest.version, expiry_ms, value)
             },
             None => match self.shard.in_flight.delta(last.lsn) {
-                Some(delta) => delta,
+                Some(delta) if is_expired(delta.expiry_ms, now.wall_ms) => return Some(None),
+                Some(delta) => return self.read_draft(&delta, log).map(Some),
                 None => log.appended(last.lsn)?,
             },
         };
-        if let Some(delta) = Delta::of(&record) {
-            let draft = self
-                .shard
-                .drafts
-                .get(key, record.version)
-                .map(Vec::as_slice);
-            record = delta.whole(
-                &record,
-                draft.or_else(|| self.unchanged_value(key, &delta))?,
-            );
-        }
-        Some(record.shown(now.wall_ms))
+        Some(record.shown(now.wall_ms).map(Into::into))
+    }
+
+    /// The value after a delta, which is the last write of its key.
+    fn read_draft(self, delta: &Record<'_>, log: &'a Log) -> Option<PatchedRecord<'a>> {
+        let Shard {
+            in_flight,
+            store,
+            committed,
+            ..
+        } = self.shard;
+        let draft = in_flight
+            .drafts
+            .get(&delta.key)
+            .filter(|it| it.version == delta.version)?;
+        let base = match draft.whole.filter(|it| it > committed) {
+            Some(lsn) => in_flight
+                .value(lsn)
+                .map(|it| it.1)
+                .or_else(|| log.appended(lsn)?.value),
+            None => store.record(&delta.key)?.value,
+        };
+        Some(PatchedRecord {
+            value: Patched::new(base?).under(&draft.patches, draft.len),
+            version: delta.version,
+            expiry_ms: delta.expiry_ms,
+            kind: draft.kind,
+        })
     }
 
     /// The keys that have a write in flight.
@@ -138,16 +158,6 @@ impl<'a> Pending<'a> {
             }
         };
         (!is_expired(expiry_ms, now.wall_ms)).then_some(name)
-    }
-
-    /// The committed value, if it is the base of a delta that changes only its expiry.
-    pub(super) fn unchanged_value(self, key: &Key, delta: &Delta<'_>) -> Option<&'a [u8]> {
-        let base = self
-            .shard
-            .store
-            .record(key)
-            .filter(|it| it.version == delta.base)?;
-        base.value.filter(|it| delta.keeps(it.len()))
     }
 }
 
@@ -181,8 +191,29 @@ fn mark_above(in_flight: &InFlight, store: &Store, key: &Key, stamp: u64) -> Opt
 }
 
 impl InFlight {
+    /// Adds the last write of a key to its draft. The delta must not make the value shorter.
+    pub(super) fn keep_draft(&mut self, store: &Store, record: &Record<'_>, delta: &Delta<'_>) {
+        let key = &record.key;
+        let last = self.last(store.probe(key).hash(), key);
+        let Some(last) = last.filter(|it| it.newest.version == record.version) else {
+            return;
+        };
+        if self
+            .drafts
+            .get(key)
+            .is_some_and(|it| it.version == delta.base)
+            || store.record(key).is_some_and(|it| it.version == delta.base)
+        {
+            self.drafts.add(record, delta, last.lsn, None);
+        } else if let Some(base) = self.lsn_of(key, delta.base)
+            && self.delta(base).is_none()
+        {
+            self.drafts.add(record, delta, last.lsn, Some(base));
+        }
+    }
+
     /// The record of a key after its last write, which is a delta. `None` if only the disk has its base.
-    pub(super) fn rebuild_value(&self, store: &Store, key: &Key) -> Option<Copied> {
+    fn rebuild_value(&self, store: &Store, key: &Key) -> Option<Copied> {
         let (whole, deltas) = self.deltas_of(key);
         let base = match whole {
             Some(lsn) => self.value(lsn)?.1,

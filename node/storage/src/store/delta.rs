@@ -67,10 +67,10 @@ impl<'a> Delta<'a> {
     }
 
     #[doc(hidden)]
-    pub fn encode<'p>(
+    pub fn encode(
         base: Version,
         (kind, len): (Kind, usize),
-        patches: impl IntoIterator<Item = (usize, &'p [u8])>,
+        patches: impl IntoIterator<Item = (usize, impl AsRef<[u8]>)>,
     ) -> Vec<u8> {
         let mut out = Vec::with_capacity(128);
         out.extend(Payload::Delta.prefix());
@@ -79,6 +79,7 @@ impl<'a> Delta<'a> {
         out.extend((len as u32).to_le_bytes());
         out.push(kind as u8);
         for (at, bytes) in patches {
+            let bytes = bytes.as_ref();
             out.extend((at as u32).to_le_bytes());
             out.extend((bytes.len() as u32).to_le_bytes());
             out.extend(bytes);
@@ -86,23 +87,10 @@ impl<'a> Delta<'a> {
         out
     }
 
-    /// The delta from one string to another.
-    pub fn between(base: Version, old: &[u8], new: &[u8]) -> Vec<u8> {
-        let mut ranges: Vec<std::ops::Range<usize>> = Vec::new();
-        for (index, block) in new.chunks(BLOCK_BYTES).enumerate() {
-            let range = index * BLOCK_BYTES..index * BLOCK_BYTES + block.len();
-            let is_same = match old.get(range.clone()) {
-                Some(old) => old == block,
-                None => range.start >= old.len() && block.iter().all(|it| *it == 0),
-            };
-            match ranges.last_mut() {
-                _ if is_same => {}
-                Some(last) if last.end == range.start => last.end = range.end,
-                _ => ranges.push(range),
-            }
-        }
-        let patches = ranges.into_iter().map(|it| (it.start, &new[it]));
-        Self::encode(base, (Kind::String, new.len()), patches)
+    /// The offset and the bytes of each patch.
+    pub fn patches(&self) -> impl Iterator<Item = (usize, &'a [u8])> {
+        let mut rest = self.patches;
+        std::iter::from_fn(move || take_patch(&mut rest))
     }
 
     /// Whether it changes only the expiry of a value of this length.
@@ -118,8 +106,7 @@ impl<'a> Delta<'a> {
 
     /// The same for bytes that have the new length already.
     pub(super) fn patch(&self, value: &mut [u8]) {
-        let mut rest = self.patches;
-        while let Some((at, bytes)) = take_patch(&mut rest) {
+        for (at, bytes) in self.patches() {
             value[at..][..bytes.len()].copy_from_slice(bytes);
         }
     }
@@ -140,36 +127,9 @@ fn take_patch<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8])> {
     Some((at, rest.split_off(..len)?))
 }
 
-/// Strings are compared in blocks of this length.
-const BLOCK_BYTES: usize = 64;
-
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
-
-    proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
-
-        #[test]
-        fn a_delta_turns_one_string_into_the_other(
-            old in prop::collection::vec(0..2u8, 0..300),
-            len in 0..400usize,
-            changes in prop::collection::vec((0..400usize, any::<u8>()), 0..3),
-        ) {
-            let mut new = old.clone();
-            new.resize(len, 0);
-            for (at, byte) in &changes {
-                new.get_mut(*at).into_iter().for_each(|it| *it = *byte);
-            }
-            let bytes = Delta::between(Version::default(), &old, &new);
-            prop_assert!(bytes.len() <= 25 + (changes.len() + 1) * (8 + BLOCK_BYTES));
-            let mut value = old;
-            Delta::decode(&bytes).unwrap().apply(&mut value);
-            prop_assert_eq!(value, new);
-        }
-    }
 
     #[test]
     fn a_patch_beyond_the_value_or_cut_off_is_no_delta() {

@@ -507,6 +507,13 @@ pub const KEYS: &[Key] = &[
         "A host that owes an answer is down after 1.5 times this silence; the same for all members",
     ),
     dht(
+        "script_time_max",
+        Some("200ms"),
+        duration(Duration::from_millis(1), seconds(30), |_, _| {}),
+        "CPU time after which a Lua script fails without effect; at most half of reach_timeout. A lower \
+         reach_timeout lowers the default",
+    ),
+    dht(
         "compare_interval",
         Some("60s"),
         duration(seconds(1), seconds(DAY), |c, v| {

@@ -71,9 +71,9 @@ const fn advice(cause: Cause) -> Option<(usize, &'static str)> {
         Cause::OldFormat => (COMMAND, "the ring has an older format. Run `chordite upgrade`"),
         Cause::CommandTooLong => (SIZE, "a command is too long. Split it, or raise value_max and buffers_max"),
         Cause::ValueTooLong => (SIZE, "a value is too long. Raise value_max on all hosts, up to 16MiB"),
-        Cause::StepTooLarge => (SIZE, "a script or transaction is too large. Split it, or raise value_max"),
+        Cause::StepTooLarge => (SIZE, "a command, script or transaction is too large. Split it, or raise value_max"),
         Cause::RequestTooLarge => (SIZE, "a command or transaction is too large. Split it, or raise buffers_max"),
-        Cause::TimeLimit => (SIZE, "a script or transaction takes too long. Split it"),
+        Cause::TimeLimit => (SIZE, "a script takes too long. Split it, or raise script_time_max on all hosts"),
         Cause::WrongType | Cause::Certificate | Cause::General(_) => return None,
     })
 }

@@ -153,7 +153,7 @@ pub(super) fn watch(turn: &mut Turn<'_>) -> Done {
     turn.alone(async move |task, out| {
         let watches = async {
             let key = key?;
-            let tokens = match before {
+            let mut tokens = match before {
                 Watches::None => Vec::new(),
                 Watches::Tokens(_, tokens) if tokens.len() > PROGRAM_BYTES_MAX => {
                     return Err("ERR too many keys are watched".into());
@@ -162,17 +162,9 @@ pub(super) fn watch(turn: &mut Turn<'_>) -> Done {
                 Watches::Tokens(..) => return Err(CROSS_SLOT.into()),
                 Watches::Failed(why) => return Err(why),
             };
-            Ok(Watches::Tokens(
-                key,
-                [
-                    tokens,
-                    replies(
-                        task.run(program.request_within(key, task.connections.value_max)?)
-                            .await,
-                    )?,
-                ]
-                .concat(),
-            ))
+            let request = program.request_within(key, task.connections.value_max)?;
+            tokens.extend(replies(task.run(request).await)?);
+            Ok(Watches::Tokens(key, tokens))
         }
         .await;
         if let Ok(Watches::Tokens(_, tokens)) = &watches {

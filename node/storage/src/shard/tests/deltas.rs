@@ -62,30 +62,23 @@ fn a_restart_finds_the_values_of_a_model_after_deltas_flushes_expiries_and_compa
                 [0, ms + 400][below(2) as usize],
             );
             model.retain(|_, (_, expiry_ms, _)| *expiry_ms == 0 || *expiry_ms > ms);
-            // A draft that was pushed out of the cache lets the change wait for the disk.
-            while shard
-                .pending()
-                .read_newest(shard.prepare(&key), &key, now)
-                .is_none()
-            {
-                finish(&mut shard, &mut disk, &mut jobs, now);
-                jobs.extend(std::iter::from_fn(|| shard.poll_job(now)));
-            }
             let found = shard
                 .pending()
                 .read_newest(shard.prepare(&key), &key, now)
                 .unwrap();
             assert_eq!(
-                found.map(|it| it.value),
+                found.map(|it| it.value.whole()).as_deref(),
                 model.get(&key).map(|it| &it.2[..]),
                 "seed {seed}, step {step}"
             );
             let mut value = model.get(&key).map_or(LONG.to_vec(), |it| it.2.clone());
             value.resize(value.len() + below(3) as usize * 40, 7);
-            value[below(3_000) as usize] = step as u8;
-            let encoded = model
-                .get(&key)
-                .map(|(base, _, old)| Delta::between(*base, old, &value));
+            let at = below(3_000) as usize;
+            value[at] = step as u8;
+            let encoded = model.get(&key).map(|(base, _, old)| {
+                let patches = [(at, &value[at..=at]), (old.len(), &value[old.len()..])];
+                Delta::encode(*base, (Kind::String, value.len()), patches)
+            });
             let record = match (&encoded, below(400)) {
                 (_, 0) => mark([0, ALL_DATABASES][below(2) as usize], version),
                 (Some(bytes), _) if value.len() < 20_000 => delta(key, version, expiry_ms, bytes),

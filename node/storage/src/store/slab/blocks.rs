@@ -5,7 +5,8 @@
 //! one moves into its block, and the top block is freed. Handles do not change.
 //!
 //! The allocator also rounds a block up by as much as a third. So a high stack of long records cuts
-//! its blocks from chunks of 1 to 2 MiB.
+//! its blocks from chunks of 1 to 2 MiB. A longer block shares its memory with no other, so it is
+//! freed without a move.
 
 use std::mem;
 
@@ -63,12 +64,18 @@ impl Stacks {
     }
 
     pub(super) fn push(&mut self, pages: &mut [Page], number: u32) {
+        if is_single(&pages[number as usize]) {
+            return;
+        }
         let below = *self.top_mut(&pages[number as usize]);
         self.link(pages, below, number, NONE);
     }
 
     /// Takes a page off its stack, and returns the block that is left over.
     pub(super) fn remove(&mut self, pages: &mut [Page], number: u32) -> BytesMut {
+        if is_single(&pages[number as usize]) {
+            return mem::take(&mut pages[number as usize].bytes);
+        }
         let head = self.top_mut(&pages[number as usize]);
         let top = mem::replace(head, pages[*head as usize].below);
         if let Some(next) = pages.get_mut(*head as usize) {
@@ -115,6 +122,10 @@ impl Stacks {
         }
         &mut self.0[index]
     }
+}
+
+fn is_single(page: &Page) -> bool {
+    blocks_per_chunk(page.bytes.len()) == 1
 }
 
 /// The capacity of the block for a long record.
