@@ -424,6 +424,11 @@ const WRONG_LINES: &[(&str, &str)] = &[
          d; plain numbers are seconds)",
     ),
     (
+        "script_time_max = 200",
+        "script_time_max = 200: too large; allowed: a duration from 1ms to 30s (units ms, s, m, h, \
+         d; plain numbers are seconds)",
+    ),
+    (
         "compare_interval = 0",
         "compare_interval = 0: too small; allowed: a duration from 1s to 1d (units ms, s, m, \
          h, d; plain numbers are seconds)",
