@@ -95,6 +95,22 @@ pub fn value_too_long(value_max: usize, bytes: usize) -> Failed {
     }
 }
 
+/// An owner's refusal of a request whose gateway has no room for an answer of this length.
+#[cold]
+pub fn lacks_room(bytes: usize) -> Failed {
+    Failed {
+        code: FailureCode::Overloaded,
+        reason: format!("{LACKS_ROOM}{bytes}"),
+    }
+}
+
+/// The length in a failure of [`lacks_room`].
+pub fn room_lacked(failed: &Failed) -> Option<usize> {
+    failed.reason.strip_prefix(LACKS_ROOM)?.parse().ok()
+}
+
+const LACKS_ROOM: &str = "nothing was changed, because the answer needs room for so many bytes: ";
+
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// A cause, its code, its first word for Redis clients, and a text that all its errors contain.

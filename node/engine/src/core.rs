@@ -24,6 +24,8 @@ pub mod mail;
 mod mail_tests;
 mod outbox;
 mod paths;
+#[doc(hidden)]
+pub mod room;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -864,7 +866,12 @@ impl Core {
                     return Taker::Elsewhere;
                 }
             }
-            (None, _) => self.tell_later(terms.asker, request),
+            (None, _) => {
+                if let Some(bytes) = self.owner.room.lacked.take() {
+                    return self.put_off(terms, request, bytes);
+                }
+                self.tell_later(terms.asker, request);
+            }
         }
         Taker::Shard
     }

@@ -11,6 +11,7 @@ use redis_commands::outcome::invalid;
 use redis_commands::table::NEEDS_FORMAT_5;
 use storage::store::Probe;
 
+use super::owner::room::SHORT_ANSWER_BYTES;
 use super::owner::{Owner, Serving};
 use super::request::{Asker, failure};
 use crate::cluster::formats::{Capabilities, Support};
@@ -49,10 +50,13 @@ impl Owner {
     #[inline(always)]
     fn is_ready(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
         let waits_for_log = request.is_write() && self.shard().is_backed_up(request.held_bytes());
-        // A confirmed read waits in the owner, and the front of another core cannot see that it is full.
-        let waits_for_room = self.replica().protocol().reserves_room_for_reads()
-            && !request.is_write()
-            && !self.has_room(0);
+        // The front of another core cannot see that the owner is full. A confirmed read waits there too.
+        let waits_for_room = match request.is_write() {
+            true => {
+                request.held_bytes() > SHORT_ANSWER_BYTES && !self.has_room(request.held_bytes())
+            }
+            false => self.replica().protocol().reserves_room_for_reads() && !self.has_room(0),
+        };
         !waits_for_log && !waits_for_room && self.can_run(request, probe, now)
     }
 

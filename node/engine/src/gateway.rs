@@ -1,15 +1,17 @@
 //! The gateway's side of a request: finds the node that owns the key, and asks it.
 //!
 //! The owner comes from the arc cache or from a lookup. If it does not own the key any more, or
-//! does not answer, the gateway looks again. Every request is answered by its deadline.
+//! does not answer, the gateway looks again. Every request is answered by its deadline, unless it
+//! waits for room: see [`demands`].
 //! Requests travel in batches, and keep the order of their connection: see [`pipeline`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
 //! After any call that takes `&mut self`, call [`Gateway::poll_output`] and `Batches::poll_unsent`
 //! until they return `None`, then [`Gateway::poll_timeout`].
 
-mod batches;
+pub(crate) mod batches;
 mod clocks;
+pub(crate) mod demands;
 mod fallback;
 pub(crate) mod fences;
 mod operation;
@@ -28,6 +30,7 @@ use std::time::Duration;
 use proto::chord::{LookupResult, Router};
 use proto::id::Id;
 use proto::key::Key;
+use proto::limits::LONG_FRAME_BODY_BYTES_MAX;
 use proto::message::{
     Action, Answer, Edit, Failed, FailureCode, LookupAnswer, LookupFailure, LookupMode, Message,
     Request, RequestId, Route,
@@ -39,9 +42,10 @@ use proto::version::WriteId;
 
 use self::batches::Batches;
 use self::clocks::Clocks;
+use self::demands::Demand;
 use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
-use self::operation::{Operation, Operations, Stage, Task};
+use self::operation::{Length, Operation, Operations, Stage, Task};
 use self::order::{Access, Order};
 
 pub(super) use self::output::GatewayOutput;
@@ -183,7 +187,7 @@ impl Gateway {
 
     /// Whether this gateway may have operations on keys that this node serves.
     pub(super) fn may_hold_own(&self, now: Now) -> bool {
-        now.mono < self.own_until && self.len() > 0
+        (now.mono < self.own_until || self.operations.long > 0) && self.len() > 0
     }
 
     /// The keys that this node serves may be others from now on.
@@ -287,10 +291,20 @@ impl Gateway {
         router: &mut Router,
         now: Now,
     ) -> Option<End<'a>> {
-        let operation = self.operations.get_mut(number)?;
-        if operation.peer() != Some(from) {
+        if self.operations.get_mut(number)?.peer() != Some(from) {
             return None;
         }
+        if let Message::Answer(Answer::Failed(failed)) = message
+            && let Some(bytes) = proto::cause::room_lacked(failed)
+        {
+            self.put_off(number, bytes.min(LONG_FRAME_BODY_BYTES_MAX));
+            return None;
+        }
+        if self.gives_way(number) {
+            return None;
+        }
+        let relay_at = now.mono + self.relay_delay();
+        let operation = self.operations.get_mut(number)?;
         if let Message::Late { at_ms } = message {
             self.clocks.note(from.clone(), *at_ms, now);
             operation.was_late = true;
@@ -332,6 +346,8 @@ impl Gateway {
                 }
                 // The owner has changed nothing. Ask it again soon: it will have room then.
                 FailureCode::Overloaded => {
+                    // It is in reach, so a third node would not help.
+                    operation.relay_at = operation.relay_at.max(relay_at);
                     self.back_off(number, now);
                     return None;
                 }
@@ -370,6 +386,11 @@ impl Gateway {
         let is_due = |it: &Operation| it.due() <= now.mono;
         let mut relays = fallback::PER_SWEEP;
         for number in self.operations.select(is_due) {
+            if self.operations.get_mut(number).is_some_and(|it| is_due(it))
+                && self.awaits_room(number)
+            {
+                self.renew_line(number, now);
+            }
             let Some(operation) = self.operations.get_mut(number) else {
                 continue;
             };
@@ -434,7 +455,7 @@ impl Gateway {
         self.len() + requests <= self.operations_max && held_bytes + bytes <= self.bytes_max
     }
 
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.operations.len() + self.batches.members
     }
 
@@ -511,6 +532,16 @@ impl Gateway {
         };
         if operation.is_overtaken && operation.lost_write.is_none() {
             return self.end(number, Answer::Failed(pipeline::overtaken()), now);
+        }
+        if let Length::Long(bytes) = operation.length {
+            operation.stage = Stage::Room;
+            let asker = operation.terms.asker;
+            let demand = Demand {
+                asker,
+                bytes,
+                number,
+            };
+            return self.outputs.push_back(GatewayOutput::Demand(demand));
         }
         operation.end_queue(now);
         self.sweep.expect(operation.due());

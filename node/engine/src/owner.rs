@@ -21,6 +21,7 @@ mod eviction;
 mod marks;
 mod recency;
 mod replies;
+pub(crate) mod room;
 mod settling;
 #[cfg(test)]
 mod tests;
@@ -64,6 +65,7 @@ use self::confirmations::Confirmations;
 use self::eviction::Evictor;
 use self::marks::Marking;
 use self::replies::{Replies, Wanted};
+use self::room::Room;
 use self::settling::Settling;
 use self::txn::Txn;
 use super::counters::Counters;
@@ -117,6 +119,9 @@ pub struct Owner {
     failed: VecDeque<(Terms, bool, Failed)>,
     /// Reads that have waited in slots which another host has claimed meanwhile.
     displaced: Vec<(Terms, Key)>,
+    pub(crate) room: Room,
+    /// Reads that have waited for a write, and found no room for a value of this length then.
+    pub(crate) long_reads: VecDeque<(Terms, Key, usize)>,
     /// By the lowest byte of the hash of a key: until when the pending values of its puts are kept, as
     /// those of changes always are.
     watched: Box<[Duration; 256]>,
@@ -221,6 +226,8 @@ impl Owner {
             reads_locally: false,
             failed: VecDeque::new(),
             displaced: Vec::new(),
+            room: Room::default(),
+            long_reads: VecDeque::new(),
             watched: Box::new([Duration::ZERO; _]),
             seen: None,
             committed: (Lsn(0), 0, [false; 2]),
@@ -426,7 +433,9 @@ impl Owner {
             }
             Prepared::Here(probe) => {
                 let found = self.shard.read(probe, key, now);
-                if found.is_some_and(|it| it.kind != Kind::String) {
+                if found.is_some_and(|it| {
+                    it.kind != Kind::String || !self.room.take_local(it.value.len())
+                }) {
                     return LocalRead::Pending;
                 }
                 self.evictor.recency.touch(probe, now);
@@ -490,6 +499,7 @@ impl Owner {
                 |txn| commands::put(value, *ttl_s, txn),
             ),
             Action::Delete { .. } => self.execute(call, commands::delete),
+            Action::Change(_) if !self.take_room(&terms.asker, request, now) => None,
             Action::Change(change) => self.execute(
                 call,
                 #[inline(always)]
@@ -706,7 +716,7 @@ impl Owner {
     ) -> Option<Answer<&[u8]>> {
         let (key, until) = (&request.key, self.pending(probe, &request.key));
         if until.is_none() && !self.must_confirm(false) {
-            return Some(self.answer_read(terms, probe, key, now));
+            return self.answer_read(terms, probe, key, now);
         }
         if !self.has_room(0) {
             return Some(self.fail(terms, false, failure(FailureCode::Overloaded), now));
@@ -727,21 +737,32 @@ impl Owner {
 
         if self.shard.pending().last_write(probe, key).is_some() {
             self.wait((until, ticket), terms, || Wanted::Read(*key), 0);
-        } else {
+        } else if self.take_room(&terms.asker, request, now) {
             self.show_later((until, ticket), *terms, key, now);
+        } else {
+            self.confirmations.abandon(ticket);
         }
         None
     }
 
-    /// Answers a read whose key is not pending.
+    /// Answers a read whose key is not pending, unless the value has no room.
     #[inline(always)]
-    fn answer_read(&mut self, terms: &Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
+    fn answer_read(
+        &mut self,
+        terms: &Terms,
+        probe: Probe,
+        key: &Key,
+        now: Now,
+    ) -> Option<Answer<&[u8]>> {
         let found = self.shard.read(probe, key, now);
+        if found.is_some_and(|it| !self.room.take(&terms.asker, it.value.len())) {
+            return None;
+        }
         self.evictor.recency.touch(probe, now);
         let is_known = found.is_some() || self.is_known(key);
         self.counters.count_get(found.is_some());
         self.counters.count_answer(terms, false, !is_known, now);
-        self.show_found(key, found, is_known)
+        Some(self.show_found(key, found, is_known))
     }
 
     /// Runs a command. Its reply waits for all that it has read or written.

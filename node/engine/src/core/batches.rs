@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 
 use super::Core;
 use super::frames::{BrokenRule, Sender};
+use crate::gateway::batches::{room_of, set_room};
 use crate::request::{AHEAD_MAX, Asker, Taker, failure};
 
 impl Core {
@@ -20,8 +21,10 @@ impl Core {
     pub(super) fn take_batch(
         &mut self,
         sender: &Sender<'_>,
+        header: &Header,
         body: &[u8],
     ) -> Result<(), BrokenRule> {
+        self.owner.room.of_batch = room_of(header);
         let (mut requests, mut refused) = (SmallVec::<[_; AHEAD_MAX]>::new(), Vec::new());
         for (index, frame) in batch::frames(body).enumerate() {
             let Frame {
@@ -142,6 +145,9 @@ impl Core {
                 self.gateway.back_off(part.header.request, self.now);
             }
         }
-        start.into_iter().for_each(|start| batch::close(out, start));
+        if let Some(start) = start {
+            batch::close(out, start);
+            set_room(&mut out[start..], room_of(&frame.header));
+        }
     }
 }

@@ -70,6 +70,9 @@ impl Core {
             } else if let Some((terms, key)) = self.owner.poll_displaced() {
                 self.turn_away(terms, Request::get(key));
                 self.drain_gateway();
+            } else if let Some((terms, key, bytes)) = self.owner.long_reads.pop_front() {
+                self.put_off(&terms, &Request::get(key), bytes);
+                self.drain_gateway();
             } else {
                 break;
             }
@@ -93,15 +96,26 @@ impl Core {
         }
     }
 
-    /// Serves a request that has waited in the gateway. A client's call that has to wait on keeps its
-    /// place in its line.
+    /// Serves a request that has waited in the gateway. A client's request that has to wait on keeps
+    /// its place in its line.
     fn serve_waiting(&mut self, number: RequestId, terms: &Terms, mut request: Request<&[u8]>) {
-        let may_wait = request.is_call() && terms.asker.is_client();
-        if !may_wait || self.owner.core_of(&mut request) != self.config.core {
+        if self.gateway.gives_way(number) {
+            return;
+        }
+        if self.gateway.is_granted(number) {
+            self.owner.room.grant(terms, self.now);
+        }
+        let may_wait =
+            terms.asker.is_client() && self.owner.core_of(&mut request) == self.config.core;
+        if may_wait && let Some(bytes) = self.owner.lacked_room(&terms.asker, &request, self.now) {
+            self.gateway.put_off(number, bytes);
+        } else if !may_wait || !request.is_call() {
             self.gateway.remove(number);
             self.serve(terms, &mut request, None, None);
         } else if self.try_call(terms, &request) {
             self.gateway.remove(number);
+        } else if let Some(bytes) = self.owner.room.lacked.take() {
+            self.gateway.put_off(number, bytes);
         } else {
             self.gateway.back_off(number, self.now);
         }
@@ -109,8 +123,12 @@ impl Core {
 
     #[inline(never)]
     pub(super) fn serve_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> Taker {
-        if self.try_call(terms, request) {
+        let known = self.owner.lacked_room(&terms.asker, request, self.now);
+        if known.is_none() && self.try_call(terms, request) {
             return Taker::Shard;
+        }
+        if let Some(bytes) = known.or_else(|| self.owner.room.lacked.take()) {
+            return self.put_off(terms, request, bytes);
         }
         let detour = if terms.asker.is_client() {
             Detour::Retry(None)
@@ -129,7 +147,12 @@ impl Core {
         {
             Ok(Some(answer)) => self.outbox.answer(terms.asker, answer),
             Ok(None) => self.tell_later(terms.asker, request),
-            Err(_) => return false,
+            Err(_) => {
+                if let Some(bytes) = self.owner.room.lacked {
+                    self.owner.room.note_program(request, bytes, self.now);
+                }
+                return false;
+            }
         }
         true
     }
@@ -369,6 +392,7 @@ impl Core {
                     self.peers.handle_unanswered_write(peer, silence);
                     self.drain_peers();
                 }
+                GatewayOutput::Demand(demand) => self.pass_demand(demand),
                 GatewayOutput::Fence(fence) => {
                     let to = fence.slot.core(self.config.cores);
                     self.outbox.mail(to, Mail::Fence(self.config.core, fence));
@@ -392,7 +416,8 @@ impl Core {
                 }
             }
         }
-        while let Some((to, frame)) = self.gateway.batches.poll_unsent() {
+        let requests = self.gateway.len();
+        while let Some((to, frame)) = self.gateway.batches.poll_unsent(requests) {
             has_moved = true;
             self.outbox.send_short(to, frame);
         }

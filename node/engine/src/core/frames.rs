@@ -400,7 +400,7 @@ impl Core {
             Inbound::Ranked(rank, Message::CopiesAsk(ask)) => {
                 self.admit_ask(sender, ask, Some(rank), body.len());
             }
-            Inbound::Batch(frames) => self.take_batch(sender, frames)?,
+            Inbound::Batch(frames) => self.take_batch(sender, header, frames)?,
             Inbound::Slots(requests) => {
                 for (header, body) in requests {
                     let mut sender = *sender;

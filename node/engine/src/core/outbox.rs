@@ -17,6 +17,7 @@ use redis_commands::reply::WRONG_TYPE;
 
 use super::effect::Effect;
 use super::mail::{Mail, Parcel};
+use crate::gateway::demands::Demand;
 use crate::request::{Asker, Terms, Ticket};
 use crate::values::{Answers, Usual};
 
@@ -29,6 +30,8 @@ pub(crate) struct Outbox {
     pub(crate) levels: VecDeque<Level>,
     /// The outputs of the failure detector. They overtake the queue, and take no other path.
     pub(crate) direct: VecDeque<Effect>,
+    /// The shell polls these apart from the effects.
+    pub(crate) demands: VecDeque<Demand>,
     /// The number of messages about single slots since the queue was last empty.
     slot_messages: usize,
     /// The number of outputs taken out so far. The indices in the maps below count these as well.
@@ -62,6 +65,7 @@ impl Outbox {
             queue: VecDeque::new(),
             levels: VecDeque::new(),
             direct: VecDeque::new(),
+            demands: VecDeque::new(),
             slot_messages: 0,
             popped: 0,
             links: BTreeMap::new(),

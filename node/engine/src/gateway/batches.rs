@@ -4,12 +4,15 @@
 //! A request that depends on no other one, and whose owner is known, is only a *member* of its batch.
 //! It becomes an operation if anything else happens than a prompt answer: see [`super::pipeline`].
 //! The buffer of the batch has its bytes for that.
+//!
+//! The flags in the header of a batch tell the room for its long answers: 0 for no limit, and otherwise
+//! one more than the number of whole 4 KiB.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
 use proto::codec::{self, batch};
-use proto::frame::Frame;
+use proto::frame::{Frame, Header};
 use proto::message::stream::streams_of;
 use proto::message::{Message, Request, RequestId};
 use proto::peer::NodeName;
@@ -33,6 +36,8 @@ pub(crate) struct Batches {
     marks: Vec<u64>,
     pub(super) members: usize,
     pub(super) held_bytes: usize,
+    /// The room for the long answers to all requests in progress. `None` is no limit.
+    pub(crate) room: Option<usize>,
     /// The buffers of batches that have ended.
     spare: Vec<(Vec<u8>, Vec<Option<Member>>)>,
 }
@@ -226,8 +231,9 @@ impl Batches {
         }
     }
 
-    /// Closes the next batch that has not left, and returns its host and its frame.
-    pub(crate) fn poll_unsent(&mut self) -> Option<(&NodeName, &[u8])> {
+    /// Closes the next batch that has not left, and returns its host and its frame. The batch shares the
+    /// room with the gateway's other `requests`.
+    pub(crate) fn poll_unsent(&mut self, requests: usize) -> Option<(&NodeName, &[u8])> {
         let number = self.unsent;
         self.free_ended(number.wrapping_sub(1));
         let batch = self
@@ -239,6 +245,9 @@ impl Batches {
             open.take_if(|it| *it == number);
         }
         batch::close(&mut batch.frame, 0);
+        let own = batch.requests.len();
+        let room = self.room.map(|it| it / requests.max(own).max(1) * own);
+        set_room(&mut batch.frame, room);
         Some((&batch.host, &batch.frame))
     }
 
@@ -317,6 +326,19 @@ impl Batch {
     }
 }
 
+/// The room for the long answers to a batch.
+pub(crate) fn room_of(header: &Header) -> Option<usize> {
+    Some(usize::from(header.flags.checked_sub(1)?) * ROOM_UNIT_BYTES)
+}
+
+/// Sets the room of the batch at the start of `frame`.
+pub(crate) fn set_room(frame: &mut [u8], room: Option<usize>) {
+    if let Some(room) = room {
+        let flags = u16::try_from(room / ROOM_UNIT_BYTES + 1).unwrap_or(u16::MAX);
+        frame[FLAGS_OFFSET..][..2].copy_from_slice(&flags.to_le_bytes());
+    }
+}
+
 const fn mark(line: Line) -> (usize, u64) {
     ((line.0 >> 6) as usize % MARK_WORDS, 1 << (line.0 % 64))
 }
@@ -324,6 +346,10 @@ const fn mark(line: Line) -> (usize, u64) {
 /// With so many marks, about one in a hundred requests meets that of another line at the default of
 /// `requests_max`. The marks still fit into the fastest cache.
 const MARK_WORDS: usize = 1024;
+
+/// See the table in [`proto::frame`].
+const FLAGS_OFFSET: usize = 16;
+const ROOM_UNIT_BYTES: usize = 4 * 1024;
 
 /// The most buffers that are kept for later batches, and the largest of them.
 const SPARE_MAX: usize = 32;

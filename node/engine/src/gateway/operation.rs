@@ -46,6 +46,8 @@ impl Task {
 pub(super) enum Stage {
     /// An earlier request of its line has to end first.
     Queue,
+    /// The shell has to grant room for the answer.
+    Room,
     /// The router looks for the owner.
     Lookup,
     /// The owner was asked at `since` and has to answer by `until`.
@@ -71,6 +73,16 @@ impl Stage {
     };
 }
 
+/// The length of an operation's answer, as far as it is known.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Length {
+    Unknown,
+    /// The owner has found no room for so many bytes.
+    Long(usize),
+    /// The shell has reserved them.
+    Granted,
+}
+
 #[derive(Debug)]
 pub(super) struct Operation {
     pub(super) terms: Terms,
@@ -79,6 +91,7 @@ pub(super) struct Operation {
     /// The requests that this one has to stay in order with, if there may be any.
     pub(super) line: Option<Line>,
     pub(super) stage: Stage,
+    pub(super) length: Length,
     /// When the operation is relayed to a third node, if it has not ended by then.
     /// [`Duration::MAX`] if it is not relayed, or not again.
     pub(super) relay_at: Duration,
@@ -118,6 +131,7 @@ impl Operation {
             position,
             line: None,
             stage: Stage::Queue,
+            length: Length::Unknown,
             relay_at,
             route: Route::default(),
             silent: None,
@@ -261,7 +275,7 @@ impl Operation {
     pub(super) const fn peer(&self) -> Option<&NodeName> {
         match &self.stage {
             Stage::Owner { name, .. } | Stage::Relay { name, .. } => Some(name),
-            Stage::Queue | Stage::Lookup | Stage::Pause { .. } => None,
+            Stage::Queue | Stage::Room | Stage::Lookup | Stage::Pause { .. } => None,
         }
     }
 
@@ -274,9 +288,11 @@ impl Operation {
     }
 
     /// Gives a live peer more time for a write that cannot be repeated, because its answer still
-    /// tells the outcome, and for a request that the rest of its chain could overtake. Returns whether it does.
+    /// tells the outcome, for a request that the rest of its chain could overtake, and for a long answer.
+    /// Returns whether it does.
     pub(super) fn wait_longer(&mut self, now: Now) -> bool {
-        let may_wait = (self.is_chained || !self.is_repeatable()) && !self.is_stranded;
+        let is_long = self.length == Length::Granted;
+        let may_wait = (is_long || self.is_chained || !self.is_repeatable()) && !self.is_stranded;
         if may_wait && let Stage::Owner { until, .. } | Stage::Relay { until, .. } = &mut self.stage
         {
             *until = now.mono + READ_TIMEOUT_MIN;
@@ -303,7 +319,7 @@ impl Operation {
             Stage::Owner { until, .. } | Stage::Relay { until, .. } | Stage::Pause { until } => {
                 *until
             }
-            Stage::Queue => return self.terms.deadline,
+            Stage::Queue | Stage::Room => return self.terms.deadline,
             Stage::Lookup => Duration::MAX,
         };
         let relay_at = if self.is_chained {
@@ -363,6 +379,8 @@ pub(super) struct Operations {
     /// The generation of a new slot.
     first_generation: u32,
     pub(super) held_bytes: usize,
+    /// The number of operations whose answers are known to be long.
+    pub(super) long: usize,
     /// The first number of each operation that began as the member of a batch.
     by_former_id: BTreeMap<RequestId, RequestId>,
 }
@@ -481,6 +499,7 @@ impl Operations {
         }
         let operation = slot.operation.as_mut()?;
         self.held_bytes -= operation.held_bytes();
+        self.long -= usize::from(operation.length != Length::Unknown);
         let line = operation.line;
         if let Some(id) = operation.former_id {
             self.by_former_id.remove(&id);

@@ -134,6 +134,12 @@ impl Order {
         earlier.all(may_lead).then_some((next.operation, batch))
     }
 
+    /// The operations of a line, in their order.
+    pub(super) fn all(&self, line: Line) -> impl Iterator<Item = u16> {
+        let places = self.queue(line).into_iter().flat_map(|it| &it.places);
+        places.map(|it| it.operation)
+    }
+
     /// The operations before this one in its line, the nearest first.
     pub(super) fn earlier(&self, line: Line, operation: u16) -> impl Iterator<Item = u16> {
         let earlier = self

@@ -6,6 +6,7 @@ use proto::id::Id;
 use proto::message::{Answer, LookupMode, RequestId};
 use proto::peer::NodeName;
 
+use super::demands::Demand;
 use super::fences::Fence;
 use crate::request::Asker;
 
@@ -32,6 +33,8 @@ pub(crate) enum GatewayOutput {
     /// Serve the request on this node, which owns the key after all: see
     /// [`super::Gateway::hand_over`].
     Serve(RequestId),
+    /// Ask the shell of a client for room.
+    Demand(Demand),
     /// Mail a fence to the core of its slot.
     Fence(Fence),
     /// Begin a request that has waited for an earlier one: see [`super::Gateway::begin`].

@@ -17,7 +17,9 @@ use proto::time::Now;
 
 use super::Gateway;
 use super::batches::Batch;
-use super::operation::{Operation, READ_TIMEOUT_MIN, Stage, Task, WRITE_TIMEOUT_MIN, limited};
+use super::operation::{
+    Length, Operation, READ_TIMEOUT_MIN, Stage, Task, WRITE_TIMEOUT_MIN, limited,
+};
 use super::order::{Access, Line};
 use super::output::GatewayOutput;
 use crate::ids::{TAG_BATCHED, TAG_MEMBER};
@@ -164,8 +166,7 @@ impl Gateway {
             return false;
         };
         let (slot, bytes) = (request.borrowed().slot(), operation.held_bytes());
-        let batch = self
-            .may_batch
+        let batch = (self.may_batch && operation.length == Length::Unknown)
             .then(|| self.batches.open(host, slot, bytes, now));
         let Some(batch) = batch.flatten() else {
             return false;
@@ -187,7 +188,7 @@ impl Gateway {
             let operation = self
                 .operations
                 .get_mut(number)
-                .filter(|it| !it.is_overtaken && !is_fenced(it));
+                .filter(|it| !it.is_overtaken && it.length == Length::Unknown && !is_fenced(it));
             let room = operation.and_then(|it| self.batches.with_room(batch, it.held_bytes()));
             let Some(host) = room.map(|it| it.host.clone()) else {
                 return;
@@ -214,14 +215,18 @@ impl Gateway {
         }
     }
 
-    /// An attempt in a chain has failed. The operation waits for the rest of the chain.
+    /// An attempt has failed. The operation waits for the others of its line that are under way.
     pub(super) fn requeue(&mut self, number: RequestId) {
         let index = number.instance();
         let operation = self.operations.at(index);
         let (Some(line), Some(request)) = (operation.line, operation.task.request()) else {
-            unreachable!("a chain has requests of a client");
+            unreachable!("a line has requests of a client");
         };
-        let (access, may_be_applied) = (Access::of(request), operation.terms.is_doubtful);
+        let access = match operation.length {
+            Length::Unknown => Access::of(request),
+            Length::Long(_) | Length::Granted => Access::Write,
+        };
+        let may_be_applied = operation.terms.is_doubtful;
         (operation.stage, operation.is_chained) = (Stage::Queue, false);
         // The first of the line tries alone next, so that a refusal is not repeated for all of them.
         operation.failures = self.order.earlier(line, index).next().is_none().into();

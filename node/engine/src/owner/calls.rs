@@ -78,7 +78,7 @@ impl Owner {
             unreachable!("a call is a change")
         };
         let done = match Call::of(change) {
-            Call::Program(program) => self.run_program(request, program, now),
+            Call::Program(program) => self.run_program(terms, request, program, now),
             Call::Wait(upto) => self.count_replicas(request, upto, now),
             Call::Broker(words) => {
                 let is_ring_new = is_ring_new && !self.is_alone;
@@ -128,6 +128,7 @@ impl Owner {
     /// Runs a program and commits its writes. Returns its encoded outcome.
     fn run_program(
         &mut self,
+        terms: &Terms,
         request: &Request<&[u8]>,
         program: &[u8],
         now: Now,
@@ -193,6 +194,9 @@ impl Owner {
         // A slot in doubt serves a program only if it reads one value that this host has.
         if self.replica.is_in_doubt(|| slot) && (used.len() != 1 || misses > 0 || hits == 0) {
             return Err(self.replica.doubt_error(slot));
+        }
+        if !self.room.take(&terms.asker, outcome.len()) {
+            return Err(failure(FailureCode::Overloaded));
         }
         let probe = self.shard.prepare(&request.key);
         let mut trace = Txn::new(self, &request, probe, now)

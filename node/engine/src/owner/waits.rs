@@ -38,16 +38,21 @@ impl Owner {
             let (terms, ticket) = (waiter.terms, waiter.ticket);
             match (&waiter.wanted, ticket) {
                 (&Wanted::Read(key), _) => {
+                    let read = Request::get(key);
                     if !self.is_known(&key) && !self.replica.is_in_doubt(|| key.slot()) {
                         self.confirmations.abandon(ticket);
                         self.displaced.push((terms, key));
+                    } else if let Some(bytes) = self.lacked_room(&terms.asker, &read, now) {
+                        self.confirmations.abandon(ticket);
+                        self.long_reads.push_back((terms, key, bytes));
                     } else if let Some(until) = self.unconfirmed(&key) {
+                        self.take_room(&terms.asker, &read, now);
                         self.show_later((until, ticket), terms, &key, now);
                     } else if let Some(ticket) = ticket {
                         self.hold_read(ticket, &terms, self.shard.prepare(&key), &key, now);
                     } else {
                         let probe = self.shard.prepare(&key);
-                        return Some((terms.asker, self.answer_read(&terms, probe, &key, now)));
+                        return Some((terms.asker, self.answer_read(&terms, probe, &key, now)?));
                     }
                 }
                 (_, Some(ticket)) => self.hold_waiter(ticket, place),
@@ -157,7 +162,7 @@ impl Owner {
         );
     }
 
-    /// The same with the present value of a key.
+    /// The same with the present value of a key, unless that has no room.
     #[inline]
     pub(super) fn hold_read(
         &mut self,
@@ -168,6 +173,9 @@ impl Owner {
         now: Now,
     ) {
         let found = self.shard.read(probe, key, now);
+        if found.is_some_and(|it| !self.room.take(&terms.asker, it.value.len())) {
+            return self.confirmations.abandon(Some(ticket));
+        }
         self.evictor.recency.touch(probe, now);
         let answer = self
             .show_found(key, found, true)

@@ -1,0 +1,77 @@
+//! Lets long answers wait for memory. Only the owner knows the length of an answer, and only the node
+//! of the client knows whether it has room.
+//!
+//! 1. The shell *offers* some room in each turn, and the gateway passes a part of it on with each
+//!    batch. The owner gives long answers as far as that room reaches.
+//! 2. The owner refuses a further request with the length of its answer, and changes nothing.
+//! 3. The request waits in its line in the gateway, without a deadline. The shell gets a [`Demand`].
+//! 4. The shell reserves the memory and *grants* the demand. The request then runs without a limit.
+
+use proto::cause;
+use proto::message::{Answer, Request};
+use proto::time::Now;
+
+use super::Core;
+use super::mail::Mail;
+pub use crate::gateway::demands::Demand;
+pub use crate::owner::room::SHORT_ANSWER_BYTES;
+use crate::request::{Asker, Taker, Terms};
+
+#[doc(hidden)]
+impl Core {
+    /// The long answers of the next turn may take so many bytes. Before the first call there is no
+    /// limit, and so no demand.
+    pub const fn offer_room(&mut self, bytes: usize) {
+        self.owner.without_effects().offer_room(bytes);
+        self.gateway.batches.room = Some(bytes);
+    }
+
+    /// The next demand of a client of this core. Each needs a call of [`Core::handle_grant`].
+    pub fn poll_demand(&mut self) -> Option<Demand> {
+        self.outbox.demands.pop_front()
+    }
+
+    /// Lets the request of a demand go on, or fail if its client has gone. Either its answer or another
+    /// demand follows.
+    pub fn handle_grant(&mut self, demand: Demand, is_wanted: bool, now: Now) {
+        self.now = now;
+        match demand.number.core() {
+            core if core == self.config.core => self.gateway.handle_grant(&demand, is_wanted, now),
+            core => self.outbox.mail(core, Mail::Grant(demand, is_wanted)),
+        }
+    }
+}
+
+impl Core {
+    /// Passes a demand to the shell that has its client.
+    pub(super) fn pass_demand(&mut self, demand: Demand) {
+        let core = match demand.asker {
+            Asker::Front { core, .. } => core,
+            Asker::Client(reply) | Asker::Gateway(reply) => reply.core,
+        };
+        if core == self.config.core {
+            self.outbox.demands.push_back(demand);
+        } else {
+            self.outbox.mail(core, Mail::Demand(demand));
+        }
+    }
+
+    /// Returns a request to its gateway, because its answer of so many `bytes` has no room.
+    #[cold]
+    pub(super) fn put_off(
+        &mut self,
+        terms: &Terms,
+        request: &Request<&[u8]>,
+        bytes: usize,
+    ) -> Taker {
+        if terms.asker.is_client() {
+            self.tell_later(terms.asker, request);
+            self.gateway
+                .take_long(terms, *request, bytes, &self.router, self.now);
+        } else {
+            let refusal = Answer::Failed(cause::lacks_room(bytes));
+            self.outbox.answer(terms.asker, refusal);
+        }
+        Taker::Elsewhere
+    }
+}

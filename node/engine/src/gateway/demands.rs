@@ -1,0 +1,118 @@
+//! Operations whose long answers wait for room: see [`crate::core::room`].
+//!
+//! Such an operation is under way alone in its line, like a write. The time until its grant counts
+//! neither towards its deadline, nor towards those of the operations behind it.
+
+use std::time::Duration;
+
+use proto::cause;
+use proto::chord::Router;
+use proto::message::{Answer, Request, RequestId};
+use proto::time::Now;
+
+use super::Gateway;
+use super::operation::{Length, Stage};
+use super::output::GatewayOutput;
+use crate::request::{Asker, Terms};
+
+/// A request of a client that waits until there is memory for its answer.
+#[derive(Clone, Copy, Debug)]
+pub struct Demand {
+    /// Where the answer goes.
+    pub asker: Asker,
+    /// The length that the answer would have had.
+    pub bytes: usize,
+    pub(crate) number: RequestId,
+}
+
+impl Gateway {
+    /// Takes a request that the shard of this core has refused for its long answer.
+    pub(crate) fn take_long(
+        &mut self,
+        terms: &Terms,
+        mut request: Request<&[u8]>,
+        bytes: usize,
+        router: &Router,
+        now: Now,
+    ) {
+        self.own_until = self.own_until.max(terms.deadline);
+        // Behind other operations it tries again when its turn has come.
+        if let Some(number) = self.admit_request(terms, &mut request, Duration::MAX, router, now) {
+            self.put_off(number, bytes);
+        }
+    }
+
+    /// The answer to an operation has found no room. The demand follows when it is first in its line.
+    #[cold]
+    pub(crate) fn put_off(&mut self, number: RequestId, bytes: usize) {
+        // After the grant, a refusal belongs to an earlier attempt.
+        if let Some(operation) = self.operations.get_mut(number)
+            && operation.length != Length::Granted
+            && operation.line.is_some()
+        {
+            let is_new = operation.length == Length::Unknown;
+            (operation.length, operation.relay_at) = (Length::Long(bytes), Duration::MAX);
+            self.operations.long += usize::from(is_new);
+            self.requeue(number);
+        }
+    }
+
+    /// Lets a read wait if it would overtake an operation that was put off. Returns whether it does.
+    #[inline]
+    pub(crate) fn gives_way(&mut self, number: RequestId) -> bool {
+        if self.operations.long == 0 {
+            return false;
+        }
+        let read = self.operations.get_mut(number);
+        let Some(line) = read
+            .filter(|it| !it.began_as_write())
+            .and_then(|it| it.line)
+        else {
+            return false;
+        };
+        let is_behind = self
+            .order
+            .earlier(line, number.instance())
+            .any(|it| self.operations.at(it).length != Length::Unknown);
+        if is_behind {
+            self.requeue(number);
+        }
+        is_behind
+    }
+
+    pub(crate) fn is_granted(&mut self, number: RequestId) -> bool {
+        let operation = self.operations.get_mut(number);
+        operation.is_some_and(|it| it.length == Length::Granted)
+    }
+
+    pub(crate) fn handle_grant(&mut self, demand: &Demand, is_wanted: bool, now: Now) {
+        let Some(operation) = self.operations.get_mut(demand.number) else {
+            return;
+        };
+        (operation.length, operation.stage) = (Length::Granted, Stage::Lookup);
+        self.renew_line(demand.number, now);
+        if is_wanted {
+            self.outputs.push_back(GatewayOutput::Begin(demand.number));
+        } else {
+            let failed = Answer::Failed(cause::lacks_room(demand.bytes));
+            self.end(demand.number, failed, now);
+        }
+    }
+
+    /// Whether the first operation in the line of this one waits for its grant.
+    pub(super) fn awaits_room(&mut self, number: RequestId) -> bool {
+        let line = self.operations.at(number.instance()).line;
+        let first = line.and_then(|it| self.order.all(it).next());
+        first.is_some_and(|it| self.operations.at(it).stage == Stage::Room)
+    }
+
+    /// Gives all operations in the line of this one their whole time again.
+    pub(super) fn renew_line(&mut self, number: RequestId, now: Now) {
+        let deadline = now.mono + self.request_deadline;
+        let line = self.operations.at(number.instance()).line;
+        for index in line.into_iter().flat_map(|it| self.order.all(it)) {
+            self.operations.at(index).terms.deadline = deadline;
+        }
+        self.own_until = self.own_until.max(deadline);
+    }
+}

@@ -1,0 +1,140 @@
+//! The room for long answers at the owner. An answer is copied out of the store only if the node of
+//! its client has memory for it: see [`crate::core::room`].
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use proto::message::{Action, Edit, Request, Returned};
+use proto::time::Now;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::Owner;
+use crate::request::{Asker, Terms};
+
+/// An answer up to this length needs no room.
+pub const SHORT_ANSWER_BYTES: usize = 16 * 1024;
+
+#[derive(Debug, Default)]
+pub(crate) struct Room {
+    /// The bytes that long answers may still take in this turn. `None` is no limit.
+    of_turn: Option<usize>,
+    /// The same for the last batch of another gateway. An older program sets no limit.
+    pub(crate) of_batch: Option<usize>,
+    /// The requests of this node's clients that have room of their own.
+    granted: Vec<Terms>,
+    /// The length of the answer that has just found no room. The caller takes it.
+    pub(crate) lacked: Option<usize>,
+    /// The lengths of such answers by the hashes of their programs, so that a program which many
+    /// clients send is not run for each refusal.
+    programs: BTreeMap<u64, usize>,
+    programs_until: Duration,
+}
+
+impl Room {
+    /// Takes the room for an answer, or notes that it is lacking.
+    #[inline(always)]
+    pub(super) fn take(&mut self, asker: &Asker, bytes: usize) -> bool {
+        bytes <= SHORT_ANSWER_BYTES || self.take_long(asker, bytes)
+    }
+
+    /// The same for an answer that goes straight into a connection of this core.
+    #[inline(always)]
+    pub(super) fn take_local(&mut self, bytes: usize) -> bool {
+        bytes <= SHORT_ANSWER_BYTES || subtract(&mut self.of_turn, bytes)
+    }
+
+    pub(crate) fn grant(&mut self, terms: &Terms, now: Now) {
+        self.granted
+            .retain(|it| it.deadline > now.mono && it.asker != terms.asker);
+        self.granted.push(*terms);
+    }
+
+    /// Remembers for a moment that the answer to a program has this length.
+    pub(crate) fn note_program(&mut self, request: &Request<&[u8]>, bytes: usize, now: Now) {
+        if self.programs_until <= now.mono {
+            self.programs.clear();
+            self.programs_until = now.mono + PROGRAMS_TIME;
+        }
+        if let Action::Change(change) = &request.action {
+            self.programs.insert(xxh3_64(change.operand), bytes);
+        }
+    }
+
+    #[cold]
+    fn take_long(&mut self, asker: &Asker, bytes: usize) -> bool {
+        if !self.has(asker, bytes) {
+            self.lacked = Some(bytes);
+            return false;
+        }
+        self.granted.retain(|it| it.asker != *asker);
+        subtract(&mut self.of_turn, bytes);
+        if asker.is_batched() {
+            subtract(&mut self.of_batch, bytes);
+        }
+        true
+    }
+
+    fn has(&self, asker: &Asker, bytes: usize) -> bool {
+        let fits_turn = self.of_turn.is_none_or(|it| bytes <= it);
+        if asker.is_client() {
+            return fits_turn || self.granted.iter().any(|it| it.asker == *asker);
+        }
+        // A gateway sends a request alone once it has room for the answer.
+        !asker.is_batched() || self.of_batch.is_none_or(|it| fits_turn && bytes <= it)
+    }
+}
+
+impl Owner {
+    /// Sets the room of the next turn. The answers that wait here use a part of it.
+    pub(crate) const fn offer_room(&mut self, bytes: usize) {
+        let held_bytes = self.replies.held_bytes + self.confirmations.held_bytes;
+        self.room.of_turn = Some(bytes.saturating_sub(held_bytes));
+    }
+
+    /// The length of the answer to a request, if it is known in advance and has no room.
+    #[inline]
+    pub(crate) fn lacked_room(
+        &self,
+        asker: &Asker,
+        request: &Request<&[u8]>,
+        now: Now,
+    ) -> Option<usize> {
+        let bytes = self.answer_bytes(request, now)?;
+        (bytes > SHORT_ANSWER_BYTES && !self.room.has(asker, bytes)).then_some(bytes)
+    }
+
+    /// Takes the room for the value that a request returns, before the request runs.
+    #[inline]
+    pub(super) fn take_room(&mut self, asker: &Asker, request: &Request<&[u8]>, now: Now) -> bool {
+        self.answer_bytes(request, now)
+            .is_none_or(|bytes| self.room.take(asker, bytes))
+    }
+
+    #[inline]
+    fn answer_bytes(&self, request: &Request<&[u8]>, now: Now) -> Option<usize> {
+        let (key, shard) = (&request.key, &self.shard);
+        match &request.action {
+            Action::Get => Some(shard.read(shard.prepare(key), key, now)?.value.len()),
+            Action::Change(it) if it.edit.is_call() => {
+                let programs = (now.mono < self.room.programs_until).then_some(&self.room.programs);
+                programs?.get(&xxh3_64(it.operand)).copied()
+            }
+            Action::Change(it) if it.returned != Returned::Nothing && it.edit != Edit::Add => {
+                let newest = shard.pending().read_newest(shard.prepare(key), key, now);
+                Some(newest??.value.len())
+            }
+            Action::Put { .. } | Action::Delete { .. } | Action::Change(_) => None,
+        }
+    }
+}
+
+/// Takes `bytes` from a room, if it has so many.
+fn subtract(room: &mut Option<usize>, bytes: usize) -> bool {
+    let fits = room.is_none_or(|it| bytes <= it);
+    if fits {
+        *room = room.map(|it| it - bytes);
+    }
+    fits
+}
+
+const PROGRAMS_TIME: Duration = Duration::from_secs(1);
