@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use super::limits::{MEMORY_ALLOWANCE, OVERDRAFT_BYTES_MAX};
 use super::share::Share;
 
 /// The bytes that all cores of a node use beyond their reserves.
@@ -21,32 +20,37 @@ pub(crate) struct BufferPool {
     claims: Claims,
     own_claim: Cell<usize>,
     node_max: Cell<usize>,
-    cores: usize,
+    pub(crate) cores: usize,
     /// `node_max` divided by `cores`.
     equal_part: Cell<usize>,
-    /// The limit, or what the core still holds of an earlier, higher one.
-    granted: Cell<usize>,
-    has_overdraft: Cell<bool>,
-    /// When an overdraft last completed a message, in monotonic time.
-    repaid_at: Cell<Duration>,
+    /// The holder of the overdraft has the second reference.
+    overdraft: Rc<()>,
+    stall: Cell<Option<Stall>>,
 }
 
-/// Lets one connection of a core receive its message although no memory is free. Incomplete
-/// messages that fill the memory would otherwise wait for each other.
-pub(crate) struct Overdraft<'a>(&'a BufferPool);
+/// Lets one client of a core finish its request or get its answer although no memory is free. Clients
+/// that fill the memory would otherwise wait for each other.
+pub(crate) type Overdraft = Rc<()>;
+
+/// A time in which memory is scarce, and no client has finished a long request or read a long answer.
+#[derive(Clone, Copy)]
+pub(crate) struct Stall {
+    pub(crate) since: Duration,
+    /// The number of clients that have taken the overdraft meanwhile.
+    pub(crate) overdrafts: usize,
+}
 
 impl BufferPool {
     pub(crate) fn new(claims: Claims, cores: u8, buffers_max: u64) -> Self {
         let pool = Self {
-            share: Share::new(0, MEMORY_ALLOWANCE),
+            share: Share::new(0),
             claims,
             own_claim: Cell::default(),
             node_max: Cell::default(),
             cores: cores.into(),
             equal_part: Cell::default(),
-            granted: Cell::default(),
-            has_overdraft: Cell::default(),
-            repaid_at: Cell::default(),
+            overdraft: Rc::default(),
+            stall: Cell::default(),
         };
         pool.set_max(buffers_max);
         pool
@@ -74,8 +78,6 @@ impl BufferPool {
         let others = self.claims.0.load(Ordering::Relaxed) - claim;
         let common = self.node_max.get() - reserve * self.cores;
         self.share.set_max(reserve + common.saturating_sub(others));
-        let held = self.granted.get().min(self.share.taken());
-        self.granted.set(held.max(self.share.max()));
     }
 
     /// Whether connections may keep large buffers for their next messages.
@@ -88,40 +90,33 @@ impl BufferPool {
         self.share.free() > self.node_max.get() / 8
     }
 
-    /// The bytes for connections that wait for memory. An overdraft counts as one, which wakes a
-    /// single connection.
-    pub(crate) fn offer(&self) -> usize {
-        self.share.free().max(usize::from(self.may_overdraw()))
+    pub(crate) fn may_overdraw(&self) -> bool {
+        Rc::strong_count(&self.overdraft) == 1
     }
 
-    /// Takes the overdraft, if it is available.
-    pub(crate) fn overdraw(&self) -> Option<Overdraft<'_>> {
+    pub(crate) fn overdraw(&self) -> Option<Overdraft> {
         self.may_overdraw().then(|| {
-            self.has_overdraft.set(true);
-            Overdraft(self)
+            let count = |it: Stall| Stall {
+                overdrafts: it.overdrafts + 1,
+                ..it
+            };
+            self.stall.update(|stall| stall.map(count));
+            Rc::clone(&self.overdraft)
         })
     }
 
-    pub(crate) fn repaid_at(&self) -> Duration {
-        self.repaid_at.get()
+    /// Memory is scarce. Returns the stall, which may begin `now`.
+    pub(crate) fn note_stall(&self, now: Duration) -> Stall {
+        let stall = self.stall.get().unwrap_or(Stall {
+            since: now,
+            overdrafts: 0,
+        });
+        self.stall.set(Some(stall));
+        stall
     }
 
-    fn may_overdraw(&self) -> bool {
-        let max = self.granted.get();
-        !self.has_overdraft.get() && self.share.taken().saturating_sub(max) < OVERDRAFT_BYTES_MAX
-    }
-}
-
-impl Overdraft<'_> {
-    /// Ends the overdraft because the message was served.
-    pub(crate) fn repay(self, now: Duration) {
-        self.0.repaid_at.set(now);
-    }
-}
-
-impl Drop for Overdraft<'_> {
-    fn drop(&mut self) {
-        self.0.has_overdraft.set(false);
+    pub(crate) fn end_stall(&self) {
+        self.stall.set(None);
     }
 }
 
@@ -146,15 +141,11 @@ mod tests {
     }
 
     #[test]
-    fn one_connection_at_a_time_overdraws_up_to_a_bound() {
+    fn one_client_at_a_time_overdraws() {
         let pool = BufferPool::new(Claims::default(), 1, 1000);
-        let part = Part::of(&pool.share);
-        part.set(2000);
         let first = pool.overdraw();
-        assert!(first.is_some() && pool.overdraw().is_none() && pool.offer() == 0);
+        assert!(first.is_some() && pool.overdraw().is_none());
         drop(first);
-        assert_eq!(pool.offer(), 1);
-        part.set(1000 + OVERDRAFT_BYTES_MAX);
-        assert!(pool.overdraw().is_none());
+        assert!(pool.overdraw().is_some());
     }
 }

@@ -9,6 +9,7 @@
 
 #![doc(hidden)]
 
+mod account;
 mod admin;
 mod aside;
 mod buffer_pool;
@@ -21,12 +22,14 @@ mod descriptors;
 mod disk;
 mod driver;
 mod error;
+mod fair_queue;
 mod front;
 mod limits;
 mod link;
 mod listen;
 mod log_limit;
 mod logging;
+mod long_answers;
 pub mod mailbox;
 mod node;
 mod notify;

@@ -24,8 +24,15 @@ pub(crate) const RECEIVE_BYTES_MAX: usize = 128 * 1024;
 /// grows only when it is nearly full.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Excess over a core's part of `buffers_max` from which no further long message is received.
-pub(crate) const OVERDRAFT_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
+/// The most room that a core offers to the long answers of a turn.
+pub(crate) const OFFER_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// Bytes of long answers on their way to a core, from which it fetches no further ones. Short answers
+/// wait behind them on the links.
+pub(crate) const WINDOW_BYTES: usize = 1024 * 1024;
+
+/// Bytes of the long values that the clients of all HTTP servers send or read at a time.
+pub(crate) const HTTP_VALUES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Time after which a client with unread answers checks again whether there is memory for more.
 pub(crate) const BACKLOG_PAUSE: Duration = Duration::from_millis(500);
@@ -60,8 +67,11 @@ pub(crate) const SILENCE_MIN: Duration = Duration::from_millis(50);
 /// Age of an unfinished handshake at which its link may be closed to make room for others.
 pub(crate) const HANDSHAKE_AGE_MIN: Duration = Duration::from_millis(250);
 
-/// Requests that a client may always have in progress, however many others there are.
+/// Requests that a sparse client may always have in progress, however many others there are.
 pub(crate) const REQUESTS_ALLOWANCE: usize = 24;
+
+/// A client is sparse while it sends no more than this at a time.
+pub(crate) const SPARSE_BYTES_MAX: usize = RECEIVE_BYTES_MIN / 2;
 
 /// Work for one connection before others have their turn. One unit is a GET of a small value.
 pub(crate) const SLICE_WORK: usize = 256;
@@ -89,11 +99,6 @@ pub(crate) const BYTES_PER_WORK: usize = 512;
 /// Connections of peers, and as many of clients, that are served before the event loop asks the
 /// kernel for new events, if there is time.
 pub(crate) const SLICES_PER_PASS: usize = 64;
-
-/// The same for clients that waited until fewer requests were in progress, and for those that
-/// waited for memory. They are served even if the turn is over. Their writes form one batch of
-/// the log, so fewer of them would mean more and smaller writes to the disk.
-pub(crate) const ROOM_SLICES_PER_PASS: usize = 16;
 
 /// Steps of TLS handshakes before the event loop asks again. Each takes up to 0.2 ms.
 pub(crate) const HANDSHAKES_PER_PASS: usize = 2;
@@ -253,3 +258,4 @@ const _: () = assert!(MESSAGE_BYTES_MAX >= resp::COMMAND_BYTES_MAX + 2);
 const _: () = assert!(LINK_OUTPUT_BYTES_PAUSE > FRAME_BODY_BYTES_MAX);
 const _: () = assert!(LINK_OUTPUT_BYTES_MAX > LINK_OUTPUT_BYTES_PAUSE);
 const _: () = assert!(API_IN_FLIGHT_BYTES_MAX >= VALUE_BYTES_MAX);
+const _: () = assert!(HTTP_VALUES_BYTES_MAX >= proto::limits::LONG_VALUE_BYTES_MAX);

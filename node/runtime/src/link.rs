@@ -25,6 +25,7 @@ use super::limits::{
     LINK_STUCK_AGES,
 };
 use super::listen::Acceptor;
+use super::long_answers::Recipient;
 use super::notify::{First, Gate, Notify, race};
 use super::ready_queue::Want;
 use super::shell::Shell;
@@ -208,6 +209,10 @@ impl Links {
         if let Some(link) = self.accepted.borrow().get(number) {
             link.answer(self, frames);
         }
+    }
+
+    pub(crate) fn recipient(&self, number: u64) -> Option<Rc<dyn Recipient>> {
+        Some(Rc::clone(self.accepted.borrow().get(number)?) as _)
     }
 
     /// The peers whose links lag behind; `None` if there were none at the last call either.

@@ -3,7 +3,7 @@
 //! events; then the next connections have their slice. So the backlog of one client does not delay
 //! other clients, links or timers.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::VecDeque;
 use std::future::{Future as _, poll_fn};
 use std::io;
@@ -17,14 +17,14 @@ use monoio::io::{AsyncReadRent as _, AsyncWriteRent as _};
 use monoio::net::UnixStream;
 use monoio::time;
 
+use super::fair_queue::{FairQueue, Need, Place, Supply};
 use super::limits::{
-    HANDSHAKES_PER_PASS, HANDSHAKES_WAITING_MAX, RECEIVE_BYTES_MAX, REQUESTS_PER_SLICE,
-    ROOM_SLICES_PER_PASS, SLICES_PER_PASS, TURN_MAX, WORK_PER_LOOK, WORK_PER_TURN,
+    HANDSHAKES_PER_PASS, HANDSHAKES_WAITING_MAX, SLICES_PER_PASS, TURN_MAX, WORK_PER_LOOK,
+    WORK_PER_TURN,
 };
 use super::notify::Notify;
-use super::share::Part;
 
-/// The waiting connections of a core, in one line for each reason.
+/// The waiting connections of a core. Peers and handshakes have lines of their own.
 #[derive(Default)]
 pub(crate) struct ReadyQueue {
     /// Work done for connections in this turn, and how much of it when the clock was last read.
@@ -34,17 +34,11 @@ pub(crate) struct ReadyQueue {
     since: Cell<Option<Duration>>,
     is_turn_over: Cell<bool>,
     peers: Line,
-    clients: Line,
+    clients: RefCell<FairQueue>,
     are_clients_first: Cell<bool>,
     /// Handshakes of links, and those of clients: a flood of one kind does not delay the other.
     handshakes: Line,
     client_handshakes: Line,
-    /// Clients that wait until fewer requests are in progress.
-    requests: Line,
-    /// Clients that wait for the memory of a larger buffer.
-    memory: Line,
-    /// There may be room for connections that still wait: the next pass wakes more of them.
-    has_room: Cell<bool>,
     joined: Notify,
     /// Notified when handshakes have been served.
     handshakes_served: Notify,
@@ -54,15 +48,6 @@ pub(crate) struct ReadyQueue {
 pub(crate) enum Want {
     /// A turn to handle messages of another node.
     Peer,
-    /// A turn to handle requests of a client.
-    Client,
-    /// The same, when too many requests are in progress.
-    Request,
-    /// The same for a client that has not taken any answer yet. Such clients get every second turn
-    /// of that line, so thousands that never read do not hold up the others.
-    FirstRequest,
-    /// Memory for a larger buffer.
-    Memory,
     /// A turn for a step of a link's TLS handshake, which costs as much as hundreds of requests.
     Handshake,
     /// The same for a client that speaks the protocol of Redis.
@@ -73,9 +58,6 @@ pub(crate) enum Want {
 #[derive(Default)]
 struct Line {
     waiting: RefCell<VecDeque<Rc<Notify>>>,
-    /// Those with [`Want::FirstRequest`], which take turns with the others.
-    newcomers: RefCell<VecDeque<Rc<Notify>>>,
-    is_newcomer_next: Cell<bool>,
     /// Connections that were woken but found the turn's time used up: they come first in the next
     /// turn.
     called: RefCell<VecDeque<Rc<Notify>>>,
@@ -109,67 +91,43 @@ impl ReadyQueue {
 
     /// Begins another turn, unless connections wait for theirs: they get it when the event loop has
     /// asked the kernel for new events.
-    pub(crate) fn end_turn(&self, free_requests: usize, free_bytes: usize) {
-        if self.is_empty() {
+    pub(crate) fn end_turn(&self, supply: impl FnOnce() -> Supply) {
+        if self.has_work(supply) {
+            self.joined.notify();
+        } else {
             self.begin();
         }
-        let with_room = self.with_room(free_requests, free_bytes);
-        if with_room.iter().any(|(_, count)| *count > 0) {
-            self.note_room();
-        }
-    }
-
-    /// How many of the clients that wait for requests or memory may go on.
-    fn with_room(&self, free_requests: usize, free_bytes: usize) -> [(&Line, usize); 2] {
-        let of_requests = free_requests / REQUESTS_PER_SLICE;
-        let of_memory = free_bytes.div_ceil(RECEIVE_BYTES_MAX);
-        [(&self.requests, of_requests), (&self.memory, of_memory)]
-            .map(|(line, count)| (line, count.min(line.len.get()).min(ROOM_SLICES_PER_PASS)))
     }
 
     /// Waits for the connection's next slice. Also returns when `reader` is notified because the
     /// connection ends.
     pub(crate) async fn turn(&self, want: Want, reader: &Rc<Notify>) {
         let line = self.line(want);
-        match want {
-            Want::FirstRequest => line.push(&line.newcomers, reader),
-            _ => line.push(&line.waiting, reader),
-        }
+        line.push(&line.waiting, reader);
         self.joined.notify();
         reader.notified().await;
-        // Connections that waited for requests or memory go on at once: only a few are woken at a
-        // time, and one that has ended must not wait again.
-        let is_timed = !matches!(want, Want::Request | Want::FirstRequest | Want::Memory);
-        while is_timed && self.is_turn_over() {
+        while self.is_turn_over() {
             line.push(&line.called, reader);
             self.joined.notify();
             reader.notified().await;
         }
     }
 
-    /// How many requests a connection may start now. `part` counts the requests that it has in
-    /// progress, and `is_called` says that it has waited in the queue. Free requests belong to the
-    /// connections that wait for them. Besides, each connection has an allowance, unless it has
-    /// sent more requests than that: `has_many` tells.
-    pub(crate) fn requests_allowed(
-        &self,
-        part: &Part,
-        is_called: bool,
-        has_many: impl FnOnce() -> bool,
-    ) -> usize {
-        if is_called {
-            return REQUESTS_PER_SLICE;
-        }
-        let free = if self.requests.len.get() > 0 {
-            0
-        } else {
-            part.free()
-        };
-        if free >= part.allowance_left() || has_many() {
-            free
-        } else {
-            part.allowance_left()
-        }
+    pub(crate) fn clients(&self) -> Ref<'_, FairQueue> {
+        self.clients.borrow()
+    }
+
+    /// See [`FairQueue::place`].
+    pub(crate) fn place(&self, served: u64, bytes: usize) -> Place {
+        self.clients.borrow_mut().place(served, bytes)
+    }
+
+    /// Lets a client wait until its `task` is notified. Returns whether the queue has called it.
+    pub(crate) async fn wait(&self, place: Place, need: Need, task: &Rc<Notify>) -> bool {
+        self.clients.borrow_mut().join(place, need, task);
+        self.joined.notify();
+        task.notified().await;
+        self.clients.borrow_mut().leave(place).is_none()
     }
 
     /// Waits until another handshake of this kind may start. Until then, new connections wait in
@@ -183,8 +141,7 @@ impl ReadyQueue {
     /// Call this when requests or memory have become free: the next pass wakes connections that
     /// wait for them.
     pub(crate) fn note_room(&self) {
-        if self.requests.len.get() + self.memory.len.get() > 0 {
-            self.has_room.set(true);
+        if !self.clients().is_empty() {
             self.joined.notify();
         }
     }
@@ -197,22 +154,9 @@ impl ReadyQueue {
     const fn line(&self, want: Want) -> &Line {
         match want {
             Want::Peer => &self.peers,
-            Want::Client => &self.clients,
-            Want::Request | Want::FirstRequest => &self.requests,
-            Want::Memory => &self.memory,
             Want::Handshake => &self.handshakes,
             Want::ClientHandshake => &self.client_handshakes,
         }
-    }
-
-    fn is_empty(&self) -> bool {
-        let served = [
-            Want::Peer,
-            Want::Client,
-            Want::Handshake,
-            Want::ClientHandshake,
-        ];
-        served.iter().all(|want| self.line(*want).len.get() == 0)
     }
 
     fn begin(&self) {
@@ -227,30 +171,30 @@ impl ReadyQueue {
         self.joined.notified().await;
     }
 
-    pub(crate) fn has_work(&self) -> bool {
-        self.has_room.take() || !self.is_empty()
+    pub(crate) fn has_work(&self, supply: impl FnOnce() -> Supply) -> bool {
+        let (lines, clients) = (
+            [&self.peers, &self.handshakes, &self.client_handshakes],
+            self.clients(),
+        );
+        lines.iter().any(|line| line.len.get() > 0)
+            || !clients.is_empty() && clients.due(supply()).next().is_some()
     }
 
-    /// Serves the next connections. Of those that wait for requests or memory, it serves only as
-    /// many as the free requests and the free memory allow.
-    pub(crate) fn serve_next(&self, free_requests: usize, free_bytes: usize) {
+    /// Serves the next connections, and as many clients as `supply` allows.
+    pub(crate) fn serve_next(&self, supply: Supply) {
         self.begin();
         // Handshakes come first, a few in each pass: busy clients would leave no time for them.
         self.handshakes.wake(HANDSHAKES_PER_PASS);
         self.client_handshakes.wake(HANDSHAKES_PER_PASS);
         // Peers and clients take turns at being first, because the first may use up the time.
-        let mut lines = [&self.peers, &self.clients];
-        if self
-            .are_clients_first
-            .replace(!self.are_clients_first.get())
-        {
-            lines.reverse();
+        self.are_clients_first.update(|it| !it);
+        if self.are_clients_first.get() {
+            self.clients.borrow_mut().call(supply);
+            self.peers.wake(SLICES_PER_PASS);
+        } else {
+            self.peers.wake(SLICES_PER_PASS);
+            self.clients.borrow_mut().call(supply);
         }
-        lines[0].wake(SLICES_PER_PASS);
-        for (line, count) in self.with_room(free_requests, free_bytes) {
-            line.wake(count);
-        }
-        lines[1].wake(SLICES_PER_PASS);
         self.handshakes_served.notify();
     }
 }
@@ -268,10 +212,7 @@ impl Line {
         }
         self.len.set(self.len.get() - count);
         for _ in 0..count {
-            let order = match self.is_newcomer_next.replace(!self.is_newcomer_next.get()) {
-                true => [&self.called, &self.newcomers, &self.waiting],
-                false => [&self.called, &self.waiting, &self.newcomers],
-            };
+            let order = [&self.called, &self.waiting];
             let next = order.iter().find_map(|it| it.borrow_mut().pop_front());
             next.iter().for_each(|reader| reader.notify());
         }
@@ -337,29 +278,11 @@ const TICK: Duration = Duration::from_millis(1);
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
-    use std::task::{Context, Waker};
 
     use files::config::IoDriver;
 
     use super::*;
     use crate::driver;
-
-    #[test]
-    fn clients_that_have_taken_no_answer_take_turns_with_the_others() {
-        let queue = ReadyQueue::default();
-        let wants = [[Want::FirstRequest; 3], [Want::Request; 3]].concat();
-        let readers = Vec::from_iter(wants.iter().map(|_| Rc::default()));
-        let turns = wants.iter().zip(&readers);
-        let turns = turns.map(|(want, reader)| Box::pin(queue.turn(*want, reader)));
-        let mut turns = Vec::from_iter(turns.enumerate());
-        let (mut context, mut served) = (Context::from_waker(Waker::noop()), Vec::new());
-        for _ in 0..=wants.len() {
-            let ended = turns.extract_if(.., |it| it.1.as_mut().poll(&mut context).is_ready());
-            served.extend(ended.map(|(number, _)| number));
-            queue.serve_next(REQUESTS_PER_SLICE, 0);
-        }
-        assert_eq!(served, [3, 0, 4, 1, 5, 2]);
-    }
 
     #[test]
     fn a_wake_takes_in_events_even_while_tasks_are_busy() {

@@ -34,11 +34,13 @@ impl ReceiveBuffer {
         }
     }
 
-    /// Whether the next receive will enlarge the buffer beyond the memory that every connection may
-    /// always take.
-    pub(crate) fn will_grow(&self) -> bool {
-        let next = self.next_capacity();
-        next > self.bytes.capacity() && next > MEMORY_ALLOWANCE
+    /// The bytes by which the next receive will enlarge the buffer; 0 within the memory that every
+    /// connection may always take.
+    pub(crate) fn growth(&self) -> usize {
+        match self.next_capacity() {
+            ..=MEMORY_ALLOWANCE => 0,
+            next => next - self.bytes.capacity(),
+        }
     }
 
     /// The length of the buffer for the next receive.

@@ -23,9 +23,8 @@ pub(crate) async fn run(shell: Rc<Shell>) {
         };
         // Other cores take and free memory without waking this one.
         shell.buffers.balance();
-        shell.ready.note_room();
-        if shell.memory.is_overdrawn() {
-            // The end of a turn closes idle connections.
+        if !shell.buffers.is_plentiful() || !shell.ready.clients().is_empty() {
+            // The end of a turn calls the clients that wait, and closes stalled connections.
             shell.now();
         }
         let held = shell.memory.taken();

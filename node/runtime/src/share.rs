@@ -1,6 +1,4 @@
 //! Limits that all connections of a core share, such as requests in progress and memory of buffers.
-//! When a limit is reached, each connection keeps a small allowance of its own. The node does not
-//! read a connection that wants more, until others have given something back.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -16,10 +14,7 @@ pub(crate) fn requests_of_core(config: &Config) -> usize {
 
 pub(crate) struct Share {
     max: Cell<usize>,
-    allowance: usize,
     taken: Cell<usize>,
-    /// How much connections have given back since [`Share::begin_round`].
-    returned: Cell<usize>,
 }
 
 /// The part of one connection in a [`Share`]; dropping it gives the part back.
@@ -29,30 +24,15 @@ pub(crate) struct Part {
 }
 
 impl Share {
-    /// A limit of `max`; a connection may always hold up to `allowance`.
-    pub(crate) fn new(max: usize, allowance: usize) -> Rc<Self> {
-        let taken = Cell::default();
+    pub(crate) fn new(max: usize) -> Rc<Self> {
         Rc::new(Self {
             max: Cell::new(max),
-            allowance,
-            taken,
-            returned: Cell::default(),
+            taken: Cell::default(),
         })
     }
 
     pub(crate) fn free(&self) -> usize {
         self.max().saturating_sub(self.taken.get())
-    }
-
-    /// Begins to count what connections give back.
-    pub(crate) fn begin_round(&self) {
-        self.returned.set(0);
-    }
-
-    /// Whether connections have given back the whole share since then, even if they have taken it
-    /// again at once.
-    pub(crate) fn is_round_over(&self) -> bool {
-        self.returned.get() >= self.max().max(self.taken())
     }
 
     pub(crate) fn max(&self) -> usize {
@@ -67,12 +47,6 @@ impl Share {
     pub(crate) fn taken(&self) -> usize {
         self.taken.get()
     }
-
-    /// Whether connections hold more than the limit: because of their allowances, or of messages
-    /// that were larger than what was left.
-    pub(crate) fn is_overdrawn(&self) -> bool {
-        self.taken.get() > self.max()
-    }
 }
 
 impl Part {
@@ -85,38 +59,17 @@ impl Part {
     }
 
     pub(crate) fn set(&self, held: usize) {
-        let (
-            Share {
-                taken, returned, ..
-            },
-            before,
-        ) = (&*self.share, self.held.replace(held));
-        taken.set(taken.get() - before + held);
-        returned.set(returned.get().saturating_add(before.saturating_sub(held)));
+        let taken = &self.share.taken;
+        taken.set(taken.get() - self.held.replace(held) + held);
     }
 
     pub(crate) fn held(&self) -> usize {
         self.held.get()
     }
 
-    /// How much more the connection may take now.
-    pub(crate) fn room(&self) -> usize {
-        self.share.free().max(self.allowance_left())
-    }
-
-    /// How much is free for all connections.
-    pub(crate) fn free(&self) -> usize {
-        self.share.free()
-    }
-
     /// Whether nothing is free for the connection when it holds this much.
     pub(crate) fn is_used_up(&self, held: usize) -> bool {
-        held >= self.share.allowance && held >= self.held.get() + self.share.free()
-    }
-
-    /// How much more it may take when nothing is free.
-    pub(crate) fn allowance_left(&self) -> usize {
-        self.share.allowance.saturating_sub(self.held.get())
+        held >= self.held.get() + self.share.free()
     }
 }
 
@@ -131,34 +84,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_share_leaves_each_connection_its_allowance() {
-        let share = Share::new(10, 2);
-        let (greedy, calm) = (Part::of(&share), Part::of(&share));
-        assert_eq!(greedy.room(), 10);
-        greedy.set(10);
-        assert_eq!((greedy.room(), calm.room()), (0, 2));
-        calm.set(1);
-        assert_eq!(calm.room(), 1);
-        assert!(share.is_overdrawn() && share.free() == 0);
-    }
-
-    #[test]
-    fn a_round_ends_although_the_share_stays_full() {
-        let share = Share::new(4, 2);
-        let parts = [(); 3].map(|()| Part::of(&share));
-        parts.iter().for_each(|part| part.set(2));
-        for part in &parts {
-            assert!(!share.is_round_over());
-            part.set(0);
-            assert_eq!(share.free(), 0);
-            part.set(2);
-        }
-        assert!(share.is_round_over());
-    }
-
-    #[test]
     fn what_an_ended_connection_held_is_free() {
-        let share = Share::new(10, 2);
+        let share = Share::new(10);
         let parts = [3, 4].map(|held| {
             let part = Part::of(&share);
             part.set(held);

@@ -19,6 +19,7 @@ use std::time::Duration;
 use engine::core::Core;
 use engine::core::effect::Effect;
 use engine::core::mail::Parcel;
+use engine::core::room::Demand;
 use engine::latency::Histogram;
 use files::config::Config;
 use proto::peer::NodeName;
@@ -33,7 +34,8 @@ use super::clock::{self, Clock};
 use super::deadlines::Deadlines;
 use super::descriptors::ConnectionsMax;
 use super::disk::Disk;
-use super::limits::{MAILS_PER_TURN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, TIMEOUT_REST};
+use super::fair_queue::Supply;
+use super::limits::{MAILS_PER_TURN, OFFER_BYTES_MAX, SLICES_PER_PASS, TIMEOUT_REST, WINDOW_BYTES};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
 use super::notify::{First, Gate, Notify, race};
@@ -65,6 +67,8 @@ pub(crate) struct Shell {
     pub(crate) memory: Rc<Share>,
     /// Sets that limit.
     pub(crate) buffers: BufferPool,
+    /// The limit of the long answers that are on their way after a wait, in bytes.
+    pub(crate) window: Rc<Share>,
     pub(crate) ready: ReadyQueue,
     pub(crate) first_sends: Rc<FirstSends>,
     pub(crate) connections_max: ConnectionsMax,
@@ -158,9 +162,10 @@ impl Shell {
             alarm: Alarm::default(),
             is_watched: Cell::default(),
             deadlines: Deadlines::default(),
-            requests: Share::new(requests_of_core(config), REQUESTS_ALLOWANCE),
+            requests: Share::new(requests_of_core(config)),
             memory: Rc::clone(&buffers.share),
             buffers,
+            window: Share::new(WINDOW_BYTES),
             ready: ReadyQueue::default(),
             first_sends: Rc::default(),
             connections_max: ports.connections_max,
@@ -370,13 +375,9 @@ impl Shell {
         let mut waker = LoopWaker::new();
         while !self.ending.is_open() {
             self.ready.joined().await;
-            while self.ready.has_work() {
+            while self.ready.has_work(|| self.supply()) {
                 waker.wake().await;
-                let free_requests = self.free_requests();
-                if free_requests >= REQUESTS_PER_SLICE {
-                    self.requests.begin_round();
-                }
-                self.ready.serve_next(free_requests, self.buffers.offer());
+                self.ready.serve_next(self.supply());
                 self.turn.notify();
             }
         }
@@ -441,16 +442,33 @@ impl Shell {
         look(&self.core.borrow())
     }
 
-    /// How many requests clients may start now. None if the core takes no more, for example because
-    /// the disk is slow.
-    fn free_requests(&self) -> usize {
-        if !self.core.borrow().has_room(0) {
-            0
-        } else if self.requests.is_round_over() {
-            // Clients within their allowances could otherwise keep a long request out for ever.
-            self.requests.free().max(REQUESTS_PER_SLICE)
-        } else {
-            self.requests.free()
+    pub(crate) fn poll_demand(&self) -> Option<Demand> {
+        self.core.borrow_mut().poll_demand()
+    }
+
+    /// The free requests that no client waits for.
+    pub(crate) fn spare_requests(&self) -> usize {
+        self.requests
+            .free()
+            .saturating_sub(self.ready.clients().requests)
+    }
+
+    /// The same for memory.
+    pub(crate) fn spare_bytes(&self) -> usize {
+        self.memory
+            .free()
+            .saturating_sub(self.ready.clients().bytes)
+    }
+
+    fn supply(&self) -> Supply {
+        // The core may take no more requests, for example because the disk is slow.
+        let has_room = self.core.borrow().has_room(0);
+        Supply {
+            slices: SLICES_PER_PASS,
+            requests: if has_room { self.requests.free() } else { 0 },
+            bytes: self.memory.free(),
+            window: self.window.free(),
+            has_overdraft: self.buffers.may_overdraw(),
         }
     }
 
@@ -475,8 +493,12 @@ impl Shell {
         self.clock.end_turn();
         self.mail.may_sleep();
         self.buffers.balance();
-        self.ready
-            .end_turn(self.free_requests(), self.buffers.offer());
+        // All cores offer the same memory, each to its shard and to other nodes.
+        let offer = self.spare_bytes() / (2 * self.buffers.cores);
+        self.core
+            .borrow_mut()
+            .offer_room(offer.min(OFFER_BYTES_MAX));
+        self.ready.end_turn(|| self.supply());
         if let Some(transport) = transport {
             transport.end_turn();
         }

@@ -24,6 +24,7 @@ pub struct Native {
     connection: Connection,
     runtime: Runtime,
     last: u64,
+    pub(crate) patience: Duration,
 }
 
 /// Our side of a link: identity and Hello.
@@ -119,11 +120,13 @@ impl Native {
             Ok((runtime, stream, peer))
         };
         let (runtime, stream, peer) = prepare().map_err(|error| error.to_string())?;
-        let connection = runtime.block_on(in_time(Connection::handshake(stream, link, peer)))?;
+        let connection =
+            runtime.block_on(in_time(LIMIT, Connection::handshake(stream, link, peer)))?;
         Ok(Self {
             connection,
             runtime,
             last: 0,
+            patience: LIMIT,
         })
     }
 
@@ -161,7 +164,7 @@ impl Native {
         pick: impl FnMut(RequestId, &Message<'_>) -> Option<T>,
     ) -> Result<T, String> {
         self.runtime
-            .block_on(in_time(self.connection.receive(pick)))
+            .block_on(in_time(self.patience, self.connection.receive(pick)))
     }
 
     /// Waits until the other side ends the link and returns its reason.
@@ -173,8 +176,11 @@ impl Native {
     }
 }
 
-async fn in_time<T>(work: impl Future<Output = Result<T, ConnectionError>>) -> Result<T, String> {
-    let done = tokio::time::timeout(LIMIT, work)
+async fn in_time<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, ConnectionError>>,
+) -> Result<T, String> {
+    let done = tokio::time::timeout(limit, work)
         .await
         .map_err(|_| "silence until the deadline")?;
     done.map_err(|error| error.to_string())

@@ -2,6 +2,9 @@
 //!
 //! The correct pointers of the ring are in [`crate::circle`].
 
+#[doc(hidden)]
+pub mod crowd;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::ops::Deref;

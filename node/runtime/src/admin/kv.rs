@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{self, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
-use axum::middleware::map_request;
+use axum::middleware::{from_fn, map_request};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{self, MethodRouter};
 use files::config::{parse_duration, whole_seconds};
@@ -24,6 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::conditions::{Conditions, exactly};
 use super::{Query, Refusal, bad, is_on, name_in, parse_key, watch};
+use crate::front::http_room;
 use crate::limits::{ADMIN_PEER_DEADLINE, UPLOAD_BYTES_PER_S_MIN, time_earned};
 use crate::node::control::Call;
 use crate::node::{NoAnswer, Node};
@@ -31,7 +32,8 @@ use crate::node::{NoAnswer, Node};
 /// The methods of `/kv/{key}`. HEAD is answered like GET, without the value.
 pub(super) fn methods() -> MethodRouter<Arc<Node>> {
     let writes = routing::put(write).post(write).delete(delete);
-    writes.route_layer(map_request(refuse_watch)).get(read)
+    let all = writes.route_layer(map_request(refuse_watch)).get(read);
+    all.route_layer(from_fn(http_room::wait))
 }
 
 /// Refuses a write to a path from which the client could not read the value.

@@ -63,11 +63,6 @@ impl ApiConnections {
                     &self.counts.hits,
                     u64::from(matches!(answer, Answer::Value(_))),
                 );
-                if let Answer::Value(found) = answer {
-                    let usual = self.answer_bytes.get();
-                    self.answer_bytes
-                        .set(usual - usual / 16 + found.value.len() / 16);
-                }
                 let encode = |key: &Key, form, out: &mut Vec<u8>| match (form, answer) {
                     (Form::Resp(reply), _) => reply.write(answer, self.shell.now().wall_ms, out),
                     (Form::Program(replies), _) => {

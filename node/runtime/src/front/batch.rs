@@ -102,7 +102,7 @@ impl Slice<'_> {
             }
         };
         buffer.consume(buffer.unread().len() - rest.len());
-        self.connection.note_load(self.queue);
+        self.connection.account.set_load(self.queue.load());
         served
     }
 

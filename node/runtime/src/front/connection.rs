@@ -4,17 +4,25 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::request::Asker;
+
 use super::batch::Slice;
 use super::connections::ApiConnections;
-use super::dht::{self, Dht};
-use super::ordered::ApiQueue;
+use super::dht::Dht;
+use super::ordered::{ApiQueue, Number};
 use super::resp::{self, Session};
+use super::ticket::{ApiTicket, Front};
+use crate::account::Account;
 use crate::deadlines::Watchdog;
-use crate::limits::{KERNEL_BYTES, REST_MIN, SILENCE_MIN, time_earned};
+use crate::fair_queue::Need;
+use crate::limits::{
+    KERNEL_BYTES, MEMORY_ALLOWANCE, MESSAGE_BYTES_MAX, RECEIVE_BYTES_MAX, REST_MIN, SILENCE_MIN,
+    time_earned,
+};
+use crate::long_answers::{Fate, Recipient};
 use crate::notify::Notify;
 use crate::rate_limits::Client;
 use crate::receive_buffer::ReceiveBuffer;
-use crate::share::Part;
 use crate::shell::Shell;
 
 /// One connection, shared by its reader task, its writer task and the code that passes answers to
@@ -29,16 +37,11 @@ pub(crate) struct ApiConnection {
     pub(super) written: resp::wait::Written,
     /// Notified when there may be something to write.
     pub(crate) writer: Notify,
-    /// Notified when reading may go on, or the connection ends.
-    pub(crate) reader: Rc<Notify>,
     /// Ends the connection when a deadline passes.
     pub(crate) watchdog: Rc<Watchdog>,
     /// The rate limits of the client's address; `None` if none are configured.
     client: Option<Client>,
-    /// The load of its requests in progress, as a part of the core's limit.
-    requests: Part,
-    /// The memory of its buffers, as a part of the core's limit.
-    pub(super) memory: Part,
+    pub(super) account: Account,
     received_bytes: Cell<usize>,
     /// Bytes of its open transaction, and of messages that wait for the end of an answer.
     pub(super) kept_bytes: Cell<usize>,
@@ -55,8 +58,8 @@ pub(crate) struct ApiConnection {
     pub(super) moved: Cell<Duration>,
     /// Whether the client has not sent anything yet.
     pub(super) is_silent: Cell<bool>,
-    /// Whether a send of answers has been completed.
-    pub(super) has_taken: Cell<bool>,
+    /// Whether it needs the overdraft for the request that it is receiving.
+    pub(super) is_on_credit: Cell<bool>,
     /// Whether the reader waits for the client, or for memory to receive more.
     pub(crate) is_receiving: Cell<bool>,
     pub(super) awaits_memory: Cell<bool>,
@@ -106,11 +109,9 @@ impl ApiConnection {
             queue: RefCell::default(),
             written: Default::default(),
             writer: Notify::default(),
-            reader: Rc::default(),
             watchdog,
             client,
-            requests: Part::of(&shell.requests),
-            memory: Part::of(&shell.memory),
+            account: Account::new(shell),
             received_bytes: Cell::default(),
             kept_bytes: Cell::default(),
             tls_bytes: Cell::default(),
@@ -120,7 +121,7 @@ impl ApiConnection {
             is_extended: Cell::default(),
             moved: Cell::new(shell.now().mono),
             is_silent: Cell::new(true),
-            has_taken: Cell::default(),
+            is_on_credit: Cell::default(),
             is_receiving: Cell::default(),
             awaits_memory: Cell::default(),
             is_paid: Cell::default(),
@@ -178,7 +179,7 @@ impl ApiConnection {
     pub(super) fn end(&self) {
         self.is_ended.set(true);
         self.watchdog.closer().end();
-        self.reader.notify();
+        self.account.wake();
     }
 
     /// Whether the node serves no further requests of the client.
@@ -202,7 +203,10 @@ impl ApiConnection {
     /// is served.
     pub(super) fn is_scarce(&self, queue: &ApiQueue) -> bool {
         let waits = queue.has_output() || queue.in_flight() > 0 || self.sending_bytes.get() > 0;
-        waits && self.memory.is_used_up(self.buffer_bytes() + queue.memory())
+        waits && {
+            let held = self.buffer_bytes() + queue.memory() + queue.expected_bytes();
+            held >= MEMORY_ALLOWANCE && self.account.memory.is_used_up(held)
+        }
     }
 
     /// Whether the connection is idle: the node waits for the client, which has neither sent nor
@@ -216,15 +220,35 @@ impl ApiConnection {
             REST_MIN
         };
         let is_resting = rest >= rest_min;
-        let is_idle = || self.queue.borrow().in_flight() == 0;
+        let is_idle = || {
+            self.queue.borrow().in_flight() == 0
+                || self.sending_bytes.get() > 0 && self.account.has_demands()
+        };
         !self.is_ended.get() && is_client_due && is_resting && is_idle() && !self.is_subscriber()
+    }
+
+    /// Whether the client holds much memory that it could free by sending or reading more.
+    pub(super) fn is_owing(&self) -> bool {
+        let is_sending = self.watchdog.is_armed() || self.kept_bytes.get() > 0;
+        let holds_much = self.account.has_overdraft() || self.account.memory.held() > KERNEL_BYTES;
+        holds_much && (self.sending_bytes.get() > 0 || is_sending && !self.awaits_memory.get())
     }
 
     /// Updates its parts of the limits that all connections share.
     pub(super) fn account(&self) {
         let queue = self.queue.borrow();
-        self.requests.set(queue.load());
-        self.memory.set(self.buffer_bytes() + queue.memory());
+        self.account.set_load(queue.load());
+        let expected = if self.account.has_demands() {
+            0
+        } else {
+            queue.expected_bytes()
+        };
+        self.account
+            .set_memory(self.buffer_bytes() + queue.memory() + expected, || {
+                let bytes =
+                    self.kept_bytes.get() + self.sending_bytes.get() + queue.answers_bytes();
+                bytes == 0 && !queue.has_output() && !self.is_on_credit.get()
+            });
     }
 
     /// Memory of the received requests and of the answers that are being sent.
@@ -237,32 +261,36 @@ impl ApiConnection {
     pub(crate) fn resume(&self) {
         if self.is_paused.get() && !self.queue.borrow().is_half_full() {
             self.is_paused.set(false);
-            self.reader.notify();
+            self.account.reader.notify();
         }
     }
 
-    /// Serves the complete requests in `buffer`, up to a slice of work. `is_called` says that the
-    /// connection has waited until fewer requests were in progress.
+    /// Serves the complete requests in `buffer`, up to a slice of work. `called` is the need for
+    /// which the connection has just waited.
     pub(crate) fn serve(
         &self,
         connections: &Rc<ApiConnections>,
         buffer: &mut ReceiveBuffer,
-        mut is_called: bool,
+        mut called: Option<Need>,
     ) -> Served {
         if self.awaits_more(buffer.unread()) {
             self.set_received(buffer.capacity());
             return Served::All;
         }
+        if self.account.has_demands() {
+            return Served::Paused;
+        }
         let shell = &connections.shell;
         let now = shell.now();
+        let (received, owed) = (
+            buffer.unread().len(),
+            called.map(|_| self.queue.borrow().owed_bytes()),
+        );
         let (mut unread, mut work) = (usize::MAX, 0);
         let mut served = loop {
             let served = shell.input(|core, _| {
-                let has_many = || match &self.protocol {
-                    Protocol::Dht => dht::has_many(buffer.unread()),
-                    Protocol::Resp(session) => resp::has_many(&session.borrow(), buffer.unread()),
-                };
-                let room = { &shell.ready }.requests_allowed(&self.requests, is_called, has_many);
+                // Having waited counts once.
+                let room = self.account.requests_allowed(shell, called.take());
                 let mut slice = Slice {
                     connections,
                     connection: self,
@@ -283,10 +311,19 @@ impl ApiConnection {
                 break served;
             }
             unread = buffer.unread().len();
-            // Having waited counts once.
-            is_called = false;
             shell.settle_decided();
         };
+        let consumed = received - buffer.unread().len();
+        if let Some(owed) = owed {
+            self.account
+                .charge(consumed + self.queue.borrow().owed_bytes().saturating_sub(owed));
+        }
+        if consumed > 0 {
+            self.end_request(shell, buffer);
+        }
+        if served == Served::Full && self.account.awaits_allowance() {
+            served = Served::Paused;
+        }
         if served == Served::Paused
             && self.is_blocked()
             && shell.buffers.has_backlog_room()
@@ -304,6 +341,20 @@ impl ApiConnection {
         served
     }
 
+    /// Frees the memory that a long request has needed.
+    fn end_request(&self, shell: &Shell, buffer: &mut ReceiveBuffer) {
+        if self.is_on_credit.take() {
+            shell.buffers.end_stall();
+        }
+        let capacity = buffer.capacity();
+        if capacity > RECEIVE_BYTES_MAX
+            && buffer.unread().len() < capacity / 4
+            && (capacity > MESSAGE_BYTES_MAX || !shell.buffers.is_plentiful())
+        {
+            buffer.release();
+        }
+    }
+
     /// Sends the answers without the writer, if that is idle and need not encrypt them. This works
     /// for the first sends of a turn. Without load, an answer then waits for no other task.
     pub(super) fn send_at_once(&self, shell: &Shell) {
@@ -317,9 +368,6 @@ impl ApiConnection {
                 return 0;
             };
             self.moved(shell.last_turn());
-            if sent == output.len() {
-                self.has_taken.set(true);
-            }
             shell.ready.note_room();
             sent
         });
@@ -348,8 +396,54 @@ impl ApiConnection {
         self.is_paid.set(false);
     }
 
-    /// Updates its part of the limit of requests in progress.
-    pub(super) fn note_load(&self, queue: &ApiQueue) {
-        self.requests.set(queue.load());
+    /// Whether a Redis client has to read before it gets more answers, which the log then says.
+    pub(super) fn lacks_backlog_room(&self, shell: &Shell) -> bool {
+        let lacks = self.is_blocked() && !shell.buffers.has_backlog_room();
+        if lacks {
+            shell.warn("backlog", |left_out| {
+                tracing::warn!(
+                    left_out,
+                    "buffers_max has no room for more unread answers, so a Redis client has \
+                     to read first: raise it, or send shorter pipelines"
+                );
+            });
+        }
+        lacks
+    }
+}
+
+impl Recipient for ApiConnection {
+    fn account(&self) -> &Account {
+        &self.account
+    }
+
+    fn refresh(&self) {
+        self.account();
+    }
+
+    fn has_ended(&self) -> bool {
+        self.has_ended()
+    }
+
+    fn is_behind(&self, shell: &Shell) -> bool {
+        match self.is_blocked() {
+            true => self.lacks_backlog_room(shell),
+            false => self.sending_bytes.get() > 0 || self.queue.borrow().may_send(),
+        }
+    }
+
+    fn fate(&self, asker: &Asker) -> Fate {
+        if let Asker::Front { ticket, .. } = asker
+            && let Front::Api(ApiTicket {
+                number: Number::Asked(number),
+                ..
+            }) = Front::of(*ticket)
+        {
+            return match self.queue.borrow().ahead_of(number) {
+                0 => Fate::Sent,
+                ahead => Fate::Held(ahead),
+            };
+        }
+        Fate::Collected
     }
 }

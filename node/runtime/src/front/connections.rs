@@ -30,6 +30,7 @@ use crate::count::bump;
 use crate::deadlines::Watchdog;
 use crate::descriptors::accepts_per_turn;
 use crate::limits::{MEMORY_ALLOWANCE, REST_MIN};
+use crate::long_answers::Recipient;
 use crate::notify::{Gate, Notify, race};
 use crate::rate_limits::Client;
 use crate::shell::Shell;
@@ -54,8 +55,6 @@ pub(crate) struct ApiConnections {
     /// If it is set, these clients have to use TLS.
     tls: RefCell<Option<ServerTls>>,
     pub(super) places: RefCell<Slots<Rc<ApiConnection>>>,
-    /// The average length of the values that were not found at once, where recent ones count more.
-    pub(super) answer_bytes: Cell<usize>,
     /// The place at which the next search for an idle connection begins.
     next_look: Cell<usize>,
     /// A search that frees no memory is not repeated before this time.
@@ -129,7 +128,6 @@ impl ApiConnections {
             users: RefCell::new(Users::of(config)),
             tls: RefCell::new(tls),
             places: RefCell::default(),
-            answer_bytes: Cell::default(),
             next_look: Cell::default(),
             next_relief: Cell::default(),
             closed: Notify::default(),
@@ -194,9 +192,8 @@ impl ApiConnections {
         )
     }
 
-    /// The usual length of values that were not found at once.
-    pub(super) fn usual_answer_bytes(&self) -> usize {
-        self.answer_bytes.get()
+    pub(crate) fn recipient(&self, place: u32) -> Option<Rc<dyn Recipient>> {
+        Some(Rc::clone(self.places.borrow().get_place(place)?) as _)
     }
 
     pub(crate) fn insert(
@@ -244,7 +241,7 @@ impl ApiConnections {
         while self.open() > room {
             let excess = self.open() - room;
             let now = shell.now().mono;
-            let displace = |_: &usize| self.displace(now, |_| true);
+            let displace = |_: &usize| self.displace(now, &|it| !it.awaits_memory.get());
             let displaced = (0..excess).take_while(displace).count();
             let left = self.open() - displaced;
             let ended = async {
@@ -256,43 +253,54 @@ impl ApiConnections {
         }
     }
 
-    /// Closes idle connections if memory is scarce, beginning with those that hold much of it.
+    /// Closes silent connections if memory has been scarce for a while, and no long value has moved.
     pub(crate) fn relieve(&self) {
-        if !self.shell.memory.is_overdrawn() {
-            return;
+        let Shell {
+            buffers,
+            memory,
+            ready,
+            ..
+        } = &*self.shell;
+        let wanted = ready.clients().bytes;
+        if memory.taken() + wanted <= memory.max() {
+            return buffers.end_stall();
         }
         let now = self.shell.last_turn();
-        if now < self.next_relief.get() {
+        let stall = buffers.note_stall(now);
+        if now < self.next_relief.get().max(stall.since + REST_MIN) {
             return;
         }
-
-        let is_large = |it: &ApiConnection| it.memory.held() > MEMORY_ALLOWANCE;
-        let holds_any = |it: &ApiConnection| it.memory.held() > 0;
-        let relieve = |_| self.displace(now, is_large) || self.displace(now, holds_any);
+        // A client that has stopped within a request looks like one that waits, until its turn comes.
+        let doubts_waiting = stall.overdrafts > OVERDRAFTS_FAILED_MAX;
+        let is_stalled =
+            |it: &ApiConnection| it.is_owing() || doubts_waiting && it.awaits_memory.get();
+        let is_large = |it: &ApiConnection| it.account.memory.held() > MEMORY_ALLOWANCE;
+        let are_too_many = wanted == 0 && buffers.may_overdraw();
+        let relieve = |_| {
+            self.displace(now, &is_stalled)
+                || are_too_many && (self.displace(now, &is_large) || self.displace(now, &|_| true))
+        };
         if !(0..RELIEFS_PER_TURN).all(relieve) {
             self.next_relief.set(now + ROOM_PAUSE);
         }
     }
 
     /// Closes an idle connection. Returns false if it finds none.
-    fn displace(&self, now: Duration, is_meant: fn(&ApiConnection) -> bool) -> bool {
+    fn displace(&self, now: Duration, is_meant: &dyn Fn(&ApiConnection) -> bool) -> bool {
         let windows = self.places.borrow().span().div_ceil(LOOKS_MAX);
         (0..windows.min(WINDOWS_MAX)).any(|_| self.displace_in_window(now, is_meant))
     }
 
     /// Looks at a few connections, and closes the one that has been idle for the longest time.
     /// Returns false if none of them is idle.
-    fn displace_in_window(&self, now: Duration, is_meant: fn(&ApiConnection) -> bool) -> bool {
+    fn displace_in_window(&self, now: Duration, is_meant: &dyn Fn(&ApiConnection) -> bool) -> bool {
         let places = self.places.borrow();
         let start = self.next_look.get();
         self.next_look
             .set((start + LOOKS_MAX) % places.span().max(1));
         let looked_at = (start..start + LOOKS_MAX.min(places.span())).map(|at| at % places.span());
-        // Connections that wait for memory are not idle as long as their line advances.
-        let advances = now < self.shell.buffers.repaid_at() + REST_MIN;
         let resting = looked_at
             .filter_map(|at| places.get_place(at as u32))
-            .filter(|it| !(advances && it.awaits_memory.get()))
             .filter(|it| it.has_rested(now) && is_meant(it));
         let Some(longest) = resting.min_by_key(|it| it.moved.get()) else {
             return false;
@@ -331,6 +339,9 @@ impl ApiConnections {
 
 /// The most idle connections that are closed in one turn to free memory.
 const RELIEFS_PER_TURN: usize = 8;
+
+/// After so many clients in a row have stalled with the overdraft, those that wait for it are closed too.
+const OVERDRAFTS_FAILED_MAX: usize = 2;
 
 /// Groups of connections that are searched for an idle one before a full node waits.
 const WINDOWS_MAX: usize = 64;

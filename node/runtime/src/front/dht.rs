@@ -15,7 +15,7 @@ use super::batch::{Dialect, Head, Slice};
 use super::connection::Served;
 use super::ordered::{Form, Number, load};
 use crate::count::bump;
-use crate::limits::{BYTES_PER_WORK, REQUESTS_ALLOWANCE};
+use crate::limits::BYTES_PER_WORK;
 
 /// The DHT API, with the number of PUTs since the core's outputs were carried out.
 #[derive(Default)]
@@ -124,17 +124,15 @@ fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> 
     match core.read_local(located.prepared, key, slice.now) {
         LocalRead::Value(found) => {
             queue.answer_now(|out| write_value(out, key, found.value));
-            queue.note_local_read(found.value.len());
             bump(&slice.connections.counts.hits, 1);
             *slice.work += found.value.len() / BYTES_PER_WORK;
         }
         LocalRead::Absent => {
             queue.answer_now(|out| dht_api::encode_failure(out, key));
-            queue.note_local_read(0);
         }
         LocalRead::Elsewhere(_) if queue.must_leave_wait(key) => return Err(Served::Paused),
         LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => {
-            let load = queue.read_load(slice.connections.answer_bytes.get());
+            let load = queue.read_load();
             slice.room = slice
                 .room
                 .checked_sub(load)
@@ -150,17 +148,6 @@ fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> 
         }
     }
     Ok(())
-}
-
-/// Whether a client has sent more requests than it may always have in progress.
-pub(super) fn has_many(mut unread: &[u8]) -> bool {
-    for _ in 0..=REQUESTS_ALLOWANCE {
-        let Parse::Message { consumed, .. } = dht_api::parse(unread) else {
-            return false;
-        };
-        unread = unread.get(consumed..).unwrap_or(&[]);
-    }
-    true
 }
 
 #[cold]

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::task::{Context, Poll, Waker};
 
+use engine::core::room::SHORT_ANSWER_BYTES;
 use engine::request::Taker;
 use proto::key::Key;
 use proto::slot::Slot;
@@ -54,7 +55,7 @@ pub(crate) struct ApiQueue {
     /// answers begin the output.
     pipeline: u32,
     output_pipeline: Option<u32>,
-    /// The tasks that wait for their turn to publish, by the numbers of their answers.
+    /// The tasks that wait for their turn to publish or to send, by the numbers of their answers.
     publishers: BTreeMap<u32, Waker>,
     pub(super) groups: Groups,
     /// PUTs that were sent to other nodes.
@@ -70,8 +71,6 @@ pub(crate) struct ApiQueue {
     /// Bytes of the values of PUTs in progress.
     write_bytes: usize,
     answer_bytes: AnswerBytes,
-    /// The length of the last value that was read at once.
-    local_bytes: Option<usize>,
     is_finished: bool,
     /// Only for Redis clients.
     pub(super) meter: Option<Meter>,
@@ -181,10 +180,28 @@ impl ApiQueue {
             + self.groups.parts_waiting()
     }
 
-    /// The memory of the queue in bytes, including the expected answers to requests in progress.
+    /// The memory of the queue in bytes.
     pub(crate) fn memory(&self) -> usize {
         let unused = self.held.capacity() + self.known.memory() - self.answers_bytes();
-        self.backlog_bytes + self.output.capacity() + unused + self.bytes_under_way()
+        self.backlog_bytes + self.output.capacity() + unused + self.held_bytes()
+    }
+
+    /// The memory for the answers to requests in progress. Long ones get room of their own.
+    pub(crate) fn expected_bytes(&self) -> usize {
+        self.values_waiting * self.answer_bytes.0.min(SHORT_ANSWER_BYTES)
+    }
+
+    /// The bytes of the unsent answers, with an estimate for those that have not arrived.
+    pub(crate) fn owed_bytes(&self) -> usize {
+        self.output.len() + self.answers_bytes() + self.values_waiting * self.answer_bytes.0
+    }
+
+    /// The number of requests before this one; 0 if the first one may wait for it, because both have the
+    /// same slot.
+    pub(crate) fn ahead_of(&self, number: u32) -> u32 {
+        let ahead = number.wrapping_sub(self.first_asked);
+        let slot = |index: u32| self.asked.get(index as usize).map(Asked::slot);
+        if slot(0) == slot(ahead) { 0 } else { ahead }
     }
 
     /// The load of the requests in progress: their number, increased for large values and answers.
@@ -194,11 +211,9 @@ impl ApiQueue {
         requests + self.bytes_under_way() / BYTES_PER_REQUEST
     }
 
-    /// The load that one more GET adds. `usual_bytes` is the average length of answers to all
-    /// clients.
-    pub(crate) fn read_load(&self, usual_bytes: usize) -> usize {
-        let own = self.answer_bytes.known().or(self.local_bytes);
-        load(own.unwrap_or(self.answer_bytes.0).min(usual_bytes))
+    /// The load that one more GET adds.
+    pub(crate) fn read_load(&self) -> usize {
+        load(self.answer_bytes.known().unwrap_or(SHORT_ANSWER_BYTES))
     }
 
     fn bytes_under_way(&self) -> usize {
@@ -211,7 +226,7 @@ impl ApiQueue {
     }
 
     /// Bytes of the answers that wait for an earlier one.
-    fn answers_bytes(&self) -> usize {
+    pub(crate) fn answers_bytes(&self) -> usize {
         self.held.len() - self.released_bytes + self.known.bytes()
     }
 
@@ -266,6 +281,22 @@ impl ApiQueue {
         Poll::Pending
     }
 
+    /// Ready when all requests before the one with this number are answered.
+    pub(crate) fn poll_first(&mut self, number: u32, context: &Context<'_>) -> Poll<()> {
+        if self.first_asked == number {
+            return Poll::Ready(());
+        }
+        self.publishers.insert(number, context.waker().clone());
+        Poll::Pending
+    }
+
+    /// Adds a part of the answer to the first request, and returns its length.
+    pub(crate) fn add_part(&mut self, encode: impl FnOnce(&mut Vec<u8>)) -> usize {
+        let start = self.output.len();
+        encode(&mut self.output);
+        self.output.len() - start
+    }
+
     /// The request with this number has sent its last message.
     pub(crate) fn note_published(&mut self, number: u32) {
         if let Some(asked) = self
@@ -306,13 +337,6 @@ impl ApiQueue {
                 encode(&mut self.output);
             }
         }
-    }
-
-    /// Notes that a read was answered at once, with a value of this length. A read that has waited
-    /// in line often ends so. If it told nothing, the client's next read would have to wait again.
-    #[inline(always)]
-    pub(crate) const fn note_local_read(&mut self, value_bytes: usize) {
-        self.local_bytes = Some(value_bytes);
     }
 
     /// Adds a plain read that is about to start.

@@ -58,7 +58,7 @@ use super::ticket::{ApiTicket, Front};
 use super::users::{Role, User, Users};
 use crate::cluster::Redirects;
 use crate::count::bump;
-use crate::limits::{BYTES_PER_WORK, RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, SLICE_WORK};
+use crate::limits::{BYTES_PER_WORK, RECEIVE_BYTES_MIN, SLICE_WORK};
 use crate::receive_buffer::ReceiveBuffer;
 pub(super) use pubsub::unsubscribe_all;
 pub(crate) use server::REDIS_VERSION;
@@ -177,15 +177,21 @@ impl Session {
 
     /// Notes the least length of the next command, of which only a part has arrived.
     fn await_bytes(&mut self, slice: &mut Slice<'_>, [received, bytes]: [usize; 2]) -> Served {
-        // A command with many values is taken like a pipeline, while the buffers have room for one.
-        let ApiConnections {
-            value_max, shell, ..
-        } = &**slice.connections;
-        if received > word_bytes_max(*value_max) && !shell.buffers.has_backlog_room() {
+        if !slice.connections.may_hold(received) {
             return self.reject(slice.queue, resp::Violation::TooLong);
         }
         self.next_bytes = bytes.min(received + resp::COMMAND_BYTES_MAX);
         Served::All
+    }
+}
+
+impl ApiConnections {
+    /// Whether one command or transaction may take so many bytes. Up to a core's part of the buffers it waits
+    /// for them. A longer one is taken like a pipeline, while the buffers have room for one.
+    fn may_hold(&self, bytes: usize) -> bool {
+        let buffers = &self.shell.buffers;
+        bytes <= word_bytes_max(self.value_max).max(buffers.equal_part())
+            || buffers.has_backlog_room()
     }
 }
 
@@ -212,21 +218,6 @@ pub(super) fn refusal() -> Vec<u8> {
 /// The answer to a client without TLS that has to use it.
 pub(super) const NEEDS_TLS: &[u8] =
     b"-ERR this port needs TLS: connect with rediss:// or redis-cli --tls\r\n";
-
-/// Whether a client has sent more commands than it may always have in progress.
-pub(super) fn has_many(session: &Session, mut unread: &[u8]) -> bool {
-    if session.begun.is_some() {
-        return true;
-    }
-    let mut words = Words::default();
-    for _ in 0..=REQUESTS_ALLOWANCE {
-        let Parse::Command { consumed } = resp::parse(unread, &mut words) else {
-            return false;
-        };
-        unread = unread.get(consumed..).unwrap_or(&[]);
-    }
-    true
-}
 
 impl ApiConnection {
     /// Whether the next command cannot have arrived completely. A client that sends a long one byte
@@ -669,11 +660,9 @@ impl<'a> Turn<'a> {
                     reply.write_found(found.value, found.expiry_ms, now.wall_ms, out);
                 };
                 self.queue.answer_now(write);
-                self.queue.note_local_read(found.value.len());
                 return Ok(());
             }
             LocalRead::Absent => {
-                self.queue.note_local_read(0);
                 return self.answer(|out| reply.write_absent(out));
             }
             LocalRead::Pending => None,
@@ -685,7 +674,7 @@ impl<'a> Turn<'a> {
                 && self.queue.is_writing(|| slot.unwrap_or_else(|| key.slot()))
                 && self.may_query()
         };
-        let is_question = slot.is_some() && !reply.has_value() && self.may_ask();
+        let is_question = !reply.has_value() && self.may_ask();
         if is_query && (is_question || follows_write()) {
             return keys::run_at_owner(self, key, false);
         }
@@ -798,11 +787,7 @@ impl<'a> Turn<'a> {
             self.await_reads(|| request.slot.unwrap_or_else(|| request.key.slot()))?;
             return self.take_room(1, bytes, load(bytes));
         }
-        self.take_room(
-            1,
-            bytes,
-            self.queue.read_load(self.connections.usual_answer_bytes()),
-        )
+        self.take_room(1, bytes, self.queue.read_load())
     }
 
     /// Waits for the plain reads that could see a write of a slot.

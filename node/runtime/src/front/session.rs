@@ -13,12 +13,12 @@ use super::meter::Meter;
 use super::ordered::Next;
 use super::resp;
 use super::stream::{self, Failure, Incoming, Outgoing, SESSION_BYTES};
-use crate::buffer_pool::Overdraft;
 use crate::count::bump;
 use crate::deadlines::Watchdog;
+use crate::fair_queue::Need;
 use crate::limits::{
     BACKLOG_PAUSE, BYTES_PER_WORK, FRAME_DEADLINE, HANDSHAKE_DEADLINE, LINGER_DEADLINE,
-    OUTPUT_BYTES_KEPT, PIPELINE_WAIT, RECEIVE_BYTES_MAX, WORK_PER_LOOK, time_earned,
+    OUTPUT_BYTES_KEPT, PIPELINE_WAIT, WORK_PER_LOOK, time_earned,
 };
 use crate::listen::Acceptor;
 use crate::notify::{Gate, Notify, race};
@@ -160,6 +160,7 @@ async fn live(
         }
     }
     connection.writer.notify();
+    connection.account.wake();
     written.notified().await;
     resp::unsubscribe_all(&connections, &connection);
     if end == End::Violation {
@@ -196,7 +197,7 @@ async fn open(
         connection.is_receiving.set(false);
         shell
             .ready
-            .turn(Want::ClientHandshake, &connection.reader)
+            .turn(Want::ClientHandshake, &connection.account.reader)
             .await;
         shell.spend(WORK_PER_LOOK);
         connection.is_receiving.set(true);
@@ -241,17 +242,16 @@ async fn read_requests(
     buffer: &mut ReceiveBuffer,
 ) -> End {
     let shell = &connections.shell;
-    let mut overdraft: Option<Overdraft<'_>> = None;
+    let account = &connection.account;
     loop {
         connection.is_receiving.set(true);
-        let is_large = buffer.capacity() > RECEIVE_BYTES_MAX;
-        if shell.memory.is_overdrawn() || is_large && !shell.buffers.is_plentiful() {
+        if buffer.growth() >= shell.spare_bytes() {
             buffer.release();
             connection.set_received(buffer.capacity());
         }
-        if buffer.will_grow() {
-            if shell.memory.is_overdrawn() && overdraft.is_none() {
-                overdraft = await_memory(shell, connection).await;
+        if let growth @ 1.. = buffer.growth() {
+            if growth > shell.spare_bytes() && !connection.is_on_credit.get() {
+                await_memory(shell, connection, growth).await;
             }
             // The socket of a displaced client still has bytes, which must not take more memory.
             if connection.has_ended() {
@@ -269,7 +269,7 @@ async fn read_requests(
                 connection.received(count, now);
                 // Others wait for the overdraft, so its holder gets no more time.
                 let watchdog = &connection.watchdog;
-                if watchdog.is_armed() && overdraft.is_none() && connection.is_logged_in() {
+                if watchdog.is_armed() && !account.has_overdraft() && connection.is_logged_in() {
                     watchdog.postpone(time_earned(count), now + FRAME_DEADLINE);
                 }
                 if let Some(bytes) = reader.tls_bytes() {
@@ -281,14 +281,9 @@ async fn read_requests(
         }
         connection.queue.borrow_mut().begin_pipeline();
         let received = buffer.unread().len();
-        if shell.ready.is_turn_over() {
-            shell.ready.turn(Want::Client, &connection.reader).await;
-        }
+        account.backlog.set(received);
         if let Some(end) = serve_received(connections, connection, buffer).await {
             return end;
-        }
-        if let Some(overdraft) = overdraft.take_if(|_| buffer.unread().len() < received) {
-            overdraft.repay(shell.now().mono);
         }
         let unread = buffer.unread().len() + usize::from(reader.is_partial());
         watch_frame(shell, connection, unread, received);
@@ -297,23 +292,20 @@ async fn read_requests(
 
 /// Waits until the connection may enlarge its buffer for an incomplete message. The time of the
 /// wait does not count against the client.
-async fn await_memory<'a>(shell: &'a Shell, connection: &ApiConnection) -> Option<Overdraft<'a>> {
-    let mut overdraft = None;
+async fn await_memory(shell: &Shell, connection: &ApiConnection, bytes: usize) {
+    let account = &connection.account;
     connection.watchdog.disarm();
     connection.awaits_memory.set(true);
-    // The end of the turn offers the overdraft.
-    shell.turn.notify();
-    while shell.memory.is_overdrawn() && overdraft.is_none() && !connection.has_ended() {
-        shell.ready.turn(Want::Memory, &connection.reader).await;
-        overdraft = shell.buffers.overdraw();
-    }
+    account
+        .wait(shell, Need::Buffer(bytes), || connection.has_ended())
+        .await;
+    connection.is_on_credit.set(account.has_overdraft());
     connection.awaits_memory.set(false);
     let now = shell.now().mono;
     connection.moved(now);
     shell
         .deadlines
         .arm(&connection.watchdog, now + FRAME_DEADLINE);
-    overdraft
 }
 
 /// Serves all complete requests in `buffer`, with the waits that they need. Returns why reading
@@ -324,44 +316,38 @@ async fn serve_received(
     buffer: &mut ReceiveBuffer,
 ) -> Option<End> {
     let shell = &connections.shell;
-    let mut is_called = false;
-    while !connection.has_ended() {
-        match connection.serve(connections, buffer, is_called) {
+    let mut need = shell.ready.is_turn_over().then_some(Need::Time);
+    loop {
+        if let Some(need) = need {
+            connection
+                .account
+                .wait(shell, need, || connection.has_ended())
+                .await;
+        }
+        if connection.has_ended() {
+            return Some(End::Broken);
+        }
+        let served = connection.serve(connections, buffer, need.take());
+        if served != Served::All {
+            connection.watchdog.disarm();
+        }
+        match served {
             Served::All => return None,
-            served @ (Served::Slice | Served::Full) => {
-                connection.watchdog.disarm();
-                is_called = served == Served::Full;
-                let want = match served {
-                    Served::Full if connection.has_taken.get() => Want::Request,
-                    Served::Full => Want::FirstRequest,
-                    _ => Want::Client,
-                };
-                shell.ready.turn(want, &connection.reader).await;
+            Served::Slice => need = Some(Need::Time),
+            Served::Full => need = Some(Need::Requests),
+            Served::Paused if connection.lacks_backlog_room(shell) => {
+                let _ = race(
+                    connection.account.reader.notified(),
+                    time::sleep(BACKLOG_PAUSE),
+                )
+                .await;
             }
-            Served::Paused if connection.is_blocked() && !shell.buffers.has_backlog_room() => {
-                connection.watchdog.disarm();
-                shell.warn("backlog", |left_out| {
-                    tracing::warn!(
-                        left_out,
-                        "buffers_max has no room for more unread answers, so a Redis client has \
-                         to read first: raise it, or send shorter pipelines"
-                    );
-                });
-                let _ = race(connection.reader.notified(), time::sleep(BACKLOG_PAUSE)).await;
-            }
-            Served::Paused => {
-                connection.watchdog.disarm();
-                connection.reader.notified().await;
-            }
-            Served::Limited(wait) => {
-                connection.watchdog.disarm();
-                time::sleep(wait).await;
-            }
+            Served::Paused => connection.account.reader.notified().await,
+            Served::Limited(wait) => time::sleep(wait).await,
             Served::Violation => return Some(End::Violation),
             Served::Finished => return Some(End::Finished),
         }
     }
-    Some(End::Broken)
 }
 
 /// Sets the deadline for a message that has arrived only in part. It counts from the message's
@@ -401,20 +387,24 @@ async fn write_answers(
                 break;
             }
             Next::Write => {
+                let is_long = buffer.len() > OUTPUT_BYTES_KEPT;
+                connection.moved(shell.last_turn());
                 connection.sending(buffer.capacity());
                 connection.resume();
                 let taken = || connection.moved(shell.last_turn());
                 let (result, emptied) = writer.send(std::mem::take(&mut buffer), taken).await;
                 buffer = emptied;
                 connection.sending(0);
-                connection.has_taken.set(true);
                 connection.resume();
                 shell.ready.note_room();
                 if result.is_err() {
                     connection.queue.borrow_mut().abandon();
                     connection.watchdog.closer().end();
-                    connection.reader.notify();
+                    connection.account.wake();
                     break;
+                }
+                if is_long {
+                    shell.buffers.end_stall();
                 }
                 buffer.shrink_to(OUTPUT_BYTES_KEPT);
             }

@@ -81,7 +81,7 @@ impl Subscribers {
                 _ => &[b"message", topic.name(), text],
             };
             for client in clients.values().filter(|it| !it.has_ended()) {
-                if client.memory.held()
+                if client.account.memory.held()
                     <= if shell.buffers.has_backlog_room() {
                         UNREAD_BYTES_MAX
                     } else {

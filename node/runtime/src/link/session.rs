@@ -1,6 +1,7 @@
 //! One link from its connection to its end. The reader task decrypts received bytes and passes
-//! whole frames to the core. `sending` has the other direction.
+//! whole frames to the core. `sending` has the other direction, and `client` the limits of native clients.
 
+mod client;
 mod sending;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -21,22 +22,23 @@ use proto::peer::NodeName;
 use proto::time::Now;
 use storage::store::Eviction;
 
+use self::client::Usage;
 use self::sending::write_frames;
 use super::end::LinkEnd;
 use super::send_queue::SendQueue;
 use super::sent_bytes::SentBytes;
 use super::{Links, dial_back};
+use crate::account::Account;
 use crate::count::bump;
 use crate::deadlines::Watchdog;
+use crate::fair_queue::Need;
 use crate::limits::{
-    BYTES_PER_WORK, CONNECT_AGE_MIN, LINK_FRAMES_PER_BATCH, LINK_OUTPUT_BYTES_PAUSE,
-    REQUESTS_ALLOWANCE, WORK_PER_LOOK,
+    BYTES_PER_WORK, CONNECT_AGE_MIN, LINK_OUTPUT_BYTES_PAUSE, MEMORY_ALLOWANCE, WORK_PER_LOOK,
 };
 use crate::notify::{Gate, Notify, race};
 use crate::rate_limits::{Client, Refused, Service};
 use crate::ready_queue::Want;
 use crate::receive_buffer::ReceiveBuffer;
-use crate::share::Part;
 use crate::shell::Shell;
 use crate::socket::{Reader, Writer};
 
@@ -51,7 +53,6 @@ pub(crate) struct PeerLink {
     pub(super) connecting_since: Cell<Option<Duration>>,
     queue: RefCell<SendQueue>,
     writer: Notify,
-    reader: Rc<Notify>,
     is_paused: Cell<bool>,
     /// Encrypted bytes that wait for the writer.
     sealed: Cell<Vec<u8>>,
@@ -63,10 +64,9 @@ pub(crate) struct PeerLink {
     client: OnceCell<Option<Client>>,
     /// Served requests that are not yet counted towards these limits.
     unpaid: Cell<usize>,
-    /// Requests in progress. Counted for native clients only: other nodes limit their own clients.
-    requests: Part,
-    /// Answers that a native client has not read yet, in bytes.
-    memory: Part,
+    /// It counts for native clients only: other nodes limit their own clients.
+    account: Account,
+    usage: Usage,
     ending: RefCell<Option<LinkEnd>>,
     /// The bytes sent, if this core has dialled. Its requests go only over such links.
     sent: RefCell<SentBytes>,
@@ -91,8 +91,8 @@ impl PeerLink {
         Self {
             client: OnceCell::new(),
             unpaid: Cell::default(),
-            requests: Part::of(&shell.requests),
-            memory: Part::of(&shell.memory),
+            account: Account::new(shell),
+            usage: Usage::default(),
             side,
             machine: RefCell::new(machine),
             peer: OnceCell::new(),
@@ -100,7 +100,6 @@ impl PeerLink {
             connecting_since: Cell::default(),
             queue: RefCell::default(),
             writer: Notify::default(),
-            reader: Rc::default(),
             is_paused: Cell::new(false),
             sealed: Cell::default(),
             is_sending: Cell::new(false),
@@ -159,7 +158,7 @@ impl PeerLink {
         self.set_end(LinkEnd::Stopped);
         if self.is_up() {
             self.writer.notify();
-            self.reader.notify();
+            self.account.reader.notify();
         } else {
             self.cut();
         }
@@ -201,6 +200,7 @@ impl PeerLink {
     /// Ends the link for this reason, unless it is already ending for another one.
     pub(crate) fn set_end(&self, end: LinkEnd) {
         self.ending.borrow_mut().get_or_insert(end);
+        self.account.fetcher.notify();
     }
 
     /// Whether the watchdog has ended the connection.
@@ -218,7 +218,7 @@ impl PeerLink {
             watchdog.closer().end();
         }
         self.writer.notify();
-        self.reader.notify();
+        self.account.reader.notify();
     }
 
     /// Decrypts received bytes, and notes who the peer is as soon as the handshake tells.
@@ -239,8 +239,8 @@ impl PeerLink {
 
     /// Passes received frames to the core, as many as are allowed now. Returns whether there may be
     /// more.
-    fn hand_over(&self, shell: &Shell, is_called: bool) -> bool {
-        let frames_max = self.frames_allowed(shell, is_called);
+    fn hand_over(&self, shell: &Shell, called: Option<Need>) -> bool {
+        let frames_max = self.frames_allowed(shell, called);
         let Some((name, role)) = self.peer.get().filter(|_| !self.is_ending()) else {
             return false;
         };
@@ -248,7 +248,7 @@ impl PeerLink {
             shell.renew_time();
         }
         let mut machine = self.machine.borrow_mut();
-        let (mut taken, load) = (0, Cell::new(0));
+        let (mut taken, mut bytes, load) = (0, 0, Cell::new(0));
         let hand = |core: &mut Core, now: Now| {
             self.heard_at.set(now.mono);
             if machine.has_chunks() && *role == Role::Node {
@@ -257,7 +257,10 @@ impl PeerLink {
             let mut received = machine.poll_frames();
             let frames = iter::from_fn(|| (load.get() < frames_max).then(|| received.next())?);
             let mut frames = frames
-                .inspect(|it| load.update(|load| load + requests_in(it)))
+                .inspect(|it| {
+                    load.update(|load| load + requests_in(it));
+                    bytes += it.bytes.len();
+                })
                 .peekable();
             if let Side::Accepted { number, .. } = &self.side {
                 while frames.peek().is_some() {
@@ -271,35 +274,21 @@ impl PeerLink {
                     handled.map_err(|broken| broken.to_string())?;
                 }
             }
-            Ok(load.get() >= frames_max)
+            Ok(())
         };
         let (broken, _) = shell.timed("messages on links", || shell.input(hand));
+        let has_more = load.get() >= frames_max && machine.received().next().is_some();
         drop(machine);
         if *role == Role::Client {
-            self.requests.set(self.requests.held() + taken * FRAME_LOAD);
+            self.note_requests(shell, taken, bytes);
+            self.account.charge(called.map_or(0, |_| bytes));
             self.unpaid.set(taken);
         }
         shell.spend(load.get() * FRAME_WORK);
-        broken.unwrap_or_else(|broken: String| {
-            self.refuse(&broken);
-            false
-        })
-    }
-
-    /// How many frames may be passed to the core now.
-    fn frames_allowed(&self, shell: &Shell, is_called: bool) -> usize {
-        if !self.is_of_client() {
-            return LINK_FRAMES_PER_BATCH;
-        }
-        let has_many = || {
-            let machine = self.machine.borrow();
-            machine
-                .received()
-                .nth(REQUESTS_ALLOWANCE / FRAME_LOAD)
-                .is_some()
-        };
-        let allowed = { &shell.ready }.requests_allowed(&self.requests, is_called, has_many);
-        LINK_FRAMES_PER_BATCH.min(allowed / FRAME_LOAD)
+        broken
+            .inspect_err(|broken: &String| self.refuse(broken))
+            .is_ok()
+            && has_more
     }
 
     /// Notes who the peer is. Call this when the handshake has shown it.
@@ -373,21 +362,22 @@ impl PeerLink {
             while !self.is_ending()
                 && let Err(wait) = client.take(1)
             {
-                let _ = race(time::sleep(wait), self.reader.notified()).await;
+                let _ = race(time::sleep(wait), self.account.reader.notified()).await;
             }
         }
     }
 
-    /// Waits while the peer has too many unread answers.
+    /// Waits while the peer has too many unread answers, or long ones wait for room.
     async fn unflooded(&self) {
-        while self.is_flooded() && !self.is_ending() {
+        while (self.is_flooded() || self.account.has_demands()) && !self.is_ending() {
             self.is_paused.set(true);
-            self.reader.notified().await;
+            self.account.reader.notified().await;
         }
     }
 
     fn is_flooded(&self) -> bool {
-        let is_memory_left = !self.is_of_client() || self.memory.room() > 0;
+        let memory = &self.account.memory;
+        let is_memory_left = memory.held() < MEMORY_ALLOWANCE || !memory.is_used_up(memory.held());
         let bytes_max = if is_memory_left {
             LINK_OUTPUT_BYTES_PAUSE
         } else {
@@ -396,15 +386,20 @@ impl PeerLink {
         matches!(self.side, Side::Accepted { .. }) && self.queue.borrow().bytes() >= bytes_max
     }
 
-    /// The queue in which the link waits until its received bytes are served.
-    fn want(&self, shell: &Shell) -> Want {
-        match self.peer.get() {
-            None if matches!(self.side, Side::Dialled(_)) => Want::Peer,
-            None => Want::Handshake,
-            Some((_, Role::Client)) if self.frames_allowed(shell, false) == 0 => Want::Request,
-            Some((_, Role::Client)) => Want::Client,
-            Some((_, Role::Node)) => Want::Peer,
+    /// Waits until the received bytes may be served. Returns the need for which a client has waited.
+    async fn turn(&self, shell: &Shell) -> Option<Need> {
+        if self.is_of_client() {
+            return self.client_turn(shell).await;
         }
+        if self.is_stranger() {
+            shell
+                .ready
+                .turn(Want::Handshake, &self.account.reader)
+                .await;
+        } else if shell.ready.is_turn_over() {
+            shell.ready.turn(Want::Peer, &self.account.reader).await;
+        }
+        None
     }
 
     /// Whether an unknown peer has dialled and not finished its handshake. Such handshakes have to
@@ -452,6 +447,7 @@ async fn read_frames(
     let shell = &links.shell;
     loop {
         link.unflooded().await;
+        link.await_memory(shell).await;
         match reader.receive(buffer).await {
             Ok(0) if link.has_stalled() => return LinkEnd::Stalled,
             Ok(0) => {
@@ -464,9 +460,10 @@ async fn read_frames(
             Ok(count) => bump(&links.counts.bytes_in, count as u64),
             Err(error) => return LinkEnd::Broken(error.to_string()),
         }
-        if link.is_stranger() || shell.ready.is_turn_over() {
-            shell.ready.turn(link.want(shell), &link.reader).await;
+        if link.is_of_client() {
+            link.note_received(buffer.unread().len());
         }
+        let mut called = link.turn(shell).await;
         if link.is_ending() {
             return LinkEnd::Closed;
         }
@@ -494,20 +491,15 @@ async fn read_frames(
             }
             link.meet(links);
         }
-        let mut is_called = false;
         loop {
-            let has_more = link.hand_over(shell, is_called);
+            let has_more = link.hand_over(shell, called);
             link.pay().await;
             if !has_more {
                 break;
             }
             shell.settle_decided();
             link.unflooded().await;
-            let want = link.want(shell);
-            is_called = want == Want::Request;
-            if is_called || shell.ready.is_turn_over() {
-                shell.ready.turn(want, &link.reader).await;
-            }
+            called = link.turn(shell).await;
         }
         if let Err(error) = outcome {
             return LinkEnd::Failed(error);
@@ -553,9 +545,6 @@ fn requests_in(frame: &Frame<'_>) -> usize {
         _ => 1,
     }
 }
-
-/// The load of a native client's request, where a request of the DHT API has a load of 1.
-const FRAME_LOAD: usize = 2;
 
 /// The work for a frame, where a GET of the DHT API is 1: the frame is decrypted and its answer
 /// encrypted.

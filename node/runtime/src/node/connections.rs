@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use engine::core::effect::Effect;
+use engine::request::Asker;
 use files::trust::Identity;
 use proto::peer::NodeName;
 use proto::server_tls::ServerTls;
@@ -11,6 +12,7 @@ use proto::server_tls::ServerTls;
 use super::pending::Pending;
 use super::ring_log::RingLog;
 use super::{Current, renewal};
+use crate::account::Account;
 use crate::aside::Lookout;
 use crate::cluster::Cluster;
 use crate::front::Answered;
@@ -18,6 +20,7 @@ use crate::front::connections::ApiConnections;
 use crate::front::resp::question::Question;
 use crate::front::ticket::Front;
 use crate::link::Links;
+use crate::long_answers::{LongAnswers, Recipient};
 use crate::shell::{Shell, Transport};
 
 pub(crate) struct Connections {
@@ -25,6 +28,9 @@ pub(crate) struct Connections {
     pub(crate) api: Rc<ApiConnections>,
     pub(crate) links: Rc<Links>,
     pub(crate) pending: Pending,
+    long_answers: Rc<LongAnswers>,
+    /// The account of all callers in the admin thread.
+    operators: Rc<Account>,
     ring_log: RingLog,
     lookout: Lookout,
 }
@@ -45,6 +51,8 @@ impl Connections {
             api: Rc::new(api),
             links: Rc::new(links),
             pending: Pending::default(),
+            long_answers: Rc::default(),
+            operators: Rc::new(Account::new(shell)),
             ring_log: RingLog::default(),
             lookout: Lookout::default(),
         });
@@ -65,6 +73,16 @@ impl Connections {
             }
         });
     }
+
+    fn recipient(&self, asker: Asker) -> Option<Rc<dyn Recipient>> {
+        match asker {
+            Asker::Front { ticket, .. } => match Front::of(ticket) {
+                Front::Api(ticket) => self.api.recipient(ticket.place),
+                Front::Operator(_) => Some(Rc::clone(&self.operators) as _),
+            },
+            Asker::Client(reply) | Asker::Gateway(reply) => self.links.recipient(reply.link),
+        }
+    }
 }
 
 fn client_tls(identity: &Identity) -> Option<ServerTls> {
@@ -73,6 +91,7 @@ fn client_tls(identity: &Identity) -> Option<ServerTls> {
 
 impl Transport for Connections {
     fn carry_out(&self, output: Effect) {
+        self.long_answers.note_output(&output);
         match output {
             Effect::Send { to, frames } => self.links.send(to, frames),
             Effect::EndIfStuck { peer, silence } => self.links.end_if_stuck(&peer, silence),
@@ -122,6 +141,10 @@ impl Transport for Connections {
                 self.ring_log.look_at_peers(core.peers());
             }
         });
+        while let Some(demand) = self.shell.poll_demand() {
+            self.long_answers
+                .add(&self.shell, demand, self.recipient(demand.asker));
+        }
         self.api.relieve();
         if self.links.has_unreachable() {
             self.shell.turn.notify();

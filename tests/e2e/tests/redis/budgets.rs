@@ -1,6 +1,7 @@
 //! Every legal request ends, with any number of shards, and a closed client frees all that it held.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::thread;
 
 use harness::builder::RingBuilder;
@@ -106,7 +107,7 @@ fn unread_answers_leave_room_for_others_and_end_with_their_client() {
         .send(&b"GET k\r\n".repeat(2_000))
         .expect("it is open");
     node.wait_log(&["buffers_max", "pipelines"]);
-    assert!((24 << 20..32 << 20).contains(&metric(&node, "buffers_used_bytes")));
+    assert!((24 << 20..32 << 20).contains(&gauge(node.plan.admin(), "buffers_used_bytes")));
     other.check(&pipeline);
     drop((other, greedy));
     await_rest(&node);
@@ -350,13 +351,13 @@ fn await_rest(node: &Serve) {
         "requests_used",
         "buffers_used_bytes",
     ] {
-        let is_zero = || (metric(node, name) == 0).then_some(());
+        let is_zero = || (gauge(node.plan.admin(), name) == 0).then_some(());
         deadline::until(&format!("{name} is 0"), secs(20), is_zero);
     }
 }
 
-fn metric(node: &Serve, name: &str) -> u64 {
-    let page = http::get(node.plan.admin(), "/metrics", secs(20)).expect("the metrics");
+pub(super) fn gauge(admin: SocketAddr, name: &str) -> u64 {
+    let page = http::get(admin, "/metrics", secs(20)).expect("the metrics");
     let start = format!("chordite_{name} ");
     let value = page.body.lines().find_map(|line| line.strip_prefix(&start));
     value.expect("a gauge").parse::<f64>().expect("a number") as u64

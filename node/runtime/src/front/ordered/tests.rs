@@ -240,18 +240,15 @@ fn few_large_answers_are_awaited_at_once_and_many_small_ones() {
     assert!(queue.is_full(), "one was large");
 }
 
-/// Regression: beside clients with long values, each read of such a client waited in line.
+/// Regression: beside clients with long values, each read of a new client waited in line.
 #[test]
-fn a_client_whose_reads_were_answered_at_once_is_judged_by_its_own_values() {
-    let (mut queue, usual_bytes) = (ApiQueue::default(), 60_000);
-    assert_eq!(queue.read_load(usual_bytes), load(usual_bytes));
-    queue.note_local_read(5);
-    assert_eq!(queue.read_load(usual_bytes), 1);
+fn the_first_read_of_a_client_fits_its_allowance() {
+    let mut queue = ApiQueue::default();
+    assert!(queue.read_load() <= crate::limits::REQUESTS_ALLOWANCE);
     let numbers = [(); 17].map(|()| start_read(&mut queue, 1));
     assert!(queue.is_full(), "other nodes may have long values");
-    queue.end(numbers[0], |_, _, out| out.resize(usual_bytes, 0));
-    queue.note_local_read(5);
-    assert_eq!(queue.read_load(usual_bytes), load(usual_bytes));
+    queue.end(numbers[0], |_, _, out| out.resize(60_000, 0));
+    assert_eq!(queue.read_load(), load(60_000));
 }
 
 #[test]

@@ -126,7 +126,7 @@ fn line(
          ssub={ssub} multi={multi} omem={} tot-mem={} cmd={} resp={} lib-name={library} lib-ver={version}\n",
         meter.from,
         queue.memory(),
-        connection.memory.held(),
+        connection.account.memory.held(),
         commands::name_of(meter.command).0,
         2 + u8::from(session.is_resp3)
     ))

@@ -581,7 +581,7 @@ fn replies(outcome: Outcome) -> Result<Vec<u8>, String> {
 }
 
 fn has_room(connections: &crate::front::connections::ApiConnections, bytes: usize) -> bool {
-    bytes <= PROGRAM_BYTES_MAX || bytes <= BYTES_MAX && connections.shell.buffers.has_backlog_room()
+    bytes <= BYTES_MAX && connections.may_hold(bytes)
 }
 
 /// The most bytes of a transaction's commands, and of its replies.

@@ -11,11 +11,12 @@ use proto::message::level::FEATURE_FORMAT_5;
 use proto::message::{Answer, Failed, FailureCode, Message};
 use proto::peer::RingParams;
 
-use super::{FRAME_LOAD, PeerLink, Side};
+use super::{PeerLink, Side};
 use crate::count::bump;
 use crate::limits::{LINGER_DEADLINE, LINK_OUTPUT_BYTES_MAX, LINK_USER_TIMEOUT};
 use crate::link::Links;
 use crate::link::end::LinkEnd;
+use crate::long_answers::Recipient as _;
 use crate::notify::Notify;
 use crate::shell::Shell;
 use crate::socket::Writer;
@@ -68,11 +69,12 @@ impl PeerLink {
             {
                 frames = without_long_values(&frames, &hello.params);
             }
-            let answered = codec::frames(&frames).count();
-            let requests = self.requests.held().saturating_sub(answered * FRAME_LOAD);
-            self.requests.set(requests);
+            self.usage.note_answers(codec::frames(&frames).count());
         }
         self.send(links, frames, LINK_OUTPUT_BYTES_MAX);
+        if self.is_of_client() {
+            self.refresh();
+        }
     }
 
     /// Begins to send the queued frames. The writer is needed only for those that cannot leave at
@@ -121,7 +123,9 @@ impl PeerLink {
             if out.is_empty() && !links.shell.buffers.is_plentiful() {
                 out = Vec::new();
             }
-            self.memory.set(queue.bytes() + out.capacity());
+            drop(queue);
+            self.usage.sealed_bytes.set(out.capacity());
+            self.refresh();
             links.shell.ready.note_room();
         }
         if !out.is_empty() {
@@ -133,7 +137,7 @@ impl PeerLink {
     /// Counts bytes that are about to be sent. A reader that waits for room may go on.
     fn count_sent(&self, links: &Links, bytes: usize) {
         if self.is_paused.replace(false) {
-            self.reader.notify();
+            self.account.reader.notify();
         }
         bump(&links.counts.bytes_out, bytes as u64);
         if matches!(self.side, Side::Dialled(_)) {

@@ -1,0 +1,155 @@
+//! The parts that one client has of a core's limits, and its waits for more. Connections of all
+//! protocols have an account.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use engine::core::room::Demand;
+
+use super::buffer_pool::Overdraft;
+use super::fair_queue::Need;
+use super::limits::{RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, SPARSE_BYTES_MAX};
+use super::notify::Notify;
+use super::share::Part;
+use super::shell::Shell;
+
+pub(crate) struct Account {
+    /// The load of its requests in progress, and as much of it as counts towards the core's limit.
+    load: Cell<usize>,
+    requests: Part,
+    is_on_allowance: Cell<bool>,
+    /// The memory of its buffers, and that for long answers which have not reached them yet.
+    pub(crate) memory: Part,
+    pub(crate) reserved: Part,
+    overdraft: RefCell<Option<Overdraft>>,
+    /// The bytes that it has been served, on the clock of the queue.
+    served: Cell<u64>,
+    /// The bytes of requests that it had sent ahead at its last receive.
+    pub(crate) backlog: Cell<usize>,
+    /// Its requests whose long answers have not arrived. It starts no others meanwhile.
+    pub(crate) demands: RefCell<Vec<Demand>>,
+    /// Wakes the task that reads its requests, and the one that fetches its long answers.
+    pub(crate) reader: Rc<Notify>,
+    pub(crate) fetcher: Rc<Notify>,
+}
+
+impl Account {
+    pub(crate) fn new(shell: &Shell) -> Self {
+        Self {
+            load: Cell::default(),
+            requests: Part::of(&shell.requests),
+            is_on_allowance: Cell::default(),
+            memory: Part::of(&shell.memory),
+            reserved: Part::of(&shell.memory),
+            overdraft: RefCell::default(),
+            served: Cell::default(),
+            backlog: Cell::default(),
+            demands: RefCell::default(),
+            reader: Rc::default(),
+            fetcher: Rc::default(),
+        }
+    }
+
+    /// The load that the client may add now. `called` is the need for which it has just waited.
+    ///
+    /// A client that sends little at a time has an allowance outside of the limit, because the requests of
+    /// others may be stuck for seconds.
+    pub(crate) fn requests_allowed(&self, shell: &Shell, called: Option<Need>) -> usize {
+        let free = match called {
+            Some(Need::Requests) => REQUESTS_PER_SLICE,
+            _ => shell.spare_requests(),
+        };
+        let own = match self.is_sparse() {
+            true => REQUESTS_ALLOWANCE.saturating_sub(self.load.get()),
+            false => 0,
+        };
+        self.is_on_allowance.set(own > free);
+        free.max(own)
+    }
+
+    /// Whether the answers to its own requests will let the client go on, without the queue.
+    pub(crate) fn awaits_allowance(&self) -> bool {
+        self.is_sparse() && self.load.get() > 0
+    }
+
+    pub(crate) fn set_load(&self, load: usize) {
+        self.load.set(load);
+        // Requests that wait for room must not keep those of others out.
+        let counts = !self.is_on_allowance.get() && !self.has_demands();
+        self.requests.set(if counts { load } else { 0 });
+    }
+
+    /// Sets the memory of the buffers. The overdraft ends once the client `is_settled`: it has no request
+    /// and no answer in them.
+    pub(crate) fn set_memory(&self, bytes: usize, is_settled: impl FnOnce() -> bool) {
+        self.memory.set(bytes);
+        if self.has_overdraft() && self.reserved.held() == 0 && is_settled() {
+            self.overdraft.take();
+        }
+        if self.has_demands() {
+            self.fetcher.notify();
+        }
+    }
+
+    pub(crate) fn has_overdraft(&self) -> bool {
+        self.overdraft.borrow().is_some()
+    }
+
+    pub(crate) fn has_demands(&self) -> bool {
+        !self.demands.borrow().is_empty()
+    }
+
+    /// Counts the bytes of a turn for which the client has waited.
+    pub(crate) fn charge(&self, bytes: usize) {
+        self.served.set(self.served.get() + bytes as u64);
+    }
+
+    pub(crate) fn wake(&self) {
+        self.reader.notify();
+        self.fetcher.notify();
+    }
+
+    /// Waits in the queue until the client may take what it needs, or `has_ended`.
+    pub(crate) async fn wait(&self, shell: &Shell, need: Need, has_ended: impl Fn() -> bool) {
+        let (bytes, task) = match need {
+            Need::Time | Need::Requests => {
+                (self.backlog.get().min(RECEIVE_BYTES_MIN), &self.reader)
+            }
+            Need::Buffer(bytes) => (bytes, &self.reader),
+            Need::Answer(bytes) => (bytes, &self.fetcher),
+        };
+        let place = shell.ready.place(self.served.get(), bytes);
+        self.served.set(place.start + need.bytes() as u64);
+        let mut is_called = false;
+        while !has_ended() && !self.may_take(shell, need, is_called) {
+            is_called = shell.ready.wait(place, need, task).await;
+        }
+    }
+
+    /// The clients that were called before this one may have taken more than expected.
+    fn may_take(&self, shell: &Shell, need: Need, is_called: bool) -> bool {
+        let has_time = is_called && !shell.ready.is_turn_over();
+        match need {
+            Need::Time => has_time,
+            Need::Requests => has_time && shell.requests.free() > 0,
+            Need::Buffer(bytes) | Need::Answer(bytes) => {
+                self.has_overdraft()
+                    || is_called && (bytes <= shell.memory.free() || self.overdraw(shell))
+            }
+        }
+    }
+
+    fn overdraw(&self, shell: &Shell) -> bool {
+        let Some(overdraft) = shell.buffers.overdraw() else {
+            return false;
+        };
+        self.overdraft.replace(Some(overdraft));
+        // The client's other task may wait for memory too.
+        self.wake();
+        true
+    }
+
+    fn is_sparse(&self) -> bool {
+        self.backlog.get() <= SPARSE_BYTES_MAX
+    }
+}

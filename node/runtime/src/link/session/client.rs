@@ -1,0 +1,135 @@
+//! Keeps the link of a native client within the limits that all clients of a core share.
+
+use std::cell::Cell;
+
+use super::PeerLink;
+use crate::account::Account;
+use crate::fair_queue::Need;
+use crate::limits::{
+    BYTES_PER_REQUEST, FRAME_DEADLINE, LINK_FRAMES_PER_BATCH, MEMORY_ALLOWANCE, RECEIVE_BYTES_MAX,
+};
+use crate::long_answers::Recipient;
+use crate::shell::Shell;
+
+#[derive(Default)]
+pub(super) struct Usage {
+    /// The requests in progress, and their bytes.
+    requests: Cell<usize>,
+    request_bytes: Cell<usize>,
+    /// The bytes received since the last whole request.
+    received_bytes: Cell<usize>,
+    pub(super) sealed_bytes: Cell<usize>,
+}
+
+impl Usage {
+    /// Each answer frees the bytes of an average request.
+    pub(super) fn note_answers(&self, count: usize) {
+        let before = self.requests.get();
+        let left = before.saturating_sub(count);
+        self.requests.set(left);
+        self.request_bytes.update(|it| it / before.max(1) * left);
+    }
+}
+
+impl PeerLink {
+    /// How many frames may be passed to the core now.
+    pub(super) fn frames_allowed(&self, shell: &Shell, called: Option<Need>) -> usize {
+        if !self.is_of_client() {
+            return LINK_FRAMES_PER_BATCH;
+        }
+        LINK_FRAMES_PER_BATCH.min(self.account.requests_allowed(shell, called) / FRAME_LOAD)
+    }
+
+    pub(super) async fn client_turn(&self, shell: &Shell) -> Option<Need> {
+        let has_frames = self.machine.borrow().received().next().is_some();
+        let need = match has_frames && self.frames_allowed(shell, None) == 0 {
+            true => Need::Requests,
+            false => shell.ready.is_turn_over().then_some(Need::Time)?,
+        };
+        if has_frames {
+            self.set_deadline(shell, false);
+        }
+        self.account.wait(shell, need, || self.is_ending()).await;
+        Some(need)
+    }
+
+    pub(super) fn note_received(&self, bytes: usize) {
+        self.usage.received_bytes.update(|it| it + bytes);
+        self.account.backlog.set(self.usage.received_bytes.get());
+    }
+
+    /// The core has got so many requests, with so many bytes.
+    pub(super) fn note_requests(&self, shell: &Shell, count: usize, bytes: usize) {
+        self.usage.requests.update(|it| it + count);
+        self.usage.request_bytes.update(|it| it + bytes);
+        if count > 0 && self.usage.received_bytes.take() > MEMORY_ALLOWANCE {
+            self.set_deadline(shell, false);
+        }
+        if bytes > RECEIVE_BYTES_MAX {
+            // A link frees its requests at the next receive, which reports a failure again.
+            let _ = self.machine.borrow_mut().receive(&[]);
+            shell.buffers.end_stall();
+        }
+        self.refresh();
+    }
+
+    /// Waits for the memory to receive more of a long request. The client has a deadline for each part, and
+    /// one for all the rest while others wait for its overdraft.
+    pub(super) async fn await_memory(&self, shell: &Shell) {
+        if self.usage.received_bytes.get() <= MEMORY_ALLOWANCE {
+            return;
+        }
+        if !self.account.has_overdraft() {
+            self.set_deadline(shell, false);
+        }
+        if shell.spare_bytes() < RECEIVE_BYTES_MAX {
+            let need = Need::Buffer(RECEIVE_BYTES_MAX);
+            self.account.wait(shell, need, || self.is_ending()).await;
+        }
+        self.set_deadline(shell, true);
+    }
+
+    fn set_deadline(&self, shell: &Shell, is_running: bool) {
+        match self
+            .watchdog
+            .borrow()
+            .as_ref()
+            .filter(|_| !self.is_ending())
+        {
+            Some(watchdog) if !is_running => watchdog.disarm(),
+            Some(watchdog) if !watchdog.is_armed() => {
+                shell
+                    .deadlines
+                    .arm(watchdog, shell.now().mono + FRAME_DEADLINE);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Recipient for PeerLink {
+    fn account(&self) -> &Account {
+        &self.account
+    }
+
+    fn refresh(&self) {
+        let (usage, queued) = (&self.usage, self.queue.borrow().bytes());
+        let (received, held) = (usage.received_bytes.get(), usage.request_bytes.get());
+        self.account
+            .set_load(usage.requests.get() * FRAME_LOAD + held / BYTES_PER_REQUEST);
+        let bytes = received + held + queued + usage.sealed_bytes.get();
+        self.account
+            .set_memory(bytes, || queued == 0 && received <= MEMORY_ALLOWANCE);
+    }
+
+    fn has_ended(&self) -> bool {
+        self.is_ending()
+    }
+
+    fn is_behind(&self, _: &Shell) -> bool {
+        self.is_flooded()
+    }
+}
+
+/// The load of a native client's request, where a request of the DHT API has a load of 1.
+const FRAME_LOAD: usize = 2;

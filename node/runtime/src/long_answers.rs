@@ -1,0 +1,172 @@
+//! Fetches the long answers that have found no room, as memory becomes free: see [`engine::core::room`].
+//! The memory of an answer is reserved from its grant until it lies in the client's buffer, so it counts
+//! at the owner, in the mail and on links too.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use engine::core::effect::Effect;
+use engine::core::room::Demand;
+use engine::request::Asker;
+use monoio::time;
+use proto::codec;
+
+use super::account::Account;
+use super::fair_queue::Need;
+use super::limits::BACKLOG_PAUSE;
+use super::notify::{First, Notify, race};
+use super::share::Part;
+use super::shell::Shell;
+
+/// The requests of a core's clients whose long answers are on their way.
+#[derive(Default)]
+pub(crate) struct LongAnswers {
+    granted: RefCell<Vec<(Asker, Rc<Notify>)>>,
+}
+
+/// A client that gets long answers, one at a time.
+pub(crate) trait Recipient {
+    fn account(&self) -> &Account;
+
+    /// Updates the account after a change of its demands.
+    fn refresh(&self);
+
+    fn has_ended(&self) -> bool {
+        false
+    }
+
+    /// Whether the client has to read its earlier answers first.
+    fn is_behind(&self, _: &Shell) -> bool {
+        false
+    }
+
+    fn fate(&self, _: &Asker) -> Fate {
+        Fate::Sent
+    }
+}
+
+/// The fate of an answer if it arrived now.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Fate {
+    Sent,
+    /// A task keeps it until it has the other answers of its command.
+    Collected,
+    /// It waits in the client's buffer, behind so many requests.
+    Held(u32),
+}
+
+impl LongAnswers {
+    /// Takes a demand of a client, which may have gone.
+    pub(crate) fn add(
+        self: &Rc<Self>,
+        shell: &Rc<Shell>,
+        demand: Demand,
+        client: Option<Rc<dyn Recipient>>,
+    ) {
+        // A request that moves to another shard after its grant needs a new one.
+        self.note_answer(|asker| *asker == demand.asker);
+        let Some(client) = client else {
+            return shell.input(|core, now| core.handle_grant(demand, false, now));
+        };
+        let is_first = !client.account().has_demands();
+        client.account().demands.borrow_mut().push(demand);
+        client.refresh();
+        shell.ready.note_room();
+        if is_first {
+            shell.spawn(Rc::clone(self).fetch_all(Rc::clone(shell), client));
+        }
+    }
+
+    /// Looks for the awaited answers in an output of the core.
+    pub(crate) fn note_output(&self, output: &Effect) {
+        match output {
+            _ if self.granted.borrow().is_empty() => {}
+            Effect::Answers(answers) => answers.each(|answered, _| {
+                self.note_answer(
+                    |it| matches!(it, Asker::Front { ticket, .. } if *ticket == answered),
+                );
+            }),
+            Effect::Reply { link, frames } => {
+                for frame in codec::frames(frames).flatten() {
+                    let answered = (*link, frame.header.request);
+                    self.note_answer(
+                        |it| matches!(it, Asker::Client(to) if (to.link, to.request) == answered),
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn note_answer(&self, is_meant: impl Fn(&Asker) -> bool) {
+        let mut granted = self.granted.borrow_mut();
+        for (_, arrived) in granted.extract_if(.., |it| is_meant(&it.0)) {
+            arrived.notify();
+        }
+    }
+
+    async fn fetch_all(self: Rc<Self>, shell: Rc<Shell>, client: Rc<dyn Recipient>) {
+        let account = client.account();
+        while let Some((fate, index)) = next(&shell, &*client).await {
+            let (demand, kept) = (account.demands.borrow()[index], account.reserved.held());
+            account
+                .wait(&shell, Need::Answer(demand.bytes), || client.has_ended())
+                .await;
+            let is_wanted = !client.has_ended();
+            shell.input(|core, now| core.handle_grant(demand, is_wanted, now));
+            if is_wanted {
+                account.reserved.set(kept + demand.bytes);
+                self.arrival(&shell, &demand).await;
+            }
+            account.demands.borrow_mut().remove(index);
+            if fate != Fate::Collected || !account.has_demands() {
+                account.reserved.set(0);
+            }
+            client.refresh();
+            shell.ready.note_room();
+        }
+        account.reader.notify();
+    }
+
+    async fn arrival(&self, shell: &Shell, demand: &Demand) {
+        let (window, arrived) = (Part::of(&shell.window), Rc::<Notify>::default());
+        window.set(demand.bytes);
+        self.granted
+            .borrow_mut()
+            .push((demand.asker, Rc::clone(&arrived)));
+        arrived.notified().await;
+    }
+}
+
+/// Waits until a client can take one of its long answers, and returns the index of that demand.
+async fn next(shell: &Shell, client: &dyn Recipient) -> Option<(Fate, usize)> {
+    let (account, mut is_overdue) = (client.account(), false);
+    loop {
+        let (fate, index) = {
+            let demands = account.demands.borrow();
+            demands
+                .iter()
+                .map(|it| client.fate(&it.asker))
+                .zip(0..)
+                .min()?
+        };
+        // An earlier request may wait for this one, such as the message of a script.
+        let is_due = !matches!(fate, Fate::Held(_)) || is_overdue;
+        if client.has_ended() || is_due && !client.is_behind(shell) {
+            return Some((fate, index));
+        }
+        let woken = race(account.fetcher.notified(), time::sleep(BACKLOG_PAUSE)).await;
+        is_overdue = matches!(woken, First::Right(()));
+    }
+}
+
+/// The HTTP servers, which limit the memory of their answers themselves.
+impl Recipient for Account {
+    fn account(&self) -> &Account {
+        self
+    }
+
+    fn refresh(&self) {
+        self.set_memory(0, || true);
+    }
+}
