@@ -29,6 +29,7 @@ pub(crate) struct Group {
     pub(crate) sum: u64,
     /// The error of the first part that has failed.
     pub(crate) failure: Option<Vec<u8>>,
+    has_written: bool,
     waiting: usize,
     is_closed: bool,
 }
@@ -44,7 +45,12 @@ impl Group {
     /// Writes the answer, after all parts have ended.
     pub(crate) fn write(&self, shape: Shape, out: &mut Vec<u8>) {
         match (&self.failure, shape) {
-            (Some(failure), _) => reply::error(out, &String::from_utf8_lossy(failure)),
+            (Some(failure), _) => match String::from_utf8_lossy(failure) {
+                why if self.has_written && !is_outcome_unknown(&why) => {
+                    reply::error(out, &format!("{PARTLY_APPLIED}{why}"))
+                }
+                why => reply::error(out, &why),
+            },
             (None, Shape::AllDone) => reply::ok(out),
             (None, _) => reply::integer(out, self.sum.cast_signed()),
         }
@@ -75,6 +81,7 @@ impl Groups {
             answer,
             sum: 0,
             failure: None,
+            has_written: false,
             waiting: 0,
             is_closed: false,
         }));
@@ -104,14 +111,17 @@ impl Groups {
     /// Handles the end of a part. Returns the group if this was the last one.
     pub(super) fn end_part(&mut self, part: u32, counted: Result<u64, Vec<u8>>) -> Option<Group> {
         let ended = self.parts.get_place(part)?;
-        let number = ended.group;
+        let (number, is_write) = (ended.group, !ended.is_read);
         self.reading -= usize::from(ended.is_read);
         self.held_bytes -= ended.held_bytes;
         self.parts.remove_place(part);
         let group = self.get_mut(number)?;
         group.waiting = group.waiting.checked_sub(1)?;
         match counted {
-            Ok(count) => group.sum += count,
+            Ok(count) => {
+                group.sum += count;
+                group.has_written |= is_write && count > 0;
+            }
             // An unknown outcome counts more than a refusal, which says that nothing was changed.
             Err(error)
                 if group.failure.is_none()
@@ -147,6 +157,9 @@ impl Groups {
         ended
     }
 }
+
+const PARTLY_APPLIED: &str =
+    "TIMEOUT the command was applied to only some of its keys; for another one: ";
 
 #[cfg(test)]
 mod tests {

@@ -1,1 +1,86 @@
 //! Commands on more keys of one slot than one atomic step can hold.
+
+use harness::builder::RingBuilder;
+use harness::resp::{Client, OK, Pipeline, Reply, bulk};
+
+/// Regression: with `minority = refuse` these commands were refused, although a release had run them.
+#[test]
+fn commands_beyond_one_step_run_key_by_key_and_in_order() {
+    let ring = RingBuilder::new(3).set(&["value_max=1MiB"]).dev();
+    let long = "x".repeat(100_000);
+    let cases = [
+        ("0", 12, &long[..]),
+        ("16", 12, &long),
+        ("0", 120, &long[..10_000]),
+        ("0", 10_000, "v"),
+    ];
+    for (case, (database, count, value)) in cases.into_iter().enumerate() {
+        let (keys, mut pipeline) = (keys(count), Pipeline::default());
+        let counted = format!(":{count}\r\n");
+        pipeline.add(&["SELECT", database], OK);
+        pipeline.add(&command("MSET", &keys, Some(value)), OK);
+        pipeline.add(
+            &command("MGET", &keys, None),
+            &format!("*{count}\r\n{}", bulk(value).repeat(count)),
+        );
+        pipeline.add(&["SET", &keys[count - 1], "later"], OK);
+        pipeline.add(&command("EXISTS", &keys, None), &counted);
+        pipeline.add(&command(["UNLINK", "DEL"][case % 2], &keys, None), &counted);
+        pipeline.add(&command("TOUCH", &keys, None), ":0\r\n");
+        for node in ring.nodes.iter().take(if count > 1_000 { 1 } else { 3 }) {
+            Client::dial(node.resp).check(&pipeline);
+        }
+    }
+}
+
+#[test]
+fn transactions_are_never_split_and_a_partly_applied_command_has_an_unknown_outcome() {
+    let ring = RingBuilder::new(1)
+        .set(&[
+            "minority=refuse",
+            "value_max=1MiB",
+            "memory_max=16MiB",
+            "shards=1",
+        ])
+        .dev();
+    let (mut client, value, keys) = (
+        Client::dial(ring.nodes[0].resp),
+        "x".repeat(100_000),
+        keys(200),
+    );
+    let mut ask = |commands: &[&[&str]]| client.ask(commands).expect("a reply");
+    let [mset, msetnx] = ["MSET", "MSETNX"].map(|name| command(name, &keys[..12], Some(&value)));
+    let script = "local all = {} for i = 1, 12 do all[2 * i - 1], all[2 * i] = '{tag}' .. i, ARGV[1] end \
+                  return redis.call('MSET', unpack(all))";
+    let (eval, exists) = (
+        ["EVAL", script, "1", &keys[0], &value],
+        command("EXISTS", &keys, None),
+    );
+    for commands in [
+        &[&["MULTI"], &mset[..], &["EXEC"]][..],
+        &[&msetnx],
+        &[&eval],
+    ] {
+        let reply = ask(commands);
+        assert!(
+            matches!(&reply, Reply::Error(it) if it.contains("one step")),
+            "{reply:?}"
+        );
+        assert_eq!(ask(&[&exists]), Reply::Integer(0));
+    }
+    let reply = ask(&[&command("MSET", &keys, Some(&value))]);
+    assert!(
+        matches!(&reply, Reply::Error(it) if it.starts_with("TIMEOUT") && it.contains("OOM")),
+        "{reply:?}"
+    );
+    assert!(matches!(ask(&[&exists]), Reply::Integer(1..200)));
+}
+
+fn keys(count: usize) -> Vec<String> {
+    (0..count).map(|it| format!("{{tag}}{it}")).collect()
+}
+
+fn command<'a>(name: &'a str, keys: &'a [String], value: Option<&'a str>) -> Vec<&'a str> {
+    let words = keys.iter().flat_map(|key| [Some(key.as_str()), value]);
+    [name].into_iter().chain(words.flatten()).collect()
+}

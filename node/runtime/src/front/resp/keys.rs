@@ -1,17 +1,21 @@
 //! Commands on keys.
 
 use engine::owner::LocalRead;
+use futures_util::future::join_all;
 use proto::cause::Cause;
-use proto::key::{DATABASES, Key};
+use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Action, Change, Expiry, FailureCode, Request};
 use redis_commands::program::{CROSS_SLOT, Outcome, Program};
 use redis_commands::reply;
-use redis_commands::reply::Shape;
+use redis_commands::reply::{Reply, Shape};
 use redis_commands::simple::{Simple, increment};
 
 use super::commands::Command;
+use super::task::Task;
 use super::{Done, Served, Stop, Turn, error};
+use crate::front::ordered::Access;
+use crate::limits::{API_IN_FLIGHT_BYTES_MAX, REQUESTS_PER_SLICE};
 
 #[inline(always)]
 pub(super) fn run(turn: &mut Turn<'_>, command: &Command) -> Done {
@@ -99,28 +103,77 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
     if turn.session.next_word > 0 || keys.len() < 2 {
         return Ok(false);
     }
-    // Keys that share a slot by their hash tag are never split. In a database of one slot, a command
-    // may be as large as in any other.
-    let is_whole = is_strict && turn.session.database < DATABASES;
-    let count = keys.len();
-    if !is_whole && !fits_step(turn, count, is_write) {
+    let fits = fits_step(turn, keys.len(), is_write);
+    if !is_strict && !fits {
         return Ok(false);
     }
     let Ok(key) = common_key(turn, keys) else {
         return Ok(false);
     };
-    // The replies of MGET may be too long for a step. A short one in a pipeline does not wait to find out.
-    let may_overflow = turn.is(0, "MGET")
-        && (count > MGET_KEYS_MAX || turn.is_last && turn.queue.in_flight() == 0);
-    if !is_strict || !is_whole && may_overflow {
+    if !is_strict || !fits {
         return try_together(turn, key, step, is_write);
+    }
+    if turn.is(0, "MGET") {
+        return read_together(turn, key).map(|()| true);
     }
     // Single writes after a failure could be seen one by one, and would repeat a step that may have
     // been applied.
     run_at_owner(turn, key, is_write).map(|()| true)
 }
 
-/// Whether a command on so many keys is within the limits of a step.
+/// Runs an MGET as one step, beside the other commands. If its values are too long for a step, it reads
+/// them again key by key, so later writes of the slot have to wait as for a plain read.
+fn read_together(turn: &mut Turn<'_>, key: Key) -> Done {
+    let request = program(turn, key, false)?;
+    turn.admit(&request.borrowed())?;
+    let keys = Vec::from_iter((1..turn.words.len()).map(|index| turn.key(index)));
+    let (answer, listed) = (turn.start(&request), turn.reply(Shape::Listed));
+    let (task, form) = (turn.task(), turn.form(Shape::Program));
+    turn.queue.start(
+        (key, None),
+        form,
+        Access::Read,
+        request.borrowed().held_bytes(),
+    );
+    task.spawn(async move |task, out| {
+        let answer = answer.await;
+        match Outcome::of(&answer.borrowed()) {
+            Outcome::Failed(text) if may_split(Cause::of_reply(&text), true, 1) => {
+                read_each(task, &keys, listed).await
+            }
+            outcome => {
+                task.connections
+                    .counts
+                    .refusals
+                    .note_answer(&answer.borrowed());
+                outcome.write(out);
+            }
+        }
+    });
+    Ok(())
+}
+
+/// Sends the values of some keys as they arrive. It asks for more of them at once while they are short.
+async fn read_each(task: &Task, mut keys: &[Key], listed: Reply) {
+    task.send_part(|out| reply::array(out, keys.len())).await;
+    let mut count = 1;
+    while !keys.is_empty() && !task.connection.has_ended() {
+        let next;
+        (next, keys) = keys.split_at(count.min(keys.len()));
+        let answers = join_all(next.iter().map(|key| task.ask(Request::get(*key)))).await;
+        let wall_ms = task.connections.shell.now().wall_ms;
+        let write = |out: &mut Vec<u8>| {
+            for answer in answers {
+                listed.write(&answer.borrowed(), wall_ms, out);
+            }
+        };
+        let bytes = task.send_part(write).await;
+        count =
+            (count * API_IN_FLIGHT_BYTES_MAX / bytes).clamp(1, REQUESTS_PER_SLICE.min(2 * count));
+    }
+}
+
+/// Whether a command on so many keys is within the limits of a step for certain, apart from its replies.
 fn fits_step(turn: &Turn<'_>, keys: usize, is_write: bool) -> bool {
     let keys_max = match turn.core.protocol().keeps_commands_whole() {
         true => STRICT_KEYS_MAX,
@@ -278,11 +331,8 @@ fn each(
 /// The most keys that are tried as one step with `minority = serve`.
 const STEP_KEYS_MAX: usize = 1_024;
 
-/// The same with ranks. More keys might not end within the time limit of a step.
+/// The most keys that are sure to fit into a step with ranks.
 const STRICT_KEYS_MAX: usize = 16 * 1_024;
-
-/// The most keys of an MGET that runs beside the other commands of a pipeline.
-const MGET_KEYS_MAX: usize = 32;
 
 /// The most bytes that a step counts for a written key, and for a word, besides their own.
 const RECORD_BYTES: usize = 128;

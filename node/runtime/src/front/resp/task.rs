@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use engine::broker;
 use engine::broker::Topic;
+use monoio::time;
 use proto::message::{Answer, Request};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -18,6 +19,7 @@ use super::{Done, Served, Stop, Turn};
 use crate::front::connection::ApiConnection;
 use crate::front::connections::ApiConnections;
 use crate::front::ordered::Access;
+use crate::limits::PIPELINE_WAIT;
 
 pub(super) struct Task {
     pub(super) connections: Rc<ApiConnections>,
@@ -118,6 +120,18 @@ impl Task {
             connections.go_on(connection);
             connections.shell.ready.note_room();
         });
+    }
+
+    /// Sends a part of a long reply, when all earlier replies are complete. Returns its length.
+    pub(super) async fn send_part(&self, write: impl FnOnce(&mut Vec<u8>)) -> usize {
+        let queue = &self.connection.queue;
+        poll_fn(|context| queue.borrow_mut().poll_first(self.number, context)).await;
+        let bytes = queue.borrow_mut().add_part(write);
+        self.connections.go_on(&self.connection);
+        while self.connection.lacks_backlog_room(&self.connections.shell) {
+            time::sleep(PIPELINE_WAIT).await;
+        }
+        bytes
     }
 
     pub(super) async fn run(&self, program: Request<Vec<u8>>) -> Outcome {
