@@ -842,6 +842,13 @@ impl Core {
         }
         let probe = probe.unwrap_or_else(|| self.shard().prepare(&request.key));
         if let Some(detour) = self.owner.detour(&terms.asker, request, probe, self.now) {
+            // A busy owner would let the deadline pass before it told the length.
+            if request.is_call()
+                && self.owner.takes(request)
+                && let Some(bytes) = self.owner.lacked_room(&terms.asker, request, self.now)
+            {
+                return self.put_off(terms, request, bytes);
+            }
             return self.take_detour(detour, *terms, *request);
         }
         if request.is_call() {

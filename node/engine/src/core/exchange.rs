@@ -96,20 +96,11 @@ impl Core {
         }
     }
 
-    /// Serves a request that has waited in the gateway. A client's request that has to wait on keeps
-    /// its place in its line.
+    /// Serves a request that has waited in the gateway. A client's call that has to wait on keeps its
+    /// place in its line.
     fn serve_waiting(&mut self, number: RequestId, terms: &Terms, mut request: Request<&[u8]>) {
-        if self.gateway.gives_way(number) {
-            return;
-        }
-        if self.gateway.is_granted(number) {
-            self.owner.room.grant(terms, self.now);
-        }
-        let may_wait =
-            terms.asker.is_client() && self.owner.core_of(&mut request) == self.config.core;
-        if may_wait && let Some(bytes) = self.owner.lacked_room(&terms.asker, &request, self.now) {
-            self.gateway.put_off(number, bytes);
-        } else if !may_wait || !request.is_call() {
+        let may_wait = request.is_call() && terms.asker.is_client();
+        if !may_wait || self.owner.core_of(&mut request) != self.config.core {
             self.gateway.remove(number);
             self.serve(terms, &mut request, None, None);
         } else if self.try_call(terms, &request) {
@@ -400,6 +391,7 @@ impl Core {
                 GatewayOutput::Begin(number) | GatewayOutput::Wake(number) => {
                     self.gateway.begin(number, &mut self.router, self.now);
                 }
+                GatewayOutput::Serve(number) if self.must_await_room(number) => {}
                 GatewayOutput::Serve(number) => {
                     let can_serve = |request: &mut Request<Vec<u8>>| {
                         self.owner

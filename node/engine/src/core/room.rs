@@ -8,7 +8,7 @@
 //! 4. The shell reserves the memory and *grants* the demand. The request then runs without a limit.
 
 use proto::cause;
-use proto::message::{Answer, Request};
+use proto::message::{Answer, Request, RequestId};
 use proto::time::Now;
 
 use super::Core;
@@ -54,6 +54,24 @@ impl Core {
         } else {
             self.outbox.mail(core, Mail::Demand(demand));
         }
+    }
+
+    /// Whether an operation that this node is about to serve keeps its place in the gateway instead, because
+    /// its answer or an earlier one has no room.
+    pub(super) fn must_await_room(&mut self, number: RequestId) -> bool {
+        if self.gateway.gives_way(number) {
+            return true;
+        }
+        let Some((terms, request, is_granted)) = self.gateway.of_client(number) else {
+            return false;
+        };
+        if is_granted {
+            self.owner.room.grant(terms, self.now);
+        }
+        let lacked = self.owner.lacked_room(&terms.asker, &request, self.now);
+        lacked
+            .inspect(|bytes| self.gateway.put_off(number, *bytes))
+            .is_some()
     }
 
     /// Returns a request to its gateway, because its answer of so many `bytes` has no room.

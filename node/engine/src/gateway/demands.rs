@@ -80,9 +80,20 @@ impl Gateway {
         is_behind
     }
 
-    pub(crate) fn is_granted(&mut self, number: RequestId) -> bool {
-        let operation = self.operations.get_mut(number);
-        operation.is_some_and(|it| it.length == Length::Granted)
+    /// The request of an operation of a client, and whether it has its grant.
+    pub(crate) fn of_client(
+        &mut self,
+        number: RequestId,
+    ) -> Option<(&Terms, Request<&[u8]>, bool)> {
+        let it = self
+            .operations
+            .get_mut(number)
+            .filter(|it| it.line.is_some())?;
+        Some((
+            &it.terms,
+            it.task.request()?.borrowed(),
+            it.length == Length::Granted,
+        ))
     }
 
     pub(crate) fn handle_grant(&mut self, demand: &Demand, is_wanted: bool, now: Now) {

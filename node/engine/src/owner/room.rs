@@ -137,4 +137,4 @@ fn subtract(room: &mut Option<usize>, bytes: usize) -> bool {
     fits
 }
 
-const PROGRAMS_TIME: Duration = Duration::from_secs(1);
+const PROGRAMS_TIME: Duration = Duration::from_secs(5);
