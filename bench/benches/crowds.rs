@@ -1,6 +1,6 @@
 //! Bounds the peak memory of a node while many clients read or write values of 7 MB at once. The ring has
-//! three hosts, with the settings of `chordite init` and the defaults under a limit of 512 MiB. A further
-//! argument selects the lines that contain it. With `-- --test` the crowds are small, and nothing is judged.
+//! three hosts, with the settings of `chordite init` and the defaults under a limit of 512 MiB. Further
+//! arguments select the lines that contain them. With `-- --test` the crowds are small, and nothing is judged.
 
 use std::time::Instant;
 use std::{env, fs};
@@ -27,7 +27,7 @@ fn main() {
         let crowd = Crowd::store(&ring, keys, bytes);
         for way in ways {
             let name = format!("crowds/{clients} on {keys}/{way:?}");
-            if !names.iter().all(|it| name.contains(it)) {
+            if !names.is_empty() && !names.iter().any(|it| name.contains(it)) {
                 continue;
             }
             for node in &ring.nodes {

@@ -212,7 +212,8 @@ impl ApiConnection {
     /// Whether the connection is idle: the node waits for the client, which has neither sent nor
     /// received anything for a while.
     pub(super) fn has_rested(&self, now: Duration) -> bool {
-        let is_client_due = self.is_receiving.get() || self.sending_bytes.get() > 0;
+        let is_client_due = self.is_receiving.get() && !self.queue.borrow().has_output()
+            || self.sending_bytes.get() > 0;
         let rest = now.saturating_sub(self.moved.get());
         let rest_min = if self.is_silent.get() {
             SILENCE_MIN

@@ -275,7 +275,7 @@ impl ApiConnections {
         let is_stalled =
             |it: &ApiConnection| it.is_owing() || doubts_waiting && it.awaits_memory.get();
         let is_large = |it: &ApiConnection| it.account.memory.held() > MEMORY_ALLOWANCE;
-        let are_too_many = wanted == 0 && buffers.may_overdraw();
+        let are_too_many = wanted == 0 && self.idle_bytes(now) > memory.taken() / 2;
         let relieve = |_| {
             self.displace(now, &is_stalled)
                 || are_too_many && (self.displace(now, &is_large) || self.displace(now, &|_| true))
@@ -283,6 +283,14 @@ impl ApiConnections {
         if !(0..RELIEFS_PER_TURN).all(relieve) {
             self.next_relief.set(now + ROOM_PAUSE);
         }
+    }
+
+    fn idle_bytes(&self, now: Duration) -> usize {
+        let places = self.places.borrow();
+        let idle = places
+            .iter()
+            .filter(|it| it.has_rested(now) && !it.is_owing());
+        idle.map(|it| it.account.memory.held()).sum()
     }
 
     /// Closes an idle connection. Returns false if it finds none.
