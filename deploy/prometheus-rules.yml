@@ -78,6 +78,11 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} refuses writes: its disk is full or has failed, see /readyz"
+      - alert: ChorditeDiskHangs
+        expr: chordite_wal_hung > 0
+        labels: {severity: page}
+        annotations:
+          summary: "the disk of {{ $labels.instance }} hangs: check the device and its file system"
       - alert: ChorditeTombstonesDropped
         expr: increase(chordite_tombstones_dropped_total[15m]) > 0 unless chordite_store_evicted_total > 0
         labels: {severity: warn}

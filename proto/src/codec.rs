@@ -43,6 +43,8 @@ pub use rank_level::{decode_rank_level, encode_level};
 pub use ranked::{
     decode_confirmed, decode_probes, decode_ranked, encode_confirmed, encode_probes, encode_ranked,
 };
+#[doc(hidden)]
+pub use report::decode_hang_report;
 pub use report::{decode_report, encode_report};
 pub use slots::{join_slots, split_slots};
 pub use stream::AppendFrame;

@@ -365,6 +365,20 @@ impl Core {
         self.owner.handle_disk(done, now);
     }
 
+    /// Gives an idle disk a small write, because that of another core is late.
+    #[doc(hidden)]
+    pub fn probe_disk(&mut self, now: Now) {
+        self.now = now;
+        self.owner.probe_disk(now);
+    }
+
+    /// When the oldest unfinished job of the disk began, in monotonic time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn oldest_job_at(&self) -> Option<Duration> {
+        self.owner.disk_watch.oldest_at()
+    }
+
     /// A restart would not find the log, for the given reason: see [`Owner::handle_lost_log`].
     pub fn handle_lost_log(&mut self, reason: &str, now: Now) {
         self.now = now;

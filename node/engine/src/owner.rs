@@ -13,9 +13,9 @@ mod backlog;
 mod calls;
 mod clocks;
 mod commands;
-mod commit_times;
 mod confirmations;
 mod copies;
+mod disk_watch;
 mod doubt;
 mod eviction;
 mod marks;
@@ -60,8 +60,8 @@ pub use self::answers::LocalRead;
 use self::answers::refusal;
 use self::calls::Programs;
 use self::clocks::PeerClocks;
-use self::commit_times::CommitTimes;
 use self::confirmations::Confirmations;
+use self::disk_watch::DiskWatch;
 use self::eviction::Evictor;
 use self::marks::Marking;
 use self::replies::{Replies, Wanted};
@@ -144,7 +144,7 @@ pub struct Owner {
     /// bare timeout.
     margin: Duration,
     pub(crate) counters: Counters,
-    commit_times: CommitTimes,
+    pub(crate) disk_watch: DiskWatch,
     peer_clocks: PeerClocks,
     pub(crate) programs: Programs,
     pub(crate) broker: Broker,
@@ -239,7 +239,7 @@ impl Owner {
             requests_seen: 0,
             margin: margin(config.request_deadline),
             counters: Counters::default(),
-            commit_times: CommitTimes::default(),
+            disk_watch: DiskWatch::default(),
             peer_clocks: PeerClocks::default(),
             programs: Programs::default(),
             broker: Broker::default(),
@@ -515,19 +515,20 @@ impl Owner {
         let job = self.shard.poll_job(now);
         self.take_dropped(now);
         if let Some(job) = &job {
-            self.commit_times.start(job, now.mono);
+            self.disk_watch.start(job, now.mono);
         }
         job
     }
 
     /// Handles the end of a job.
     pub fn handle_disk(&mut self, done: DiskDone, now: Now) {
-        if let Some(since) = self.commit_times.end(done.id) {
+        if let Some(since) = self.disk_watch.end(done.id, now.mono) {
             let latency = now.mono.saturating_sub(since);
             self.counters.latencies.commits.record(latency);
         }
         self.shard.handle_disk(done, now);
         self.take_dropped(now);
+        self.watch_disk(now);
     }
 
     /// A restart would not find the log, for the given reason. The shard refuses all writes from
@@ -556,6 +557,7 @@ impl Owner {
         {
             self.replica.end_merge(&mut self.shard, now);
         }
+        self.watch_disk(now);
         let stalled = self.replica.run_timers(&mut self.shard, now);
         self.marking.check_distrust(&self.replica, &self.shard, now);
         self.marking
@@ -581,6 +583,7 @@ impl Owner {
             copies,
             self.settling.due().or(self.settling.merged_at),
             self.marking.poll_timeout(),
+            self.disk_watch.poll_timeout(),
             self.evictor.poll_timeout(self.shard.store()),
         ];
         due.into_iter().flatten().min()

@@ -35,7 +35,7 @@ use proto::message::level::{
     FEATURE_CONFIRMED_READS, FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FEATURE_MAJORITY,
 };
 use proto::message::peers::FEATURE_PEERS;
-use proto::message::report::FEATURE_REPORTS;
+use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
 use proto::message::stream::feature_streams;
 use proto::peer::{NodeName, RingParams};
 use proto::proximity::FEATURE_PROXIMITY;
@@ -348,6 +348,7 @@ impl Config {
             | FEATURE_FORMAT_5
             | feature_streams(self.shards)
             | FEATURE_REPORTS
+            | FEATURE_HANG_REPORTS
             | FEATURE_PEERS
             | FEATURE_BATCHES
             | majority

@@ -2,6 +2,7 @@
 
 pub(crate) mod context;
 pub(crate) mod floor_table;
+pub(crate) mod hang;
 pub(crate) mod placement;
 pub(crate) mod reach;
 pub(crate) mod room;
@@ -16,6 +17,7 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 
 use self::floor_table::Floors;
+use self::hang::{DiskState, Hang};
 use self::placement::Placement;
 use self::reach::Reach;
 use self::room::Room;
@@ -40,6 +42,7 @@ pub(crate) struct Host {
     pub(crate) scheduler: Scheduler,
     pub(crate) outbox: Outbox,
     pub(crate) room: Room,
+    pub(crate) hang: Hang,
     /// Whether this host has not served all its slots since it joined the ring.
     pub(crate) is_new: bool,
     /// Whether a partition has just healed. The ring still names this host for too many slots, so
@@ -69,6 +72,7 @@ impl Host {
             scheduler,
             outbox: Outbox::default(),
             room: Room::default(),
+            hang: Hang::default(),
             is_new: true,
             is_merging: false,
             is_leaving: false,
@@ -89,9 +93,35 @@ impl Host {
         self.rules.protocol()
     }
 
+    /// Whether this host asks its neighbours if they could serve in its place.
+    pub(crate) fn seeks_deputies(&self) -> bool {
+        self.room.is_lacking()
+            || self.hang.disk() != DiskState::Working && self.protocol().delegates_when_full()
+    }
+
+    /// Whether this host hands the slots that it serves to deputies.
+    pub(crate) const fn gives_up_slots(&self) -> bool {
+        self.room.is_lacking() || self.hang.is_aside()
+    }
+
+    /// Whether this host leaves its slots with their deputies.
+    pub(crate) fn stays_away(&self) -> bool {
+        self.room.is_lacking() || self.hang.stays_away()
+    }
+
+    /// Whether so many `able` hosts can serve without the other hosts of their `group`.
+    pub(crate) const fn are_enough(&self, able: usize, group: usize) -> bool {
+        able >= self.config.write_quorum_min
+            && (!self.protocol().writes_need_majority() || able * 2 > group)
+    }
+
     /// The time that a host has for an answer for which no client waits.
     pub(crate) fn timeout(&self) -> Duration {
-        (self.config.reach_timeout + self.reach.slack.0) * TIMEOUT_FACTOR
+        let timeout = (self.config.reach_timeout + self.reach.slack.0) * TIMEOUT_FACTOR;
+        match self.hang.has_incident() {
+            true => timeout + self.hang.slack() * 2,
+            false => timeout,
+        }
     }
 
     /// The time that a host has for an answer for which clients may wait. The failure detector

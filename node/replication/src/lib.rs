@@ -114,6 +114,7 @@ pub mod wire;
 pub use self::compat::{Effect, ReplicaOutput};
 pub use self::config::ReplicaConfig;
 pub use self::copies::Copies;
+pub use self::host::hang::DiskState;
 pub use self::host::placement::{Placement, choose_hosts};
 pub use self::output::Output;
 pub use self::replica::Replica;

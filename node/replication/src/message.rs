@@ -80,7 +80,7 @@ pub enum Request {
     Floor(u64),
     /// Answer, because a slot in doubt waits for the receiver.
     Ping,
-    /// Say whether the disk has room, because that of the sender is full.
+    /// Say whether the disk works and has room, because that of the sender is full or late.
     HasRoom,
 }
 

@@ -1,6 +1,7 @@
 //! The replica of a core: it passes each input to the slots that it concerns, and collects their
 //! outputs.
 
+mod disk;
 mod leaving;
 mod queries;
 mod timers;
@@ -52,7 +53,7 @@ pub struct Replica {
     /// Hosts that were told that this one leaves, and those of them that have not confirmed it.
     told: BTreeSet<NodeName>,
     untold: BTreeSet<NodeName>,
-    /// When to ping the hosts that slots in doubt wait for, and to ask for room if the disk is full.
+    /// When to ping the hosts that slots in doubt wait for, and to look at a full or late disk.
     recheck_at: Option<Duration>,
     /// No slot has anything to do before this time.
     timer_at: Option<Duration>,
@@ -292,11 +293,7 @@ impl Replica {
         };
         self.host.reach.note_answer(from, now.mono);
         if let Response::Room(has_room) = response {
-            if self.host.room.note_other(from, has_room) {
-                // Writes fail here until their slots step aside, so they cannot wait for a sweep.
-                self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
-            }
-            return;
+            return self.take_room(from, has_room, copies, now);
         }
         let is_refusal = response == Response::Failed && state.leadership.is_leading();
         if is_refusal {
@@ -451,11 +448,7 @@ impl Replica {
     /// The log has dropped all records from this lsn on.
     pub fn handle_dropped(&mut self, from: Lsn, copies: &mut impl Copies, now: Now) {
         let kept = Lsn(from.0.saturating_sub(1));
-        for slot in self.receipts.handle_dropped(kept) {
-            self.lapse(slot);
-        }
-        self.receipts
-            .flush(copies.committed(), &mut self.host.outbox.outputs);
+        self.refuse_receipts(kept, copies);
         self.step_all(
             |it| it.is_waiting(kept) || it.stream.last_lsn() > Some(kept),
             copies,
@@ -475,9 +468,7 @@ impl Replica {
             && copies.is_full()
             && self.host.room.note_own(true, now.mono)
         {
-            self.recheck_at = Some(now.mono);
-            self.recheck_hosts(copies, now);
-            self.wake_by(self.recheck_at);
+            self.recheck_now(copies, now);
         }
     }
 

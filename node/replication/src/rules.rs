@@ -46,7 +46,7 @@ decisions! {
     asks_nearest_first: Merging | MajorityMerging | Ranked;
     /// A host fetches the records from the owner, and lets it finish its writes, before it claims.
     catches_up_first: Merging | MajorityMerging | Ranked;
-    /// A host with a full disk asks another host to serve its slots.
+    /// A host whose disk is full or hangs asks another host to serve its slots.
     delegates_when_full: Merging | MajorityMerging | Ranked;
     /// The hosts of a slot's group count even if the ring does not list them.
     remembers_groups: Merging | MajorityMerging | Ranked;

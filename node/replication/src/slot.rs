@@ -219,7 +219,7 @@ impl SlotState {
         if self.leadership.should_retry_claim(cx) || self.lacks_majority(cx.host) {
             self.reclaim(cx);
         }
-        if cx.host.room.is_lacking() {
+        if cx.host.gives_up_slots() {
             self.step_aside(cx);
         }
         if self.leadership.is_replica() {
@@ -287,22 +287,15 @@ impl SlotState {
         }
     }
 
-    /// This host's disk is full. It lets the next host of the group serve, if enough of them have room.
+    /// This host's disk is full or hangs. It lets the next host of the group serve, if enough of them
+    /// can write.
     fn step_aside(&mut self, cx: &mut Context<'_>) {
-        let Some(group) = self.leadership.group() else {
+        let Some(deputy) = self.choose_deputy(cx) else {
             return;
         };
-        let host = &*cx.host;
-        let is_able = |it: &NodeName| {
-            host.room.is_writable(it) && group.mark.names(it) && !host.reach.is_away(cx.slot, it)
-        };
-        let able = Vec::from_iter(host.placement.hosts_after(cx.slot).filter(|it| is_able(it)));
-        let is_enough = able.len() >= host.config.write_quorum_min
-            && (!host.protocol().writes_need_majority() || able.len() * 2 > group.mark.group.len());
-        let Some(deputy) = able.first().filter(|_| is_enough).copied().cloned() else {
-            return;
-        };
-        if self.stream.is_empty() && cx.admit(Work::Urgent, [&deputy]) {
+        // The writes in progress would wait for a hanging disk, so their outcomes stay unknown.
+        if (self.stream.is_empty() || cx.host.hang.is_aside()) && cx.admit(Work::Urgent, [&deputy])
+        {
             self.stop(cx.host);
             self.learners.refer(&deputy, cx.host);
             self.leadership.begin_catch_up(Some(&deputy), true, cx);
@@ -311,6 +304,29 @@ impl SlotState {
             let until = cx.now.mono + cx.host.config.reach_timeout;
             self.stream.yields_until = Some(until);
         }
+    }
+
+    fn choose_deputy(&self, cx: &Context<'_>) -> Option<NodeName> {
+        let host = &*cx.host;
+        let group = match self.leadership.group() {
+            Some(group) => &group.mark.group,
+            // A claim on a full disk fails by itself, but one on a hanging disk would never end.
+            None => {
+                &self
+                    .leadership
+                    .evidence()
+                    .filter(|_| host.hang.is_aside())?
+                    .newest()?
+                    .group
+            }
+        };
+        let is_able = |it: &&NodeName| {
+            host.room.is_writable(it) && group.contains(it) && !host.reach.is_away(cx.slot, it)
+        };
+        let able = || host.placement.hosts_after(cx.slot).filter(is_able);
+        let deputy = able().find(|it| !host.reach.left.contains(it))?;
+        host.are_enough(able().count(), group.len())
+            .then(|| deputy.clone())
     }
 
     /// Whether the ring names this host, or a host without room has asked it to serve.
@@ -512,8 +528,8 @@ impl SlotState {
     fn back_off(&mut self, cx: &mut Context<'_>) {
         self.stop(cx.host);
         self.leadership.postpone(false, cx.now.mono);
-        if cx.host.room.is_lacking() {
-            // A claim needs room too. The catch-up asks a host with room to serve instead.
+        if cx.host.stays_away() {
+            // A claim needs the disk too. The catch-up asks another host to serve instead.
             self.leadership.catch_up_first();
         }
     }

@@ -7,6 +7,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use engine::core::Core;
+use replication::DiskState;
 use tokio::sync::{Mutex, Notify};
 
 use self::judge::Judge;
@@ -17,6 +18,8 @@ pub(crate) struct Aside {
     is_on: AtomicBool,
     /// Notified when the decision may be out of date.
     pub(crate) news: Notify,
+    /// Notified when the disk of a core is late, hangs or works again.
+    pub(crate) disk_news: Notify,
     /// The lock is held during a look at the cores, so that an old sight never follows a newer one.
     pub(crate) judge: Mutex<Judge>,
 }
@@ -35,7 +38,10 @@ impl Aside {
 
 /// Notices changes of one core, so that the admin thread of a quiet node need not poll.
 #[derive(Default)]
-pub(crate) struct Lookout(Cell<Signs>);
+pub(crate) struct Lookout {
+    signs: Cell<Signs>,
+    disk: Cell<(DiskState, bool)>,
+}
 
 /// Facts that are cheap enough to read in every turn.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
@@ -54,7 +60,11 @@ impl Lookout {
             has_others: core.replica().places().has_others(),
             hosts: roster.map(|it| (it.remembered().members.len(), it.down().count())),
         };
-        if self.0.replace(signs) != signs {
+        let disk = (core.replica().disk_state(), core.replica().is_disk_hung());
+        if self.disk.replace(disk) != disk {
+            aside.disk_news.notify_one();
+        }
+        if self.signs.replace(signs) != signs {
             aside.news.notify_one();
         }
     }

@@ -1,7 +1,7 @@
 //! Carries out the disk jobs of one core's log. With io_uring, the worker's ring reads, writes and
 //! syncs segments, and a separate thread does all other jobs, because those block. With epoll, the
-//! thread does every job. Writes into the page cache are the exception: with io_uring, the worker
-//! makes these system calls itself, as long as they are fast.
+//! thread does every job. Writes into the page cache are the exception: with io_uring, the worker of
+//! a lone node makes these system calls itself, as long as they are fast.
 //!
 //! The thread opens a file for the first job that needs it, and sends the ring a handle together
 //! with the answer. The ring and the thread may work at the same time: the log never starts a job
@@ -21,7 +21,7 @@ use monoio::buf::{IoBuf as _, IoBufMut as _, SliceMut};
 use monoio::fs::File;
 use storage::wal::batch::BATCH_BYTES_MAX;
 use storage::wal::buffer::{BLOCK_BYTES, Buffer};
-use storage::wal::disk::{DiskDone, DiskJob, DiskOp, JobId};
+use storage::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp, JobId};
 use storage::wal::names::FileName;
 use storage::wal::recovery::FoundFile;
 
@@ -29,7 +29,7 @@ use super::limits::{DISK_QUEUE, RING_FILES_MAX};
 use super::tasks::Tasks;
 
 pub(crate) struct Disk {
-    orders: flume::Sender<DiskJob>,
+    orders: flume::Sender<Order>,
     reports: flume::Receiver<Report>,
     /// Segments that the ring can use, the most recently used last.
     open: RefCell<Vec<(FileName, Rc<RingFile>)>>,
@@ -39,6 +39,12 @@ pub(crate) struct Disk {
     slow_until: Cell<Instant>,
     /// Bytes that the worker has written itself in this turn.
     turn_bytes: Cell<usize>,
+    /// When the last job ended.
+    ended_at: Cell<Instant>,
+    /// The job with which the thread prepares or removes a segment. It may take long.
+    making: Cell<Option<JobId>>,
+    /// The chores that the thread has yet to finish. Meanwhile all jobs queue behind them.
+    chores: Cell<usize>,
     pub(crate) jobs: Tasks,
     is_closed: Cell<bool>,
 }
@@ -75,15 +81,26 @@ struct CachedFile {
     path: PathBuf,
 }
 
+enum Order {
+    Job(DiskJob),
+    Chore(Box<dyn FnOnce() -> ChoreResult + Send>),
+}
+
+/// The end of work on a file beside the log: perhaps a warning with its kind, or else the reason why
+/// the log must not be written any more.
+pub(crate) type ChoreResult = Result<Option<(&'static str, String)>, String>;
+
 enum Report {
     /// A job has ended. The ring may get a handle of its file.
     Done(DiskDone, Option<(FileName, OpenFile)>),
+    Chore(ChoreResult),
     /// A restart would not find the log, for this reason.
     Lost(String),
 }
 
 pub(crate) enum DiskNews {
     Done(DiskDone),
+    Chore(ChoreResult),
     /// A restart would not find the log, for this reason. Repeated every second while that is so.
     Lost(String),
 }
@@ -105,6 +122,7 @@ impl Disk {
             watch: FolderWatch::new(path.clone(), segments)?,
             folder: DiskFolder::new(path, access),
             is_uring,
+            failure: None,
         };
         let run = move || thread.run(&order_queue, &report_queue);
         thread::Builder::new().name(name).spawn(run)?;
@@ -115,31 +133,54 @@ impl Disk {
             cached: RefCell::default(),
             slow_until: Cell::new(Instant::now()),
             turn_bytes: Cell::default(),
+            ended_at: Cell::new(Instant::now()),
+            making: Cell::default(),
+            chores: Cell::default(),
             jobs: Tasks::default(),
             is_closed: Cell::default(),
         })
     }
 
-    /// Starts a job. When it has ended, the caller calls `end` of [`Disk::jobs`].
-    pub(crate) fn submit(&self, job: DiskJob) -> Submitted {
+    /// Starts a job. When it has ended, the caller calls [`Disk::end_job`]. Only a worker that
+    /// `may_block` risks waiting for a disk that hangs.
+    pub(crate) fn submit(&self, job: DiskJob, may_block: bool) -> Submitted {
         if self.is_closed.get() {
             return Submitted::Passed;
         }
         self.jobs.start();
         self.forget(&job.op);
-        let job = match self.write_at_once(job) {
+        if handed_out(&job.op).is_none() {
+            self.making.set(Some(job.id));
+        }
+        if self.chores.get() > 0 || !may_block && self.is_untried() {
+            self.order(Order::Job(job));
+            return Submitted::Passed;
+        }
+        let job = match self.write_at_once(job, may_block) {
             Ok(done) => return Submitted::Done(done),
             Err(job) => job,
         };
         match self.on_ring(&job.op) {
             Some(file) => Submitted::Ring(RingJob::new(job, file)),
             None => {
-                // The channel never fills: the log has only a few jobs in progress. The thread
-                // lives until this sender is dropped.
-                let is_taken = self.orders.try_send(job).is_ok();
-                assert!(is_taken, "the disk thread accepts every job");
+                self.order(Order::Job(job));
                 Submitted::Passed
             }
+        }
+    }
+
+    pub(crate) fn end_job(&self, id: JobId) {
+        self.jobs.end();
+        self.ended_at.set(Instant::now());
+        self.making.update(|it| it.filter(|it| *it != id));
+    }
+
+    /// Lets the thread work on a file beside the log. Later jobs wait for that, and fail if it fails.
+    pub(crate) fn submit_chore(&self, chore: impl FnOnce() -> ChoreResult + Send + 'static) {
+        if !self.is_closed.get() {
+            self.jobs.start();
+            self.chores.update(|it| it + 1);
+            self.order(Order::Chore(Box::new(chore)));
         }
     }
 
@@ -162,14 +203,33 @@ impl Disk {
                 }
                 Some(DiskNews::Done(done))
             }
+            Report::Chore(result) => {
+                self.jobs.end();
+                self.chores.update(|it| it - 1);
+                Some(DiskNews::Chore(result))
+            }
             Report::Lost(reason) => Some(DiskNews::Lost(reason)),
         }
+    }
+
+    /// Whether the device may have died unnoticed, and the thread is free to find out. A write on the
+    /// ring would block the worker then: ext4 journals the file's time while the write is submitted,
+    /// and that waits for a commit which hangs.
+    fn is_untried(&self) -> bool {
+        self.making.get().is_none() && self.ended_at.get().elapsed() > TRUSTED_TIME
+    }
+
+    /// The channel never fills: the log has only a few jobs in progress, and chores are fewer still.
+    /// The thread lives until the sender is dropped.
+    fn order(&self, order: Order) {
+        let is_taken = self.orders.try_send(order).is_ok();
+        assert!(is_taken, "the disk thread accepts every order");
     }
 
     /// Writes a batch into the page cache. That takes less time than the ring needs to pass it to a
     /// thread of the kernel. Returns any other job, and all batches after a slow write or beyond
     /// the bytes of a turn.
-    fn write_at_once(&self, job: DiskJob) -> Result<DiskDone, DiskJob> {
+    fn write_at_once(&self, job: DiskJob, may_block: bool) -> Result<DiskDone, DiskJob> {
         let cached = self.cached.borrow();
         let (
             DiskOp::Write {
@@ -184,7 +244,11 @@ impl Disk {
             return Err(job);
         };
         let (turn_bytes, start) = (self.turn_bytes.get() + buffer.len(), Instant::now());
-        if *file != cached.name || turn_bytes > TURN_BYTES_MAX || start < self.slow_until.get() {
+        if *file != cached.name
+            || turn_bytes > TURN_BYTES_MAX
+            || start < self.slow_until.get()
+            || !may_block
+        {
             return Err(job);
         }
         self.turn_bytes.set(turn_bytes);
@@ -307,14 +371,20 @@ struct DiskThread {
     folder: DiskFolder,
     watch: FolderWatch,
     is_uring: bool,
+    /// Why a chore has failed.
+    failure: Option<String>,
 }
 
 impl DiskThread {
-    fn run(mut self, orders: &flume::Receiver<DiskJob>, reports: &flume::Sender<Report>) {
+    fn run(mut self, orders: &flume::Receiver<Order>, reports: &flume::Sender<Report>) {
         let mut look_at = Instant::now() + LOOK_PAUSE;
         loop {
             let report = match orders.recv_deadline(look_at) {
-                Ok(job) => Some(self.carry_out(job)),
+                Ok(Order::Job(job)) => Some(self.carry_out(job)),
+                Ok(Order::Chore(chore)) => {
+                    let result = chore().inspect_err(|it| self.failure = Some(it.clone()));
+                    Some(Report::Chore(result))
+                }
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return,
             };
@@ -333,6 +403,15 @@ impl DiskThread {
     }
 
     fn carry_out(&mut self, job: DiskJob) -> Report {
+        if let Some(reason) = self.failure.clone() {
+            let kind = DiskErrorKind::Broken;
+            let (id, result, buffer) = (
+                job.id,
+                Err(DiskError { kind, reason }),
+                job.op.into_buffer(),
+            );
+            return Report::Done(DiskDone { id, result, buffer }, None);
+        }
         let name = handed_out(&job.op).filter(|_| self.is_uring);
         let made = self.watch.begin(&job.op);
         let done = self.folder.carry_out(job);
@@ -405,13 +484,15 @@ const SLOW_WRITE: Duration = Duration::from_millis(10);
 /// After such a write, the worker leaves all writes to its ring for so long.
 const SLOW_PAUSE: Duration = Duration::from_secs(1);
 
+/// The end of a job shows for so long that the device works.
+const TRUSTED_TIME: Duration = Duration::from_millis(50);
+
 /// How often the thread checks that the log is still in its folder.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
     use files::config::IoDriver;
-    use storage::wal::disk::DiskErrorKind;
     use storage::wal::names::SegmentNumber;
 
     use super::*;
@@ -424,16 +505,17 @@ mod tests {
     /// Runs one job. Also returns whether the worker did it, with or without its ring.
     async fn run(disk: &Disk, op: DiskOp) -> (DiskDone, bool) {
         let id = JobId(3);
-        let (done, is_on_ring) = match disk.submit(DiskJob { id, op }) {
+        let (done, is_on_ring) = match disk.submit(DiskJob { id, op }, true) {
             Submitted::Done(done) => (done, true),
             Submitted::Ring(job) => (job.run().await, true),
             Submitted::Passed => match disk.next_news().await {
                 Some(DiskNews::Done(done)) => (done, false),
                 Some(DiskNews::Lost(reason)) => panic!("{reason}"),
+                Some(DiskNews::Chore(result)) => panic!("{result:?}"),
                 None => panic!("the disk thread has ended"),
             },
         };
-        disk.jobs.end();
+        disk.end_job(id);
         assert_eq!(done.id, id);
         (done, is_on_ring)
     }
@@ -529,7 +611,7 @@ mod tests {
             let is_cached = is_uring && !disk.open.borrow()[0].1.is_durable;
             let at_once = |is_durable| {
                 let (id, op) = (JobId(1), write(SEGMENT, BLOCK, 2, is_durable));
-                disk.write_at_once(DiskJob { id, op })
+                disk.write_at_once(DiskJob { id, op }, true)
                     .ok()
                     .map(|done| done.result)
             };
@@ -540,6 +622,29 @@ mod tests {
             disk.end_turn();
             disk.slow_until.set(Instant::now() + 60 * SLOW_PAUSE);
             assert_eq!(at_once(false), None);
+        });
+    }
+
+    #[test]
+    fn a_write_waits_for_an_earlier_chore_and_fails_with_it() {
+        with_disks(async |disk, _| {
+            make(&disk).await;
+            done(&disk, write(SEGMENT, BLOCK, 1, false)).await;
+            for result in [Ok(None), Err("no room".to_owned())] {
+                let (id, op) = (JobId(1), write(SEGMENT, BLOCK, 2, false));
+                let (end, ended) = flume::bounded(1);
+                disk.submit_chore(move || ended.recv().unwrap());
+                assert!(matches!(
+                    disk.submit(DiskJob { id, op }, true),
+                    Submitted::Passed
+                ));
+                end.send(result.clone()).unwrap();
+                let news = (disk.next_news().await, disk.next_news().await);
+                let (Some(DiskNews::Chore(_)), Some(DiskNews::Done(done))) = news else {
+                    panic!("the chore ends first");
+                };
+                assert_eq!(done.result.map(|_| None).map_err(|it| it.reason), result);
+            }
         });
     }
 

@@ -5,6 +5,7 @@
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal as _, Write};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use files::config::{Config, LogFormat, LogLevel};
@@ -19,6 +20,7 @@ use tracing_subscriber::util::{SubscriberInitExt as _, TryInitError};
 use tracing_subscriber::{Layer as _, Registry, reload};
 
 use crate::error::ServeError;
+use crate::node::blocking;
 
 /// A running log. Dropping it writes the lines that are still queued.
 pub(crate) struct Log {
@@ -36,12 +38,12 @@ pub(crate) struct LogControl {
 /// Starts the log with the configured format, level and file. If the process has a log already,
 /// that one stays.
 pub(crate) fn init(config: &Config) -> Result<Log, ServeError> {
-    let target = Target::open(config)?;
+    let target = Target::open(config.log_file.as_deref()).map_err(|it| open_error(config, it))?;
     let (is_terminal, is_journal) = match target {
         Target::StandardError => (io::stderr().is_terminal(), is_journal()),
         Target::File(_) => (false, false),
     };
-    let output = Output(Arc::new(Mutex::new(target)));
+    let output = Output(Arc::new(Mutex::new(Arc::new(target))));
     let (writer, worker) = tracing_appender::non_blocking(output.clone());
     let (filter, handle) = reload::Layer::new(filter(config.log_level));
     let lines = tracing_subscriber::fmt::layer()
@@ -70,9 +72,10 @@ pub(crate) fn init(config: &Config) -> Result<Log, ServeError> {
 
 impl LogControl {
     /// Opens the log file again, because it may have been moved away, and sets the level.
-    pub(crate) fn renew(&self, config: &Config) -> Result<(), ServeError> {
-        let target = Target::open(config)?;
-        *self.output.lock() = target;
+    pub(crate) async fn renew(&self, config: &Config) -> Result<(), ServeError> {
+        let path = config.log_file.clone();
+        let target = blocking::run(move || Target::open(path.as_deref())).await;
+        *self.output.lock() = Arc::new(target.map_err(|it| open_error(config, it))?);
         self.set_level(config.log_level);
         Ok(())
     }
@@ -104,42 +107,46 @@ enum Target {
 }
 
 impl Target {
-    fn open(config: &Config) -> Result<Self, ServeError> {
-        let Some(path) = &config.log_file else {
+    fn open(path: Option<&Path>) -> io::Result<Self> {
+        let Some(path) = path else {
             return Ok(Self::StandardError);
         };
         let file = OpenOptions::new().create(true).append(true).open(path);
-        file.map(Self::File).map_err(|error| ServeError::LogFile {
-            at: config.place_of("log_file").to_owned(),
-            path: path.clone(),
-            error,
-        })
+        file.map(Self::File)
+    }
+}
+
+fn open_error(config: &Config, error: io::Error) -> ServeError {
+    ServeError::LogFile {
+        at: config.place_of("log_file").to_owned(),
+        path: config.log_file.clone().unwrap_or_default(),
+        error,
     }
 }
 
 /// The target of the writing thread, which a reload may replace.
 #[derive(Clone)]
-struct Output(Arc<Mutex<Target>>);
+struct Output(Arc<Mutex<Arc<Target>>>);
 
 impl Output {
-    fn lock(&self) -> MutexGuard<'_, Target> {
+    fn lock(&self) -> MutexGuard<'_, Arc<Target>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match &mut *self.lock() {
+        // A write may hang, so it must not hold the lock.
+        let target = Arc::clone(&self.lock());
+        match &*target {
             Target::StandardError => io::stderr().write(bytes),
-            Target::File(file) => file.write(bytes),
+            Target::File(file) => (&*file).write(bytes),
         }
     }
 
+    /// Neither target has a buffer.
     fn flush(&mut self) -> io::Result<()> {
-        match &mut *self.lock() {
-            Target::StandardError => io::stderr().flush(),
-            Target::File(file) => file.flush(),
-        }
+        Ok(())
     }
 }
 

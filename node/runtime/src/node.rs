@@ -41,9 +41,11 @@ use super::rate_limits::{RateLimits, Service};
 use super::shell::Ports;
 
 pub(crate) mod aliases;
+pub(crate) mod blocking;
 mod certificate_watch;
 mod connections;
 pub(crate) mod control;
+pub(crate) mod disk_log;
 mod doubt_log;
 mod memory_log;
 mod pending;

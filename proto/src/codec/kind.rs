@@ -190,6 +190,9 @@ pub const BATCH: u8 = 116;
 pub const DELTA_LEVEL: u8 = 117;
 /// A part of a long frame. Only the link sees it.
 pub const CHUNK: u8 = 118;
+/// The `Report` with which a node answers while its disk hangs.
+#[doc(hidden)]
+pub const HANG_REPORT: u8 = 119;
 
 /// The kind of a message.
 #[inline]
@@ -338,6 +341,7 @@ pub const fn name(kind: u8) -> &'static str {
         PUSH => "Push",
         EVICT => "Evict",
         REPORT => "Report",
+        HANG_REPORT => "HangReport",
         RUMOUR => "Rumour",
         TUNNEL => "Tunnel",
         SLOTS => "Slots",

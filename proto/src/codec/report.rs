@@ -24,7 +24,19 @@ pub fn encode_report(request: RequestId, report: &Report) -> Vec<u8> {
         gone: &names(gone.keys()),
         gone_at_ms: gone.values().copied().take(PEERS_IN_MESSAGE_MAX).collect(),
     };
-    frame(kind::REPORT, request, 0, |out| append(out, &body))
+    let kind = match vitals.is_disk_hung {
+        true => kind::HANG_REPORT,
+        false => kind::REPORT,
+    };
+    frame(kind, request, 0, |out| append(out, &body))
+}
+
+/// Reads the body of a frame of the kind [`kind::HANG_REPORT`].
+#[doc(hidden)]
+pub fn decode_hang_report(body: &[u8]) -> Result<Report, DecodeError> {
+    let mut report = decode_report(body)?;
+    report.vitals.is_disk_hung = true;
+    Ok(report)
 }
 
 /// Reads the body of a frame of the kind [`kind::REPORT`].
@@ -41,6 +53,7 @@ pub fn decode_report(body: &[u8]) -> Result<Report, DecodeError> {
             memory_max: it.memory_max.to_native(),
             is_full: it.is_full,
             certificate_end_s: it.certificate_end_s.to_native(),
+            is_disk_hung: false,
         },
         down,
         gone: gone
@@ -65,6 +78,7 @@ mod tests {
                 memory_max: 1 << 40,
                 is_full: true,
                 certificate_end_s: 7,
+                is_disk_hung: false,
             },
             down: (0..hosts).map(host).collect(),
             gone: (0..hosts).map(|it| (host(it), it)).collect(),

@@ -9,6 +9,10 @@ use crate::peer::NodeName;
 /// The bit of `Hello::features` of a node that takes reports.
 pub const FEATURE_REPORTS: u64 = 1 << 16;
 
+/// The bit of a node that takes answers with [`Vitals::is_disk_hung`].
+#[doc(hidden)]
+pub const FEATURE_HANG_REPORTS: u64 = 1 << 23;
+
 /// The report of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
@@ -33,4 +37,7 @@ pub struct Vitals {
     pub is_full: bool,
     /// The first end among its certificates, in seconds since 1970.
     pub certificate_end_s: u64,
+    /// Whether its disk hangs.
+    #[doc(hidden)]
+    pub is_disk_hung: bool,
 }

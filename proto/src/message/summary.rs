@@ -9,7 +9,7 @@ pub struct Summary {
     pub cores: u8,
     /// The zone of the node.
     pub zone: Zone,
-    /// Whether the log refuses writes, because its disk has failed or is full.
+    /// Whether the log refuses writes, because its disk has failed, is full or hangs.
     pub refuses_writes: bool,
     /// Slots whose values the node serves.
     pub slots_served: u64,

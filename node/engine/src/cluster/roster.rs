@@ -12,7 +12,7 @@ use std::fmt;
 use std::time::Duration;
 
 use proto::limits::PEERS_IN_MESSAGE_MAX;
-use proto::message::report::{FEATURE_REPORTS, Report, Vitals};
+use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS, Report, Vitals};
 use proto::peer::NodeName;
 pub use proto::roster::Remembered;
 use proto::time::Now;
@@ -30,6 +30,8 @@ pub struct Roster {
     missing: BTreeMap<NodeName, Missing>,
     /// The linked hosts that take reports, each with its last answer and the time of that.
     reports: BTreeMap<NodeName, Option<(Duration, Report)>>,
+    /// Those of them that can be told of a hanging disk.
+    hang_readers: BTreeSet<NodeName>,
     /// The last peer that has reported this node as down, and since when all answers have done so.
     unreached_by: Option<(NodeName, Duration)>,
     vitals: Vitals,
@@ -89,6 +91,7 @@ impl Roster {
             listed: None,
             missing: BTreeMap::new(),
             reports: BTreeMap::new(),
+            hang_readers: BTreeSet::new(),
             unreached_by: None,
             vitals: Vitals::default(),
             is_in_doubt: false,
@@ -132,11 +135,23 @@ impl Roster {
         })
     }
 
-    /// The report of this node.
+    /// The report of this node, as all versions read it.
     #[must_use]
     pub fn report(&self) -> Report {
+        self.describe(false)
+    }
+
+    /// The report for a host that has asked for it, which may be this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn answer_to(&self, host: &NodeName) -> Report {
+        self.describe(*host == self.name || self.hang_readers.contains(host))
+    }
+
+    fn describe(&self, tells_hang: bool) -> Report {
         let mut report = Report::default();
         report.vitals = self.vitals;
+        report.vitals.is_disk_hung &= tells_hang;
         report.down = self.down().map(|(host, _)| host.clone()).collect();
         report.gone.clone_from(&self.remembered.gone);
         report
@@ -181,11 +196,16 @@ impl Roster {
 
     pub(crate) fn handle_unreachable(&mut self, host: &NodeName) {
         self.reports.remove(host);
+        self.hang_readers.remove(host);
         self.unreached_by.take_if(|(by, _)| by == host);
     }
 
     /// A link that this core has dialled is up.
     pub(crate) fn handle_hello(&mut self, host: &NodeName, features: u64) {
+        match features & FEATURE_HANG_REPORTS {
+            0 => self.hang_readers.remove(host),
+            _ => self.hang_readers.insert(host.clone()),
+        };
         if features & FEATURE_REPORTS == 0 {
             self.reports.remove(host);
         } else {

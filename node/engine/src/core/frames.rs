@@ -416,8 +416,9 @@ impl Core {
             Inbound::Report(report) => {
                 if let Some(roster) = &mut self.roster {
                     roster.handle_request(sender.name, &report, self.now);
+                    let answer = roster.answer_to(sender.name);
                     self.outbox
-                        .reply_frame(reply, codec::encode_report(reply.request, &roster.report()));
+                        .reply_frame(reply, codec::encode_report(reply.request, &answer));
                 }
             }
             Inbound::Level(format, level) => self.answer_level(reply, format, level),
@@ -552,7 +553,7 @@ impl Core {
         let (copies, counters) = (self.copies_report(), self.counters());
         let memory = self.shard().memory();
         let refuses_writes = match self.shard().phase() {
-            Phase::Open(log) => log.lasting_refusal().is_some(),
+            Phase::Open(log) => log.lasting_refusal().is_some() || self.replica().is_disk_hung(),
             Phase::Memory => false,
             Phase::Recovering(_) | Phase::Failed(_) => true,
         };

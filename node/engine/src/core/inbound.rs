@@ -46,6 +46,7 @@ impl<'a> Inbound<'a> {
             kind::PROBES => Self::Probes(codec::decode_probes(body)?),
             kind::CONFIRMED => Self::Confirmed(codec::decode_confirmed(body)?),
             kind::REPORT => Self::Report(codec::decode_report(body)?),
+            kind::HANG_REPORT => Self::Report(codec::decode_hang_report(body)?),
             kind::RUMOUR => Self::Rumour(codec::decode_rumour(body)?),
             kind::TUNNEL => Self::Tunnel(codec::decode_tunnel(body)?),
             kind::RANK_LEVEL => Self::Level(Format::Ranks, codec::decode_rank_level(body)?),

@@ -61,7 +61,7 @@ impl RingMember {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct HostStatus {
     /// `ready`, `claiming` if it does not serve all its slots yet, `in-doubt`, `wrong-clock`, or
-    /// `read-only` if its log refuses writes.
+    /// `read-only` if its log takes no writes. `/ring` shows `disk-hangs` if that is the reason.
     pub state: String,
     /// Its zone, if it has one.
     pub zone: Option<String>,

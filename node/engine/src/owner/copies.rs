@@ -77,6 +77,24 @@ impl Owner {
         self.update_is_alone();
     }
 
+    /// Tells the copies if the progress of the disk has changed.
+    #[inline]
+    pub(super) fn watch_disk(&mut self, now: Now) {
+        let state = self
+            .disk_watch
+            .judge(|| self.replica.hang_timeout(), now.mono);
+        if state != self.replica.disk_state() {
+            self.steer_copies(|it, shard| it.handle_disk_state(state, shard, now));
+        }
+    }
+
+    /// Gives an idle disk a write and a sync, which show whether it hangs.
+    pub(crate) fn probe_disk(&mut self, now: Now) {
+        if self.disk_watch.needs_probe(now.mono) {
+            self.marking.hasten_heartbeat(now.mono);
+        }
+    }
+
     /// A host has a path again. It `is_back` from behind a partition.
     pub(crate) fn handle_up(&mut self, host: &NodeName, is_back: bool, now: Now) {
         if is_back && self.replica.begin_merge(&mut self.shard, now) {
@@ -96,6 +114,10 @@ impl Owner {
         self.marking.begin(&mut self.replica, &mut self.shard, now);
         if let Some(at_ms) = request.at_ms() {
             self.peer_clocks.note(from, at_ms, now);
+        }
+        if matches!(request, Request::HasRoom) {
+            // The sender asks again, and must not count on an idle disk that hangs like its own.
+            self.probe_disk(now);
         }
         let slot = Slot::new(to.request.instance());
         if let Request::Store { write, records, .. } = &request

@@ -144,6 +144,10 @@ impl Marking {
             (has_marks && shard.has_log()).then(|| now.mono + self.heartbeat_pause());
     }
 
+    pub(super) fn hasten_heartbeat(&mut self, now: Duration) {
+        self.heartbeat_at = self.heartbeat_at.map(|_| now);
+    }
+
     /// `slot` is any slot of the shard.
     pub(super) fn handle_timeout(&mut self, slot: Slot, shard: &mut Shard, now: Now) {
         if self.heartbeat_at.is_some_and(|at| at <= now.mono) {

@@ -1,7 +1,7 @@
 //! A host that the ring names copies a slot before it claims it. Meanwhile the old host keeps
 //! serving, sends the records, and gets the requests. That also lasts while the named host has no
-//! room. The old host finishes its writes before it tells the named one to claim, so none ends as
-//! unknown.
+//! room, or its disk hangs. The old host finishes its writes before it tells the named one to claim, so
+//! none ends as unknown.
 
 use std::time::Duration;
 
@@ -28,8 +28,9 @@ pub(crate) struct CatchUp {
     pub(crate) due: Duration,
     /// Whether the source has said that it serves.
     pub(crate) is_served: bool,
-    /// Whether this host has had no room for the records.
-    pub(crate) is_full: bool,
+    /// Whether this host could not store the records, and whether a hanging disk was the reason.
+    is_full: bool,
+    has_hung: bool,
 }
 
 impl CatchUp {
@@ -47,13 +48,24 @@ impl CatchUp {
             due: cx.now.mono,
             is_served: false,
             is_full,
+            has_hung: false,
         };
         catch_up.advance(cx);
         Some(catch_up)
     }
 
-    pub(crate) const fn lacks_room(&self) -> bool {
+    /// Whether the source serves because this host could not store the records.
+    pub(crate) const fn is_delegated(&self) -> bool {
         self.is_served && self.is_full
+    }
+
+    pub(crate) const fn lacks_room(&self) -> bool {
+        self.is_delegated() && !self.has_hung
+    }
+
+    /// This host cannot store the records.
+    pub(crate) fn note_full(&mut self, host: &Host) {
+        (self.is_full, self.has_hung) = (true, host.hang.stays_away());
     }
 
     /// The source, if it owes an answer.
@@ -95,8 +107,10 @@ impl CatchUp {
             cx.host.urgent_timeout()
         };
         (self.is_asked, self.due) = (true, cx.now.mono + timeout);
-        let has_room = !cx.host.room.is_lacking() && !cx.copies.is_full();
-        self.is_full |= !has_room;
+        let has_room = !cx.host.stays_away() && !cx.copies.is_full();
+        if !has_room {
+            self.note_full(cx.host);
+        }
         let (at_ms, is_full) = (cx.now.wall_ms, self.is_full);
         let request = Request::CatchUp {
             vnode: cx.vnode(),

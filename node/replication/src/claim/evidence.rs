@@ -104,6 +104,10 @@ impl Evidence {
             .collect()
     }
 
+    pub(crate) const fn newest(&self) -> Option<&Mark> {
+        self.newest.as_ref()
+    }
+
     pub(crate) fn origin(&self) -> Option<u64> {
         self.newest.as_ref().map(|mark| mark.origin)
     }

@@ -13,6 +13,7 @@ use proto::time::Now;
 use storage::store::copied::copy_of;
 
 use super::Host;
+use super::hang::DiskState;
 use super::scheduler::Work;
 use crate::copies::Copies;
 use crate::message::{Request, Response, Round};
@@ -74,6 +75,11 @@ impl Context<'_> {
         let cycle = u32::try_from(cycle).unwrap_or(u32::MAX - cycles);
         interval * (cycle + cycles)
             + interval / PORTIONS * (u32::from(self.slot.number()) % PORTIONS)
+    }
+
+    /// Whether this host's disk allows it to serve in place of another one.
+    pub(crate) fn can_deputise(&self) -> bool {
+        !self.copies.is_full() && self.host.hang.disk() == DiskState::Working
     }
 
     pub(crate) fn is_due(&self, at: Option<Duration>) -> bool {

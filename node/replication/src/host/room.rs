@@ -1,4 +1,4 @@
-//! Whether this host's disk is full, and which other hosts could serve its slots then.
+//! Whether this host's disk is full, and which other hosts could serve in its place.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use proto::peer::NodeName;
 pub(crate) struct Room {
     /// When the disk was last seen full, unless it has had room for long enough since.
     full_at: Option<Duration>,
-    /// The hosts that have said meanwhile that their disks have room.
+    /// The hosts that have said that their disks work and have room, while this host asks them.
     writable: BTreeSet<NodeName>,
 }
 
@@ -26,17 +26,22 @@ impl Room {
     /// Notes the state of this host's disk. Returns whether it has just become full.
     pub(crate) fn note_own(&mut self, is_full: bool, now: Duration) -> bool {
         if !is_full && self.full_at.is_some_and(|at| now >= at + ROOM_TIME) {
-            *self = Self::default();
+            self.full_at = None;
         }
         is_full && self.full_at.replace(now).is_none()
     }
 
-    /// Notes whether another host has room. Returns whether this full host can now use it.
+    /// Notes whether another host has room. Returns whether this host can now use it.
     pub(crate) fn note_other(&mut self, host: &NodeName, has_room: bool) -> bool {
         if !has_room {
             self.writable.remove(host);
         }
-        has_room && self.is_lacking() && self.writable.insert(host.clone())
+        has_room && self.writable.insert(host.clone())
+    }
+
+    /// This host asks no longer, so the answers become old.
+    pub(crate) fn forget_others(&mut self) {
+        self.writable.clear();
     }
 }
 

@@ -357,7 +357,7 @@ impl Replica {
             return report;
         }
         for (_, state) in self.slots.iter_active() {
-            if lacks_room(state) {
+            if state.leadership.catch_up().is_some_and(CatchUp::lacks_room) {
                 report.without_room += 1;
             } else if let Some(awaited) = state.leadership.awaited() {
                 report.in_doubt += 1;
@@ -370,9 +370,6 @@ impl Replica {
 
 /// Whether this host does all that it can for a slot that it does not serve as known.
 fn is_excused(state: &SlotState) -> bool {
-    state.leadership.awaited().is_some() || lacks_room(state)
-}
-
-fn lacks_room(state: &SlotState) -> bool {
-    state.leadership.catch_up().is_some_and(CatchUp::lacks_room)
+    let leadership = &state.leadership;
+    leadership.awaited().is_some() || leadership.catch_up().is_some_and(CatchUp::is_delegated)
 }

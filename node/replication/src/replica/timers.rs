@@ -113,8 +113,7 @@ impl Replica {
         }
     }
 
-    /// Tries to reach the hosts that the claims of slots in doubt have missed. A full host asks its
-    /// neighbours whether they have room.
+    /// Tries to reach the hosts that the claims of slots in doubt have missed, and looks at the disks.
     pub(super) fn recheck_hosts(&mut self, copies: &dyn Copies, now: Now) {
         if self.recheck_at.take_if(|at| *at <= now.mono).is_none() {
             return;
@@ -128,28 +127,11 @@ impl Replica {
                 .flat_map(Evidence::missing);
             missing.extend(hosts.map(|host| (host, slot)));
         }
-        let mut asked = Vec::from_iter(
-            missing
-                .into_iter()
-                .map(|(host, slot)| (host.clone(), slot, Request::Ping)),
-        );
-        if self.host.room.is_lacking() {
-            self.host.room.note_own(copies.is_full(), now.mono);
-        }
-        if self.host.room.is_lacking() {
-            self.recheck_at = Some(now.mono + RECHECK_PAUSE);
-            let hosts = BTreeSet::from_iter(self.places().neighbours());
-            let slot = self.slots.iter().next().map(|(slot, _)| slot);
-            asked.extend(
-                hosts
-                    .into_iter()
-                    .filter_map(|it| Some((it.clone(), slot?, Request::HasRoom))),
-            );
-        }
-        for (host, slot, request) in asked {
-            self.host.ask(&host, slot, None, request);
+        for (host, slot) in missing {
+            self.host.ask(host, slot, None, Request::Ping);
             self.recheck_at = Some(now.mono + RECHECK_PAUSE);
         }
+        self.recheck_disk(copies, now);
     }
 
     /// Gives up the lost hosts that have not come back in time. Other hosts get copies in their

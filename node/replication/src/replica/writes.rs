@@ -215,6 +215,9 @@ impl Replica {
                 }
             }
         }
+        if self.host.hang.is_aside() {
+            self.refuse_receipts(copies.committed(), copies);
+        }
         self.receipts
             .flush(copies.committed(), &mut self.host.outbox.outputs);
         if is_back {
@@ -304,6 +307,16 @@ impl Replica {
     #[doc(hidden)]
     pub fn is_lagging(&self, host: &NodeName, upto: u64) -> bool {
         self.host.outbox.senders.is_lagging(host, upto)
+    }
+
+    /// Refuses the records of streams whose acknowledgements wait for the log beyond `kept`.
+    #[cold]
+    pub(super) fn refuse_receipts(&mut self, kept: Lsn, copies: &impl Copies) {
+        for slot in self.receipts.handle_dropped(kept) {
+            self.lapse(slot);
+        }
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
     }
 
     /// Notes that the copy of a slot lacks a record, so that no answer calls it live.

@@ -369,8 +369,14 @@ impl Follower {
         });
     }
 
-    /// Sends the answers for which the disk has everything.
+    /// Sends the answers for which the disk has everything. A host that is aside refuses them all.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_>) {
+        if cx.host.hang.is_aside() {
+            for Deferred { to, answer, .. } in std::mem::take(&mut self.deferred) {
+                self.tip.lose();
+                self.refuse(to.0, answer, cx);
+            }
+        }
         while let Some(first) = self.deferred.front_mut()
             && first.lsn <= cx.copies.committed()
         {

@@ -14,6 +14,7 @@ use super::SlotState;
 use super::follower::{Answer, Requester};
 use crate::claim::catch_up::Lack;
 use crate::host::context::Context;
+use crate::host::hang::DiskState;
 use crate::host::reach::RETRY;
 use crate::message::{Authority, CopyInfo, Request, Response};
 use crate::repair::{floors, records};
@@ -126,8 +127,12 @@ impl SlotState {
                     floors::inherit(floor, cx);
                 }
             }
+            // Another claim would miss this host again.
+            Request::Ping if cx.host.hang.disk() == DiskState::Hung => {
+                cx.reply(to, Response::Failed)
+            }
             Request::Ping => cx.reply(to, Response::Pong),
-            Request::HasRoom => cx.reply(to, Response::Room(!cx.copies.is_full())),
+            Request::HasRoom => cx.reply(to, Response::Room(cx.can_deputise())),
         }
     }
 
@@ -303,7 +308,7 @@ impl SlotState {
             self.follower.tip.note_write(last.entry.version.stamp);
         }
         if !is_stored {
-            self.note_full(requester.0);
+            self.note_full(requester.0, cx);
         }
         // A claim shares its records if it can, and must not fail because of that.
         let is_claim = write.is_none() && authority.mandate.is_some_and(|it| it.origin.is_none());
@@ -334,6 +339,7 @@ impl SlotState {
     /// Whether this host stores a write now.
     fn is_willing(&mut self, from: &NodeName, authority: Authority, cx: &mut Context<'_>) -> bool {
         match authority.expected {
+            _ if cx.host.hang.is_aside() => false,
             Some(expected) => {
                 cx.protocol().checks_gaps() && self.follower.admit_write(expected, cx)
             }
@@ -347,14 +353,14 @@ impl SlotState {
 
     /// This host cannot store a record of a stream.
     pub(crate) fn refuse_record(&mut self, (from, to): Requester<'_>, cx: &mut Context<'_>) {
-        self.note_full(from);
+        self.note_full(from, cx);
         self.follower.lapse();
         cx.reply(to, Response::Failed);
     }
 
-    fn note_full(&mut self, sender: &NodeName) {
+    fn note_full(&mut self, sender: &NodeName, cx: &Context<'_>) {
         self.leadership.hear_source(sender, |catch_up| {
-            catch_up.is_full = true;
+            catch_up.note_full(cx.host);
             true
         });
     }
@@ -391,7 +397,14 @@ impl SlotState {
             true if digest.is_none() => Some(Lack::Room),
             true if digest != Some(cx.digest(at_ms)) => Some(Lack::Records),
             true => Some(Lack::Nothing),
-            false if !is_full || cx.host.is_leaving || cx.copies.is_full() => None,
+            false
+                if !is_full
+                    || cx.host.is_leaving
+                    || cx.copies.is_full()
+                    || cx.host.hang.is_aside() =>
+            {
+                None
+            }
             false if digest.is_none() => Some(Lack::Room),
             false => Some(Lack::Records),
         };

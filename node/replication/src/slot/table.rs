@@ -125,7 +125,7 @@ impl Slots {
             self.waiting.insert(slot);
         }
         // A slot keeps its credit while it waits for the disk, because its next requests need none.
-        if !is_waiting || state.asked().next().is_some() {
+        if !is_waiting || host.hang.is_aside() || state.asked().next().is_some() {
             host.scheduler.set_awaited(slot, state.asked());
         }
         let is_awaited = |it: &_| state.repair.is_transferring(it);

@@ -13,7 +13,7 @@ use replication::choose_hosts;
 use serde::Deserialize;
 use storage::store::{Eviction, SLOT_TABLE_BYTES};
 
-use super::survey::Survey;
+use super::survey::{DISK_HANGS, Survey};
 use super::{Query, Refusal, is_on};
 use crate::node::Node;
 
@@ -89,6 +89,9 @@ fn obstacle(survey: &Survey, absent: &[NodeName], config: &Config) -> Option<Str
             false => own.records as f64 * shares.get(name)?,
         };
         let needed = (bytes as f64 * records / own.records.max(1) as f64) as u64;
+        if host.state == DISK_HANGS {
+            return Some(format!("the disk of {name} hangs: repair it first"));
+        }
         if needed > 0 && host.state == "read-only" {
             return Some(format!("{name} cannot write to its disk: free space there"));
         }

@@ -304,6 +304,15 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
             None,
             reports.first().map_or(0, |core| core.hosts_down.len()) as f64,
         ),
+        (
+            "wal_oldest_job",
+            "Age of the oldest unfinished disk job",
+            seconds(),
+            reports
+                .iter()
+                .map(|core| core.disk_wait.as_secs_f64())
+                .fold(0.0, f64::max),
+        ),
         ("cores", "Worker threads", None, f64::from(cores)),
         ("open_files", "Files and sockets open", None, open as f64),
         (
@@ -469,7 +478,7 @@ fn counters() -> [Row; 65] {
 }
 
 #[rustfmt::skip]
-fn gauges() -> [Row; 31] {
+fn gauges() -> [Row; 32] {
     [
         ("store_records", "Records held", None, |c| c.memory.records),
         ("store_tombstones", "Tombstones held", None, |c| c.memory.tombstones),
@@ -502,6 +511,7 @@ fn gauges() -> [Row; 31] {
         ("wal_durable_lsn", "Last durable record, summed", None, |c| log(c, |l| l.durable.0)),
         ("wal_jobs", "Disk jobs in progress", None, |c| log(c, |l| l.jobs)),
         ("wal_full", "Shards that refuse writes: disk full", None, |c| log(c, is_full)),
+        ("wal_hung", "Shards whose disk hangs", None, |c| c.is_disk_hung.into()),
         ("wal_damaged", "Always 0: compaction reads no segment", None, |_| 0),
         ("wal_failed", "Shards whose log has failed", None, |c| log(c, has_failed)),
     ]

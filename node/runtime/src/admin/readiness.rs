@@ -3,10 +3,10 @@
 
 use files::utc::wall_clock;
 use proto::message::health::ClockState;
-use storage::wal::log::AppendError;
 
 use crate::clock::explain_correction;
 use crate::node::control::{CoreReport, doubt_advice, total_doubt};
+use crate::node::disk_log::HANG_ADVICE;
 use crate::node::start::Progress;
 use crate::node::{NoAnswer, Node, Phase};
 
@@ -114,10 +114,14 @@ fn copies(cores: &[CoreReport]) -> Check {
     }
 }
 
-/// The first shard whose log refuses writes, and the reason.
-pub(super) fn refusal(cores: &[CoreReport]) -> Option<(usize, &AppendError)> {
+/// The first shard whose log takes no writes, and the reason.
+pub(super) fn refusal(cores: &[CoreReport]) -> Option<(usize, String)> {
     cores.iter().enumerate().find_map(|(shard, core)| {
-        let refusal = core.log.as_ref()?.lasting_refusal()?;
-        Some((shard, refusal))
+        let refusal = core.log.as_ref()?.lasting_refusal();
+        let hang = || {
+            core.is_disk_hung
+                .then(|| format!("the disk hangs: {HANG_ADVICE}"))
+        };
+        Some((shard, refusal.map(ToString::to_string).or_else(hang)?))
     })
 }

@@ -11,6 +11,7 @@ use proto::peer::NodeName;
 use serde::Serialize;
 
 use super::{doubt, hosts};
+use crate::node::disk_log::HANG_ADVICE;
 use crate::node::{NoAnswer, Node, roster};
 
 pub(super) struct Survey {
@@ -52,6 +53,13 @@ impl Survey {
             .collect();
         // A node that still reads its log has no roster.
         let reports = roster::reports(node, others).await.unwrap_or_default();
+        for RingMember { node, host, .. } in &mut members {
+            if let Some(host) = host
+                && reports.get(node).is_some_and(|it| it.vitals.is_disk_hung)
+            {
+                host.state = DISK_HANGS.into();
+            }
+        }
         let exclusion = roster::with(node, |it, now| it.exclusion(now.mono)).await;
         Ok(Self {
             own,
@@ -126,6 +134,9 @@ impl Survey {
 
 fn warnings(host: &str, Report { vitals, .. }: &Report, replication: usize) -> Vec<String> {
     let mut warnings = Vec::new();
+    if vitals.is_disk_hung {
+        warnings.push(format!("the disk of {host} hangs: {HANG_ADVICE}"));
+    }
     if vitals.is_full {
         warnings.push(format!(
             "{host} is full, and refuses writes: raise its memory_max"
@@ -145,3 +156,6 @@ fn warnings(host: &str, Report { vitals, .. }: &Report, replication: usize) -> V
     }
     warnings
 }
+
+/// A state that only the report of a host tells.
+pub(super) const DISK_HANGS: &str = "disk-hangs";

@@ -56,7 +56,7 @@ pub(super) async fn post(
         .iter()
         .flat_map(|it| it.obstacles(&others, &expected, &excused));
     let mut reasons: BTreeSet<_> = obstacles.map(|it| it.to_string()).collect();
-    // A host whose disk is full could not store the level.
+    // A host whose disk is full or hangs could not store the level.
     let unfit = members
         .iter()
         .filter(|it| it.phase != "member" || it.host_state() == "read-only");

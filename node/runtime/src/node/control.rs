@@ -22,7 +22,7 @@ use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::{Answer, LookupMode, Request};
 use proto::peer::NodeName;
-use replication::{CopiesReport, DoubtReport};
+use replication::{CopiesReport, DiskState, DoubtReport};
 use storage::shard::{Phase, ShardCounters, ShardMemory};
 use storage::wal::log::{AppendError, LogReport};
 use storage::wal::recovery::RecoveryReport;
@@ -76,6 +76,8 @@ pub(crate) type Opened = Result<(), (&'static str, io::Error)>;
 pub(crate) struct Health {
     /// Why the log takes no writes until a restart.
     pub(crate) log_failure: Option<String>,
+    pub(crate) is_disk_late: bool,
+    pub(crate) is_disk_hung: bool,
     /// Whether the ring keeps copies and has other hosts.
     pub(crate) is_replicated: bool,
     pub(crate) memory: ShardMemory,
@@ -98,6 +100,8 @@ impl Health {
         };
         Self {
             log_failure,
+            is_disk_late: core.replica().disk_state() != DiskState::Working,
+            is_disk_hung: core.replica().is_disk_hung(),
             is_replicated: core.replica().replication() > 1 && core.replica().places().has_others(),
             memory: core.shard().memory(),
             refused_full: core.shard().counters().refused_full,
@@ -139,6 +143,9 @@ pub(crate) struct CoreReport {
     pub(crate) memory: ShardMemory,
     /// The figures of the log, if it is open.
     pub(crate) log: Option<LogReport>,
+    /// The age of the oldest unfinished job of the disk.
+    pub(crate) disk_wait: Duration,
+    pub(crate) is_disk_hung: bool,
     /// The progress of reading the log, and at the end the findings.
     pub(crate) recovery: RecoveryReport,
     pub(crate) operations: usize,
@@ -237,6 +244,10 @@ impl CoreReport {
                 index_bytes: core.index_bytes() as u64,
                 memory: core.shard().memory(),
                 log,
+                disk_wait: core
+                    .oldest_job_at()
+                    .map_or(Duration::ZERO, |at| shell.read_clock().saturating_sub(at)),
+                is_disk_hung: core.replica().is_disk_hung(),
                 recovery: recovery.cloned().unwrap_or_default(),
                 operations: core.operations_len(),
                 members_known: core.members_known(),

@@ -82,7 +82,7 @@ impl Node {
             waiting,
         } = self.current().config.renewed(&new)?;
         let identity = Identity::of_node(&config)?;
-        self.reloader.log.renew(&config)?;
+        self.reloader.log.renew(&config).await?;
         let end = utc::show(identity.expiry.end().as_secs());
         self.take_over(config, identity).await?;
         let mut said = format!("reloaded; certificates valid until {end}");

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use std::{io, mem, thread};
+use std::{io, mem};
 
 use data::peers;
 use engine::cluster::roster::Roster;
@@ -12,10 +12,9 @@ use files::utc;
 use proto::message::report::Report;
 use proto::peer::NodeName;
 use proto::time::Now;
-use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::{NoAnswer, Node};
+use super::{NoAnswer, Node, blocking};
 
 /// Gives core 0 the hosts in the data folder.
 pub(super) async fn restore(node: &Node) -> Result<(), NoAnswer> {
@@ -75,7 +74,7 @@ pub(super) fn down(roster: &Roster) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Writes the file if the roster has changed. A thread of its own waits for a disk that hangs.
+/// Writes the file if the roster has changed.
 pub(crate) async fn store(node: &Node) -> io::Result<()> {
     let Some(dir) = node.current().config.data_dir.clone() else {
         return Ok(());
@@ -87,13 +86,7 @@ pub(crate) async fn store(node: &Node) -> io::Result<()> {
         if new == *stored {
             return Ok(());
         }
-        let (done, written) = oneshot::channel();
-        thread::Builder::new()
-            .name("chordite-peers".into())
-            .spawn(move || {
-                let _ = done.send(peers::write(&dir, &new).map(|()| *stored = new));
-            })?;
-        written.await.map_err(io::Error::other)?
+        blocking::run(move || peers::write(&dir, &new).map(|()| *stored = new)).await
     };
     timeout(PATIENCE, write).await?
 }
@@ -114,9 +107,10 @@ pub(crate) async fn reports(
     node: &Node,
     mut hosts: Vec<NodeName>,
 ) -> Result<BTreeMap<String, Report>, NoAnswer> {
-    let (own, since, mut open) = with(node, |roster, now| {
+    let name = node.current().config.advertise.clone();
+    let (own, since, mut open) = with(node, move |roster, now| {
         hosts.retain(|host| roster.exchange(host));
-        (roster.report(), now.mono, hosts)
+        (roster.answer_to(&name), now.mono, hosts)
     })
     .await?;
     let mut reports = BTreeMap::from([(node.current().config.advertise.to_string(), own)]);

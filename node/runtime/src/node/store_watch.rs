@@ -1,5 +1,5 @@
-//! Watches the shards of a running node for failed logs, full memory, dropped tombstones and slots
-//! in doubt, and tells core 0 the state of all shards together.
+//! Watches the shards of a running node for failed logs, late disks, full memory, dropped tombstones and
+//! slots in doubt, and tells core 0 the state of all shards together.
 
 use std::time::{Duration, Instant};
 
@@ -8,12 +8,13 @@ use engine::core::Core;
 use proto::chord::FoundingRule;
 use proto::message::report::Vitals;
 use storage::store::Eviction;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::control::{CoreReport, Health, total_doubt};
+use super::disk_log::DiskLog;
 use super::doubt_log::DoubtLog;
 use super::memory_log::MemoryLog;
-use super::{Current, NoAnswer, Node, roster};
+use super::{Current, NoAnswer, Node, blocking, roster};
 use crate::error::ServeError;
 
 /// Returns when a log has failed in a ring that keeps copies. The node has to leave the ring then:
@@ -40,7 +41,7 @@ pub(super) async fn run(node: &Node) -> ServeError {
         }
         if shards.len() == node.cores.len() {
             if let Some(dir) = distrusted.take_if(|_| shards.iter().all(|it| it.has_distrusted))
-                && let Err(error) = distrust::remove(&dir)
+                && let Err(error) = blocking::run(move || distrust::remove(&dir)).await
             {
                 tracing::warn!(%error, "the data folder stays distrusted at the next start");
             }
@@ -57,21 +58,35 @@ pub(super) async fn run(node: &Node) -> ServeError {
             );
             (told, tell_at) = (dropped, Instant::now() + WARNING_PAUSE);
         }
-        let _ = timeout(LOOK_PAUSE, renewed).await;
+        tokio::select! {
+            () = sleep(LOOK_PAUSE) => {}
+            () = renewed => {}
+            () = node.cluster.aside.disk_news.notified() => {}
+        }
     }
 }
 
 async fn sum_up(
     node: &Node,
     shards: &[Health],
-    (doubt_log, memory_log): &mut (DoubtLog, MemoryLog),
+    (disk_log, doubt_log, memory_log): &mut (DiskLog, DoubtLog, MemoryLog),
 ) -> Result<(), NoAnswer> {
     let current = node.current();
     let config = &current.config;
+    let is_disk_late = shards.iter().any(|it| it.is_disk_late);
+    let is_disk_hung = shards.iter().any(|it| it.is_disk_hung);
+    if let Some(dir) = &config.data_dir {
+        disk_log.look(dir, is_disk_late, is_disk_hung);
+    }
+    if is_disk_late {
+        // Otherwise each idle shard would begin its own wait with the next write of a client.
+        node.run_all(|it| it.shell.input(Core::probe_disk)).await?;
+    }
     let doubt = total_doubt(shards.iter().map(|it| &it.doubt));
     let refused = shards.iter().map(|it| it.refused_full).sum();
     let used = shards.iter().map(|it| it.memory.bytes_used).sum();
-    let vitals = vitals(&current, memory_log.look(refused, used, config.memory_max));
+    let mut vitals = vitals(&current, memory_log.look(refused, used, config.memory_max));
+    vitals.is_disk_hung = is_disk_hung;
     let is_in_doubt = doubt.in_doubt > 0;
     let (misses_hosts, exclusion) = roster::with(node, move |roster, now| {
         roster.handle_vitals(vitals, is_in_doubt, now);

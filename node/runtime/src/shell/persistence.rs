@@ -1,7 +1,8 @@
 //! Carries out the effects of a core on its data folder, and passes their results back.
 
+use std::path::Path;
 use std::rc::Rc;
-use std::{iter, mem};
+use std::{io, mem};
 
 use data::{manifest, set_aside};
 use engine::cluster::levels::Levels;
@@ -10,7 +11,7 @@ use proto::message::level::Level;
 use storage::wal::disk::{DiskDone, DiskJob};
 
 use super::Shell;
-use crate::disk::{DiskNews, Submitted};
+use crate::disk::{ChoreResult, Disk, DiskNews, Submitted};
 use crate::notify::{First, race};
 
 impl Shell {
@@ -20,91 +21,69 @@ impl Shell {
         while let First::Left(Some(news)) = race(disk.next_news(), self.ending.opened()).await {
             match news {
                 DiskNews::Done(done) => self.take_done(done),
-                DiskNews::Lost(reason) => {
-                    self.input(|core, now| core.handle_lost_log(&reason, now));
-                    self.disk_moved.notify();
-                    self.tell_refusal();
+                DiskNews::Chore(Ok(None)) => {}
+                DiskNews::Chore(Ok(Some((kind, text)))) => {
+                    self.warn(kind, |_| tracing::warn!("{text}"))
                 }
+                DiskNews::Chore(Err(reason)) | DiskNews::Lost(reason) => self.lose_log(&reason),
             }
         }
     }
 
-    /// Blocks the core for two syncs. That happens at most twelve times in the life of a data folder.
+    /// No message may leave before a new format is durable, so that blocks the core for two syncs. It
+    /// happens when a host first joins, and at an upgrade. Making a format final changes no message.
     #[cold]
     pub(super) fn store_level(&self, level: Level) {
-        let (later, format) = self.look(|core| {
-            let later =
-                manifest::LaterFields::new(core.rank_level(), core.delta_levels().map(Levels::own));
-            (later, core.format())
+        let (ranks, deltas, format) = self.look(|core| {
+            let deltas = core.delta_levels().map(Levels::own);
+            (core.rank_level(), deltas, core.format())
         });
-        if self.number == 0 && level.refuses_old() {
-            // Each of the three levels is stored by itself.
-            if self.logged_format.replace(format) != format {
-                tracing::info!("the ring writes format {format}");
-            }
+        let later = manifest::LaterFields::new(ranks, deltas);
+        // Each of the three levels is stored by itself.
+        let is_new = level.refuses_old() && self.logged_format.replace(format) != format;
+        if self.number == 0 && is_new {
+            tracing::info!("the ring writes format {format}");
         } else if self.number == 0 && level == Level::Compatible {
             tracing::warn!(
                 "the ring has hosts of format 2: it stores no long names until `chordite upgrade`"
             );
         }
-        if let Some(dir) = &self.data_dir
-            && let Err(error) = manifest::raise_levels(dir, level, later)
-        {
-            let reason = format!("cannot store the level of the ring in {error}");
-            self.input(|core, now| core.handle_lost_log(&reason, now));
-            self.tell_refusal();
+        let (Some(dir), Some(disk)) = (self.data_dir.clone(), &self.disk) else {
+            return;
+        };
+        let store = move || match manifest::raise_levels(&dir, level, later) {
+            Ok(()) => Ok(None),
+            Err(error) => Err(format!("cannot store the level of the ring in {error}")),
+        };
+        // The three levels become final in any order.
+        let is_final = [Some(level), ranks, deltas].contains(&Some(Level::Upgraded));
+        if is_final && level.writes_format_3() && !is_new {
+            disk.submit_chore(store);
+        } else if let Err(reason) = store() {
+            self.lose_log(&reason);
         }
     }
 
-    /// Saves the records that the core drops after a long absence or from a diverged copy; this blocks
-    /// the core for a sync. After a failure in a ring without ranks, the log is not written any more,
-    /// so that it keeps them.
-    fn save_set_aside(&self) -> bool {
-        let mut batches = iter::from_fn(|| self.core.borrow_mut().poll_set_aside()).peekable();
-        let (Some(_), Some(dir)) = (batches.peek(), &self.data_dir) else {
-            return true;
+    /// Saves the records that the core drops after a long absence or from a diverged copy.
+    fn save_set_aside(&self, disk: &Disk) {
+        let records = self.core.borrow_mut().poll_set_aside();
+        let (Some(records), Some(dir)) = (records, &self.data_dir) else {
+            return;
         };
-        let path = set_aside::path(dir, self.number);
+        let (path, key) = (set_aside::path(dir, self.number), self.key);
         let bytes_max = set_aside::bytes_max(self.look(|core| core.shard().memory().memory_max));
-        let (saved, path) = (
-            set_aside::append(&path, self.key, bytes_max, batches.flatten()),
-            path.display(),
-        );
         let mirrors = self.look(Core::protocol).mirrors();
-        match &saved {
-            Ok(appended) if appended.dropped > 0 => self.warn("set aside: full", |_| {
-                tracing::warn!(
-                    count = appended.dropped,
-                    "{path} is full, so old values are dropped without a copy: move the file away"
-                );
-            }),
-            Ok(appended) if appended.saved == 0 => {}
-            Ok(_) => self.warn("set aside", |_| {
-                tracing::warn!(
-                    "this host was off for longer than tombstone_age, or has values that the ring \
-                     went on without: they are set aside in {path}, and `chordite load` can bring \
-                     them back"
-                );
-            }),
-            // A mirror is part of most failovers, and must not end a host whose disk is full.
-            Err(error) if mirrors => self.warn("set aside: failed", |_| {
-                tracing::warn!(%error, "old values are dropped without a copy in {path}");
-            }),
-            Err(error) => {
-                let reason = format!("cannot set old values aside in {path}: {error}");
-                self.input(|core, now| core.handle_lost_log(&reason, now));
-                self.tell_refusal();
-            }
-        }
-        saved.is_ok() || mirrors
+        disk.submit_chore(move || {
+            let saved = set_aside::append(&path, key, bytes_max, records.into_iter());
+            judge_set_aside(saved, &path, mirrors)
+        });
     }
 
     pub(super) fn begin_job(self: &Rc<Self>, job: DiskJob) {
-        if !self.save_set_aside() {
-            return;
-        }
         let disk = self.disk.as_ref().expect("a core with a log has a disk");
-        let job = match disk.submit(job) {
+        self.save_set_aside(disk);
+        // A core that blocks on a hanging disk could not hand its slots to other hosts.
+        let job = match disk.submit(job, !self.look(|core| core.replica().has_partners())) {
             Submitted::Done(done) => return self.take_done(done),
             Submitted::Ring(job) => job,
             Submitted::Passed => return,
@@ -117,10 +96,16 @@ impl Shell {
     }
 
     fn take_done(&self, done: DiskDone) {
-        self.input(|core, now| core.handle_disk(done, now));
         if let Some(disk) = &self.disk {
-            disk.jobs.end();
+            disk.end_job(done.id);
         }
+        self.input(|core, now| core.handle_disk(done, now));
+        self.disk_moved.notify();
+        self.tell_refusal();
+    }
+
+    fn lose_log(&self, reason: &str) {
+        self.input(|core, now| core.handle_lost_log(reason, now));
         self.disk_moved.notify();
         self.tell_refusal();
     }
@@ -139,4 +124,36 @@ impl Shell {
         }
         *told = refusal;
     }
+}
+
+/// After a failure in a ring without ranks, the log is not written any more, so that it keeps the records.
+fn judge_set_aside(
+    saved: io::Result<set_aside::Appended>,
+    path: &Path,
+    mirrors: bool,
+) -> ChoreResult {
+    let path = path.display();
+    Ok(Some(match saved {
+        Ok(appended) if appended.dropped > 0 => (
+            "set aside: full",
+            format!(
+                "{path} is full, so {} old values are dropped without a copy: move the file away",
+                appended.dropped
+            ),
+        ),
+        Ok(appended) if appended.saved == 0 => return Ok(None),
+        Ok(_) => (
+            "set aside",
+            format!(
+                "this host was off for longer than tombstone_age, or has values that the ring went \
+                 on without: they are set aside in {path}, and `chordite load` can bring them back"
+            ),
+        ),
+        // A mirror is part of most failovers, and must not end a host whose disk is full.
+        Err(error) if mirrors => (
+            "set aside: failed",
+            format!("old values are dropped without a copy in {path}: {error}"),
+        ),
+        Err(error) => return Err(format!("cannot set old values aside in {path}: {error}")),
+    }))
 }

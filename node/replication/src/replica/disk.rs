@@ -1,0 +1,113 @@
+//! This host's disk is full or hangs: it finds out which other hosts can write, and steps aside if
+//! they are enough.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::peer::NodeName;
+use proto::time::Now;
+
+use super::Replica;
+use crate::copies::Copies;
+use crate::host::hang::DiskState;
+use crate::host::reach::RECHECK_PAUSE;
+use crate::message::Request;
+use crate::slot::SlotState;
+
+#[doc(hidden)]
+impl Replica {
+    /// The time without progress after which a disk hangs.
+    #[must_use]
+    pub fn hang_timeout(&self) -> Duration {
+        (self.host.config.reach_timeout * HANG_FACTOR).max(HANG_TIMEOUT_MIN)
+    }
+
+    /// The last argument of [`Replica::handle_disk_state`].
+    #[inline]
+    #[must_use]
+    pub const fn disk_state(&self) -> DiskState {
+        self.host.hang.disk()
+    }
+
+    /// Whether the disk has hung, and has not worked for long enough since.
+    #[inline]
+    #[must_use]
+    pub fn is_disk_hung(&self) -> bool {
+        self.host.hang.has_hung()
+    }
+
+    /// Call this when the progress of the disk changes.
+    #[cold]
+    pub fn handle_disk_state(&mut self, disk: DiskState, copies: &mut impl Copies, now: Now) {
+        self.host.hang.note(disk, now.mono);
+        self.recheck_now(copies, now);
+        self.judge_hang(copies, now);
+    }
+}
+
+impl Replica {
+    pub(super) fn recheck_now(&mut self, copies: &dyn Copies, now: Now) {
+        self.recheck_at = Some(now.mono);
+        self.recheck_hosts(copies, now);
+        self.wake_by(self.recheck_at);
+    }
+
+    /// Notices that the disk has recovered. Until then, asks the neighbours about their disks.
+    pub(super) fn recheck_disk(&mut self, copies: &dyn Copies, now: Now) {
+        let host = &mut self.host;
+        if host.room.is_lacking() {
+            host.room.note_own(copies.is_full(), now.mono);
+        }
+        host.hang.note(host.hang.disk(), now.mono);
+        if host.room.is_lacking() || host.hang.has_incident() {
+            self.recheck_at = Some(now.mono + RECHECK_PAUSE);
+        }
+        match self.slots.iter().next().filter(|_| host.seeks_deputies()) {
+            Some((slot, _)) => BTreeSet::from_iter(host.placement.neighbours().cloned())
+                .iter()
+                .for_each(|it| host.ask(it, slot, None, Request::HasRoom)),
+            None => host.room.forget_others(),
+        }
+    }
+
+    /// Takes the answer to [`Request::HasRoom`].
+    pub(super) fn take_room(
+        &mut self,
+        from: &NodeName,
+        has_room: bool,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        let host = &mut self.host;
+        if host.seeks_deputies() && host.room.note_other(from, has_room) && host.gives_up_slots() {
+            self.give_up_slots(copies, now);
+        }
+        self.judge_hang(copies, now);
+    }
+
+    /// Steps aside if the disk hangs, and enough other hosts can write.
+    fn judge_hang(&mut self, copies: &mut impl Copies, now: Now) {
+        let host = &self.host;
+        if host.hang.disk() != DiskState::Hung || host.hang.is_aside() {
+            return;
+        }
+        let others = BTreeSet::from_iter(host.placement.neighbours());
+        let able = others.iter().filter(|it| host.room.is_writable(it)).count();
+        if host.are_enough(able, host.placement.copies.min(1 + others.len())) {
+            self.host.hang.step_aside(now.mono);
+            self.refuse_receipts(copies.committed(), copies);
+            // The slots that wait for the disk refuse their requests, and return their credit.
+            self.handle_committed(copies, now);
+            self.give_up_slots(copies, now);
+        }
+    }
+
+    /// Writes fail here until their slots step aside, so they cannot wait for a sweep.
+    fn give_up_slots(&mut self, copies: &mut impl Copies, now: Now) {
+        self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
+    }
+}
+
+/// A disk hangs after so many times `reach_timeout`, and after this time at the earliest.
+const HANG_FACTOR: u32 = 6;
+const HANG_TIMEOUT_MIN: Duration = Duration::from_secs(3);
