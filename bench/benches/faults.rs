@@ -1,5 +1,5 @@
-//! Bounds on time beside faults that only the harness of the tests can make: a silent disk, a cut
-//! between two hosts, and crashes of chosen neighbours. The first two need root.
+//! Bounds on time beside faults that only the harness of the tests can make: a silent or frozen disk, a
+//! cut between two hosts, and crashes of chosen neighbours. The disks and the cut need root.
 //!
 //! `cargo bench` fails if a bound is missed. With `-- --test` it does not judge the times.
 
@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use bench::runner::Runner;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
+use harness::disk_ring::DiskRing;
 use harness::pass_through::{Fault, PassThrough};
 use harness::resp::{Client, Reply};
 use harness::ring::Ring;
@@ -26,6 +27,15 @@ type Case = (&'static str, u64, fn() -> Option<Duration>);
 const CASES: &[Case] = &[
     ("faults/silent_disk/io_uring", 1, || silent_disk("io_uring")),
     ("faults/silent_disk/epoll", 1, || silent_disk("epoll")),
+    ("faults/hanging_disk/always", 6, || {
+        hanging_disk("fsync = always")
+    }),
+    ("faults/hanging_disk/interval", 6, || {
+        hanging_disk("fsync = interval")
+    }),
+    ("faults/hanging_disk/epoll", 6, || {
+        hanging_disk("io_driver = epoll")
+    }),
     ("faults/detour", 2, detour),
     ("faults/healing/1_of_2", 3, || Some(healing(2, 1))),
     ("faults/healing/1_of_8", 3, || Some(healing(8, 1))),
@@ -104,6 +114,24 @@ fn silent_disk(driver: &str) -> Option<Duration> {
     disk.set(Fault::None);
     reading.judge();
     Some(took)
+}
+
+/// The time from the freeze of one of three disks until the end of the last request that fails or
+/// stalls, through any host. The result is the longest of three runs, one for each host.
+fn hanging_disk(setting: &str) -> Option<Duration> {
+    let ring = DiskRing::plan(RingBuilder::new(3).set(&[setting]).alone())?.start();
+    let outages = ring.disks.iter().map(|disk| {
+        ring.hosts.wait_level();
+        let mut frozen = None;
+        let trouble = ring.count_during(|| {
+            deadline::pass(millis(500));
+            frozen = Some((Instant::now(), disk.freeze()));
+            deadline::pass(HANG_WATCHED);
+        });
+        let (since, _frozen) = frozen.expect("the event has run");
+        trouble.ended_at.expect("some request met the hang") - since
+    });
+    outages.max()
 }
 
 /// The slowest write or read, from each node to each owner, after a cut between two of four nodes.
@@ -216,5 +244,6 @@ fn maps() -> Duration {
     without.max(settle(&ring, &ring.all()))
 }
 
+const HANG_WATCHED: Duration = Duration::from_secs(10);
 const HEALING_WATCHED: Duration = Duration::from_secs(5);
 const VALUE: &[u8] = b"written";

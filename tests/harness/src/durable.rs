@@ -165,14 +165,7 @@ impl Durable {
     /// The sum of a metric over all shards; `None` when there is no such metric.
     #[must_use]
     pub fn metric(&self, name: &str) -> Option<f64> {
-        let body = self.admin("/metrics").body;
-        let values = body.lines().filter_map(|line| {
-            let rest = line.strip_prefix(name)?;
-            let is_whole = rest.starts_with(['{', ' ']);
-            let value = rest.rsplit_once(' ')?.1;
-            is_whole.then(|| value.parse::<f64>().ok()).flatten()
-        });
-        values.reduce(|sum, value| sum + value)
+        self.admin("/metrics").metric(name)
     }
 
     /// The numbers of the segment files of all shards, in ascending order.

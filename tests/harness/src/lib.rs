@@ -22,6 +22,8 @@ pub mod counting;
 pub mod deadline;
 pub mod deployed;
 pub mod dht;
+#[doc(hidden)]
+pub mod disk_ring;
 pub mod durable;
 pub mod fuse;
 #[doc(hidden)]

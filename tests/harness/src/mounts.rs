@@ -1,4 +1,4 @@
-//! File systems that a test can cut off, fill and break: an ext4 image on a loop device, a tmpfs of
+//! File systems that a test can cut off, fill, freeze and break: an ext4 image on a loop device, a tmpfs of
 //! a fixed size, or one inside the other. They are unmounted when dropped, innermost first. The
 //! next test program unmounts what a killed one has left behind.
 //!
@@ -8,8 +8,9 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 use crate::deadline::{self, secs};
 use crate::{skip, workdir};
@@ -211,6 +212,23 @@ impl Disk {
         &self.dir
     }
 
+    /// Lets all writes hang until the result is dropped. Drop it before the processes that use the disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn freeze(&self) -> Frozen<'_> {
+        // Any other folder would freeze the file system that contains it.
+        assert!(is_mounted(&self.dir), "the image is mounted");
+        let script = "trap '' INT TERM HUP; read _; fsfreeze --unfreeze \"$0\"";
+        let mut thaw = Command::new("sh");
+        thaw.args(["-c", script, &text(&self.dir)]).process_group(0);
+        let frozen = Frozen {
+            thaw: thaw.stdin(Stdio::piped()).spawn().expect("sh starts"),
+            _disk: self,
+        };
+        run("fsfreeze", &["--freeze", &text(&self.dir)]).unwrap_or_else(|e| panic!("{e}"));
+        frozen
+    }
+
     /// Triggers an internal error of ext4, as damage would. Mounted with `errors=remount-ro`, the
     /// file system then takes no more writes.
     pub fn fail(&self) {
@@ -225,6 +243,22 @@ impl Disk {
         let name = device.rsplit('/').next().expect("a device has a name");
         fs::write(format!("/sys/fs/ext4/{name}/trigger_fs_error"), "1")
             .expect("ext4 has this trigger");
+    }
+}
+
+/// A frozen [`Disk`].
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Frozen<'a> {
+    /// Thaws the disk at the end of its input, and so even if the test program is killed.
+    thaw: Child,
+    _disk: &'a Disk,
+}
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        // This closes the input first.
+        let _ = self.thaw.wait();
     }
 }
 

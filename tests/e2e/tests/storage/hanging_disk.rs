@@ -1,1 +1,226 @@
 //! A host whose disk hangs steps aside, and comes back.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use harness::builder::RingBuilder;
+use harness::deadline::{self, millis, secs};
+use harness::disk_ring::DiskRing;
+use harness::hosts::Hosts;
+use harness::mounts::Disk;
+use harness::released;
+use harness::resp::{Client, Pipeline, Reply};
+
+#[test]
+fn all_hosts_serve_all_keys_while_a_disk_hangs_and_operators_see_it() {
+    let Some(ring) = DiskRing::plan(RingBuilder::new(3)) else {
+        return;
+    };
+    let log = ring.disks[HUNG].path().join("log");
+    symlink(&log, ring.hosts.plans[HUNG].dir.join("log.txt")).unwrap();
+    let ring = ring.start();
+    let hosts = &ring.hosts;
+    outlast_hang(&ring, || {
+        // Whether the log file can be opened depends on the kernel. The admin thread must not wait.
+        let reloaded = hosts.attempt(HUNG, &["reload"]);
+        assert!(
+            reloaded.code == Some(0) || reloaded.stderr.contains("the disk does not answer"),
+            "{reloaded:?}"
+        );
+        hosts.wait_page(HUNG, "/readyz?verbose", 503, "the disk hangs");
+        hosts.wait_page(HUNG, "/readyz?serving", 200, "");
+        hosts.wait_page(0, "/readyz?to-stop", 503, "disk-hangs");
+        assert!(metric(hosts, HUNG, "wal_hung") > 0.0);
+        assert!(metric(hosts, HUNG, "wal_oldest_job_seconds") >= 3.0);
+        let warning = format!("the disk of {} hangs", hosts.plans[HUNG].at(1));
+        for host in [0, HUNG] {
+            let shown = hosts.command(host, &["ring"]);
+            assert!(
+                shown.contains(&warning) && !shown.contains("no room"),
+                "{shown}"
+            );
+        }
+    });
+    for line in [
+        "has waited for over a second",
+        "hangs: check",
+        "works again",
+    ] {
+        let has_line = || fs::read_to_string(&log).ok().filter(|it| it.contains(line));
+        deadline::until(line, secs(30), has_line);
+    }
+}
+
+#[test]
+#[ignore = "long: a hang for each way to write and to replicate"]
+fn a_host_steps_aside_with_any_settings() {
+    let rings: [(_, &[_]); _] = [
+        (3, &["fsync = interval"]),
+        (3, &["fsync = never"]),
+        (3, &["io_driver = epoll"]),
+        (3, &["minority = serve"]),
+        (2, &[]),
+        (5, &[]),
+    ];
+    for (hosts, settings) in rings {
+        println!("{hosts} hosts with {settings:?}");
+        if let Some(ring) = DiskRing::plan(RingBuilder::new(hosts).set(settings)) {
+            outlast_hang(&ring.start(), || {});
+        }
+    }
+}
+
+#[test]
+#[ignore = "long: builds a release"]
+fn released_hosts_serve_in_place_of_a_new_one() {
+    let Some(old) = released::chordite("98e18177") else {
+        return;
+    };
+    let Some(mut ring) = DiskRing::plan(RingBuilder::new(3)) else {
+        return;
+    };
+    for host in [0, 2] {
+        ring.hosts.launch(host, &old);
+    }
+    let ring = ring.start();
+    outlast_hang(&ring, || {
+        drop(ring.hosts.wait_page(0, "/ring", 200, "read-only"))
+    });
+}
+
+#[test]
+#[ignore = "long: waits for a hang"]
+fn one_write_makes_all_shards_of_an_idle_host_step_aside() {
+    with_ring(&["shards = 4"], |ring| {
+        let _frozen = ring.disks[HUNG].freeze();
+        write_once(&ring.hosts);
+        wait_aside(&ring.hosts);
+        expect_served(&ring.hosts);
+    });
+}
+
+/// The shards blocked in `io_uring_enter`, so that the clients of their host got no answers.
+#[test]
+#[ignore = "long: waits for a commit of the journal"]
+fn a_host_still_answers_when_its_device_has_died_under_an_idle_file_system() {
+    let Some(mut ring) = DiskRing::plan(RingBuilder::new(3)) else {
+        return;
+    };
+    let inner = Disk::create(&ring.disks[HUNG].path().join("image"), 256 << 20);
+    symlink(inner.path(), ring.disks[HUNG].path().join("data")).unwrap();
+    // The device has to be unmounted last.
+    let device = std::mem::replace(&mut ring.disks[HUNG], inner);
+    ring.disks.push(device);
+    let ring = ring.start();
+    expect_served(&ring.hosts);
+    deadline::pass(millis(200));
+    let _frozen = ring.disks[3].freeze();
+    deadline::pass(secs(6));
+    write_once(&ring.hosts);
+    wait_aside(&ring.hosts);
+    expect_served(&ring.hosts);
+}
+
+#[test]
+#[ignore = "long: waits for two hangs"]
+fn without_a_healthy_majority_no_slot_moves_and_all_resumes() {
+    with_ring(&[], |ring| {
+        let hosts = &ring.hosts;
+        for count in [3, 2] {
+            let served = || Vec::from_iter((0..count).map(|it| slots_served(hosts, it)));
+            let before = served();
+            ring.count_during(|| {
+                let frozen = Vec::from_iter(ring.disks[..count].iter().map(Disk::freeze));
+                for host in 0..count {
+                    hosts.wait_page(host, "/readyz?verbose", 503, "the disk hangs");
+                }
+                deadline::pass(secs(8));
+                assert_eq!(served(), before, "{count} disks hang");
+                drop(frozen);
+                hosts.wait_level();
+            });
+            expect_served(hosts);
+        }
+    });
+}
+
+#[test]
+#[ignore = "long: many short stalls"]
+fn a_slow_disk_moves_no_slot() {
+    with_ring(&[], |ring| {
+        let before = slots_served(&ring.hosts, HUNG);
+        let trouble = ring.count_during(|| {
+            for _ in 0..8 {
+                let frozen = ring.disks[HUNG].freeze();
+                deadline::pass(millis(1_500));
+                drop(frozen);
+                assert_eq!(slots_served(&ring.hosts, HUNG), before);
+                assert!(metric(&ring.hosts, HUNG, "wal_hung") < 1.0);
+            }
+        });
+        assert_eq!(trouble.errors.first(), None);
+    });
+}
+
+fn with_ring(settings: &[&str], test: impl FnOnce(&DiskRing)) {
+    if let Some(ring) = DiskRing::plan(RingBuilder::new(3).set(settings)) {
+        test(&ring.start());
+    }
+}
+
+/// Freezes one disk under load, and thaws it again. `look` runs while its host is aside.
+fn outlast_hang(ring: &DiskRing, look: impl FnOnce()) {
+    let hosts = &ring.hosts;
+    let before = slots_served(hosts, HUNG);
+    ring.count_during(|| {
+        expect_served(hosts);
+        let frozen = ring.disks[HUNG].freeze();
+        wait_aside(hosts);
+        expect_served(hosts);
+        look();
+        drop(frozen);
+        hosts.wait_level();
+    });
+    assert_eq!(slots_served(hosts, HUNG), before);
+    expect_served(hosts);
+}
+
+fn wait_aside(hosts: &Hosts) {
+    deadline::until("the other hosts serve all slots", secs(60), || {
+        deadline::pass(millis(100));
+        let others = hosts.running.keys().filter(|it| **it != HUNG);
+        let served: u64 = others.map(|it| slots_served(hosts, *it)).sum();
+        (served == 16_384).then_some(())
+    });
+}
+
+/// Writes and reads keys of all hosts through each of them.
+fn expect_served(hosts: &Hosts) {
+    for host in hosts.running.keys() {
+        let mut pipeline = Pipeline::default();
+        for key in (0..60).map(|it| format!("key {it}")) {
+            pipeline.add(&["SET", &key, &host.to_string()], "+OK\r\n");
+            pipeline.add(&["GET", &key], &format!("$1\r\n{host}\r\n"));
+        }
+        Client::dial(hosts.resp(*host)).check(&pipeline);
+    }
+}
+
+/// The outcome is unknown if the host with the hanging disk owns the key.
+fn write_once(hosts: &Hosts) -> Reply {
+    Client::dial(hosts.resp(0))
+        .ask(&[&["SET", "first", "1"]])
+        .unwrap()
+}
+
+fn slots_served(hosts: &Hosts, host: usize) -> u64 {
+    metric(hosts, host, "slots_served") as u64
+}
+
+fn metric(hosts: &Hosts, host: usize, name: &str) -> f64 {
+    let page = hosts.page(host, "/metrics").expect("the host answers");
+    page.metric(&format!("chordite_{name}"))
+        .expect("the metric exists")
+}
+
+const HUNG: usize = 1;

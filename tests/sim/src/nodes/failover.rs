@@ -55,6 +55,10 @@ enum Promise {
     Failover,
     /// The same after the grace of a host that still sends requests.
     LateFailover,
+    /// The same after a host has waited for its disk.
+    DiskFailover,
+    /// They get no wrong answer, but too few hosts can write.
+    Outage,
 }
 
 type Events = fn(&mut Failover, usize);
@@ -200,6 +204,49 @@ impl Failover {
         });
     }
 
+    fn hang_disk(&mut self, victim: usize) {
+        self.clients.gateways.push(victim);
+        self.observe("hang", Promise::DiskFailover, |it| {
+            it.set_stuck(&[victim], true);
+            it.run_for(HANG)?;
+            it.last()
+        });
+        self.observe("thaw", Promise::Unnoticed, |it| {
+            it.set_stuck(&[victim], false);
+            it.settle()
+        });
+    }
+
+    /// All disks hang, and then all but one. No host may give up a slot, unless a minority may serve.
+    fn hang_disks(&mut self, spared: usize) {
+        self.clients.gateways.push(spared);
+        for (event, spared) in [("hang all", None), ("hang most", Some(spared))] {
+            let victims = Vec::from_iter((0..self.hosts).filter(|it| Some(*it) != spared));
+            self.observe(event, Promise::Outage, |it| {
+                it.set_stuck(&victims, true);
+                it.run_for(HANG)?;
+                it.last()?;
+                let may_move = spared.is_some() && !it.world.setup.doubt.needs_majority;
+                let is_kept =
+                    |core: &Core| !core.replica().is_disk_hung() || core.replica().is_whole();
+                let has_moved = !it.world.cores().all(is_kept);
+                it.set_stuck(&victims, false);
+                match has_moved && !may_move {
+                    true => Err("a host has given up slots without a majority".into()),
+                    false => Ok(()),
+                }
+            });
+            self.observe("thaw all", Promise::DiskFailover, Self::settle);
+        }
+    }
+
+    fn set_stuck(&mut self, nodes: &[usize], is_stuck: bool) {
+        for &node in nodes {
+            let mood = self.world.disk(node);
+            self.world.set_disk(node, DiskMood { is_stuck, ..mood });
+        }
+    }
+
     fn cut(&mut self, event: &'static str, pairs: &[(usize, usize)]) {
         self.observe(event, Promise::Failover, |it| {
             for (a, b) in pairs {
@@ -309,6 +356,8 @@ impl Failover {
             Promise::Unnoticed => (UNNOTICED_WAIT_MAX, None),
             Promise::Failover => (FAILOVER_WAIT_MAX, Some(FAILOVER_WAIT_MAX)),
             Promise::LateFailover => (FAILOVER_WAIT_MAX + GRACE, Some(FAILOVER_WAIT_MAX + GRACE)),
+            Promise::DiskFailover => (FAILOVER_WAIT_MAX + HANG, Some(FAILOVER_WAIT_MAX + HANG)),
+            Promise::Outage => (Duration::MAX, Some(Duration::MAX)),
         };
         let failure = ended.err().or_else(|| {
             if let Some((_, error)) = errors.iter().find(|(at, _)| Some(*at) > errors_until) {
@@ -356,7 +405,7 @@ pub(crate) fn event_names() -> [&'static str; EVENTS.len()] {
 }
 
 /// The events come in pairs, of which the second one undoes the first.
-const EVENTS: [(&str, Events); 9] = [
+const EVENTS: [(&str, Events); 11] = [
     ("stop", Failover::restart),
     ("kill", Failover::kill),
     ("pause", Failover::pause),
@@ -366,6 +415,8 @@ const EVENTS: [(&str, Events); 9] = [
     ("join", Failover::join),
     ("full", Failover::fill_disk),
     ("close", Failover::close_port),
+    ("hang", Failover::hang_disk),
+    ("hang-all", Failover::hang_disks),
 ];
 
 const VIRTUAL_NODES: u16 = 32;
@@ -374,4 +425,6 @@ const UNNOTICED_WAIT_MAX: Duration = Duration::from_millis(300);
 const FAILOVER_WAIT_MAX: Duration = Duration::from_millis(1_400);
 /// The failure detector waits so much longer for a silent host that still sends requests.
 const GRACE: Duration = Duration::from_secs(2);
+/// A host waits so long for its disk.
+const HANG: Duration = Duration::from_secs(3);
 const SETTLE_MAX: Duration = Duration::from_secs(60);

@@ -95,8 +95,8 @@ impl Run {
             | Act::Interrupts
             | Act::FillDisk
             | Act::FlippedReads
-            | Act::SlowDisk
-            | Act::StickDisk => self.spoil_disk(act, node),
+            | Act::SlowDisk => self.spoil_disk(act, node),
+            Act::StickDisk => self.stick_disks(node),
         }
     }
 
@@ -316,19 +316,31 @@ impl Run {
             Act::FillDisk => mood.is_full = true,
             Act::FlippedReads if self.world.state(node) == NodeState::Recovering => return,
             Act::FlippedReads => mood.flipped_one_in = rate,
-            Act::StickDisk => mood.is_stuck = true,
             _ => {
                 mood.slow_one_in = rate;
                 mood.slow_max = Duration::from_millis(20 + self.dice.below(1_000));
             }
         }
         self.world.set_disk(node, mood);
-        if !matches!(act, Act::SlowDisk | Act::StickDisk) {
+        if act != Act::SlowDisk {
             self.nodes[node].had_disk_faults = true;
             self.nodes[node].lost_weakly = true;
         }
-        let most_ms = if act == Act::StickDisk { 6_000 } else { 2_000 };
-        self.plan_undo(most_ms, Undo::Disk(node));
+        self.plan_undo(2_000, Undo::Disk(node));
+    }
+
+    /// Lets the disks of one host hang, or those of all. Each host gets them back at its own time.
+    fn stick_disks(&mut self, node: usize) {
+        let nodes = match self.dice.one_in(4) {
+            true => 0..self.nodes.len(),
+            false => node..node + 1,
+        };
+        for node in nodes {
+            let mut mood = self.world.disk(node);
+            mood.is_stuck = true;
+            self.world.set_disk(node, mood);
+            self.plan_undo(10_000, Undo::Disk(node));
+        }
     }
 
     /// Ends a fault.

@@ -13,7 +13,7 @@ use proto::codec::frames;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
 use proto::message::peers::FEATURE_PEERS;
-use proto::message::report::FEATURE_REPORTS;
+use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
 use proto::message::stream::feature_streams;
 use proto::time::Now;
 use storage::shard::Phase;
@@ -242,6 +242,7 @@ impl World {
                     | FEATURE_FORMAT_4
                     | FEATURE_FORMAT_5
                     | FEATURE_REPORTS
+                    | FEATURE_HANG_REPORTS
                     | FEATURE_PEERS
                     | batches
                     | feature_streams(cores),

@@ -91,6 +91,7 @@ fn show(
 ) -> fmt::Result {
     write!(f, "#{:x} ", header.request.0)?;
     match header.kind {
+        kind::HANG_REPORT => write!(f, "{:?}", codec::decode_hang_report(body)),
         kind::REPORT => write!(f, "{:?}", codec::decode_report(body)),
         kind::RUMOUR => write!(f, "{:?}", codec::decode_rumour(body)),
         kind::DELTA_LEVEL => write!(f, "DeltaLevel {:?}", codec::decode_rank_level(body)),
