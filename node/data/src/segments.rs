@@ -194,7 +194,12 @@ impl DiskFolder {
             .file(file, Opening::Existing)
             .and_then(|file| write_zeros(file, zeros.as_bytes(), offset, bytes));
         self.zeros = Some(zeros);
-        written
+        written?;
+        let is_due = offset / UNSYNCED_ZEROS_BYTES < (offset + bytes) / UNSYNCED_ZEROS_BYTES;
+        if is_due && self.access == Access::Buffered {
+            self.sync(file)?;
+        }
+        Ok(())
     }
 
     fn write(
@@ -257,7 +262,7 @@ impl DiskFolder {
     }
 
     /// Whether a write to `file` is durable when it has ended. A segment that is being made is
-    /// opened without this: it is zeroed in many writes and synced once.
+    /// opened without this: it is zeroed in many writes, with few syncs.
     fn is_durable(&self, file: FileName) -> bool {
         self.access == Access::Durable && matches!(file, FileName::Segment(_))
     }
@@ -389,6 +394,10 @@ const CACHED_ZEROS_BYTES: usize = 64 * 1024;
 
 /// The type that `statfs` reports for FUSE.
 const FUSE_SUPER_MAGIC: rustix::fs::FsWord = 0x6573_5546;
+
+/// The most zeros that wait in the page cache. On a slow disk, one sync of a whole segment would hold
+/// up the thread's other jobs for so long that the disk seems to hang.
+const UNSYNCED_ZEROS_BYTES: u64 = 4 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -415,7 +415,7 @@ impl Replica {
             self.host.reach.left.remove(host);
         }
         self.untold.remove(host);
-        self.host.room.note_other(host, false);
+        self.host.room.note_other(host, false, now.mono);
         self.host.outbox.senders.close(host);
         self.lose(host, Loss::Link, copies, now);
     }

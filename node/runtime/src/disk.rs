@@ -152,7 +152,8 @@ impl Disk {
         if handed_out(&job.op).is_none() {
             self.making.set(Some(job.id));
         }
-        if self.chores.get() > 0 || !may_block && self.is_untried() {
+        let is_write = matches!(job.op, DiskOp::Write { .. });
+        if self.chores.get() > 0 || is_write && !may_block && self.is_untried() {
             self.order(Order::Job(job));
             return Submitted::Passed;
         }

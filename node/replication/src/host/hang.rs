@@ -28,7 +28,9 @@ pub(crate) struct Hang {
 /// The time from a late job until the disk has worked for a while.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Incident {
-    began_at: Duration,
+    /// When the disk last became late, and the longest time for which it has stayed so.
+    late_at: Duration,
+    longest: Duration,
     /// When the disk was last seen late or hung.
     seen_at: Duration,
     stage: Stage,
@@ -74,7 +76,7 @@ impl Hang {
     /// hang for the same reason, and no claim could end meanwhile.
     pub(crate) fn slack(&self) -> Duration {
         match &self.incident {
-            Some(it) if it.stage < Stage::Aside => (it.seen_at - it.began_at).min(SLACK_MAX),
+            Some(it) if it.stage < Stage::Aside => it.longest.min(SLACK_MAX),
             _ => Duration::ZERO,
         }
     }
@@ -86,11 +88,16 @@ impl Hang {
             return self.end_incident(now);
         }
         let incident = self.incident.get_or_insert(Incident {
-            began_at: now,
+            late_at: now,
+            longest: Duration::ZERO,
             seen_at: now,
             stage: Stage::Late,
         });
-        incident.seen_at = incident.seen_at.max(now);
+        if before == DiskState::Working {
+            incident.late_at = now;
+        }
+        incident.seen_at = now;
+        incident.longest = incident.longest.max(now.saturating_sub(incident.late_at));
         if disk == DiskState::Hung {
             incident.stage = incident.stage.max(Stage::Hung);
         }
@@ -150,6 +157,16 @@ mod tests {
         let mut hang = Hang::default();
         let absences = [0, 50, 100, 150, 200, 250, 400].map(|at_s| absence(&mut hang, at_s));
         assert_eq!(absences, [3, 6, 12, 24, 48, 48, 3]);
+    }
+
+    #[test]
+    fn short_waits_do_not_add_up_to_more_slack() {
+        let mut hang = Hang::default();
+        for (second, disk) in (0..30).zip([DiskState::Late, DiskState::Working].into_iter().cycle())
+        {
+            hang.note(disk, Duration::from_secs(second));
+        }
+        assert_eq!(hang.slack(), Duration::from_secs(1));
     }
 
     #[test]

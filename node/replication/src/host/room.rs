@@ -1,16 +1,18 @@
 //! Whether this host's disk is full, and which other hosts could serve in its place.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::peer::NodeName;
+
+use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Room {
     /// When the disk was last seen full, unless it has had room for long enough since.
     full_at: Option<Duration>,
-    /// The hosts that have said that their disks work and have room, while this host asks them.
-    writable: BTreeSet<NodeName>,
+    /// The hosts that have said that their disks work and have room, and when they last did.
+    writable: BTreeMap<NodeName, Unhashed<Duration>>,
 }
 
 impl Room {
@@ -20,7 +22,7 @@ impl Room {
     }
 
     pub(crate) fn is_writable(&self, host: &NodeName) -> bool {
-        self.writable.contains(host)
+        self.writable.contains_key(host)
     }
 
     /// Notes the state of this host's disk. Returns whether it has just become full.
@@ -32,11 +34,16 @@ impl Room {
     }
 
     /// Notes whether another host has room. Returns whether this host can now use it.
-    pub(crate) fn note_other(&mut self, host: &NodeName, has_room: bool) -> bool {
+    pub(crate) fn note_other(&mut self, host: &NodeName, has_room: bool, now: Duration) -> bool {
         if !has_room {
             self.writable.remove(host);
         }
-        has_room && self.writable.insert(host.clone())
+        has_room && self.writable.insert(host.clone(), Unhashed(now)).is_none()
+    }
+
+    /// Forgets the hosts that have stopped answering. Their disks may have blocked them.
+    pub(crate) fn expire_others(&mut self, now: Duration) {
+        self.writable.retain(|_, at| now < at.0 + ANSWER_LIFETIME);
     }
 
     /// This host asks no longer, so the answers become old.
@@ -45,6 +52,8 @@ impl Room {
     }
 }
 
+/// Less than the time from a late disk to a hanging one.
+const ANSWER_LIFETIME: Duration = Duration::from_millis(1_500);
 /// A full host takes its slots back when it has had room for so long. Compaction may free a segment
 /// that is full again at once.
 const ROOM_TIME: Duration = Duration::from_secs(3);

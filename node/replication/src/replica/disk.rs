@@ -79,7 +79,10 @@ impl Replica {
         now: Now,
     ) {
         let host = &mut self.host;
-        if host.seeks_deputies() && host.room.note_other(from, has_room) && host.gives_up_slots() {
+        if host.seeks_deputies()
+            && host.room.note_other(from, has_room, now.mono)
+            && host.gives_up_slots()
+        {
             self.give_up_slots(copies, now);
         }
         self.judge_hang(copies, now);
@@ -87,10 +90,11 @@ impl Replica {
 
     /// Steps aside if the disk hangs, and enough other hosts can write.
     fn judge_hang(&mut self, copies: &mut impl Copies, now: Now) {
-        let host = &self.host;
+        let host = &mut self.host;
         if host.hang.disk() != DiskState::Hung || host.hang.is_aside() {
             return;
         }
+        host.room.expire_others(now.mono);
         let others = BTreeSet::from_iter(host.placement.neighbours());
         let able = others.iter().filter(|it| host.room.is_writable(it)).count();
         if host.are_enough(able, host.placement.copies.min(1 + others.len())) {
