@@ -17,13 +17,14 @@ use harness::deadline::{self, millis, secs};
 use harness::http;
 use harness::resp::{Client, Reply};
 use harness::ring::Ring;
-use harness::usage::Cpu;
+use harness::usage::{Cpu, peak_bytes};
 use proto::key::Key;
 
 type Case = (&'static str, fn(&mut Run));
 
-const CASES: [Case; 4] = [
+const CASES: [Case; 5] = [
     ("repair/join", join),
+    ("repair/long_values", long_values),
     ("repair/sigterm", sigterm),
     ("repair/take_over", take_over),
     ("repair/idle", idle),
@@ -81,6 +82,39 @@ fn join(run: &mut Run) {
         Runner::Idle,
     );
     run.judge_reads(&reads);
+}
+
+/// A host returns with an empty disk to a ring of `init`, whose values of 7 MB lie in many slots.
+fn long_values(run: &mut Run) {
+    let settings = [
+        "shards=2",
+        "value_max=8MiB",
+        "segment_bytes=32MiB",
+        "memory_max=2GiB",
+    ];
+    let mut ring = RingBuilder::new(3).set(&settings).shared().dev();
+    let (keys, value) = (run.size(100, 4), "v".repeat(7_000_000));
+    let mut client = Client::dial(ring.nodes[0].resp);
+    for key in 0..keys {
+        let reply = client.ask(&[&["SET", &key.to_string(), &value]]);
+        assert_eq!(reply.ok(), Some(Reply::Text("OK".into())));
+    }
+    ring.kill(2);
+    let killed = Instant::now();
+    ring.replace(2);
+    wait_copies(&ring, keys);
+    println!("  {keys} values in {:.1?}", killed.elapsed());
+    let peaks = ring
+        .nodes
+        .iter()
+        .map(|it| peak_bytes(it.pid).expect("the node runs"));
+    let excess = peaks.max().unwrap_or(0) as f64 - (keys * value.len()) as f64;
+    run.judge(
+        "MiB beside the values, at the peak",
+        excess / f64::from(1 << 20),
+        300.0,
+        Runner::Idle,
+    );
 }
 
 fn sigterm(run: &mut Run) {

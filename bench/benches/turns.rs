@@ -96,7 +96,7 @@ impl Case {
 
     fn measure(&self, address: SocketAddr, pid: u32) -> Duration {
         let mut client = Client::dial(address);
-        let end = files::utc::wall_clock() + LIFE_PER_KEY * self.keys as u32;
+        let end = files::utc::wall_clock() + LIFE;
         let expiry = ["PXAT", &end.as_millis().to_string()];
         self.fill(
             &mut client,
@@ -178,7 +178,7 @@ fn ask(client: &mut Client, words: &[&str]) -> Reply {
 
 const GAP_MAX: Duration = Duration::from_millis(30);
 const DEPTH: usize = 500;
-/// Longer than a write takes, so that all keys expire at once.
-const LIFE_PER_KEY: Duration = Duration::from_micros(8);
+/// Longer than the writes take, so that all keys expire at once.
+const LIFE: Duration = Duration::from_secs(6);
 /// Covers the freeing of the keys, and the return of their memory to the system.
 const FREEING_TIME: Duration = Duration::from_millis(2_500);

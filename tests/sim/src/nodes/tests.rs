@@ -3,6 +3,7 @@
 
 mod applications;
 mod roster;
+mod set_aside;
 mod sweep;
 
 use std::time::Duration;

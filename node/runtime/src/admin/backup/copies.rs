@@ -69,6 +69,8 @@ fn fill(store: &Store, mut at: Cursor, wall_ms: u64) -> (Cursor, Vec<u8>) {
                 return (at, block);
             }
         }
+        // A step in a large slot may pass only records that a flush has hidden.
+        records += last.map_or(0, |_| RECORDS_MAX / 16);
         at.after = last;
         at.number += usize::from(last.is_none());
     }
