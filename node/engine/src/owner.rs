@@ -235,7 +235,7 @@ impl Owner {
             set_aside: Vec::new(),
             forwarders: BTreeSet::new(),
             sweep: Sweep::default(),
-            drops: DROPS,
+            drops: Slice::DROP,
             requests_seen: 0,
             margin: margin(config.request_deadline),
             counters: Counters::default(),
@@ -541,7 +541,7 @@ impl Owner {
     /// Call this at the time given by [`Owner::poll_timeout`]. Returns the hosts that have missed a
     /// deadline of progress.
     pub(crate) fn run_timers(&mut self, now: Now) -> BTreeSet<NodeName> {
-        self.drops = DROPS;
+        self.drops = Slice::DROP;
         self.shard.sweep(now, |key| {
             self.counters.expired +=
                 u64::from(self.is_alone || self.replica.is_serving(key.slot()));
@@ -801,9 +801,6 @@ impl Owner {
 fn margin(request_deadline: Duration) -> Duration {
     (SWEEP_INTERVAL * 2).min(request_deadline / 8)
 }
-
-/// The timers of slots are several milliseconds apart, so their slice is longer than others.
-const DROPS: Slice = Slice::of(4_096);
 
 /// The time for which a key is watched after a change has met a pending write. It is longer than
 /// the pause before the change is tried again.

@@ -6,6 +6,7 @@ use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 use storage::shard::{Shard, WriteError};
+use storage::slice::Slice;
 use storage::store::record::{Record, is_expired};
 use storage::store::{KeyRange, digest_of};
 use storage::wal::names::Lsn;
@@ -114,6 +115,12 @@ pub trait Copies {
 
     /// Visits and removes some thousand records of a slot, if the log allows it now.
     fn take(&mut self, _slot: Slot, _visit: &mut dyn FnMut(&Record<'_>)) {}
+
+    /// Whether one call of [`Copies::take`] removes all records of a slot.
+    #[doc(hidden)]
+    fn is_small(&self, slot: Slot) -> bool {
+        self.bound(slot, None, 1).is_none()
+    }
 
     /// The last standing that was set for a slot.
     fn standing(&self, _slot: Slot) -> &Standing {
@@ -237,7 +244,11 @@ impl Copies for Shard {
     }
 
     fn take(&mut self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
-        self.take_step(slot, visit);
+        self.take_step(slot, &mut { Slice::DROP }, visit);
+    }
+
+    fn is_small(&self, slot: Slot) -> bool {
+        self.is_small(slot)
     }
 
     fn standing(&self, slot: Slot) -> &Standing {

@@ -5,6 +5,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use crate::shard::Shard;
+use crate::slice::Slice;
 use crate::store::Store;
 use crate::wal::log::{Fate, Log};
 
@@ -31,5 +32,11 @@ impl Shard {
     /// in flight, or the log refuses writes, the records stay. That does no harm.
     pub fn drop_slot(&mut self, slot: Slot) {
         self.take_slot(slot, |_| {});
+    }
+
+    /// Like [`Shard::drop_slot`], but removes only some thousand records. The log learns of the drop
+    /// in the last step, so a restart before it may bring back any of the records.
+    pub fn drop_step(&mut self, slot: Slot) {
+        self.take_step(slot, &mut { Slice::DROP }, |_| {});
     }
 }

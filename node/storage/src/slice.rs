@@ -9,6 +9,9 @@ impl Slice {
     /// About half a millisecond in a large store.
     pub const FULL: Self = Self(1_024);
 
+    /// The timers of slots are several milliseconds apart, so their drops get a longer slice.
+    pub const DROP: Self = Self(8_192);
+
     /// A budget for so many short records.
     pub const fn of(records: usize) -> Self {
         Self(records)
@@ -18,6 +21,10 @@ impl Slice {
     #[inline]
     pub const fn spend(&mut self, bytes: usize) {
         self.0 = self.0.saturating_sub(1 + bytes / BYTES_PER_RECORD);
+    }
+
+    pub(crate) const fn records(self) -> usize {
+        self.0
     }
 
     /// Whether further work has to wait for the next slice.

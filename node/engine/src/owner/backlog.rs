@@ -36,7 +36,7 @@ impl Owner {
             self.send_base(slot, &delta.key, delta.name, now);
         }
         let bytes: usize = records.iter().map(Record::content_bytes).sum();
-        match bytes >= LONG_BYTES && self.replica.is_backlogged(slot) {
+        match bytes >= LONG_BYTES && self.replica.is_backlogged(slot, now) {
             true => Err(failure(FailureCode::Overloaded)),
             false => Ok(()),
         }
@@ -69,7 +69,7 @@ impl Owner {
             found.is_some_and(|it| it.value.len() >= LONG_BYTES)
         };
         (is_long || self.replica.needs_base(slot, key) && is_stored_long())
-            && self.replica.is_backlogged(slot)
+            && self.replica.is_backlogged(slot, now)
     }
 }
 

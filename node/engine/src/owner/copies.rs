@@ -316,7 +316,7 @@ impl Owner {
                         self.displace(place);
                     }
                 }
-                Output::Drop { slot } => self.shard.drop_within(slot, &mut self.drops),
+                Output::Drop { slot } => self.shard.take_step(slot, &mut self.drops, |_| {}),
                 Output::SetAside { records } => self.set_aside.extend(records),
                 _ => {
                     self.counters.count_copies(&output);

@@ -184,7 +184,7 @@ impl Context<'_> {
 
     /// A large slot loses records without an entry in the log, so its void mark has to be logged first.
     pub(crate) fn may_drop(&self) -> bool {
-        self.is_logged(self.host.ticket) || self.copies.bound(self.slot, None, 1).is_none()
+        self.is_logged(self.host.ticket) || self.copies.is_small(self.slot)
     }
 }
 

@@ -23,13 +23,15 @@ use crate::stream::senders::Sent;
 use crate::wire::{self, unstreamed};
 
 impl Replica {
-    /// Whether a host that gets the writes of a slot has too many bytes left to acknowledge.
+    /// Whether a host that gets the writes of a slot has too many bytes left to acknowledge. A stuck
+    /// host holds up no write: its link ends, or its log refuses further records.
     #[doc(hidden)]
-    pub fn is_backlogged(&mut self, slot: Slot) -> bool {
+    pub fn is_backlogged(&mut self, slot: Slot, now: Now) -> bool {
+        let since = now.mono.saturating_sub(self.host.config.reach_timeout * 2);
         let targets = self.targets(slot);
         targets
             .iter()
-            .any(|it| self.host.outbox.senders.is_backlogged(*it))
+            .any(|it| self.host.outbox.senders.is_backlogged(*it, since))
     }
 
     /// Whether the next delta of a key has to follow [`Replica::send_base`].
@@ -255,6 +257,7 @@ impl Replica {
             self.host.outbox.senders.id(from),
             self.host.reach.hear(from),
         );
+        self.host.outbox.senders.note_ack(peer, now.mono);
         let acked = || {
             self.host
                 .outbox

@@ -39,6 +39,7 @@ struct Peer {
     streams: Vec<Sender>,
     /// The records that went as a `Store` each: bases of deltas, and writes that found no stream.
     singles: VecDeque<Sent>,
+    acked_at: Duration,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -87,6 +88,7 @@ impl Senders {
                 name: name.clone(),
                 streams: Vec::new(),
                 singles: VecDeque::new(),
+                acked_at: Duration::ZERO,
             });
             id
         })
@@ -216,11 +218,17 @@ impl Senders {
             .take(ack.span.count as usize)
     }
 
-    pub(crate) fn is_backlogged(&self, id: PeerId) -> bool {
+    pub(crate) fn note_ack(&mut self, id: PeerId, now: Duration) {
+        self.peers[id.0 as usize].acked_at = now;
+    }
+
+    /// Whether a peer has a backlog, unless it has made no progress on it `since`.
+    pub(crate) fn is_backlogged(&self, id: PeerId, since: Duration) -> bool {
         let peer = &self.peers[id.0 as usize];
         let singles = peer.singles.iter().map(|it| it.bytes as usize);
         let streams = peer.streams.iter().map(|it| it.sent_bytes);
         singles.chain(streams).sum::<usize>() >= BACKLOG_BYTES_MAX
+            && (peer.acked_at >= since || peer.oldest().all(|it| it.at >= since))
     }
 
     pub(crate) fn begin_base(&mut self, id: PeerId, sent: Sent) {

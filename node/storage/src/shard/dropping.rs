@@ -25,41 +25,48 @@ impl Shard {
             .take_records(slot, self.store.records_in(slot), visit);
     }
 
-    /// Like [`Shard::drop_slot`], but removes only some thousand records. The log learns of the drop
-    /// in the last step, so a restart before it may bring back any of the records.
-    pub fn drop_step(&mut self, slot: Slot) {
-        self.take_step(slot, |_| {});
-    }
-
-    /// The same, unless other slots have used up the slice.
+    /// Visits and removes as many records of a slot as the slice allows. The log learns of the drop in
+    /// the last step, so a restart before it may bring back any of the records.
     #[doc(hidden)]
-    pub fn drop_within(&mut self, slot: Slot, slice: &mut Slice) {
-        if !slice.is_spent() {
-            self.take_step(slot, |record| slice.spend(record.content_bytes()));
+    pub fn take_step(&mut self, slot: Slot, slice: &mut Slice, mut visit: impl FnMut(&Record<'_>)) {
+        if slice.is_spent() {
+            return;
+        }
+        if self.is_small(slot) {
+            return self.take_slot(slot, |record| {
+                slice.spend(record.content_bytes());
+                visit(record);
+            });
+        }
+        if !self.prepare_drop(slot) {
+            return;
+        }
+        while !slice.is_spent()
+            && self.store.records_in(slot) > 1
+            && let Some(record) = self.store.first_in(slot)
+        {
+            let (key, bytes) = (record.key, record.value.map_or(0, <[u8]>::len));
+            // Compaction may free the base of a delta once the value is gone. Without an entry that
+            // forgets the key, an older release would take that for damage.
+            if self.has_log() && bytes >= BASE_BYTES_MIN {
+                let (probe, forget) = (self.store.probe(&key), Record::forget(key, self.stamp));
+                if self.append(probe, &forget, Some(slot), None).is_err() {
+                    return;
+                }
+            }
+            self.store.take_records(slot, 1, &mut visit);
+            slice.spend(bytes);
         }
     }
 
-    /// Like [`Shard::drop_step`], and visits each record that it removes.
+    /// Whether a slot is small enough to go in one step.
     #[doc(hidden)]
-    pub fn take_step(&mut self, slot: Slot, mut visit: impl FnMut(&Record<'_>)) {
-        if self.store.records_in(slot) <= DROP_RECORDS_MAX {
-            self.take_slot(slot, visit);
-        } else if self.prepare_drop(slot) {
-            for _ in 0..DROP_RECORDS_MAX {
-                let is_long =
-                    |it: &Record<'_>| it.value.is_some_and(|it| it.len() >= BASE_BYTES_MIN);
-                // Compaction may free the base of a delta once the value is gone. Without an entry that
-                // forgets the key, a restart would take that for damage.
-                if self.has_log()
-                    && let Some(key) = self.store.first_in(slot).filter(is_long).map(|it| it.key)
-                {
-                    let (probe, forget) = (self.store.probe(&key), Record::forget(key, self.stamp));
-                    if self.append(probe, &forget, Some(slot), None).is_err() {
-                        return;
-                    }
-                }
-                self.store.take_records(slot, 1, &mut visit);
-            }
+    pub fn is_small(&self, slot: Slot) -> bool {
+        let mut slice = Slice::DROP;
+        self.store.records_in(slot) <= slice.records() && {
+            self.store
+                .walk(slot, 0, |it| slice.spend(it.content_bytes()));
+            !slice.is_spent()
         }
     }
 
@@ -68,6 +75,3 @@ impl Shard {
         self.is_serving() && !self.is_storing(slot) && self.flush_standings()
     }
 }
-
-/// The most records that one [`Shard::drop_step`] removes.
-const DROP_RECORDS_MAX: usize = 8_192;

@@ -473,3 +473,30 @@ fn a_replica_that_misses_a_write_before_the_sweep_is_not_in_sync() {
     owner.see(owner.peers.clone());
     assert!(!owner.replica.is_in_sync(owner.slot, &node));
 }
+
+#[test]
+fn a_backlog_lasts_until_it_is_acknowledged_or_the_replica_is_stuck() {
+    let (mut owner, value) = (owner(1), vec![0; 1 << 20]);
+    let is_backlogged = |it: &mut TestHost| it.replica.is_backlogged(it.slot, it.now);
+    let spans = Vec::from_iter((1..=17).map(|number| {
+        assert_eq!(is_backlogged(&mut owner), number > 16);
+        let long = Record {
+            value: Some(&value),
+            ..record(number)
+        };
+        owner.replica.write(
+            owner.slot,
+            &long,
+            Lsn(number + 10),
+            &owner.records,
+            owner.now,
+        );
+        read(&owner.frame()).span
+    }));
+    owner.now.mono += owner.replica.host.config.reach_timeout * 3;
+    assert!(!is_backlogged(&mut owner));
+    owner.ack(spans[0]);
+    assert!(is_backlogged(&mut owner));
+    owner.ack(spans[1]);
+    assert!(!is_backlogged(&mut owner));
+}

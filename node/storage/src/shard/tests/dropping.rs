@@ -67,14 +67,17 @@ fn a_delta_without_its_base_is_no_damage_in_a_copy_that_was_dropped() {
 fn a_shard_without_a_log_drops_a_large_slot_of_long_values() {
     let (mut shard, slot) = (filled(10_000, 1_024, 0), name(0).slot());
     let mut slice = Slice::FULL;
-    (0..2).for_each(|_| shard.drop_within(slot, &mut slice));
-    assert!((1..10_000).contains(&shard.memory().records));
-    shard.drop_step(slot);
+    (0..2).for_each(|_| shard.take_step(slot, &mut slice, |_| {}));
+    assert_eq!(shard.memory().records, 10_000 - 1_024);
+    (0..2).for_each(|_| shard.drop_step(slot));
     assert_eq!(shard.memory().records, 0);
 }
 
 #[test]
 fn a_slice_frees_only_a_few_long_values() {
+    let mut shard = filled(100, 1 << 20, 0);
+    shard.drop_step(name(0).slot());
+    assert_eq!(shard.memory().records, 36);
     for expiry_ms in [0, 1_000] {
         let (mut shard, now) = (filled(40, 1 << 20, expiry_ms), Now::at_ms(5_000));
         if expiry_ms == 0 {
