@@ -12,7 +12,7 @@ use super::abort::Abort;
 pub type Stopwatch = fn() -> Duration;
 
 /// Without a stopwatch, the steps alone give the time. The simulator needs that.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Budget {
     stopwatch: Option<Stopwatch>,
     start: Duration,

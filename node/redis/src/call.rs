@@ -19,6 +19,8 @@ pub(super) struct Call<'c, 's> {
     pub(super) view: &'c mut View<'s>,
     pub(super) mode: Mode,
     pub(super) out: Vec<u8>,
+    /// The word of the last key that [`Call::item`] has found, and its place in the view.
+    last_key: Option<(usize, usize)>,
 }
 
 /// The part of a client's session that commands depend on.
@@ -79,6 +81,7 @@ pub(super) fn run(words: &[&[u8]], mode: Mode, view: &mut View<'_>, out: &mut Ve
         view,
         mode,
         out: std::mem::take(out),
+        last_key: None,
     };
     let done = match command.run {
         Run::Simple(parse) => call.simple(parse(args)?),
@@ -120,7 +123,12 @@ fn unknown(name: &[u8]) -> String {
 impl<'s> Call<'_, 's> {
     /// The key in a word.
     pub(super) fn item(&mut self, index: usize) -> Result<&mut Item<'s>, Abort> {
-        self.view.item(self.mode.database, self.args.word(index))
+        let place = match self.last_key {
+            Some((last, place)) if last == index => place,
+            _ => self.view.touch(self.mode.database, self.args.word(index))?,
+        };
+        self.last_key = Some((index, place));
+        Ok(self.view.item_at(place))
     }
 
     pub(super) fn string(&mut self, index: usize) -> Result<Option<Patched<'_>>, Fault> {

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::edited::Edited;
-use super::index::{Entries, Index, Link, hash, rank_key, score_key};
+use super::index::{AHEAD, Entries, Index, Link, hash, rank_key, score_key};
 use super::packed::{DEAD, Pair, Type};
 
 #[derive(Debug)]
@@ -70,6 +70,33 @@ impl<'a> Collection<'a> {
         Some(found?.1.pair[1])
     }
 
+    /// The offset and the value of each member that is there. The cache misses of several overlap.
+    pub(super) fn get_all<T>(
+        &self,
+        items: &[T],
+        member: impl Fn(&T) -> &[u8] + Copy,
+    ) -> impl Iterator<Item = Option<(u32, &[u8])>> {
+        let (entries, tree) = (self.entries(), &self.index().by_hash);
+        items.chunks(AHEAD).flat_map(move |some| {
+            let mut links = [None; AHEAD];
+            for (link, item) in links.iter_mut().zip(some) {
+                let key = hash(member(item));
+                *link = tree.search(|it| it.key < key).1.filter(|it| it.key == key);
+                link.inspect(|it| entries.prefetch(it.at));
+            }
+            some.iter().zip(links).map(move |(item, link)| {
+                let Link { key, at } = link?;
+                match entries.get(at).pair {
+                    [found, value] if found == member(item) => Some((at, value)),
+                    _ => entries
+                        .find(tree, key, member(item))
+                        .1
+                        .map(|(at, it)| (at, it.pair[1])),
+                }
+            })
+        })
+    }
+
     /// All members: by rank if the type has ranks, and otherwise in the order of their entries.
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = Pair<'_>> {
         let mut offsets = offsets(&self.index().by_rank.to_vec());
@@ -77,7 +104,7 @@ impl<'a> Collection<'a> {
             offsets = self::offsets(&self.index().by_hash.to_vec());
             offsets.sort_unstable();
         }
-        self.pairs(offsets)
+        self.entries().pairs(offsets)
     }
 
     /// The length of the value without its dead entries, as far as these are known.
@@ -92,9 +119,9 @@ impl<'a> Collection<'a> {
         self.of.pack(self.iter())
     }
 
-    fn pairs(&self, offsets: Vec<u32>) -> impl ExactSizeIterator<Item = Pair<'_>> {
-        let entries = self.entries();
-        offsets.into_iter().map(move |at| entries.get(at).pair)
+    /// Whether sorting all members costs less than so many changes of an order.
+    pub(super) fn are_many(&self, changes: usize) -> bool {
+        changes >= BULK_MIN.max(self.len() / 16)
     }
 
     fn entries(&self) -> Entries<'_> {
@@ -115,20 +142,34 @@ impl<'a> Collection<'a> {
 
 /// The members in the order of their hashes, where each has a *place* below [`Collection::len`].
 impl Collection<'_> {
-    pub(super) fn at_place(&self, place: usize) -> Pair<'_> {
-        self.entries()
-            .get(self.index().by_hash.run_at(place)[0].at)
-            .pair
+    pub(super) fn at_each(&self, places: &[usize]) -> impl Iterator<Item = Pair<'_>> + use<'_> {
+        self.entries().pairs(self.offsets_at(places))
+    }
+
+    fn offsets_at(&self, places: &[usize]) -> Vec<u32> {
+        let tree = &self.index().by_hash;
+        let all = (places.len() > self.len() / 32).then(|| tree.to_vec());
+        let link = |place: usize| {
+            all.as_ref()
+                .map_or_else(|| tree.run_at(place)[0], |it| it[place])
+        };
+        places.iter().map(|it| link(*it).at).collect()
+    }
+
+    /// The number of members with a lower hash.
+    pub(super) fn place_of(&self, hash: u64) -> usize {
+        self.index().by_hash.search(|it| u64::from(it.key) < hash).0
     }
 
     pub(super) fn at_places(&self, places: Range<usize>) -> impl Iterator<Item = Pair<'_>> {
-        self.pairs(offsets(&self.index().by_hash.range(places)))
+        self.entries()
+            .pairs(offsets(&self.index().by_hash.range(places)))
     }
 
     /// The places of about `count` members from a cursor on, and the next cursor, which is 0 at the end.
     pub(super) fn page(&self, cursor: u64, count: usize) -> (Range<usize>, u32) {
         let tree = &self.index().by_hash;
-        let (start, _) = tree.search(|it| u64::from(it.key) < cursor);
+        let start = self.place_of(cursor);
         if count >= tree.len() - start {
             return (start..tree.len(), 0);
         }
@@ -139,8 +180,7 @@ impl Collection<'_> {
     }
 
     pub(super) fn remove_places(&mut self, places: &[usize]) {
-        let tree = &self.index().by_hash;
-        self.remove_entries(places.iter().map(|it| tree.run_at(*it)[0].at).collect());
+        self.remove_entries(self.offsets_at(places));
     }
 }
 
@@ -161,7 +201,7 @@ impl Collection<'_> {
         if is_reversed {
             offsets.reverse();
         }
-        self.pairs(offsets)
+        self.entries().pairs(offsets)
     }
 
     pub(super) fn rank(&self, member: &[u8]) -> Option<usize> {
@@ -194,17 +234,15 @@ impl Collection<'_> {
         count: usize,
         work: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        self.defers_ranks = count >= BULK_MIN.max(self.len() / 2);
+        self.defers_ranks = self.are_many(count);
         let result = work(self);
-        if std::mem::take(&mut self.defers_ranks) {
+        if std::mem::take(&mut self.defers_ranks) && self.bytes.is_changed() {
             let (entries, index) = self.parts();
-            let links = index
-                .by_hash
-                .to_vec()
-                .into_iter()
-                .filter_map(|Link { at, .. }| {
-                    rank_key(entries.0, entries.get(at).pair).map(|key| Link { key, at })
-                });
+            let all = offsets(&index.by_hash.to_vec());
+            let links = entries
+                .pairs(all.clone())
+                .zip(all)
+                .filter_map(|(pair, at)| rank_key(entries.0, pair).map(|key| Link { key, at }));
             index.by_rank.replace(&entries.sorted(links.collect()));
         }
         result
@@ -248,10 +286,7 @@ impl Collection<'_> {
 
     /// Returns how many of the members were there.
     pub(super) fn remove(&mut self, members: &[&[u8]]) -> usize {
-        let (entries, tree, len) = (self.entries(), &self.index().by_hash, self.len());
-        let found = members
-            .iter()
-            .filter_map(|it| entries.find(tree, hash(it), it).1);
+        let (found, len) = (self.get_all(members, |it| it).flatten(), self.len());
         self.remove_entries(found.map(|(at, _)| at).collect());
         len - self.len()
     }
@@ -259,7 +294,7 @@ impl Collection<'_> {
     fn remove_entries(&mut self, mut offsets: Vec<u32>) {
         offsets.sort_unstable();
         offsets.dedup();
-        if offsets.len() < BULK_MIN.max(self.len() / 16) {
+        if !self.are_many(offsets.len()) {
             for at in offsets {
                 let (entries, index) = self.parts();
                 let place = entries.rank(&index.by_hash, hash(entries.get(at).pair[0]), at);

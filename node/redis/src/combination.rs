@@ -29,17 +29,24 @@ struct Union<'a> {
 }
 
 impl Combination<'_> {
-    /// `fits` checks the least bytes of the result, before each further source.
+    /// `fits` checks the least bytes of the result, while it grows.
     pub(super) fn union<'a>(
         &mut self,
         sources: &[Source<'a>],
         fits: impl Fn(usize) -> Result<(), Abort>,
     ) -> Result<Vec<Scored<'a>>, Abort> {
         let (mut union, mut bytes) = (self.begin_union(sources)?, 0);
-        for (source, weight) in sources {
-            for [member, value] in source.at_places(0..source.len()) {
-                if union.add(member, or_zero(weigh(value, *weight)), self.aggregate) {
-                    bytes += member.len() + BULK_BYTES_MIN;
+        // All sources have the same order, so each range of hashes needs only a table that fits the cache.
+        let members: usize = sources.iter().map(|it| it.0.len()).sum();
+        let parts = members.div_ceil(PART_MEMBERS.max(64 * sources.len())) as u64;
+        for part in 0..parts {
+            union.places.clear();
+            for (source, weight) in sources {
+                let [start, end] = [part, part + 1].map(|it| source.place_of((it << 32) / parts));
+                for [member, value] in source.at_places(start..end) {
+                    if union.add(member, or_zero(weigh(value, *weight)), self.aggregate) {
+                        bytes += member.len() + BULK_BYTES_MIN;
+                    }
                 }
             }
             fits(bytes)?;
@@ -90,7 +97,7 @@ impl Combination<'_> {
         let least = lens.max().unwrap_or(0);
         Ok(Union {
             members: Vec::with_capacity(least),
-            places: HashTable::with_capacity(least),
+            places: HashTable::new(),
             seed: self.seed,
         })
     }
@@ -120,8 +127,9 @@ impl Combination<'_> {
                 }
                 looks += batch.len();
                 self.budget.visit(batch.len(), bytes(&batch))?;
-                batch.retain_mut(|(member, score)| {
-                    let value = other.get(member);
+                let mut values = Vec::from_iter(other.get_all(&batch, |it| it.0)).into_iter();
+                batch.retain_mut(|(_, score)| {
+                    let value = values.next().flatten().map(|it| it.1);
                     value.inspect(|it| *score = (self.aggregate)(*score, weigh(it, *weight)));
                     value.is_some() == is_common
                 });
@@ -173,3 +181,4 @@ pub(super) const fn or_zero(score: f64) -> f64 {
 }
 
 const BATCH: usize = 256;
+const PART_MEMBERS: usize = 2048;

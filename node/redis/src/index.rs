@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use proto::version::Version;
 use storage::patched::Patched;
+use storage::store::prefetch;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::bulks;
@@ -117,6 +118,21 @@ impl<'a> Entries<'a> {
         entry.expect("the index has valid entries")
     }
 
+    #[inline]
+    pub(super) fn prefetch(&self, at: u32) {
+        let bytes = self.1.entry_at(at as usize);
+        bytes.iter().step_by(32).take(2).for_each(prefetch);
+    }
+
+    /// The members at these offsets. Their cache misses overlap.
+    pub(super) fn pairs(self, offsets: Vec<u32>) -> impl ExactSizeIterator<Item = Pair<'a>> {
+        offsets.iter().take(AHEAD).for_each(|at| self.prefetch(*at));
+        (0..offsets.len()).map(move |turn| {
+            offsets.get(turn + AHEAD).inspect(|at| self.prefetch(**at));
+            self.get(offsets[turn]).pair
+        })
+    }
+
     /// The rank that a member with this key has or would have, and its offset and entry.
     #[inline]
     pub(super) fn find<K: Copy + Default + Ord>(
@@ -159,10 +175,40 @@ impl<'a> Entries<'a> {
     pub(super) fn sorted<K: Copy + Ord>(&self, mut links: Vec<Link<K>>) -> Vec<Link<K>> {
         links.sort_unstable_by_key(|it| it.key);
         for equal in links.chunk_by_mut(|one, other| ({ one.key }) == { other.key }) {
-            equal.sort_by_cached_key(|it| self.get(it.at).pair[0]);
+            // In the order of their offsets, the entries are read without cache misses.
+            equal.sort_unstable_by_key(|it| it.at);
+            sort_by_member(equal, |it| self.get(it.at).pair[0]);
         }
         links
     }
+}
+
+/// Most comparisons need only a copy of the first bytes in which the members differ.
+pub(super) fn sort_by_member<'a, T: Copy>(items: &mut [T], member: impl Fn(&T) -> &'a [u8]) {
+    if items.len() < 16 {
+        return items.sort_unstable_by_key(member);
+    }
+    let common = items
+        .iter()
+        .map(&member)
+        .fold(member(&items[0]), |common, it| {
+            match it.starts_with(common) {
+                true => common,
+                false => &common[..common.iter().zip(it).take_while(|(a, b)| a == b).count()],
+            }
+        });
+    let mut keyed = Vec::from_iter(items.iter().map(|item| {
+        let bytes = member(item)[common.len()..].iter().chain(&[0; 8]).take(8);
+        (bytes.fold(0, |key, it| key << 8 | u64::from(*it)), *item)
+    }));
+    keyed.sort_unstable_by_key(|it| it.0);
+    for equal in keyed.chunk_by_mut(|one, other| one.0 == other.0) {
+        equal.sort_by_cached_key(|it| member(&it.1));
+    }
+    items
+        .iter_mut()
+        .zip(keyed)
+        .for_each(|(item, sorted)| *item = sorted.1);
 }
 
 #[inline]
@@ -189,6 +235,9 @@ pub(super) fn score_key(score: f64) -> u64 {
         !bits
     }
 }
+
+/// The number of entries that are prefetched together.
+pub(super) const AHEAD: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -52,8 +52,8 @@ pub(super) fn remove(call: &mut Call<'_, '_>, of: Type) -> Done {
 pub(super) fn get(call: &mut Call<'_, '_>, of: Type) -> Done {
     let (args, is_resp3, limit) = (call.args, call.mode.is_resp3, call.view.reply_limit());
     let (collection, out) = call.show(1, of)?;
-    for member in &args.words[2..] {
-        write_value(out, of, collection.get(member), is_resp3);
+    for found in collection.get_all(&args.words[2..], |it| it) {
+        write_value(out, of, found.map(|it| it.1), is_resp3);
         limit.check(out.len())?;
     }
     Ok(())
@@ -94,9 +94,10 @@ pub(super) fn random(call: &mut Call<'_, '_>, of: Type) -> Done {
     let (collection, out) = call.show(1, of)?;
     let len = collection.len();
     let Some(count) = count else {
-        let member = sample(seed, len, len.min(1), true)
-            .pop()
-            .map(|it| collection.at_place(it)[0]);
+        let member = collection
+            .at_each(&sample(seed, len, len.min(1), true))
+            .next()
+            .map(|it| it[0]);
         reply::maybe(out, member, is_resp3);
         return Ok(());
     };
@@ -104,8 +105,8 @@ pub(super) fn random(call: &mut Call<'_, '_>, of: Type) -> Done {
     let count = if repeats { count } else { count.min(len) };
     limit.check(count.saturating_mul(BULK_BYTES_MIN))?;
     listing.begin(out, count);
-    for place in sample(seed, len, count, repeats) {
-        listing.add(out, collection.at_place(place));
+    for pair in collection.at_each(&sample(seed, len, count, repeats)) {
+        listing.add(out, pair);
         limit.check(out.len())?;
     }
     Ok(())

@@ -92,6 +92,16 @@ pub fn ask_copies(key: Key, upto: Option<u64>) -> Request<Vec<u8>> {
     )
 }
 
+/// The name of the first command in an encoded program.
+#[doc(hidden)]
+pub fn first_command(program: &[u8]) -> &'static str {
+    let [_, _, _, words] = Bulks(program).array();
+    match Bulks(words).next() {
+        Some(name) => super::table::find(name).map_or("eval", |it| it.name),
+        None => "watch",
+    }
+}
+
 /// The meaning of a request that [`Request::call`] has made.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[doc(hidden)]

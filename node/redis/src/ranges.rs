@@ -75,7 +75,11 @@ pub(super) fn remove(call: &mut Call<'_, '_>, by: By) -> Done {
     );
     let ranks = bounds.ranks(set);
     call.view.budget.visit(2 * ranks.len(), 0)?;
-    call.collection(1, SortedSet)?.remove_ranks(ranks.clone());
+    let set = call.collection(1, SortedSet)?;
+    let before = set.packed_bytes();
+    set.remove_ranks(ranks.clone());
+    let bytes = before - set.packed_bytes();
+    call.view.budget.visit(0, bytes)?;
     call.count(ranks.len())
 }
 

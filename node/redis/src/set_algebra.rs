@@ -3,10 +3,11 @@
 use std::ops::Range;
 
 use super::args::SYNTAX;
+use super::budget::MEMBER_STEPS;
 use super::call::{Call, Done, Fault};
 use super::collection::Collection;
 use super::combination::{Combination, Scored, or_zero};
-use super::index::score_key;
+use super::index::{score_key, sort_by_member};
 use super::members::Listing;
 use super::packed::Type;
 use super::reply::WRONG_TYPE;
@@ -20,6 +21,13 @@ pub(super) enum Operation {
     Difference,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Output {
+    Reply,
+    Value,
+    Count,
+}
+
 /// The keys that a command combines, and its options.
 struct Sources {
     of: Type,
@@ -29,7 +37,7 @@ struct Sources {
     aggregate: fn(f64, f64) -> f64,
     /// The most members of an intersection.
     limit: usize,
-    is_stored: bool,
+    output: Output,
 }
 
 /// SUNION, SINTER and SDIFF.
@@ -74,8 +82,7 @@ pub(super) fn of_sorted(call: &mut Call<'_, '_>, operation: Operation) -> Done {
         has_values,
         is_resp3: call.mode.is_resp3,
     };
-    let (mut found, out) = sources.combine(call, operation)?;
-    found.sort_unstable_by_key(|(member, score)| (score_key(*score), *member));
+    let (found, out) = sources.combine(call, operation)?;
     listing.begin(out, found.len());
     for (member, score) in found {
         listing.add(out, [member, &score.to_le_bytes()]);
@@ -110,6 +117,7 @@ fn count_common(call: &mut Call<'_, '_>, mut sources: Sources) -> Done {
             .count(index + 1)
             .map_err(|_| "ERR LIMIT can't be negative")?;
     }
+    sources.output = Output::Count;
     if limit > 0 {
         sources.limit = limit;
     }
@@ -124,7 +132,7 @@ impl Sources {
             weights: vec![1.0; keys.len()],
             keys,
             limit: usize::MAX,
-            is_stored: false,
+            output: Output::Reply,
             aggregate: |sum, it| or_zero(sum + it),
         }
     }
@@ -182,17 +190,18 @@ impl Sources {
         Ok(has_scores)
     }
 
-    /// Returns the place of a key in the view. A command on sorted sets takes sets too.
-    fn open(&self, call: &mut Call<'_, '_>, index: usize) -> Result<usize, Fault> {
+    /// Returns the place of a key in the view, and its length. A command on sorted sets takes sets too.
+    fn open(&self, call: &mut Call<'_, '_>, index: usize) -> Result<(usize, usize), Fault> {
         let place = call.view.touch(call.mode.database, call.args.word(index))?;
-        if call.view.open(place, self.of)?.is_none() {
-            call.view.open(place, Type::Set)?.ok_or(WRONG_TYPE)?;
-        }
-        Ok(place)
+        let len = match call.view.open(place, self.of)? {
+            Some(it) => it.len(),
+            None => call.view.open(place, Type::Set)?.ok_or(WRONG_TYPE)?.len(),
+        };
+        Ok((place, len))
     }
 
     fn store(mut self, call: &mut Call<'_, '_>, operation: Operation) -> Done {
-        self.is_stored = true;
+        self.output = Output::Value;
         let ((found, _), mut packed) = (self.combine(call, operation)?, self.of.sign().to_vec());
         let count = found.len();
         for (member, score) in found {
@@ -207,8 +216,16 @@ impl Sources {
         call: &'c mut Call<'_, '_>,
         operation: Operation,
     ) -> Result<(Vec<Scored<'c>>, &'c mut Vec<u8>), Fault> {
-        let places = self.keys.clone().map(|index| self.open(call, index));
-        let places = places.collect::<Result<Vec<_>, _>>()?;
+        let (mut places, mut members) = (Vec::new(), 0);
+        for index in self.keys.clone() {
+            let (place, len) = self.open(call, index)?;
+            places.push(place);
+            members += len;
+            // A union that is too large needs no further index.
+            if operation == Operation::Union && len > LARGE_MEMBERS {
+                call.view.budget.afford(members * MEMBER_STEPS)?;
+            }
+        }
         let (value_max, reply_limit, seed) = (
             call.view.value_max,
             call.view.reply_limit(),
@@ -226,19 +243,30 @@ impl Sources {
             seed,
         };
         let mut found = match operation {
-            Operation::Union if self.is_stored => {
+            Operation::Union if self.output == Output::Value => {
                 combination.union(&sources, |it| check_length(it, value_max))
             }
             Operation::Union => combination.union(&sources, |it| reply_limit.check(it)),
             Operation::Intersection => combination.intersection(&sources, self.limit),
             Operation::Difference => combination.difference(&sources),
         }?;
-        if self.of == Type::Set && found.len() <= SORTED_MAX {
-            found.sort_unstable_by_key(|it| it.0);
+        match (self.output, self.of) {
+            (Output::Count, _) | (Output::Value, Type::SortedSet) => {}
+            (_, of) => {
+                combination.budget.visit(
+                    2 * found.len(),
+                    2 * found.iter().map(|it| it.0.len()).sum::<usize>(),
+                )?;
+                let key = |it: &Scored<'_>| if of == Type::Set { 0 } else { score_key(it.1) };
+                found.sort_unstable_by_key(key);
+                for equal in found.chunk_by_mut(|one, other| key(one) == key(other)) {
+                    sort_by_member(equal, |it| it.0);
+                }
+            }
         }
         Ok((found, &mut call.out))
     }
 }
 
-/// A set with no more members is easier to read in order, and cheap to sort.
-const SORTED_MAX: usize = 512;
+/// For smaller sources, a check of the budget costs more than it can save.
+const LARGE_MEMBERS: usize = 1024;

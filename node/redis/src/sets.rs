@@ -30,10 +30,10 @@ pub(super) fn spop(call: &mut Call<'_, '_>) -> Done {
     let count = (args.words.len() > 2).then(|| args.count(2)).transpose()?;
     let (set, out) = call.show(1, Set)?;
     let places = members::sample(seed, set.len(), count.unwrap_or(1).min(set.len()), false);
-    let mut popped = places.iter().map(|it| set.at_place(*it)[0]);
+    let popped = Vec::from_iter(set.at_each(&places).map(|it| it[0]));
     match count {
-        Some(_) => write(out, popped.collect(), is_resp3),
-        None => reply::maybe(out, popped.next(), is_resp3),
+        Some(_) => write(out, popped, is_resp3),
+        None => reply::maybe(out, popped.first().copied(), is_resp3),
     }
     call.collection(1, Set)?.remove_places(&places);
     Ok(())

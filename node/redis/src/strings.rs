@@ -3,12 +3,27 @@
 use std::ops::Range;
 
 use super::call::{Call, Done};
-use super::reply::{self, Shape};
+use super::reply;
 use super::view::Data;
 
 pub(super) fn mget(call: &mut Call<'_, '_>) -> Done {
-    reply::array(&mut call.out, call.args.words.len() - 1);
-    (1..call.args.words.len()).try_for_each(|index| call.read(index, Shape::Listed))
+    let (mut places, mut bytes) = (Vec::new(), 0);
+    for name in &call.args.words[1..] {
+        let place = call.view.touch(call.mode.database, name)?;
+        if let Some(Data::String(value)) = &call.view.item_at(place).data {
+            bytes += value.len();
+        }
+        call.view.reply_limit().check(bytes)?;
+        places.push(place);
+    }
+    reply::array(&mut call.out, places.len());
+    for place in places {
+        match &call.view.item_at(place).data {
+            Some(Data::String(value)) => reply::bulk(&mut call.out, &value.get().whole()),
+            _ => reply::nil(&mut call.out, call.mode.is_resp3),
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn mset(call: &mut Call<'_, '_>) -> Done {

@@ -113,6 +113,10 @@ impl<'s> View<'s> {
         Ok(&mut self.items[place])
     }
 
+    pub(super) fn item_at(&mut self, place: usize) -> &mut Item<'s> {
+        &mut self.items[place]
+    }
+
     /// The collection of a key, or an empty one; `None` if the key has another type.
     pub(super) fn collection(
         &mut self,
@@ -393,6 +397,6 @@ const UNINDEXED_ITEMS: usize = 8;
 /// The work for one step of a walk.
 const LISTING_STEPS: usize = 16 << 10;
 /// The work to find a key, and to end its use.
-const KEY_STEPS: usize = 400;
+const KEY_STEPS: usize = 750;
 /// More than the memory that a store needs for a record, besides its value.
 const ROOM_BYTES: usize = 64 << 10;

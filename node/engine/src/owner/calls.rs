@@ -9,7 +9,7 @@ use proto::version::Version;
 use redis_commands::abort::Abort;
 use redis_commands::budget::{Budget, Stopwatch};
 use redis_commands::bulks;
-use redis_commands::program::{Call, Outcome};
+use redis_commands::program::{Call, Outcome, first_command};
 use redis_commands::runner::{Absence, Runner};
 use redis_commands::view::{Indexes, Used, View};
 use storage::ShortValue;
@@ -31,6 +31,8 @@ pub(crate) struct Programs {
     pub(crate) script_time_max: Option<Duration>,
     /// A long program advances this by more than its own time, so that other work gets a share of the shard.
     busy_until: Duration,
+    /// The longest of the last slow programs that began together: its first command, start and time.
+    slowest: Option<(&'static str, Duration, Duration)>,
 }
 
 impl Programs {
@@ -49,7 +51,14 @@ impl Programs {
     }
 
     /// A short program delays other work no more than a command does, so it leaves no pause.
-    fn charge(&mut self, used: Duration, now: Duration) {
+    fn charge(&mut self, program: &[u8], used: Duration, now: Duration) {
+        if used >= SLOW_PROGRAM_TIME
+            && self
+                .slowest
+                .is_none_or(|(_, at, most)| at < now || most < used)
+        {
+            self.slowest = Some((first_command(program), now, used));
+        }
         let pause = used.saturating_sub(SHORT_PROGRAM_TIME) / 2;
         self.busy_until = self.busy_until.max(now) + used + pause;
     }
@@ -59,6 +68,12 @@ impl Programs {
 pub(crate) struct NotNow;
 
 impl Owner {
+    /// The first command of a slow program that has run since the last call, and its start.
+    #[doc(hidden)]
+    pub fn take_slowest_command(&mut self) -> Option<(&'static str, Duration)> {
+        self.programs.slowest.take().map(|(name, at, _)| (name, at))
+    }
+
     /// The memory of the indexes of collections.
     #[doc(hidden)]
     pub const fn index_bytes(&self) -> usize {
@@ -158,17 +173,35 @@ impl Owner {
         let outcome = programs
             .runner
             .run(program, request.is_write(), &mut view, absence);
-        let (used_time, [misses, hits], has_listed) =
-            (view.budget.used(), view.reads, view.has_listed);
+        let (budget, reads, has_listed) = (view.budget.clone(), view.reads, view.has_listed);
+        let mut used = Vec::new();
+        match outcome {
+            Ok(_) => used = view.finish(),
+            Err(_) => view.abandon(),
+        }
+        let done = self.end_program(
+            (terms, request),
+            outcome,
+            (&mut used, reads, has_listed),
+            now,
+        );
+        if done.is_err() {
+            self.programs.take_back(&mut used);
+        }
+        self.programs.charge(program, budget.used(), now.mono);
+        done
+    }
+
+    /// Commits the writes of a program, unless it has failed.
+    fn end_program(
+        &mut self,
+        (terms, mut request): (&Terms, Request<&[u8]>),
+        outcome: Result<Vec<u8>, Abort>,
+        (used, [misses, hits], has_listed): (&mut [Used], [u64; 2], bool),
+        now: Now,
+    ) -> Result<(Vec<u8>, Trace), Failed> {
+        let slot = request.slot();
         let outcome = match outcome {
-            Ok(it) => Ok((it, view.finish())),
-            Err(abort) => {
-                view.abandon();
-                Err(abort)
-            }
-        };
-        programs.charge(used_time, now.mono);
-        let (outcome, mut used) = match outcome {
             Ok(done) => done,
             Err(Abort::Refused(text)) => {
                 // The refusal may depend on any pending write of the slot.
@@ -200,9 +233,8 @@ impl Owner {
         }
         let probe = self.shard.prepare(&request.key);
         let mut trace = Txn::new(self, &request, probe, now)
-            .commit_program(&mut used)
-            .inspect_err(|_| self.programs.take_back(&mut used))
-            .map_err(|failed| self.retry_after_eviction(failed, &used, now))?;
+            .commit_program(used)
+            .map_err(|failed| self.retry_after_eviction(failed, used, now))?;
         if has_listed && !trace.has_written {
             let committed = || {
                 self.shard
@@ -253,3 +285,4 @@ fn answer(bytes: Vec<u8>) -> Answer<ShortValue> {
 }
 
 const SHORT_PROGRAM_TIME: Duration = Duration::from_micros(25);
+const SLOW_PROGRAM_TIME: Duration = Duration::from_millis(10);

@@ -33,6 +33,8 @@ fn long_commands(builder: RingBuilder, members: usize) {
     db.counts(&format!("HSET h {scored}"), members);
     db.counts(&format!("SADD s {}", names(0..members)), members);
     db.counts("SUNIONSTORE union s s", members);
+    let sorted = BTreeSet::from_iter((0..members).map(|it| format!("m{it}")));
+    assert!(db.ask("SMEMBERS union") == Reply::List(sorted.into_iter().map(Reply::Text).collect()));
     db.counts("ZINTERSTORE common 2 z s", members);
     let most = members / 10 * 9;
     let replies = db.transaction(&format!("ZREMRANGEBYSCORE z 0 ({most};ZCARD z"), 1);
@@ -84,11 +86,10 @@ fn small_commands_do_not_work_on_whole_values() {
         numbers([1, 0, 1, 8_000_000, 8_000_000, 0].repeat(1_000))
     );
     assert!(logged() - before < 100_000);
-    let reply = db.transaction("BITCOUNT b", 1_000);
-    assert!(
-        matches!(&reply, Reply::Error(it) if it.contains("one step")),
-        "{reply:?}"
-    );
+    db.counts(&format!("ZADD z 1 {}", "m".repeat(4_000_000)), 1);
+    for commands in ["BITCOUNT b;", "ZCARD z;COPY z t;ZREMRANGEBYRANK t 0 0;"] {
+        db.fails(&format!("MULTI;{}EXEC", commands.repeat(1_000)), "one step");
+    }
 }
 
 #[test]
