@@ -327,6 +327,7 @@ impl Gateway {
                 return None;
             }
             Message::Late { .. } => {
+                self.note_busy(number, now);
                 self.back_off(number, now);
                 return None;
             }
@@ -348,6 +349,7 @@ impl Gateway {
                 FailureCode::Overloaded => {
                     // It is in reach, so a third node would not help.
                     operation.relay_at = operation.relay_at.max(relay_at);
+                    self.note_busy(number, now);
                     self.back_off(number, now);
                     return None;
                 }
@@ -541,6 +543,8 @@ impl Gateway {
                 bytes,
                 number,
             };
+            // Its value counts for its client. Here it could keep out the write that frees the memory.
+            self.operations.held_bytes -= operation.held_bytes();
             return self.outputs.push_back(GatewayOutput::Demand(demand));
         }
         operation.end_queue(now);

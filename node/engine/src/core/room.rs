@@ -62,13 +62,16 @@ impl Core {
         if self.gateway.gives_way(number) {
             return true;
         }
-        let Some((terms, request, is_granted)) = self.gateway.of_client(number) else {
+        let Some((terms, mut request, is_granted)) = self.gateway.of_client(number) else {
             return false;
         };
         if is_granted {
             self.owner.room.grant(terms, self.now);
         }
         let lacked = self.owner.lacked_room(&terms.asker, &request, self.now);
+        if self.owner.can_serve(&mut request) {
+            self.gateway.note_busy(number, self.now);
+        }
         lacked
             .inspect(|bytes| self.gateway.put_off(number, *bytes))
             .is_some()

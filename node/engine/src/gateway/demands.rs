@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use proto::cause;
 use proto::chord::Router;
+use proto::codec::batch;
 use proto::message::{Answer, Request, RequestId};
 use proto::time::Now;
 
@@ -101,12 +102,27 @@ impl Gateway {
             return;
         };
         (operation.length, operation.stage) = (Length::Granted, Stage::Lookup);
+        self.operations.held_bytes += operation.held_bytes();
         self.renew_line(demand.number, now);
         if is_wanted {
             self.outputs.push_back(GatewayOutput::Begin(demand.number));
         } else {
             let failed = Answer::Failed(cause::lacks_room(demand.bytes));
             self.end(demand.number, failed, now);
+        }
+    }
+
+    /// The owner serves the slot of an operation, but is busy. A long value has to wait for the others before
+    /// it, so it gets more time. The owner may be stuck, so that has an end.
+    pub(crate) fn note_busy(&mut self, number: RequestId, now: Now) {
+        let Some(operation) = self.operations.get_mut(number) else {
+            return;
+        };
+        if operation.length == Length::Granted || operation.held_bytes() > batch::BYTES_FULL {
+            let since = *operation.busy_since.get_or_insert(now.mono);
+            if now.mono < since + self.request_deadline * BUSY_DEADLINES_MAX {
+                self.renew_line(number, now);
+            }
         }
     }
 
@@ -127,3 +143,5 @@ impl Gateway {
         self.own_until = self.own_until.max(deadline);
     }
 }
+
+const BUSY_DEADLINES_MAX: u32 = 10;

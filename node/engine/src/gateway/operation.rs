@@ -92,6 +92,8 @@ pub(super) struct Operation {
     pub(super) line: Option<Line>,
     pub(super) stage: Stage,
     pub(super) length: Length,
+    /// When the owner was first too busy for its long value.
+    pub(super) busy_since: Option<Duration>,
     /// When the operation is relayed to a third node, if it has not ended by then.
     /// [`Duration::MAX`] if it is not relayed, or not again.
     pub(super) relay_at: Duration,
@@ -132,6 +134,7 @@ impl Operation {
             line: None,
             stage: Stage::Queue,
             length: Length::Unknown,
+            busy_since: None,
             relay_at,
             route: Route::default(),
             silent: None,

@@ -217,7 +217,13 @@ impl Gateway {
         };
         let pause = PAUSE_MIN * (1 << operation.failures.min(PAUSE_DOUBLINGS));
         operation.failures = operation.failures.saturating_add(1);
-        self.pause_until(number, now.mono + pause);
+        // To send a long value again costs both sides time.
+        let mebibytes = if operation.peer().is_some() {
+            operation.held_bytes() >> 20
+        } else {
+            0
+        };
+        self.pause_until(number, now.mono + pause + PAUSE_PER_MIB * mebibytes as u32);
     }
 
     fn pause_until(&mut self, number: RequestId, mut until: Duration) {
@@ -315,3 +321,4 @@ pub(super) fn is_refusal(message: &Message<'_>) -> bool {
 /// The first pause before the next attempt. It doubles up to [`PAUSE_DOUBLINGS`] times.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_DOUBLINGS: u16 = 5;
+const PAUSE_PER_MIB: Duration = Duration::from_millis(10);

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use proto::label::Kind;
 use proto::message::{Action, Edit, Request, Returned};
 use proto::time::Now;
 use xxhash_rust::xxh3::xxh3_64;
@@ -119,9 +120,12 @@ impl Owner {
                 let programs = (now.mono < self.room.programs_until).then_some(&self.room.programs);
                 programs?.get(&xxh3_64(it.operand)).copied()
             }
-            Action::Change(it) if it.returned != Returned::Nothing && it.edit != Edit::Add => {
+            Action::Change(it)
+                if it.returned != Returned::Nothing
+                    && !matches!(it.edit, Edit::Add | Edit::AddFraction) =>
+            {
                 let newest = shard.pending().read_newest(shard.prepare(key), key, now);
-                Some(newest??.value.len())
+                Some(newest?.filter(|it| it.kind == Kind::String)?.value.len())
             }
             Action::Put { .. } | Action::Delete { .. } | Action::Change(_) => None,
         }
