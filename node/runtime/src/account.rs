@@ -79,8 +79,8 @@ impl Account {
         self.requests.set(if counts { load } else { 0 });
     }
 
-    /// Sets the memory of the buffers. The overdraft ends once the client `is_settled`: it has no request
-    /// and no answer in them.
+    /// Sets the memory of the buffers. The overdraft ends once the client `is_settled`: it has no long
+    /// request in progress, and no answer to read.
     pub(crate) fn set_memory(&self, bytes: usize, is_settled: impl FnOnce() -> bool) {
         self.memory.set(bytes);
         if self.has_overdraft() && self.reserved.held() == 0 && is_settled() {
@@ -100,7 +100,8 @@ impl Account {
     }
 
     /// Counts the bytes of a turn for which the client has waited.
-    pub(crate) fn charge(&self, bytes: usize) {
+    pub(crate) fn charge(&self, shell: &Shell, bytes: usize) {
+        shell.ready.clients().advance(bytes);
         self.served.set(self.served.get() + bytes as u64);
     }
 
@@ -118,12 +119,13 @@ impl Account {
             Need::Buffer(bytes) => (bytes, &self.reader),
             Need::Answer(bytes) => (bytes, &self.fetcher),
         };
-        let place = shell.ready.place(self.served.get(), bytes);
-        self.served.set(place.start + need.bytes() as u64);
+        let place = shell.ready.clients().place(self.served.get(), bytes);
+        self.served.set(place.start);
         let mut is_called = false;
         while !has_ended() && !self.may_take(shell, need, is_called) {
             is_called = shell.ready.wait(place, need, task).await;
         }
+        self.charge(shell, need.bytes());
     }
 
     /// The clients that were called before this one may have taken more than expected.

@@ -1,7 +1,7 @@
 //! The one queue in which clients wait, whatever they need. It is fair by bytes: the client that would
 //! have been served the fewest bytes after its turn comes first.
 //!
-//! As in start-time fair queueing, the bytes count on a virtual clock, so a client saves nothing up while
+//! As in weighted fair queueing, the bytes count on a virtual clock, so a client saves nothing up while
 //! it is idle. A client whose need does not fit holds up only the later ones that need the same.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use super::notify::Notify;
 #[derive(Default)]
 pub(crate) struct FairQueue {
     waiting: BTreeMap<Place, (Need, Rc<Notify>)>,
-    /// The latest start of a client that was called.
+    /// The bytes that a client would have been served if it had always waited.
     clock: u64,
     arrivals: u64,
     /// The requests and the memory that the waiting clients need together.
@@ -79,6 +79,11 @@ impl FairQueue {
         Some(client)
     }
 
+    /// A client was served so many bytes. New clients alone would otherwise never move the clock.
+    pub(crate) fn advance(&mut self, bytes: usize) {
+        self.clock += bytes.div_ceil(self.waiting.len() + 1) as u64;
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
@@ -89,10 +94,20 @@ impl FairQueue {
         waiting.filter_map(move |(place, (need, _))| supply.take(*need).then_some(*place))
     }
 
-    /// Wakes these clients.
+    /// Wakes these clients. The turn may not have time for all, so short requests follow the first client.
     pub(crate) fn call(&mut self, supply: Supply) {
-        for place in Vec::from_iter(self.due(supply)) {
-            self.clock = self.clock.max(place.start);
+        let mut called = Vec::from_iter(self.due(supply));
+        let first = self
+            .waiting
+            .keys()
+            .zip(&called)
+            .take_while(|(one, other)| one == other);
+        // A client that passes others must not move the clock past them.
+        self.clock = first.fold(self.clock, |clock, (it, _)| clock.max(it.start));
+        if let [_, rest @ ..] = &mut called[..] {
+            rest.sort_by_key(|it| it.finish - it.start);
+        }
+        for place in called {
             self.leave(place).inspect(|client| client.notify());
         }
     }
@@ -178,11 +193,31 @@ mod tests {
     }
 
     #[test]
+    fn a_stream_of_new_clients_starves_no_old_one() {
+        let mut queue = FairQueue::default();
+        let old = join(&mut queue, 50_000, 100, Need::Time);
+        for _ in 0..102 {
+            join(&mut queue, 0, 100, Need::Time);
+            queue.call(Supply {
+                slices: 1,
+                ..Supply::default()
+            });
+            queue.advance(1_000);
+        }
+        assert!(queue.leave(old).is_none());
+    }
+
+    #[test]
     fn a_short_request_passes_thousands_of_pipelines() {
         let mut queue = FairQueue::default();
         for _ in 0..8_000 {
             join(&mut queue, 0, 4_096, Need::Requests);
         }
+        join(&mut queue, 100_000, 0, Need::Time);
+        queue.call(Supply {
+            slices: 1,
+            ..Supply::default()
+        });
         let calm = join(&mut queue, 0, 100, Need::Requests);
         let supply = Supply {
             slices: 64,

@@ -71,7 +71,7 @@ pub(crate) const HANDSHAKE_AGE_MIN: Duration = Duration::from_millis(250);
 pub(crate) const REQUESTS_ALLOWANCE: usize = 24;
 
 /// A client is sparse while it sends no more than this at a time.
-pub(crate) const SPARSE_BYTES_MAX: usize = RECEIVE_BYTES_MIN / 2;
+pub(crate) const SPARSE_BYTES_MAX: usize = RECEIVE_BYTES_MIN / 4 * 3;
 
 /// Work for one connection before others have their turn. One unit is a GET of a small value.
 pub(crate) const SLICE_WORK: usize = 256;

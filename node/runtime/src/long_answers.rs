@@ -108,14 +108,14 @@ impl LongAnswers {
     async fn fetch_all(self: Rc<Self>, shell: Rc<Shell>, client: Rc<dyn Recipient>) {
         let account = client.account();
         while let Some((fate, index)) = next(&shell, &*client).await {
-            let (demand, kept) = (account.demands.borrow()[index], account.reserved.held());
+            let demand = account.demands.borrow()[index];
             account
                 .wait(&shell, Need::Answer(demand.bytes), || client.has_ended())
                 .await;
             let is_wanted = !client.has_ended();
             shell.input(|core, now| core.handle_grant(demand, is_wanted, now));
             if is_wanted {
-                account.reserved.set(kept + demand.bytes);
+                account.reserved.set(account.reserved.held() + demand.bytes);
                 self.arrival(&shell, &demand).await;
             }
             account.demands.borrow_mut().remove(index);

@@ -3,7 +3,7 @@
 //! events; then the next connections have their slice. So the backlog of one client does not delay
 //! other clients, links or timers.
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
 use std::future::{Future as _, poll_fn};
 use std::io;
@@ -113,21 +113,16 @@ impl ReadyQueue {
         }
     }
 
-    pub(crate) fn clients(&self) -> Ref<'_, FairQueue> {
-        self.clients.borrow()
-    }
-
-    /// See [`FairQueue::place`].
-    pub(crate) fn place(&self, served: u64, bytes: usize) -> Place {
-        self.clients.borrow_mut().place(served, bytes)
+    pub(crate) fn clients(&self) -> RefMut<'_, FairQueue> {
+        self.clients.borrow_mut()
     }
 
     /// Lets a client wait until its `task` is notified. Returns whether the queue has called it.
     pub(crate) async fn wait(&self, place: Place, need: Need, task: &Rc<Notify>) -> bool {
-        self.clients.borrow_mut().join(place, need, task);
+        self.clients().join(place, need, task);
         self.joined.notify();
         task.notified().await;
-        self.clients.borrow_mut().leave(place).is_none()
+        self.clients().leave(place).is_none()
     }
 
     /// Waits until another handshake of this kind may start. Until then, new connections wait in
@@ -189,11 +184,11 @@ impl ReadyQueue {
         // Peers and clients take turns at being first, because the first may use up the time.
         self.are_clients_first.update(|it| !it);
         if self.are_clients_first.get() {
-            self.clients.borrow_mut().call(supply);
+            self.clients().call(supply);
             self.peers.wake(SLICES_PER_PASS);
         } else {
             self.peers.wake(SLICES_PER_PASS);
-            self.clients.borrow_mut().call(supply);
+            self.clients().call(supply);
         }
         self.handshakes_served.notify();
     }

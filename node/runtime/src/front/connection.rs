@@ -246,9 +246,8 @@ impl ApiConnection {
         };
         self.account
             .set_memory(self.buffer_bytes() + queue.memory() + expected, || {
-                let bytes =
-                    self.kept_bytes.get() + self.sending_bytes.get() + queue.answers_bytes();
-                bytes == 0 && !queue.has_output() && !self.is_on_credit.get()
+                let bytes = self.kept_bytes.get() + self.sending_bytes.get() + queue.held_bytes();
+                bytes <= MEMORY_ALLOWANCE && !queue.has_output() && !self.is_on_credit.get()
             });
     }
 
@@ -316,8 +315,10 @@ impl ApiConnection {
         };
         let consumed = received - buffer.unread().len();
         if let Some(owed) = owed {
-            self.account
-                .charge(consumed + self.queue.borrow().owed_bytes().saturating_sub(owed));
+            self.account.charge(
+                shell,
+                consumed + self.queue.borrow().owed_bytes().saturating_sub(owed),
+            );
         }
         if consumed > 0 {
             self.end_request(shell, buffer);

@@ -29,7 +29,7 @@ use crate::cluster::Cluster;
 use crate::count::bump;
 use crate::deadlines::Watchdog;
 use crate::descriptors::accepts_per_turn;
-use crate::limits::{MEMORY_ALLOWANCE, REST_MIN};
+use crate::limits::{API_USER_TIMEOUT, MEMORY_ALLOWANCE, REST_MIN};
 use crate::long_answers::Recipient;
 use crate::notify::{Gate, Notify, race};
 use crate::rate_limits::Client;
@@ -262,7 +262,9 @@ impl ApiConnections {
             ..
         } = &*self.shell;
         let wanted = ready.clients().bytes;
-        if memory.taken() + wanted <= memory.max() {
+        let is_short = memory.taken() + wanted > memory.max();
+        // The requests of clients that do not read can fill the core too.
+        if !is_short && self.shell.look(|core| core.has_room(0)) {
             return buffers.end_stall();
         }
         let now = self.shell.last_turn();
@@ -270,12 +272,21 @@ impl ApiConnections {
         if now < self.next_relief.get().max(stall.since + REST_MIN) {
             return;
         }
+        if wanted > 0 && now > stall.since + API_USER_TIMEOUT {
+            // A trickle of bytes must not keep the overdraft from the others.
+            let places = self.places.borrow();
+            let holder = places
+                .iter()
+                .find(|it| it.account.has_overdraft() && it.is_owing());
+            holder.inspect(|it| it.end());
+            return buffers.end_stall();
+        }
         // A client that has stopped within a request looks like one that waits, until its turn comes.
         let doubts_waiting = stall.overdrafts > OVERDRAFTS_FAILED_MAX;
         let is_stalled =
             |it: &ApiConnection| it.is_owing() || doubts_waiting && it.awaits_memory.get();
         let is_large = |it: &ApiConnection| it.account.memory.held() > MEMORY_ALLOWANCE;
-        let are_too_many = wanted == 0 && self.idle_bytes(now) > memory.taken() / 2;
+        let are_too_many = is_short && wanted == 0 && self.idle_bytes(now) > memory.taken() / 2;
         let relieve = |_| {
             self.displace(now, &is_stalled)
                 || are_too_many && (self.displace(now, &is_large) || self.displace(now, &|_| true))

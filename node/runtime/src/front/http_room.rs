@@ -1,6 +1,8 @@
 //! Lets the long values of HTTP clients wait for room. A value has its room until the client has read it,
 //! or until its write is answered.
 
+use std::pin::pin;
+
 use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::Request;
 use axum::http::Method;
@@ -9,15 +11,23 @@ use axum::response::Response;
 use http_body_util::BodyExt as _;
 use proto::limits::LONG_VALUE_BYTES_MAX;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
 
-use crate::limits::{HTTP_VALUES_BYTES_MAX, RECEIVE_BYTES_MAX};
+use crate::limits::{FRAME_DEADLINE, HTTP_VALUES_BYTES_MAX, RECEIVE_BYTES_MAX};
 
 /// The layer around the methods of `/kv/{key}`.
 pub(crate) async fn wait(request: Request, next: Next) -> Response {
     if request.method() != Method::GET {
         let announced = request.body().size_hint().upper();
-        let _room = take(announced.unwrap_or(UNANNOUNCED_BYTES)).await;
-        return next.run(request).await;
+        // The core copies the value.
+        let room = take(announced.unwrap_or(UNANNOUNCED_BYTES).saturating_mul(2)).await;
+        let mut write = pin!(next.run(request));
+        if let Ok(response) = timeout(FRAME_DEADLINE, &mut write).await {
+            return response;
+        }
+        // A slow upload must not keep the others waiting.
+        drop(room);
+        return write.await;
     }
     let (head, _) = request.into_parts();
     let read = || {

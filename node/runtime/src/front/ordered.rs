@@ -28,7 +28,7 @@ use super::group::{Group, Groups};
 use super::meter::{Meter, Start};
 use crate::limits::{
     API_IN_FLIGHT_BYTES_MAX, API_IN_FLIGHT_MAX, API_OUTPUT_BYTES_PAUSE, BYTES_PER_REQUEST,
-    OUTPUT_BYTES_KEPT, REQUESTS_PER_SLICE,
+    OUTPUT_BYTES_KEPT, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE,
 };
 
 /// The requests in progress, and the answers that the writer has not taken yet.
@@ -211,9 +211,9 @@ impl ApiQueue {
         requests + self.bytes_under_way() / BYTES_PER_REQUEST
     }
 
-    /// The load that one more GET adds.
+    /// The load that one more GET adds. On a busy core, the first one of a client goes alone.
     pub(crate) fn read_load(&self) -> usize {
-        load(self.answer_bytes.known().unwrap_or(SHORT_ANSWER_BYTES))
+        self.answer_bytes.known().map_or(REQUESTS_ALLOWANCE, load)
     }
 
     fn bytes_under_way(&self) -> usize {
@@ -221,12 +221,12 @@ impl ApiQueue {
     }
 
     /// Bytes of the values of PUTs in progress, and of answers that wait for an earlier one.
-    fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.write_bytes + self.groups.held_bytes() + self.answers_bytes()
     }
 
     /// Bytes of the answers that wait for an earlier one.
-    pub(crate) fn answers_bytes(&self) -> usize {
+    fn answers_bytes(&self) -> usize {
         self.held.len() - self.released_bytes + self.known.bytes()
     }
 

@@ -281,7 +281,7 @@ impl PeerLink {
         drop(machine);
         if *role == Role::Client {
             self.note_requests(shell, taken, bytes);
-            self.account.charge(called.map_or(0, |_| bytes));
+            self.account.charge(shell, called.map_or(0, |_| bytes));
             self.unpaid.set(taken);
         }
         shell.spend(load.get() * FRAME_WORK);

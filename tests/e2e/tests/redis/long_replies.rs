@@ -1,11 +1,13 @@
 //! Long values wait for room. `cargo bench --bench crowds` bounds the memory that they take meanwhile.
 
+use std::io::Read as _;
+
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::resp::{Client, OK, Pipeline, Reply, bulk};
 use harness::ring::Ring;
 use harness::ring::crowd::{Crowd, READS, UNDER_512_MIB, WRITES};
-use std::io::Read as _;
+use proto::key::Key;
 
 /// Regression: the nodes took up to 761 MiB, and most clients got CLUSTERDOWN.
 #[test]
@@ -115,6 +117,26 @@ fn the_wait_for_room_outlasts_the_deadline_and_ends_with_its_client() {
         }
     });
     await_rest(&ring);
+}
+
+#[test]
+fn requests_that_wait_for_room_follow_a_failover_in_their_order() {
+    let ring = RingBuilder::new(3).set(&SMALL).dev();
+    let owner = ring.owner(&ring.all(), Key::from_name("k").as_bytes());
+    let (value, mut pipeline) = ("x".repeat(3_000_000), Pipeline::default());
+    let mut client = Client::dial(ring.nodes[(owner + 1) % 3].resp);
+    pipeline.add(&["SET", "k", &value], OK);
+    client.check(&std::mem::take(&mut pipeline));
+    (0..12).for_each(|_| pipeline.add(&["GET", "k"], &bulk(&value)));
+    pipeline.add(&["DEL", "k"], ":1\r\n");
+    client.send(&pipeline.commands).expect("it is open");
+    deadline::until("the reads wait", secs(20), || {
+        ring.log((owner + 1) % 3)
+            .contains("buffers_max has no room")
+            .then_some(())
+    });
+    ring.kill(owner);
+    client.expect(&pipeline.replies);
 }
 
 fn await_rest(ring: &Ring) {

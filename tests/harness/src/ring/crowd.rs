@@ -66,10 +66,11 @@ pub const READS: [Way; 13] = [
     Way::DhtGet,
 ];
 
-pub const WRITES: [Way; 5] = [
+pub const WRITES: [Way; 6] = [
     Way::Redis("SET {#}s V", "+OK"),
     Way::Redis("SET {#}s V;GET {#}s", "+OK V"),
     Way::Redis("MULTI;SET {#}s V;EXEC", "+OK +QUEUED *1 +OK"),
+    Way::Redis("GETSET {#}s V", "V"),
     Way::HttpPut,
     Way::NativePut,
 ];

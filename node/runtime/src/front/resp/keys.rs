@@ -1,7 +1,9 @@
 //! Commands on keys.
 
+use std::future::ready;
+
 use engine::owner::LocalRead;
-use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
 use proto::cause::Cause;
 use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
@@ -15,7 +17,7 @@ use super::commands::Command;
 use super::task::Task;
 use super::{Done, Served, Stop, Turn, error};
 use crate::front::ordered::Access;
-use crate::limits::{API_IN_FLIGHT_BYTES_MAX, REQUESTS_PER_SLICE};
+use crate::limits::REQUESTS_PER_SLICE;
 
 #[inline(always)]
 pub(super) fn run(turn: &mut Turn<'_>, command: &Command) -> Done {
@@ -153,23 +155,16 @@ fn read_together(turn: &mut Turn<'_>, key: Key) -> Done {
     Ok(())
 }
 
-/// Sends the values of some keys as they arrive. It asks for more of them at once while they are short.
-async fn read_each(task: &Task, mut keys: &[Key], listed: Reply) {
+/// Sends the values of some keys as they arrive.
+async fn read_each(task: &Task, keys: &[Key], listed: Reply) {
     task.send_part(|out| reply::array(out, keys.len())).await;
-    let mut count = 1;
-    while !keys.is_empty() && !task.connection.has_ended() {
-        let next;
-        (next, keys) = keys.split_at(count.min(keys.len()));
-        let answers = join_all(next.iter().map(|key| task.ask(Request::get(*key)))).await;
+    let reads = stream::iter(keys).map(|key| task.ask(Request::get(*key)));
+    let reads = reads.take_while(|_| ready(!task.connection.has_ended()));
+    let mut answers = reads.buffered(REQUESTS_PER_SLICE);
+    while let Some(answer) = answers.next().await {
         let wall_ms = task.connections.shell.now().wall_ms;
-        let write = |out: &mut Vec<u8>| {
-            for answer in answers {
-                listed.write(&answer.borrowed(), wall_ms, out);
-            }
-        };
-        let bytes = task.send_part(write).await;
-        count =
-            (count * API_IN_FLIGHT_BYTES_MAX / bytes).clamp(1, REQUESTS_PER_SLICE.min(2 * count));
+        task.send_part(move |out| listed.write(&answer.borrowed(), wall_ms, out))
+            .await;
     }
 }
 

@@ -122,16 +122,17 @@ impl Task {
         });
     }
 
-    /// Sends a part of a long reply, when all earlier replies are complete. Returns its length.
-    pub(super) async fn send_part(&self, write: impl FnOnce(&mut Vec<u8>)) -> usize {
+    /// Sends a part of a long reply, when all earlier replies are complete.
+    pub(super) async fn send_part(&self, write: impl FnOnce(&mut Vec<u8>)) {
         let queue = &self.connection.queue;
         poll_fn(|context| queue.borrow_mut().poll_first(self.number, context)).await;
         let bytes = queue.borrow_mut().add_part(write);
+        let reserved = &self.connection.account.reserved;
+        reserved.set(reserved.held().saturating_sub(bytes));
         self.connections.go_on(&self.connection);
         while self.connection.lacks_backlog_room(&self.connections.shell) {
             time::sleep(PIPELINE_WAIT).await;
         }
-        bytes
     }
 
     pub(super) async fn run(&self, program: Request<Vec<u8>>) -> Outcome {

@@ -119,7 +119,7 @@ impl Recipient for PeerLink {
             .set_load(usage.requests.get() * FRAME_LOAD + held / BYTES_PER_REQUEST);
         let bytes = received + held + queued + usage.sealed_bytes.get();
         self.account
-            .set_memory(bytes, || queued == 0 && received <= MEMORY_ALLOWANCE);
+            .set_memory(bytes, || queued + received + held <= MEMORY_ALLOWANCE);
     }
 
     fn has_ended(&self) -> bool {
