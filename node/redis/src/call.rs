@@ -208,7 +208,7 @@ impl<'s> Call<'_, 's> {
         match &item.data {
             None => reply.write_absent(out),
             Some(Data::String(value)) if shape == Shape::Length => {
-                reply::integer(out, value.len() as i64)
+                reply::integer(out, value.len() as i64);
             }
             Some(Data::String(value)) => {
                 let shown = if reply.has_value() { value.len() } else { 0 };

@@ -152,7 +152,7 @@ pub(super) fn scan(call: &mut Call<'_, '_>, of: Type) -> Done {
         match (&args.word(index).to_ascii_uppercase()[..], of) {
             (b"MATCH", _) => pattern = args.pattern(options.next().ok_or(SYNTAX)?)?,
             (b"COUNT", _) if args.number(options.next().ok_or(SYNTAX)?)? > 0 => {
-                count = Some(args.count(index + 1)?)
+                count = Some(args.count(index + 1)?);
             }
             (b"NOVALUES", Type::Hash) | (b"NOSCORES", Type::SortedSet) => {
                 listing.has_values = false;

@@ -221,9 +221,11 @@ impl Sources {
             let (place, len) = self.open(call, index)?;
             places.push(place);
             members += len;
-            // A union that is too large needs no further index.
+            // A union that is too large needs no further index. It also sorts and writes these members.
             if operation == Operation::Union && len > LARGE_MEMBERS {
-                call.view.budget.afford(members * MEMBER_STEPS)?;
+                call.view
+                    .budget
+                    .afford((members + 3 * len) * MEMBER_STEPS)?;
             }
         }
         let (value_max, reply_limit, seed) = (
