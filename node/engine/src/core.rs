@@ -608,6 +608,13 @@ impl Core {
         self.owner.shard()
     }
 
+    /// The first command of the slowest program, if a slow one has started `since`.
+    #[doc(hidden)]
+    pub fn take_slow_command(&mut self, since: Duration) -> Option<&'static str> {
+        let (name, at) = self.owner.without_effects().take_slowest_command()?;
+        (at >= since).then_some(name)
+    }
+
     /// The memory of the indexes of collections.
     #[doc(hidden)]
     pub fn index_bytes(&self) -> usize {

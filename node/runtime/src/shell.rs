@@ -508,7 +508,9 @@ impl Shell {
     }
 
     #[cold]
-    fn tell_long_turn(&self, &LongTurn { length, cpu, cause }: &LongTurn) {
+    fn tell_long_turn(&self, turn: &LongTurn) {
+        let (length, cpu, cause) = (turn.length, turn.cpu, turn.cause);
+        let command = self.core.borrow_mut().take_slow_command(turn.began);
         let shard = self.number;
         if cpu >= LONG_TURN {
             self.warn("long turn", |left_out| {
@@ -517,6 +519,7 @@ impl Shell {
                     ?length,
                     ?cpu,
                     cause,
+                    command,
                     left_out,
                     "a long turn has delayed other requests"
                 );

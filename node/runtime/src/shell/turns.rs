@@ -20,6 +20,7 @@ pub(super) struct Turns {
 
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct LongTurn {
+    pub(super) began: Duration,
     pub(super) length: Duration,
     pub(super) cpu: Duration,
     pub(super) cause: Cause,
@@ -50,6 +51,7 @@ impl Turns {
         (length >= LONG_TURN).then(|| {
             self.switch(REQUESTS, now);
             LongTurn {
+                began,
                 length,
                 cpu: cpu().saturating_sub(cpu_before),
                 cause: self.longest.1,
@@ -79,6 +81,7 @@ mod tests {
         turns.switch("expiry", ms(1_010));
         turns.switch("mail", ms(1_045));
         let long = LongTurn {
+            began: ms(1_000),
             length: ms(60),
             cpu: ms(55),
             cause: "expiry",

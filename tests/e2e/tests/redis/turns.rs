@@ -76,7 +76,7 @@ fn a_long_turn_is_counted_and_logged_with_its_cause() {
         let reply = client.ask(&[&["EVAL", "while true do end", "0"]]);
         assert!(matches!(reply, Ok(Reply::Error(_))), "{reply:?}");
         let is_it = |line: &str| {
-            ["WARN", "a long turn", "requests of clients"]
+            ["WARN", "a long turn", "requests of clients", "eval"]
                 .iter()
                 .all(|it| line.contains(it))
         };
