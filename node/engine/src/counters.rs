@@ -109,7 +109,7 @@ impl Counters {
 
     /// Counts a request that is answered now. The latencies of other nodes' requests are left out,
     /// because those nodes count them.
-    #[inline]
+    #[inline(always)]
     pub(super) fn count_answer(
         &mut self,
         terms: &Terms,

@@ -118,6 +118,7 @@ impl Gateway {
     }
 
     /// Refuses native clients while the node stops.
+    #[inline]
     pub(super) fn accept_from(&mut self, asker: Asker) -> Result<(), Failed> {
         if self.refuses_clients && matches!(asker, Asker::Client(_)) {
             self.counters.failed_requests += 1;

@@ -24,7 +24,8 @@ impl Core {
     #[doc(hidden)]
     pub fn handle_parcel(&mut self, mut parcel: Parcel, now: Now) {
         self.now = now;
-        let mut requests = Vec::new();
+        let has_requests = matches!(parcel.mail.first(), Some(Mail::Request { .. }));
+        let mut requests = Vec::with_capacity(if has_requests { parcel.mail.len() } else { 0 });
         for mail in parcel.mail {
             if let Mail::Request { terms, request } = mail {
                 requests.push((terms, request.map_all(|span| parcel.values.get(span))));

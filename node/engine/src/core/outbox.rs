@@ -301,6 +301,7 @@ impl Outbox {
         self.frames(index)
     }
 
+    #[inline(always)]
     fn parcel_for_mail(&mut self, to: u8) -> &mut Parcel {
         let [items, bytes] = self.usual.mail;
         let parcel = self.parcel(to);

@@ -27,6 +27,7 @@ impl Owner {
     }
 
     /// The answer to a read. Only a slot that `is_known` has absent keys.
+    #[inline(always)]
     pub(super) fn show_found<'a>(
         &self,
         key: &Key,
