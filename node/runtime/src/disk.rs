@@ -7,6 +7,8 @@
 //! with the answer. The ring and the thread may work at the same time: the log never starts a job
 //! that depends on one still in progress.
 
+pub(crate) mod blocking;
+
 use std::cell::{Cell, RefCell};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;

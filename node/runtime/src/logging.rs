@@ -19,8 +19,8 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::{SubscriberInitExt as _, TryInitError};
 use tracing_subscriber::{Layer as _, Registry, reload};
 
+use crate::disk::blocking;
 use crate::error::ServeError;
-use crate::node::blocking;
 
 /// A running log. Dropping it writes the lines that are still queued.
 pub(crate) struct Log {

@@ -41,7 +41,6 @@ use super::rate_limits::{RateLimits, Service};
 use super::shell::Ports;
 
 pub(crate) mod aliases;
-pub(crate) mod blocking;
 mod certificate_watch;
 mod connections;
 pub(crate) mod control;

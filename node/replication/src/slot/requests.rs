@@ -129,7 +129,7 @@ impl SlotState {
             }
             // Another claim would miss this host again.
             Request::Ping if cx.host.hang.disk() == DiskState::Hung => {
-                cx.reply(to, Response::Failed)
+                cx.reply(to, Response::Failed);
             }
             Request::Ping => cx.reply(to, Response::Pong),
             Request::HasRoom => cx.reply(to, Response::Room(cx.can_deputise())),

@@ -14,7 +14,8 @@ use proto::peer::NodeName;
 use proto::time::Now;
 use tokio::time::{sleep, timeout};
 
-use super::{NoAnswer, Node, blocking};
+use super::{NoAnswer, Node};
+use crate::disk::blocking;
 
 /// Gives core 0 the hosts in the data folder.
 pub(super) async fn restore(node: &Node) -> Result<(), NoAnswer> {

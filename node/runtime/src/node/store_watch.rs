@@ -14,7 +14,8 @@ use super::control::{CoreReport, Health, total_doubt};
 use super::disk_log::DiskLog;
 use super::doubt_log::DoubtLog;
 use super::memory_log::MemoryLog;
-use super::{Current, NoAnswer, Node, blocking, roster};
+use super::{Current, NoAnswer, Node, roster};
+use crate::disk::blocking;
 use crate::error::ServeError;
 
 /// Returns when a log has failed in a ring that keeps copies. The node has to leave the ring then:

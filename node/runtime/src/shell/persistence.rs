@@ -23,7 +23,7 @@ impl Shell {
                 DiskNews::Done(done) => self.take_done(done),
                 DiskNews::Chore(Ok(None)) => {}
                 DiskNews::Chore(Ok(Some((kind, text)))) => {
-                    self.warn(kind, |_| tracing::warn!("{text}"))
+                    self.warn(kind, |_| tracing::warn!("{text}"));
                 }
                 DiskNews::Chore(Err(reason)) | DiskNews::Lost(reason) => self.lose_log(&reason),
             }

@@ -84,7 +84,7 @@ fn released_hosts_serve_in_place_of_a_new_one() {
     }
     let ring = ring.start();
     outlast_hang(&ring, || {
-        drop(ring.hosts.wait_page(0, "/ring", 200, "read-only"))
+        drop(ring.hosts.wait_page(0, "/ring", 200, "read-only"));
     });
 }
 
