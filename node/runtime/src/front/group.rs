@@ -47,7 +47,7 @@ impl Group {
         match (&self.failure, shape) {
             (Some(failure), _) => match String::from_utf8_lossy(failure) {
                 why if self.has_written && !is_outcome_unknown(&why) => {
-                    reply::error(out, &format!("{PARTLY_APPLIED}{why}"))
+                    reply::error(out, &format!("{PARTLY_APPLIED}{why}"));
                 }
                 why => reply::error(out, &why),
             },

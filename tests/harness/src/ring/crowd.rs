@@ -154,11 +154,11 @@ impl<'a> Crowd<'a> {
                 Box::new(move || {
                     client.ask(&Message::Request(request), |answer| match answer {
                         Message::Answer(Answer::Value(found)) => {
-                            assert!(found.value == value.as_bytes())
+                            assert!(found.value == value.as_bytes());
                         }
                         Message::Answer(Answer::Stored(_)) => {}
                         other => panic!("{other:?}"),
-                    })
+                    });
                 })
             }
             Way::DhtGet => {

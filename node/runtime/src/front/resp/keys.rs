@@ -141,7 +141,7 @@ fn read_together(turn: &mut Turn<'_>, key: Key) -> Done {
         let answer = answer.await;
         match Outcome::of(&answer.borrowed()) {
             Outcome::Failed(text) if may_split(Cause::of_reply(&text), true, 1) => {
-                read_each(task, &keys, listed).await
+                read_each(task, &keys, listed).await;
             }
             outcome => {
                 task.connections
