@@ -136,7 +136,7 @@ impl Account {
             Need::Requests => has_time && shell.requests.free() > 0,
             Need::Buffer(bytes) | Need::Answer(bytes) => {
                 self.has_overdraft()
-                    || is_called && (bytes <= shell.memory.free() || self.overdraw(shell))
+                    || is_called && (bytes <= shell.buffers.supply() || self.overdraw(shell))
             }
         }
     }

@@ -90,6 +90,11 @@ impl BufferPool {
         self.share.free() > self.node_max.get() / 8
     }
 
+    /// The memory for the clients that wait. They leave a little, so that short pipelines keep their depth.
+    pub(crate) fn supply(&self) -> usize {
+        self.share.free().saturating_sub(self.equal_part() / 16)
+    }
+
     pub(crate) fn may_overdraw(&self) -> bool {
         Rc::strong_count(&self.overdraft) == 1
     }

@@ -29,7 +29,7 @@ pub(crate) const OFFER_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Bytes of long answers on their way to a core, from which it fetches no further ones. Short answers
 /// wait behind them on the links.
-pub(crate) const WINDOW_BYTES: usize = 1024 * 1024;
+pub(crate) const WINDOW_BYTES: usize = 2 * LINK_CHUNK_BYTES;
 
 /// Bytes of the long values that the clients of all HTTP servers send or read at a time.
 pub(crate) const HTTP_VALUES_BYTES_MAX: usize = 32 * 1024 * 1024;

@@ -466,7 +466,7 @@ impl Shell {
         Supply {
             slices: SLICES_PER_PASS,
             requests: if has_room { self.requests.free() } else { 0 },
-            bytes: self.memory.free(),
+            bytes: self.buffers.supply(),
             window: self.window.free(),
             has_overdraft: self.buffers.may_overdraw(),
         }

@@ -262,7 +262,7 @@ impl ApiConnections {
             ..
         } = &*self.shell;
         let wanted = ready.clients().bytes;
-        let is_short = memory.taken() + wanted > memory.max();
+        let is_short = wanted > buffers.supply() || memory.taken() > memory.max();
         // The requests of clients that do not read can fill the core too.
         if !is_short && self.shell.look(|core| core.has_room(0)) {
             return buffers.end_stall();
