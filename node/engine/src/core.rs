@@ -301,6 +301,7 @@ impl Core {
         self.now = now;
         if has_dialled {
             self.peers.handle_answer(name, false, now.mono);
+            self.gateway.handle_chunk(name, now);
         } else {
             self.peers.handle_requests(name);
         }

@@ -24,7 +24,7 @@ mod slot_map;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use proto::chord::{LookupResult, Router};
@@ -78,6 +78,8 @@ pub(super) struct Gateway {
     sweep: Sweep,
     /// The peers that are suspects or down. They get no requests.
     avoided: BTreeSet<NodeName>,
+    /// The peers that are sending long answers, and until when the reads behind those are not repeated.
+    sending: BTreeMap<NodeName, Duration>,
     clocks: Clocks,
     /// Whether the node stops. It then refuses native clients, so that they go to another node.
     pub(super) refuses_clients: bool,
@@ -109,6 +111,7 @@ impl Gateway {
             outputs: VecDeque::new(),
             sweep: Sweep::default(),
             avoided: BTreeSet::new(),
+            sending: BTreeMap::new(),
             clocks: Clocks::default(),
             refuses_clients: false,
             sends_once: false,
@@ -292,16 +295,20 @@ impl Gateway {
         router: &mut Router,
         now: Now,
     ) -> Option<End<'a>> {
-        if self.operations.get_mut(number)?.peer() != Some(from) {
-            return None;
-        }
+        let operation = self.operations.get_mut(number)?;
+        let is_awaited = operation.peer() == Some(from);
+        // A late refusal still tells the length, and saves a read from further attempts.
+        let is_retried = !operation.is_write()
+            && operation.silent.as_ref() == Some(from)
+            && !matches!(operation.stage, Stage::Queue | Stage::Room);
         if let Message::Answer(Answer::Failed(failed)) = message
             && let Some(bytes) = proto::cause::room_lacked(failed)
+            && (is_awaited || is_retried)
         {
             self.put_off(number, bytes.min(LONG_FRAME_BODY_BYTES_MAX));
             return None;
         }
-        if self.gives_way(number) {
+        if !is_awaited || self.gives_way(number) {
             return None;
         }
         let relay_at = now.mono + self.relay_delay();
@@ -386,6 +393,7 @@ impl Gateway {
             return;
         }
         self.promote_late(router, now);
+        self.sending.retain(|_, until| *until > now.mono);
         let is_due = |it: &Operation| it.due() <= now.mono;
         let mut relays = fallback::PER_SWEEP;
         for number in self.operations.select(is_due) {
@@ -408,6 +416,11 @@ impl Gateway {
                 };
                 self.outputs.extend(operation.note_silence(now));
                 self.fail(number, code, now);
+            } else if !operation.is_write()
+                && let Stage::Owner { name, until, .. } = &mut operation.stage
+                && let Some(later) = self.sending.get(name)
+            {
+                (*until, operation.relay_at) = (*later, operation.relay_at.max(*later));
             } else if operation.is_relay_due(now) && relays > 0 {
                 relays -= 1;
                 self.relay(number, router, now);

@@ -9,6 +9,7 @@ use proto::cause;
 use proto::chord::Router;
 use proto::codec::batch;
 use proto::message::{Answer, Request, RequestId};
+use proto::peer::NodeName;
 use proto::time::Now;
 
 use super::Gateway;
@@ -58,13 +59,19 @@ impl Gateway {
         }
     }
 
-    /// Lets a read wait if it would overtake an operation that was put off. Returns whether it does.
+    /// Lets a read wait if it was put off, or would overtake an operation that was. Returns whether it waits.
     #[inline]
     pub(crate) fn gives_way(&mut self, number: RequestId) -> bool {
         if self.operations.long == 0 {
             return false;
         }
         let read = self.operations.get_mut(number);
+        if read
+            .as_ref()
+            .is_some_and(|it| matches!(it.length, Length::Long(_)))
+        {
+            return true;
+        }
         let Some(line) = read
             .filter(|it| !it.began_as_write())
             .and_then(|it| it.line)
@@ -124,6 +131,12 @@ impl Gateway {
                 self.renew_line(number, now);
             }
         }
+    }
+
+    /// A part of a long answer has arrived. To ask again or elsewhere would only fetch more copies.
+    pub(crate) fn handle_chunk(&mut self, from: &NodeName, now: Now) {
+        self.sending
+            .insert(from.clone(), now.mono + self.relay_delay());
     }
 
     /// Whether the first operation in the line of this one waits for its grant.

@@ -44,6 +44,7 @@ impl Gateway {
         now: Now,
     ) {
         self.batches.set_features(host, 0);
+        self.sending.remove(host);
         self.promote_all(router, |it| it.host == *host);
         for number in self
             .operations
