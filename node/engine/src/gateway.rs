@@ -398,7 +398,7 @@ impl Gateway {
         let mut relays = fallback::PER_SWEEP;
         for number in self.operations.select(is_due) {
             if self.operations.get_mut(number).is_some_and(|it| is_due(it))
-                && self.awaits_room(number)
+                && self.waits_for_room(number)
             {
                 self.renew_line(number, now);
             }

@@ -7,7 +7,7 @@ pub(crate) mod placement;
 pub(crate) mod reach;
 pub(crate) mod room;
 pub(crate) mod scheduler;
-mod window;
+pub(crate) mod window;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -140,7 +140,7 @@ impl Gateway {
     }
 
     /// Whether the first operation in the line of this one waits for its grant.
-    pub(super) fn awaits_room(&mut self, number: RequestId) -> bool {
+    pub(super) fn waits_for_room(&mut self, number: RequestId) -> bool {
         let line = self.operations.at(number.instance()).line;
         let first = line.and_then(|it| self.order.all(it).next());
         first.is_some_and(|it| self.operations.at(it).stage == Stage::Room)

@@ -6,8 +6,6 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
-use crate::repair::records::FETCH_BYTES_MAX;
-
 /// The windows of the peers with which records are being exchanged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Windows(BTreeMap<NodeName, Window>);
@@ -95,6 +93,8 @@ impl Window {
     }
 }
 
+/// The most bytes of records in a message, unless a single one is longer.
+pub(crate) const FETCH_BYTES_MAX: usize = 120 * 1024;
 /// One message may exceed it.
 const WINDOW_BYTES: usize = 2 << 20;
 

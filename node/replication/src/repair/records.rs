@@ -12,6 +12,7 @@ use storage::store::record::{Record, is_expired};
 use storage::store::{KeyRange, Newest};
 
 use crate::copies::Copies;
+use crate::host::window::FETCH_BYTES_MAX;
 use crate::message::Response;
 use crate::wire;
 
@@ -139,9 +140,6 @@ const HEAD_START_MS: u64 = 500;
 const PAGE_ENTRIES_MAX: usize = 2_048;
 /// The most calls of [`Copies::walk_from`] for a page.
 const PAGE_STEPS_MAX: usize = 16;
-
-/// The most bytes of records in a message, unless a single one is longer.
-pub(crate) const FETCH_BYTES_MAX: usize = 120 * 1024;
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::key::{KEY_BYTES, Key};
-use proto::mark::Term;
+use proto::mark::{Standing, Term};
 use proto::message::copies::Copied;
 use proto::planted::{self, Bug, Shortcut};
 use proto::slot::Slot;
@@ -18,7 +18,6 @@ use super::delta::{BASE_BYTES_MIN, Delta};
 use super::record::{Record, is_expired, is_forgotten};
 use super::{Origin, Probe, PutError, PutOutcome, ScanCursor, Store, flushes};
 use crate::slice::Slice;
-use crate::wal::standing::StandingEntry;
 
 #[derive(Default)]
 pub(super) struct Replay {
@@ -52,11 +51,10 @@ pub(crate) fn end(store: &mut Store, stamp: u64, now: Now) -> Option<(Key, u64)>
 /// A host drops a copy from memory before the log has committed that, and a full disk may lose those
 /// entries. Compaction then frees the bases of deltas. That is no damage, because the standing already
 /// says that the copy does not count.
-pub(crate) fn note_standing(store: &mut Store, entry: StandingEntry<'_>) {
-    let standing = entry.standing();
+pub(crate) fn note_standing(store: &mut Store, standing: &Standing, slots: Vec<Slot>) {
     let is_incomplete =
         standing.is_void || standing.mark.is_none() && standing.term != Term::default();
-    for slot in entry.slots() {
+    for slot in slots {
         if is_incomplete {
             store.replay.get_or_insert_default().incomplete.insert(slot);
         } else if store
