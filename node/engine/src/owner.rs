@@ -757,8 +757,8 @@ impl Owner {
         key: &Key,
         now: Now,
     ) -> Option<Answer<&[u8]>> {
-        let found = self.shard.read(probe, key, now);
-        if found.is_some_and(|it| !self.room.take(&terms.asker, it.value.len())) {
+        let mut found = self.shard.read(probe, key, now);
+        if !self.room.take_found(&terms.asker, &mut found) {
             return None;
         }
         self.evictor.recency.touch(probe, now);

@@ -40,6 +40,22 @@ pub enum Asker {
     Gateway(ReplyTo),
 }
 
+/// Tells the clients whose GET of a collection needs only its type, because they refuse it anyway.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct StringReaders(pub(crate) Option<fn(Ticket) -> bool>);
+
+impl StringReaders {
+    pub(crate) fn contains(self, asker: &Asker) -> bool {
+        match *asker {
+            Asker::Front { ticket, .. } => {
+                self.0.is_some_and(|reads_strings| reads_strings(ticket))
+            }
+            Asker::Client(_) => true,
+            Asker::Gateway(_) => false,
+        }
+    }
+}
+
 /// The terms of a request. They travel with it from core to core.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Terms {

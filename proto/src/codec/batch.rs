@@ -16,6 +16,11 @@ pub const FEATURE_BATCHES: u64 = 1 << 19;
 /// The flag of a request that must not overtake the earlier ones of its slot in the batch.
 pub const FOLLOWS: u16 = 2;
 
+/// The flag of a GET whose client needs only the type of a collection. The owner may then cut the
+/// collection off after its first byte.
+#[doc(hidden)]
+pub const TYPE_SUFFICES: u16 = 4;
+
 /// The most requests in a batch.
 pub const REQUESTS_MAX: usize = 128;
 

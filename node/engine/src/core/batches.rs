@@ -42,6 +42,7 @@ impl Core {
             }
         }
         self.serve_batched(sender, &mut requests, &mut refused);
+        self.owner.room.type_suffices = None;
         Ok(())
     }
 
@@ -61,6 +62,9 @@ impl Core {
                     request: header.request,
                     ..sender.reply
                 };
+                if header.flags & batch::TYPE_SUFFICES != 0 {
+                    core.owner.room.type_suffices = Some(Asker::Gateway(reply));
+                }
                 let follows =
                     header.flags & batch::FOLLOWS != 0 && !planted::takes(Shortcut::FollowerRuns);
                 if follows && refused.contains(&request.slot()) {

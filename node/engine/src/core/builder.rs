@@ -11,6 +11,7 @@ use storage::store::Eviction;
 
 use super::{Core, CoreConfig};
 use crate::cluster::formats::Format;
+use crate::request::{StringReaders, Ticket};
 
 /// The settings of a core. Name those that differ from [`Builder::new`], and call [`Builder::build`].
 pub struct Builder {
@@ -28,6 +29,8 @@ pub struct Builder {
     pub stopwatch: Option<Stopwatch>,
     /// The time limit of a script, instead of a fifth of `reach_timeout`.
     pub script_time_max: Option<Duration>,
+    /// Tells the tickets of servers whose GET needs only the type of a collection.
+    pub reads_strings: Option<fn(Ticket) -> bool>,
     /// Whether any host can be a peer.
     pub is_open: bool,
     /// The rules for slots in doubt.
@@ -67,6 +70,7 @@ impl Builder {
             eviction: Eviction::default(),
             stopwatch: None,
             script_time_max: None,
+            reads_strings: None,
             is_open: false,
             doubt_rules: DoubtRules::standard(config.log.is_some()),
             has_local_reads: false,
@@ -93,6 +97,8 @@ impl Builder {
         core.owner.set_eviction(self.eviction);
         core.owner.programs.stopwatch = self.stopwatch;
         core.owner.programs.script_time_max = self.script_time_max;
+        core.owner.room.string_readers = StringReaders(self.reads_strings);
+        core.gateway.batches.string_readers = StringReaders(self.reads_strings);
         core.owner.reads_locally = self.has_local_reads;
         core.owner.marking.distrusts = self.is_distrusted;
         if let Some(ring) = &mut core.ring {

@@ -21,7 +21,7 @@ use proto::time::Now;
 
 use super::order::Line;
 use crate::ids::TAG_MEMBER;
-use crate::request::Asker;
+use crate::request::{Asker, StringReaders};
 
 #[derive(Default)]
 pub(crate) struct Batches {
@@ -38,6 +38,7 @@ pub(crate) struct Batches {
     pub(super) held_bytes: usize,
     /// The room for the long answers to all requests in progress. `None` is no limit.
     pub(crate) room: Option<usize>,
+    pub(crate) string_readers: StringReaders,
     /// The buffers of batches that have ended.
     spare: Vec<(Vec<u8>, Vec<Option<Member>>)>,
 }
@@ -144,10 +145,11 @@ impl Batches {
     pub(super) fn add_operation(
         &mut self,
         batch: u32,
-        id: RequestId,
+        (id, asker): (RequestId, Asker),
         flags: u16,
         message: &Message<'_>,
     ) {
+        let flags = flags | self.flags_for(&asker);
         self.append(batch, id, flags, message).requests.push(None);
     }
 
@@ -168,11 +170,20 @@ impl Batches {
             is_write: request.is_write(),
             at: batch.frame.len() as u32,
         };
-        let batch = self.append(number, id, 0, &Message::Request(*request));
+        let flags = if member.is_write {
+            0
+        } else {
+            self.flags_for(&asker)
+        };
+        let batch = self.append(number, id, flags, &Message::Request(*request));
         batch.requests.push(Some(member));
         batch.members += 1;
         self.members += 1;
         self.flip_mark(line);
+    }
+
+    fn flags_for(&self, asker: &Asker) -> u16 {
+        u16::from(self.string_readers.contains(asker)) * batch::TYPE_SUFFICES
     }
 
     /// Whether a line may have a member.

@@ -171,8 +171,12 @@ impl Gateway {
         let Some(batch) = batch.flatten() else {
             return false;
         };
-        self.batches
-            .add_operation(batch, in_batch(number), 0, &operation.message());
+        self.batches.add_operation(
+            batch,
+            (in_batch(number), operation.terms.asker),
+            0,
+            &operation.message(),
+        );
         self.order.note_batch(line, number.instance(), batch);
         true
     }
@@ -204,8 +208,12 @@ impl Gateway {
             operation.chain();
             self.sweep.expect(operation.due());
             let message = operation.message();
-            self.batches
-                .add_operation(batch, in_batch(number), batch::FOLLOWS, &message);
+            self.batches.add_operation(
+                batch,
+                (in_batch(number), operation.terms.asker),
+                batch::FOLLOWS,
+                &message,
+            );
             self.order.note_batch(line, index, batch);
             for earlier in self.order.earlier(line, index) {
                 if !self.operations.at(earlier).chain() {

@@ -7,10 +7,11 @@ use std::time::Duration;
 use proto::label::Kind;
 use proto::message::{Action, Edit, Request, Returned};
 use proto::time::Now;
+use storage::store::record::RecordRef;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Owner;
-use crate::request::{Asker, Terms};
+use crate::request::{Asker, StringReaders, Terms};
 
 /// An answer up to this length needs no room.
 pub const SHORT_ANSWER_BYTES: usize = 16 * 1024;
@@ -29,6 +30,9 @@ pub(crate) struct Room {
     /// clients send is not run for each refusal.
     programs: BTreeMap<u64, usize>,
     programs_until: Duration,
+    pub(crate) string_readers: StringReaders,
+    /// The request of the present batch that comes from such a client.
+    pub(crate) type_suffices: Option<Asker>,
 }
 
 impl Room {
@@ -36,6 +40,24 @@ impl Room {
     #[inline(always)]
     pub(super) fn take(&mut self, asker: &Asker, bytes: usize) -> bool {
         bytes <= SHORT_ANSWER_BYTES || self.take_long(asker, bytes)
+    }
+
+    /// The same for the value that a GET has found. It cuts a long collection off after its type, if
+    /// the client needs no more.
+    #[inline(always)]
+    pub(super) fn take_found(&mut self, asker: &Asker, found: &mut Option<RecordRef<'_>>) -> bool {
+        let Some(long) = found
+            .as_mut()
+            .filter(|it| it.value.len() > SHORT_ANSWER_BYTES)
+        else {
+            return true;
+        };
+        if long.kind != Kind::String
+            && (self.string_readers.contains(asker) || self.type_suffices == Some(*asker))
+        {
+            long.value = &long.value[..1];
+        }
+        self.take(asker, long.value.len())
     }
 
     /// The same for an answer that goes straight into a connection of this core.

@@ -172,8 +172,8 @@ impl Owner {
         key: &Key,
         now: Now,
     ) {
-        let found = self.shard.read(probe, key, now);
-        if found.is_some_and(|it| !self.room.take(&terms.asker, it.value.len())) {
+        let mut found = self.shard.read(probe, key, now);
+        if !self.room.take_found(&terms.asker, &mut found) {
             return self.confirmations.abandon(Some(ticket));
         }
         self.evictor.recency.touch(probe, now);

@@ -29,6 +29,7 @@ use crate::driver::{Driver, DriverChoice, DriverError};
 use crate::error::ShardError;
 use crate::front::resp::question::Question;
 use crate::front::session::{Clients, Door};
+use crate::front::ticket::Front;
 use crate::limits::FINISH_DEADLINE;
 use crate::listen::Acceptor;
 use crate::notify::{First, race};
@@ -129,6 +130,7 @@ impl Worker {
             }
         };
         let core = Builder {
+            reads_strings: Some(|ticket| matches!(Front::of(ticket), Front::Api(_))),
             stored: go.stored,
             is_distrusted: go.is_distrusted,
             ..builder(self.core, &self.current.config)

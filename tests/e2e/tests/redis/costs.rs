@@ -13,6 +13,7 @@ use harness::ring::Ring;
 use harness::serve::wait_line;
 
 use super::collections::{LIKE_INIT, metric};
+use super::{connect, run};
 
 #[test]
 fn plain_commands_have_no_time_limit() {
@@ -391,4 +392,37 @@ fn numbers(all: impl IntoIterator<Item = usize>) -> Reply {
             .map(|it| Reply::Integer(it as i64))
             .collect(),
     )
+}
+
+/// Regression: the whole collection travelled to the gateway, which then refused it.
+#[test]
+fn a_get_of_a_large_collection_is_refused_without_fetching_it() {
+    let ring = RingBuilder::new(3).dev();
+    let (member, mut clients) = (
+        "m".repeat(900_000),
+        Vec::from_iter(ring.nodes.iter().map(|it| connect(it.resp))),
+    );
+    assert_eq!(run(&mut clients[0], &format!("SADD large {member}")), "1");
+    let sent = || {
+        ring.nodes
+            .iter()
+            .map(|it| metric(it.admin, "chordite_links_sent_bytes"))
+            .sum::<u64>()
+    };
+    let before = sent();
+    for client in &mut clients {
+        for _ in 0..20 {
+            assert!(run(client, "GET large").starts_with("WRONGTYPE"));
+            assert_eq!(run(client, "MGET large other"), "[nil nil]");
+        }
+    }
+    assert!(sent() - before < 10 * 900_000);
+    for node in &ring.nodes {
+        let packed = harness::http::get(
+            node.admin,
+            "/kv/large?packed_hash=1",
+            harness::deadline::secs(10),
+        );
+        assert!(packed.expect("an answer").body.contains(&member));
+    }
 }
