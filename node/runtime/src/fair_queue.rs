@@ -16,6 +16,8 @@ pub(crate) struct FairQueue {
     /// The bytes that a client would have been served if it had always waited.
     clock: u64,
     arrivals: u64,
+    /// The number of clients that wait only for time.
+    for_time: usize,
     /// The requests and the memory that the waiting clients need together.
     pub(crate) requests: usize,
     pub(crate) bytes: usize,
@@ -66,6 +68,7 @@ impl FairQueue {
     }
 
     pub(crate) fn join(&mut self, place: Place, need: Need, client: &Rc<Notify>) {
+        self.for_time += usize::from(need == Need::Time);
         self.requests += need.requests();
         self.bytes += need.bytes();
         self.waiting.insert(place, (need, Rc::clone(client)));
@@ -74,6 +77,7 @@ impl FairQueue {
     /// Removes a client, unless it was called already.
     pub(crate) fn leave(&mut self, place: Place) -> Option<Rc<Notify>> {
         let (need, client) = self.waiting.remove(&place)?;
+        self.for_time -= usize::from(need == Need::Time);
         self.requests -= need.requests();
         self.bytes -= need.bytes();
         Some(client)
@@ -90,8 +94,17 @@ impl FairQueue {
 
     /// The clients for which `supply` is enough, in their order.
     pub(crate) fn due(&self, mut supply: Supply) -> impl Iterator<Item = Place> {
-        let waiting = self.waiting.iter();
-        waiting.filter_map(move |(place, (need, _))| supply.take(*need).then_some(*place))
+        let mut for_time = self.for_time;
+        let (wants_requests, wants_bytes) = (self.requests > 0, self.bytes > 0);
+        // Thousands may wait, so the search ends when the supply has nothing left for any of them.
+        let waiting = self.waiting.iter().map_while(move |(place, (need, _))| {
+            let is_any_left = supply.slices > 0
+                && (for_time > 0 || wants_requests && supply.requests >= REQUESTS_PER_SLICE)
+                || wants_bytes && (supply.bytes > 0 || supply.has_overdraft);
+            for_time -= usize::from(*need == Need::Time);
+            is_any_left.then(|| supply.take(*need).then_some(*place))
+        });
+        waiting.flatten()
     }
 
     /// Wakes these clients. The turn may not have time for all, so short requests follow the first client.

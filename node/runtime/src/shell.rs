@@ -16,10 +16,10 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::core::Core;
 use engine::core::effect::Effect;
 use engine::core::mail::Parcel;
 use engine::core::room::Demand;
+use engine::core::{Core, OPERATIONS_MAX};
 use engine::latency::Histogram;
 use files::config::Config;
 use proto::peer::NodeName;
@@ -460,9 +460,14 @@ impl Shell {
             .saturating_sub(self.ready.clients().bytes)
     }
 
+    /// Whether the core takes requests of waiting clients. Requests that wait for room do not count towards
+    /// `requests_max`, and have to leave places for the allowances.
+    pub(crate) fn has_room(&self) -> bool {
+        self.core.borrow().has_room_for(OPERATIONS_MAX / 4, 0)
+    }
+
     fn supply(&self) -> Supply {
-        // The core may take no more requests, for example because the disk is slow.
-        let has_room = self.core.borrow().has_room(0);
+        let has_room = self.has_room();
         Supply {
             slices: SLICES_PER_PASS,
             requests: if has_room { self.requests.free() } else { 0 },

@@ -8,7 +8,7 @@ use std::time::Duration;
 use proto::cause;
 use proto::chord::Router;
 use proto::codec::batch;
-use proto::message::{Answer, Request, RequestId};
+use proto::message::{Action, Answer, Edit, Request, RequestId};
 use proto::peer::NodeName;
 use proto::time::Now;
 
@@ -125,7 +125,14 @@ impl Gateway {
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
-        if operation.length == Length::Granted || operation.held_bytes() > batch::BYTES_FULL {
+        // A message waits for its subscribers, and not for other long values.
+        let is_message = operation
+            .task
+            .request()
+            .is_some_and(|it| matches!(&it.action, Action::Change(it) if it.edit == Edit::Broker));
+        if operation.length == Length::Granted
+            || operation.held_bytes() > batch::BYTES_FULL && !is_message
+        {
             let since = *operation.busy_since.get_or_insert(now.mono);
             if now.mono < since + self.request_deadline * BUSY_DEADLINES_MAX {
                 self.renew_line(number, now);

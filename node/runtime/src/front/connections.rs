@@ -264,7 +264,7 @@ impl ApiConnections {
         let wanted = ready.clients().bytes;
         let is_short = wanted > buffers.supply() || memory.taken() > memory.max();
         // The requests of clients that do not read can fill the core too.
-        if !is_short && self.shell.look(|core| core.has_room(0)) {
+        if !is_short && self.shell.has_room() {
             return buffers.end_stall();
         }
         let now = self.shell.last_turn();
