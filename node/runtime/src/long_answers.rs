@@ -65,6 +65,9 @@ impl LongAnswers {
     ) {
         // A request that moves to another shard after its grant needs a new one.
         self.note_answer(|asker| *asker == demand.asker);
+        if demand.is_withdrawn {
+            return;
+        }
         let Some(client) = client else {
             return shell.input(|core, now| core.handle_grant(demand, false, now));
         };

@@ -65,6 +65,21 @@ impl Core {
         let Some((terms, mut request, is_granted)) = self.gateway.of_client(number) else {
             return false;
         };
+        // On another core the request may queue behind one that still needs a grant. The shell gives
+        // a client one grant at a time, so this one has to end.
+        if is_granted
+            && self.owner.core_of(&mut request) != self.config.core
+            && self.owner.can_serve(&mut request)
+        {
+            let asker = terms.asker;
+            self.pass_demand(Demand {
+                asker,
+                bytes: 0,
+                is_withdrawn: true,
+                number,
+            });
+            return false;
+        }
         if is_granted {
             self.owner.room.grant(terms, self.now);
         }

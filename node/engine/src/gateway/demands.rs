@@ -24,6 +24,8 @@ pub struct Demand {
     pub asker: Asker,
     /// The length that the answer would have had.
     pub bytes: usize,
+    /// Whether the request returns its grant unused. Such a demand needs no answer.
+    pub is_withdrawn: bool,
     pub(crate) number: RequestId,
 }
 
