@@ -589,6 +589,10 @@ fn skip_stale(
     let is_in_doubt = || evidence.verdict(criteria) == Verdict::InDoubt;
     let unwanted = evidence.unwanted(criteria);
     if unwanted.contains(cx.host.name()) && !is_in_doubt() {
+        let sources = evidence
+            .group()
+            .filter(|it| evidence.is_keeper(it) && !unwanted.contains(it));
+        sources.for_each(|it| cx.point_to(it));
         if !cx.set_aside() {
             return false;
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::mark::{Mark, Standing, Term};
+use proto::mark::{GROUP_HOSTS_MAX, Mark, Standing, Term};
 use proto::message::ReplyTo;
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
@@ -157,6 +157,23 @@ impl Context<'_> {
     pub(crate) fn is_logged(&self, ticket: u64) -> bool {
         ticket <= self.copies.standings_synced()
             || self.protocol().trusts_unlogged_marks() && self.copies.is_stuck()
+    }
+
+    /// Adds the host whose copy replaces this one to the group of this host's mark. That host's own mark
+    /// may never reach its disk, and a newest mark whose hosts have no copy leaves the slot in doubt.
+    pub(crate) fn point_to(&mut self, owner: &NodeName) {
+        let standing = self.standing();
+        let is_needed = standing.is_member() && !self.protocol().changes_need_majority();
+        let mark = standing
+            .mark
+            .clone()
+            .filter(|it| is_needed && !it.names(owner) && it.group.len() < GROUP_HOSTS_MAX);
+        if let Some(mut mark) = mark {
+            let mut hosts = Vec::from_iter(mark.group.iter().chain([owner]).cloned());
+            hosts.sort();
+            mark.group = hosts.into();
+            self.log_mark(&mut mark, false);
+        }
     }
 
     /// Removes a stale copy before it can bring back deleted values. Returns false if the log does

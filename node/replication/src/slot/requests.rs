@@ -2,7 +2,7 @@
 //! machine that it concerns.
 
 use proto::id::Id;
-use proto::mark::{GROUP_HOSTS_MAX, Term};
+use proto::mark::Term;
 use proto::message::ReplyTo;
 use proto::message::copies::Copied;
 use proto::message::group::{Holding, Mandate, Progress};
@@ -616,27 +616,10 @@ fn clear_stale(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) 
         return false;
     };
     if cx.standing().mark.iter().all(|mark| mark.origin == origin) {
-        point_to(from, cx);
+        cx.point_to(from);
         return cx.set_aside();
     }
     // The sender's copy does not stem from this one, which may be the only one of its values.
     cx.log(|standing| standing.is_stale = false);
     true
-}
-
-/// Adds the host whose copy replaces this one to the group of this host's mark. That host's own mark
-/// may never reach its disk, and a newest mark whose hosts have no copy leaves the slot in doubt.
-fn point_to(owner: &NodeName, cx: &mut Context<'_>) {
-    let standing = cx.standing();
-    let is_needed = standing.is_member() && !cx.protocol().changes_need_majority();
-    let mark = standing
-        .mark
-        .clone()
-        .filter(|it| is_needed && !it.names(owner) && it.group.len() < GROUP_HOSTS_MAX);
-    if let Some(mut mark) = mark {
-        let mut hosts = Vec::from_iter(mark.group.iter().chain([owner]).cloned());
-        hosts.sort();
-        mark.group = hosts.into();
-        cx.log_mark(&mut mark, false);
-    }
 }
