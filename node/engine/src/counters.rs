@@ -121,6 +121,9 @@ impl Counters {
         if !terms.asker.is_client() {
             return;
         }
+        if !is_write && now.mono == terms.since {
+            return self.latencies.reads.record_at_once();
+        }
         self.count_latency(is_write, now.mono.saturating_sub(terms.since));
     }
 

@@ -27,7 +27,7 @@
 //! assert!(outcome.unwrap().windows(4).any(|reply| reply == b":1\r\n"));
 //!
 //! // The owner has to commit one write.
-//! let used = view.finish(|_| false);
+//! let used = view.finish();
 //! assert!(used[0].key == key && used[0].write.is_some());
 //! # Ok::<(), String>(())
 //! ```

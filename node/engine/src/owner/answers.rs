@@ -27,18 +27,19 @@ pub enum LocalRead<'a> {
 #[inline(always)]
 pub(super) fn show(found: Option<RecordRef<'_>>) -> Answer<&[u8]> {
     let route = Route::default();
-    found.map_or(Answer::Absent(route), |record| {
-        let found = Value {
-            version: record.version,
-            expiry_ms: record.expiry_ms,
-            route,
-            value: record.value,
-        };
-        match record.kind {
-            Kind::String => Answer::Value(found),
-            Kind::Hash => Answer::hash(found),
-        }
-    })
+    let Some(record) = found else {
+        return Answer::Absent(route);
+    };
+    let found = Value {
+        version: record.version,
+        expiry_ms: record.expiry_ms,
+        route,
+        value: record.value,
+    };
+    match record.kind {
+        Kind::String => Answer::Value(found),
+        Kind::Hash => Answer::hash(found),
+    }
 }
 
 /// The expiry of a record that is written at `wall_ms` with a lifetime of `ttl_s` seconds. A

@@ -14,8 +14,15 @@ impl Owner {
     /// Whether a request has to wait, as far as that shows before it runs.
     #[inline]
     pub(super) fn waits_for_backlog(&mut self, request: &Request<&[u8]>, now: Now) -> bool {
-        let is_long = request.held_bytes() >= LONG_BYTES;
-        let may_be_delta = matches!(request.action, Action::Change(it) if matches!(it.edit, Edit::Keep | Edit::Append));
+        let (bytes, may_be_delta) = match &request.action {
+            Action::Get | Action::Delete { .. } => return false,
+            Action::Put { value, .. } => (value.len(), false),
+            Action::Change(it) => (
+                it.operand.len(),
+                matches!(it.edit, Edit::Keep | Edit::Append),
+            ),
+        };
+        let is_long = bytes >= LONG_BYTES;
         (is_long || may_be_delta)
             && request.is_write()
             && self.must_wait(&request.key, is_long, now)
