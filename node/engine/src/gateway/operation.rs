@@ -242,8 +242,11 @@ impl Operation {
     /// ahead.
     #[inline]
     pub(super) fn expect_owner(&mut self, name: &NodeName, rto: Duration, ahead_ms: u64, now: Now) {
+        // The owner refuses a write that arrives after this time, so a long value needs more of it.
+        let transfer = TRANSFER_TIME_PER_MIB * (self.held_bytes() >> 20).saturating_sub(1) as u32;
+        self.relay_at = self.relay_at.saturating_add(transfer);
         let timeout_min = if self.is_write() {
-            WRITE_TIMEOUT_MIN
+            WRITE_TIMEOUT_MIN + transfer
         } else {
             READ_TIMEOUT_MIN
         };
@@ -555,6 +558,8 @@ impl Operations {
 
 /// Time for an owner to answer, in retransmission timeouts.
 const OWNER_TIMEOUT_RTOS: u32 = 4;
+/// The time that an attempt gets for each MiB of its value after the first.
+const TRANSFER_TIME_PER_MIB: Duration = Duration::from_millis(250);
 /// The shortest time that an owner has to answer a read.
 pub(super) const READ_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// The same for a write. It is longer, because asking twice is worse than waiting.

@@ -33,7 +33,7 @@ fn a_thousand_clients_read_and_scan_ten_values_of_7_mb() {
 
 #[test]
 fn long_values_take_turns_in_full_buffers_and_idle_clients_stay() {
-    let ring = RingBuilder::new(3).set(&SMALL).dev();
+    let ring = RingBuilder::new(3).set(&SMALL).busy().dev();
     let crowd = Crowd::store(&ring, 4, 60_000);
     let mut idle = Client::dial(ring.nodes[0].resp);
     // Open transactions fill the buffers.
@@ -60,7 +60,11 @@ fn long_values_take_turns_in_full_buffers_and_idle_clients_stay() {
 /// No turn offers room for this value, so each read of it is refused first.
 #[test]
 fn a_request_that_has_waited_for_room_keeps_its_order_and_runs_once() {
-    let ring = RingBuilder::new(3).set(&SMALL).set(&["shards=4"]).dev();
+    let ring = RingBuilder::new(3)
+        .set(&SMALL)
+        .busy()
+        .set(&["shards=4"])
+        .dev();
     let (value, mut pipeline) = ("x".repeat(2_200_000), Pipeline::default());
     let long = bulk(&value);
     pipeline.add(&["MSET", "{a}s", &value, "{a}n", "0"], OK);
@@ -83,6 +87,7 @@ fn a_request_that_has_waited_for_room_keeps_its_order_and_runs_once() {
 fn the_wait_for_room_outlasts_the_deadline_and_ends_with_its_client() {
     let ring = RingBuilder::new(3)
         .set(&SMALL)
+        .busy()
         .set(&["request_deadline=2s"])
         .dev();
     let (value, mut pipeline) = ("x".repeat(3_000_000), Pipeline::default());
@@ -121,7 +126,7 @@ fn the_wait_for_room_outlasts_the_deadline_and_ends_with_its_client() {
 
 #[test]
 fn requests_that_wait_for_room_follow_a_failover_in_their_order() {
-    let ring = RingBuilder::new(3).set(&SMALL).dev();
+    let ring = RingBuilder::new(3).set(&SMALL).busy().dev();
     let owner = ring.owner(&ring.all(), Key::from_name("k").as_bytes());
     let (value, mut pipeline) = ("x".repeat(3_000_000), Pipeline::default());
     let mut client = Client::dial(ring.nodes[(owner + 1) % 3].resp);
