@@ -2,7 +2,6 @@
 //! data.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -99,7 +98,7 @@ impl Durable {
         });
         // The kernel keeps an io_uring, and with it the sockets, until the disk has completed the
         // requests in flight.
-        let is_free = |at: usize| TcpListener::bind(self.plan.at(at)).is_ok();
+        let is_free = |at: usize| crate::ports::is_free(self.plan.ports[at]);
         deadline::until("its ports are free again", secs(10), || {
             (0..3).all(is_free).then_some(())
         });

@@ -4,10 +4,12 @@
 //! A test program reserves a block of ports with an abstract socket, and hands them out in turn. So
 //! test programs that run at the same time do not collide, also those of different users.
 
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{Mutex, OnceLock};
+
+use rustix::net::{self, AddressFamily, Shutdown, SocketFlags, SocketType};
 
 /// Finds `count` successive free ports and returns the first.
 pub fn reserve(count: u16) -> u16 {
@@ -56,9 +58,23 @@ fn block() -> &'static Mutex<Block> {
 }
 
 /// Whether a program can listen at a port of 127.0.0.1.
+///
+/// The probe does not listen. A child that another thread is starting has copies of all sockets for a
+/// moment, and a copy that listens would keep the port taken.
 #[must_use]
 pub fn is_free(port: u16) -> bool {
-    TcpListener::bind(("127.0.0.1", port)).is_ok()
+    let (family, flags) = (AddressFamily::INET, SocketFlags::CLOEXEC);
+    let probe = net::socket_with(family, SocketType::STREAM, flags, None).and_then(|socket| {
+        net::sockopt::set_socket_reuseaddr(&socket, true)?;
+        net::bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))
+    });
+    probe.is_ok()
+}
+
+/// Frees the port of a listener at once, also if a child has a copy of its socket.
+#[doc(hidden)]
+pub fn release(listener: TcpListener) {
+    net::shutdown(listener, Shutdown::Read).expect("the socket listens");
 }
 
 const FIRST: u16 = 12_000;
@@ -66,3 +82,19 @@ const LAST: u16 = 32_000;
 /// More than the end-to-end tests reserve in one run. Otherwise, a test could get the ports of a
 /// node that another test has killed and will start again.
 const BLOCK_PORTS: u16 = 4_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_a_released_listener_does_not_keep_its_port() {
+        let port = reserve(1);
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+        let _copy = listener.try_clone().unwrap();
+        assert!(!is_free(port));
+        release(listener);
+        assert!(is_free(port));
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+    }
+}

@@ -336,12 +336,9 @@ fn a_dev_ring_whose_ports_are_taken_does_not_start_half() {
         "{}",
         finished.stderr
     );
-    drop(held);
+    ports::release(held);
     for port in first..first + 9 {
-        assert!(
-            TcpListener::bind(("127.0.0.1", port)).is_ok(),
-            "port {port} is still taken"
-        );
+        assert!(ports::is_free(port), "port {port} is still taken");
     }
 }
 
