@@ -553,7 +553,6 @@ impl Gateway {
             operation.stage = Stage::Room;
             let asker = operation.terms.asker;
             let demand = Demand {
-                is_withdrawn: false,
                 asker,
                 bytes,
                 number,

@@ -226,7 +226,7 @@ impl Owner {
             reads_locally: false,
             failed: VecDeque::new(),
             displaced: Vec::new(),
-            room: Room::default(),
+            room: Room::new(),
             long_reads: VecDeque::new(),
             watched: Box::new([Duration::ZERO; _]),
             seen: None,

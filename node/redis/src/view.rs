@@ -128,7 +128,7 @@ impl<'s> View<'s> {
         self.open(place, of)
     }
 
-    /// The same for the item at a place.
+    /// The collection at a place, or an empty one; `None` if its key has another type.
     pub(super) fn open(
         &mut self,
         place: usize,

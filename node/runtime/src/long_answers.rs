@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use engine::core::effect::Effect;
-use engine::core::room::Demand;
+use engine::core::room::{Demand, RoomEvent};
 use engine::request::Asker;
 use monoio::time;
 use proto::codec;
@@ -56,18 +56,18 @@ pub(crate) enum Fate {
 }
 
 impl LongAnswers {
-    /// Takes a demand of a client, which may have gone.
-    pub(crate) fn add(
+    /// Takes an event for a client, which may have gone.
+    pub(crate) fn handle_event(
         self: &Rc<Self>,
         shell: &Rc<Shell>,
-        demand: Demand,
+        event: RoomEvent,
         client: Option<Rc<dyn Recipient>>,
     ) {
         // A request that moves to another shard after its grant needs a new one.
-        self.note_answer(|asker| *asker == demand.asker);
-        if demand.is_withdrawn {
+        self.note_answer(|asker| *asker == event.asker());
+        let RoomEvent::Demand(demand) = event else {
             return;
-        }
+        };
         let Some(client) = client else {
             return shell.input(|core, now| core.handle_grant(demand, false, now));
         };

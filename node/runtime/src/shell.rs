@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use engine::core::effect::Effect;
 use engine::core::mail::Parcel;
-use engine::core::room::Demand;
+use engine::core::room::RoomEvent;
 use engine::core::{Core, OPERATIONS_MAX};
 use engine::latency::Histogram;
 use files::config::Config;
@@ -249,7 +249,7 @@ impl Shell {
         }
         let pause = self.clock.pause();
         if pause > self.pause_max {
-            self.timed("claims after a pause", || self.input(Core::handle_pause));
+            self.timed_input("claims after a pause", Core::handle_pause);
             // On a starved host that work would count as the next pause. No slot was served during it.
             self.clock.pause();
             self.warn("pause", |_| {
@@ -270,6 +270,11 @@ impl Shell {
         let result = hand(&mut core, now);
         self.take_correction(&core);
         result
+    }
+
+    /// Passes an input to the core that may make a turn long.
+    pub(crate) fn timed_input<T>(&self, cause: Cause, hand: impl FnOnce(&mut Core, Now) -> T) -> T {
+        self.timed(cause, || self.input(hand)).0
     }
 
     /// Does work that may make a turn long, and also returns the time that it took.
@@ -442,8 +447,8 @@ impl Shell {
         look(&self.core.borrow())
     }
 
-    pub(crate) fn poll_demand(&self) -> Option<Demand> {
-        self.core.borrow_mut().poll_demand()
+    pub(crate) fn poll_room_event(&self) -> Option<RoomEvent> {
+        self.core.borrow_mut().poll_room_event()
     }
 
     /// The free requests that no client waits for.
@@ -453,7 +458,7 @@ impl Shell {
             .saturating_sub(self.ready.clients().requests)
     }
 
-    /// The same for memory.
+    /// The free memory that no client waits for.
     pub(crate) fn spare_bytes(&self) -> usize {
         self.memory
             .free()

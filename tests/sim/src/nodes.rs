@@ -33,6 +33,7 @@ pub mod pipelines;
 mod placement;
 mod promises;
 mod restore;
+mod room;
 pub mod run;
 mod scans;
 pub mod setup;

@@ -11,6 +11,7 @@ use storage::store::Eviction;
 
 use super::{Core, CoreConfig};
 use crate::cluster::formats::Format;
+use crate::owner::room::SHORT_ANSWER_BYTES;
 use crate::request::{StringReaders, Ticket};
 
 /// The settings of a core. Name those that differ from [`Builder::new`], and call [`Builder::build`].
@@ -31,6 +32,8 @@ pub struct Builder {
     pub script_time_max: Option<Duration>,
     /// Tells the tickets of servers whose GET needs only the type of a collection.
     pub reads_strings: Option<fn(Ticket) -> bool>,
+    /// An answer up to this length needs no room. The simulator lowers it, because its values are short.
+    pub short_answer_bytes: usize,
     /// Whether any host can be a peer.
     pub is_open: bool,
     /// The rules for slots in doubt.
@@ -71,6 +74,7 @@ impl Builder {
             stopwatch: None,
             script_time_max: None,
             reads_strings: None,
+            short_answer_bytes: SHORT_ANSWER_BYTES,
             is_open: false,
             doubt_rules: DoubtRules::standard(config.log.is_some()),
             has_local_reads: false,
@@ -99,6 +103,7 @@ impl Builder {
         core.owner.programs.script_time_max = self.script_time_max;
         core.owner.room.string_readers = StringReaders(self.reads_strings);
         core.gateway.batches.string_readers = StringReaders(self.reads_strings);
+        core.owner.room.short_bytes = self.short_answer_bytes;
         core.owner.reads_locally = self.has_local_reads;
         core.owner.marking.distrusts = self.is_distrusted;
         if let Some(ring) = &mut core.ring {

@@ -190,7 +190,7 @@ impl Core {
             Mail::View(view) => return Old::View(view),
             Mail::Close { link, reason } => return Old::Close { link, reason },
             Mail::Level(format, level) => frame = codec::encode_level(format.kind(), id, level),
-            Mail::Demand(_) | Mail::Grant(..) => unreachable!("a released shell offers no room"),
+            Mail::Room(_) | Mail::Grant(..) => unreachable!("a released shell offers no room"),
             Mail::Rumour(rumour) => frame = codec::encode_rumour(id, &rumour),
             Mail::LookupEnd(message) => codec::encode(&mut frame, id, &message),
             Mail::Fence(core, fence) => {

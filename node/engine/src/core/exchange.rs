@@ -18,6 +18,7 @@ use super::mail::Mail;
 use crate::cluster::roster::RosterOutput;
 use crate::dispatch::Detour;
 use crate::gateway::GatewayOutput;
+use crate::gateway::demands::RoomEvent;
 use crate::ids::{Seeker, TAG_COPIES, TAG_ROSTER};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::request::{Asker, Taker, Terms, failure};
@@ -383,7 +384,7 @@ impl Core {
                     self.peers.handle_unanswered_write(peer, silence);
                     self.drain_peers();
                 }
-                GatewayOutput::Demand(demand) => self.pass_demand(demand),
+                GatewayOutput::Demand(demand) => self.pass_room_event(RoomEvent::Demand(demand)),
                 GatewayOutput::Fence(fence) => {
                     let to = fence.slot.core(self.config.cores);
                     self.outbox.mail(to, Mail::Fence(self.config.core, fence));

@@ -153,7 +153,7 @@ impl Core {
                 self.pass_answer(asker, answer.map(|span| values.get(span)));
             }
             Mail::Later(ticket) => drop(self.outbox.push(Effect::Later(ticket))),
-            Mail::Demand(demand) => self.pass_demand(demand),
+            Mail::Room(event) => self.pass_room_event(event),
             Mail::Grant(demand, is_wanted) => self.handle_grant(demand, is_wanted, self.now),
             Mail::Push(push) => drop(self.outbox.push(Effect::Push(push))),
             Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
@@ -213,7 +213,7 @@ impl Core {
             | Mail::Forwarder(_)
             | Mail::Missed(..)
             | Mail::Later(_)
-            | Mail::Demand(_)
+            | Mail::Room(_)
             | Mail::Grant(..)
             | Mail::Leaving(_)
             | Mail::Level(..)

@@ -14,7 +14,7 @@ use storage::store::prefetch_start;
 
 use crate::cluster::clock::Verdict;
 use crate::cluster::formats::Format;
-use crate::gateway::demands::Demand;
+use crate::gateway::demands::{Demand, RoomEvent};
 use crate::gateway::fences::Fence;
 use crate::request::{Asker, Terms, Ticket};
 use crate::values::{Answers, Span, Values};
@@ -76,8 +76,8 @@ pub(super) enum Mail {
     Answer { asker: Asker, answer: Answer<Span> },
     /// The answer to a `Request` comes later, because it has to wait for the disk.
     Later(Ticket),
-    /// The answer to a `Request` waits for room.
-    Demand(Demand),
+    /// The answer to a `Request` waits for room, or returns it.
+    Room(RoomEvent),
     /// The end of that wait, and whether the client still wants the answer.
     Grant(Demand, bool),
     /// A message of a broker for the subscribers on the receiving core.

@@ -17,7 +17,7 @@ use redis_commands::reply::WRONG_TYPE;
 
 use super::effect::Effect;
 use super::mail::{Mail, Parcel};
-use crate::gateway::demands::Demand;
+use crate::gateway::demands::RoomEvent;
 use crate::request::{Asker, Terms, Ticket};
 use crate::values::{Answers, Usual};
 
@@ -31,7 +31,7 @@ pub(crate) struct Outbox {
     /// The outputs of the failure detector. They overtake the queue, and take no other path.
     pub(crate) direct: VecDeque<Effect>,
     /// The shell polls these apart from the effects.
-    pub(crate) demands: VecDeque<Demand>,
+    pub(crate) room_events: VecDeque<RoomEvent>,
     /// The number of messages about single slots since the queue was last empty.
     slot_messages: usize,
     /// The number of outputs taken out so far. The indices in the maps below count these as well.
@@ -65,7 +65,7 @@ impl Outbox {
             queue: VecDeque::new(),
             levels: VecDeque::new(),
             direct: VecDeque::new(),
-            demands: VecDeque::new(),
+            room_events: VecDeque::new(),
             slot_messages: 0,
             popped: 0,
             links: BTreeMap::new(),

@@ -13,7 +13,7 @@ use proto::time::Now;
 
 use super::Core;
 use super::mail::Mail;
-pub use crate::gateway::demands::Demand;
+pub use crate::gateway::demands::{Demand, RoomEvent};
 pub use crate::owner::room::SHORT_ANSWER_BYTES;
 use crate::request::{Asker, Taker, Terms};
 
@@ -26,13 +26,13 @@ impl Core {
         self.gateway.batches.room = Some(bytes);
     }
 
-    /// The next demand of a client of this core. Each needs a call of [`Core::handle_grant`].
-    pub fn poll_demand(&mut self) -> Option<Demand> {
-        self.outbox.demands.pop_front()
+    /// The next event for a client of this core. Each demand needs a call of [`Core::handle_grant`].
+    pub fn poll_room_event(&mut self) -> Option<RoomEvent> {
+        self.outbox.room_events.pop_front()
     }
 
     /// Lets the request of a demand go on, or fail if its client has gone. Either its answer or another
-    /// demand follows.
+    /// event follows.
     pub fn handle_grant(&mut self, demand: Demand, is_wanted: bool, now: Now) {
         self.now = now;
         match demand.number.core() {
@@ -43,16 +43,16 @@ impl Core {
 }
 
 impl Core {
-    /// Passes a demand to the shell that has its client.
-    pub(super) fn pass_demand(&mut self, demand: Demand) {
-        let core = match demand.asker {
+    /// Passes an event to the shell that has its client.
+    pub(super) fn pass_room_event(&mut self, event: RoomEvent) {
+        let core = match event.asker() {
             Asker::Front { core, .. } => core,
             Asker::Client(reply) | Asker::Gateway(reply) => reply.core,
         };
         if core == self.config.core {
-            self.outbox.demands.push_back(demand);
+            self.outbox.room_events.push_back(event);
         } else {
-            self.outbox.mail(core, Mail::Demand(demand));
+            self.outbox.mail(core, Mail::Room(event));
         }
     }
 
@@ -72,12 +72,7 @@ impl Core {
             && self.owner.can_serve(&mut request)
         {
             let asker = terms.asker;
-            self.pass_demand(Demand {
-                asker,
-                bytes: 0,
-                is_withdrawn: true,
-                number,
-            });
+            self.pass_room_event(RoomEvent::Withdrawal(asker));
             return false;
         }
         if is_granted {

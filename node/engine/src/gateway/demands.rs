@@ -24,9 +24,26 @@ pub struct Demand {
     pub asker: Asker,
     /// The length that the answer would have had.
     pub bytes: usize,
-    /// Whether the request returns its grant unused. Such a demand needs no answer.
-    pub is_withdrawn: bool,
     pub(crate) number: RequestId,
+}
+
+/// A message about room to the shell that has the client.
+#[derive(Clone, Copy, Debug)]
+pub enum RoomEvent {
+    /// A request needs a grant. An earlier grant for it has ended.
+    Demand(Demand),
+    /// A request returns its grant unused.
+    Withdrawal(Asker),
+}
+
+impl RoomEvent {
+    /// Where the answer to its request goes.
+    #[must_use]
+    pub const fn asker(&self) -> Asker {
+        match *self {
+            Self::Demand(Demand { asker, .. }) | Self::Withdrawal(asker) => asker,
+        }
+    }
 }
 
 impl Gateway {

@@ -13,14 +13,16 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Owner;
 use crate::request::{Asker, StringReaders, Terms};
 
-/// An answer up to this length needs no room.
+/// In a real node, an answer up to this length needs no room.
 pub const SHORT_ANSWER_BYTES: usize = 16 * 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct Room {
+    /// An answer up to this length needs no room.
+    pub(crate) short_bytes: usize,
     /// The bytes that long answers may still take in this turn. `None` is no limit.
     of_turn: Option<usize>,
-    /// The same for the last batch of another gateway. An older program sets no limit.
+    /// The bytes that the answers to the last batch of a gateway may still take. An older program sets no limit.
     pub(crate) of_batch: Option<usize>,
     /// The requests of this node's clients that have room of their own.
     granted: Vec<Terms>,
@@ -31,24 +33,31 @@ pub(crate) struct Room {
     programs: BTreeMap<u64, usize>,
     programs_until: Duration,
     pub(crate) string_readers: StringReaders,
-    /// The request of the present batch that comes from such a client.
+    /// The request of the present batch whose client needs only the type of a collection.
     pub(crate) type_suffices: Option<Asker>,
 }
 
 impl Room {
+    pub(super) fn new() -> Self {
+        Self {
+            short_bytes: SHORT_ANSWER_BYTES,
+            ..Self::default()
+        }
+    }
+
     /// Takes the room for an answer, or notes that it is lacking.
     #[inline(always)]
     pub(super) fn take(&mut self, asker: &Asker, bytes: usize) -> bool {
-        bytes <= SHORT_ANSWER_BYTES || self.take_long(asker, bytes)
+        bytes <= self.short_bytes || self.take_long(asker, bytes)
     }
 
-    /// The same for the value that a GET has found. It cuts a long collection off after its type, if
+    /// Takes the room for the value that a GET has found. It cuts a long collection off after its type, if
     /// the client needs no more.
     #[inline(always)]
     pub(super) fn take_found(&mut self, asker: &Asker, found: &mut Option<RecordRef<'_>>) -> bool {
         let Some(long) = found
             .as_mut()
-            .filter(|it| it.value.len() > SHORT_ANSWER_BYTES)
+            .filter(|it| it.value.len() > self.short_bytes)
         else {
             return true;
         };
@@ -60,10 +69,10 @@ impl Room {
         self.take(asker, long.value.len())
     }
 
-    /// The same for an answer that goes straight into a connection of this core.
+    /// Takes the room for an answer that goes straight into a connection of this core.
     #[inline(always)]
     pub(super) fn take_local(&mut self, bytes: usize) -> bool {
-        bytes <= SHORT_ANSWER_BYTES || subtract(&mut self.of_turn, bytes)
+        bytes <= self.short_bytes || subtract(&mut self.of_turn, bytes)
     }
 
     pub(crate) fn grant(&mut self, terms: &Terms, now: Now) {
@@ -123,7 +132,7 @@ impl Owner {
         now: Now,
     ) -> Option<usize> {
         let bytes = self.answer_bytes(request, now)?;
-        (bytes > SHORT_ANSWER_BYTES && !self.room.has(asker, bytes)).then_some(bytes)
+        (bytes > self.room.short_bytes && !self.room.has(asker, bytes)).then_some(bytes)
     }
 
     /// Takes the room for the value that a request returns, before the request runs.

@@ -99,7 +99,7 @@ impl Scheduler {
         false
     }
 
-    /// The same for a slot that has credit, and wants to send or fetch records.
+    /// Whether a slot that has credit may send or fetch records now. Otherwise it waits for the window.
     pub(crate) fn admit_records(&mut self, slot: Slot, host: &NodeName) -> bool {
         self.windows.0.admit(host, slot, self.hurried == Some(slot))
     }

@@ -10,7 +10,6 @@ use std::rc::Rc;
 use std::time::Duration;
 use std::{fmt, iter};
 
-use engine::core::Core;
 use engine::request::AHEAD_MAX;
 use monoio::time;
 use proto::codec::{batch, kind};
@@ -19,7 +18,6 @@ use proto::key::KEY_BYTES;
 use proto::link::{Link, LinkConfig, LinkError};
 use proto::message::Role;
 use proto::peer::NodeName;
-use proto::time::Now;
 use storage::store::Eviction;
 
 use self::client::Usage;
@@ -249,7 +247,7 @@ impl PeerLink {
         }
         let mut machine = self.machine.borrow_mut();
         let (mut taken, mut bytes, load) = (0, 0, Cell::new(0));
-        let hand = |core: &mut Core, now: Now| {
+        let broken = shell.timed_input("messages on links", |core, now| {
             self.heard_at.set(now.mono);
             if machine.has_chunks() && *role == Role::Node {
                 core.handle_chunk(name, matches!(self.side, Side::Dialled(_)), now);
@@ -275,8 +273,7 @@ impl PeerLink {
                 }
             }
             Ok(())
-        };
-        let (broken, _) = shell.timed("messages on links", || shell.input(hand));
+        });
         let has_more = load.get() >= frames_max && machine.received().next().is_some();
         drop(machine);
         if *role == Role::Client {

@@ -141,9 +141,9 @@ impl Transport for Connections {
                 self.ring_log.look_at_peers(core.peers());
             }
         });
-        while let Some(demand) = self.shell.poll_demand() {
+        while let Some(event) = self.shell.poll_room_event() {
             self.long_answers
-                .add(&self.shell, demand, self.recipient(demand.asker));
+                .handle_event(&self.shell, event, self.recipient(event.asker()));
         }
         self.api.relieve();
         if self.links.has_unreachable() {

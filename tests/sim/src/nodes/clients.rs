@@ -342,9 +342,15 @@ impl Clients {
 
     /// Fails when an answer is overdue.
     pub(super) fn check_deadlines(&self, world: &World) -> Result<(), String> {
-        let is_late =
-            |asked: &Asked| asked.by < world.now() && world.state(asked.node) == NodeState::Serving;
-        let mut late = self.asked.iter().filter(|(_, asked)| is_late(asked));
+        let is_late = |ticket: Ticket, asked: &Asked| {
+            let excused = self.excused.get(&asked.node).copied().unwrap_or_default();
+            let renewed_at = world.room.renewed_at(asked.node, ticket);
+            let time = world.setup().request_deadline + ANSWER_SLACK;
+            asked.by < world.now()
+                && renewed_at.is_none_or(|at| at.max(excused) + time < world.now())
+                && world.state(asked.node) == NodeState::Serving
+        };
+        let mut late = self.asked.iter().filter(|it| is_late(*it.0, it.1));
         late.next().map_or(Ok(()), |(ticket, asked)| {
             let Asked {
                 what, node, sent, ..

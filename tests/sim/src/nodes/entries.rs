@@ -67,6 +67,7 @@ impl World {
             };
             format!("client {} hears: {heard}", ticket.0)
         });
+        self.end_grant(from, ticket);
         self.answers.push_back((node, ticket, answer));
     }
 }

@@ -148,6 +148,8 @@ pub(super) enum Input {
     AcceptLoss,
     /// The memory limit has changed.
     Renew,
+    /// There is memory for answers that wait.
+    Grant,
     Mail(Parcel),
     Disk(DiskDone),
     SynAck(LinkId),

@@ -45,7 +45,7 @@ impl World {
             let mut config = self.setup.core(name, core, names.clone(), seed);
             config.copies.compare_interval = self.compare_interval;
             let host = &self.hosts[node];
-            let builder = Builder {
+            let mut builder = Builder {
                 stored: StoredLevels {
                     names: host.level,
                     ranks: host.rank_level,
@@ -62,6 +62,9 @@ impl World {
                 hosts_wanted: self.work.is_charged.then_some(self.setup.copies + 1),
                 ..Builder::new(config)
             };
+            if self.room.is_scarce {
+                builder.short_answer_bytes = super::room::SHORT_BYTES;
+            }
             let core = builder.build();
             let roster = self
                 .last_core(node, 0)

@@ -186,6 +186,7 @@ impl Run {
         let seed = swarm.setup.seed;
         let mut world = World::new(swarm.setup.clone());
         world.variant = swarm.variant();
+        world.room.is_scarce = swarm.has_scarce_room();
         let names = (0..swarm.setup.nodes).map(|node| {
             let peer = Peer::derive(&swarm.setup.params, &Setup::name(node), 0);
             let mut clock = VersionClock::new(peer.map_or(0, |peer| peer.id().high()));

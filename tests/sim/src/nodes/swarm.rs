@@ -206,6 +206,11 @@ impl Swarm {
         Variant::of(self.setup.seed)
     }
 
+    /// Whether answers have to wait for room.
+    pub(super) const fn has_scarce_room(&self) -> bool {
+        self.setup.seed % 3 == 2
+    }
+
     /// Whether the copies have ranks, so that the ring promises linearizable slots.
     pub(super) fn has_ranks(&self) -> bool {
         self.setup.doubt.needs_majority && self.variant() != Variant::Open

@@ -141,6 +141,7 @@ impl World {
             self.hand(to, input, now);
         }
         self.settle(to, Core::poll_effect);
+        self.offer_room(to);
         self.note_doubt(to);
         let Some(seat) = self.seat(to) else { return };
         if seat.inbox.is_empty() {
@@ -208,6 +209,7 @@ impl World {
             }
             Input::Ask(ticket, asked) => self.hand_request(to, ticket, asked, now),
             Input::Renew => self.renew(to),
+            Input::Grant => self.grant(to, now),
             Input::SynAck(link) => self.shake(link),
             Input::Hello(link) => {
                 self.welcome(link);

@@ -29,6 +29,7 @@ use super::link::{Cargo, LinkId};
 use super::net::{Net, Side};
 use super::node_events::{NodeEvent, NodeState, Step};
 use super::observe::DoubtWatch;
+use super::room::Room;
 use super::setup::{COMPARE_INTERVAL, Setup};
 use super::swarm::Variant;
 use super::tally::Tally;
@@ -56,6 +57,7 @@ pub struct World {
     pub(super) digest: Option<Digest>,
     pub(super) doubts: BTreeMap<Slot, DoubtWatch>,
     pub(super) work: Work,
+    pub(super) room: Room,
     /// The time between two comparisons of the same copies.
     pub(super) compare_interval: Duration,
     watcher: Option<Watcher>,
@@ -109,6 +111,8 @@ pub(super) enum Event {
     Timer { to: Place },
     /// A core begins a planned turn.
     Turn { to: Place },
+    /// A core has memory for answers that wait.
+    Grant { to: Place },
     /// A core opens its sockets.
     Open { to: Place },
     /// A process that is stopping is checked for progress.
@@ -151,6 +155,7 @@ impl World {
             digest: None,
             doubts: BTreeMap::new(),
             work: Work::default(),
+            room: Room::default(),
             compare_interval: COMPARE_INTERVAL,
             watcher: None,
             tickets: 0,
@@ -233,6 +238,7 @@ impl World {
             Event::Disk { to, number } => self.end_job(to, number),
             Event::Timer { to } => self.ring_timer(to),
             Event::Turn { to } => self.begin_turn(to),
+            Event::Grant { to } => self.deliver(to, Input::Grant),
             Event::Open { to } => self.open_core(to),
             Event::Stopping { to } => self.go_down(to),
         }

@@ -78,6 +78,27 @@ pub fn a_pipeline_keeps_its_order_at_a_kill() -> Outcome {
     })
 }
 
+/// The owner stops in order while answers wait for room. Where the gateway inherits the slot, a granted
+/// request moves to another core, and must not hold its client's only grant there.
+#[cfg(test)]
+fn a_pipeline_that_waits_for_room_outlasts_a_hand_over() -> Outcome {
+    (0..24_u8).try_for_each(|seed| {
+        let mut story = Story::new(seed.into(), Via::Other, seed % 2, true, true)?;
+        let others = usize::from(seed / 2 % 2);
+        story.connection.node = (story.owner + 1 + others) % NODES;
+        let history = story.send_across(World::leave);
+        history
+            .and_then(|it| all_succeed(&it))
+            .map_err(|why| format!("seed {seed}: {why}"))?;
+        let Connection { node, number, .. } = story.connection;
+        let ticket = engine::request::Ticket(u64::from(number) << 32);
+        let granted = story.world.room.renewed_at(node, ticket);
+        granted
+            .map(drop)
+            .ok_or_else(|| "no answer has waited".into())
+    })
+}
+
 struct Story {
     world: World,
     owner: usize,
@@ -95,7 +116,7 @@ enum Via {
 fn play(gateways: &[Via], story: fn(&mut Story) -> Outcome) -> Outcome {
     for via in gateways {
         for (seed, (core, refuses)) in (0..).zip([(0, true), (1, true), (0, false), (1, false)]) {
-            Story::new(seed, *via, core, refuses)
+            Story::new(seed, *via, core, refuses, false)
                 .and_then(|mut it| story(&mut it))
                 .map_err(|why| format!("via {via:?}, core {core}, refuse = {refuses}: {why}"))?;
         }
@@ -105,12 +126,19 @@ fn play(gateways: &[Via], story: fn(&mut Story) -> Outcome) -> Outcome {
 
 impl Story {
     /// A ring with one slot, whose gateway knows the owner.
-    fn new(seed: u64, via: Via, core: u8, needs_majority: bool) -> Result<Self, String> {
+    fn new(
+        seed: u64,
+        via: Via,
+        core: u8,
+        needs_majority: bool,
+        has_scarce_room: bool,
+    ) -> Result<Self, String> {
         let (mut setup, key) = (Setup::new(seed, NODES), Key::from_name("story"));
         (setup.slots, setup.doubt.needs_majority) = (vec![key.slot()], needs_majority);
         let (home, mut world) = (key.slot().core(setup.cores), World::new(setup));
         // All links of such a world have all features.
         world.work.is_charged = true;
+        world.room.is_scarce = has_scarce_room;
         for node in 0..NODES {
             world.start(node, if node == 0 { &[] } else { &[0] });
         }
@@ -238,6 +266,14 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_pipeline_that_waits_for_room_outlasts_a_hand_over() {
+        assert_eq!(
+            super::a_pipeline_that_waits_for_room_outlasts_a_hand_over(),
+            Ok(())
+        );
+    }
+
     #[test]
     fn a_pipeline_shares_syncs() {
         assert_eq!(super::a_pipeline_shares_syncs(), Ok(()));
