@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use super::budget::{BYTES_PER_STEP, MEMBER_STEPS};
 use super::edited::Edited;
 use super::index::{AHEAD, Entries, Index, Link, hash, rank_key, score_key};
 use super::packed::{DEAD, Pair, Type};
@@ -16,6 +17,10 @@ pub(crate) struct Collection<'a> {
     value_max: usize,
     /// Whether the ranks are out of date, during [`Collection::change_scores`].
     defers_ranks: bool,
+    /// The members that changes have visited, until the command ends and pays for them.
+    pub(super) visits: usize,
+    /// The number of fields that have changed their length in place.
+    splices: usize,
     /// The buffer for a new entry.
     entry: Vec<u8>,
 }
@@ -28,6 +33,8 @@ impl<'a> Collection<'a> {
             index: None,
             value_max: 0,
             defers_ranks: false,
+            visits: 0,
+            splices: 0,
             entry: Vec::new(),
         }
     }
@@ -120,7 +127,7 @@ impl<'a> Collection<'a> {
     }
 
     /// Whether sorting all members costs less than so many changes of an order.
-    pub(super) fn are_many(&self, changes: usize) -> bool {
+    fn are_many(&self, changes: usize) -> bool {
         changes >= BULK_MIN.max(self.len() / 16)
     }
 
@@ -234,9 +241,14 @@ impl Collection<'_> {
         count: usize,
         work: impl FnOnce(&mut Self) -> T,
     ) -> T {
-        self.defers_ranks = self.are_many(count);
+        let (most, before) = (self.len() + count, self.bytes.changed_bytes());
+        // A sort reads the bytes of all members with equal scores.
+        self.defers_ranks = self.are_many(count)
+            && 2 * most <= count * most.ilog2() as usize
+            && self.packed_bytes() <= count * SORTED_BYTES_PER_CHANGE;
         let result = work(self);
-        if std::mem::take(&mut self.defers_ranks) && self.bytes.is_changed() {
+        if std::mem::take(&mut self.defers_ranks) && self.bytes.changed_bytes() != before {
+            self.visits += self.len() + self.packed_bytes() / (MEMBER_STEPS * BYTES_PER_STEP);
             let (entries, index) = self.parts();
             let all = offsets(&index.by_hash.to_vec());
             let links = entries
@@ -261,10 +273,9 @@ impl Collection<'_> {
         }
         self.entry.clear();
         self.of.append(&mut self.entry, [member, value]);
+        let keeps_place = self.bytes.len() < ORDERED_BYTES_MAX && self.splices < SPLICES_MAX;
         let at = match old {
-            Some((at, bytes))
-                if bytes == self.entry.len() || self.bytes.len() < ORDERED_BYTES_MAX =>
-            {
+            Some((at, bytes)) if bytes == self.entry.len() || keeps_place => {
                 self.unrank(at);
                 self.overwrite(at, bytes);
                 at
@@ -280,6 +291,7 @@ impl Collection<'_> {
             let (entries, index) = self.parts();
             let (rank, _) = entries.find(&index.by_rank, key, member);
             index.by_rank.insert(rank, Link { key, at });
+            self.visits += self.len().ilog2() as usize;
         }
         old.is_none()
     }
@@ -302,6 +314,7 @@ impl Collection<'_> {
             }
             return;
         }
+        self.visits += self.len() / 4;
         for at in offsets {
             self.kill(at);
         }
@@ -351,6 +364,7 @@ impl Collection<'_> {
         if new == old {
             return self.bytes.write(start, &self.entry);
         }
+        self.splices += 1;
         self.bytes.splice(start..start + old, &self.entry);
         let (_, index) = self.parts();
         index.live_bytes = index.live_bytes + new - old;
@@ -370,6 +384,10 @@ fn offsets<K: Copy>(links: &[Link<K>]) -> Vec<u32> {
 
 /// In a shorter hash, a field keeps its place when its value changes its length, as it does in Redis.
 const ORDERED_BYTES_MAX: usize = 2048;
+/// Each such change copies the hash, so a program gets only so many of them.
+const SPLICES_MAX: usize = 1024;
+/// With more bytes than this for each change, the changes cost less than a sort.
+const SORTED_BYTES_PER_CHANGE: usize = 1024;
 /// Fewer changes never rebuild an order.
 const BULK_MIN: usize = 8;
 const HOLES_MAX: usize = 64;

@@ -68,7 +68,10 @@ impl Combination<'_> {
         sources: &[Source<'a>],
     ) -> Result<Vec<Scored<'a>>, Abort> {
         // Reading a small source costs less than asking it for each member of the first one.
-        let is_small = |it: &Source<'_>| it.0.len() < sources[0].0.len() / 4;
+        let (first, _) = sources[0];
+        let is_small = |(it, _): &Source<'_>| {
+            it.len() < first.len() / 4 && it.packed_bytes() <= first.packed_bytes()
+        };
         let (small, large): (Vec<_>, Vec<_>) = sources[1..].iter().copied().partition(is_small);
         let mut found = self.filter(sources[0], &large, false, usize::MAX)?;
         if small.is_empty() || found.is_empty() {

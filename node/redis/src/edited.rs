@@ -86,6 +86,16 @@ impl<'a> Edited<'a> {
         self.changed_bytes > 0
     }
 
+    /// A number that each write changes.
+    pub(super) const fn changed_bytes(&self) -> usize {
+        self.changed_bytes
+    }
+
+    /// Makes these the bytes of another key, for which the stored value is no base.
+    pub(super) const fn detach(&mut self) {
+        self.base = None;
+    }
+
     /// Overwrites or adds bytes. Zeros fill the gap before them.
     pub(super) fn write(&mut self, at: usize, bytes: &[u8]) {
         let end = at + bytes.len();
@@ -112,11 +122,11 @@ impl<'a> Edited<'a> {
 
     /// Replaces a range by bytes of another length, which no delta can express.
     pub(super) fn splice(&mut self, range: Range<usize>, bytes: &[u8]) {
-        let old = self.get().whole();
+        let (old, before) = (self.get().whole(), self.changed_bytes);
         *self = [&old[..range.start], bytes, &old[range.end..]]
             .concat()
             .into();
-        self.changed_bytes = self.len();
+        self.changed_bytes = before + self.len();
     }
 
     /// At least the bytes of the patches in [`Edited::delta`], if there is a delta.

@@ -150,6 +150,20 @@ impl<'s> Item<'s> {
         (self.data, self.expiry_ms, self.is_written) = (Some(data), expiry_ms, true);
     }
 
+    /// Deletes the key, and returns its value for another one.
+    pub(super) fn take(&mut self) -> Option<Data<'s>> {
+        let mut data = self.data.take()?;
+        (self.expiry_ms, self.is_written) = (0, true);
+        match &mut data {
+            Data::String(bytes) => bytes.detach(),
+            Data::Collection(it) => {
+                it.bytes.detach();
+                it.index.iter_mut().for_each(|index| index.detach());
+            }
+        }
+        Some(data)
+    }
+
     /// Drops the value, without noting a write.
     pub(super) fn clear(&mut self) {
         if let Some(Data::Collection(it)) = &mut self.data

@@ -69,25 +69,23 @@ pub(super) fn copy(call: &mut Call<'_, '_>) -> Done {
             )?;
         }
     }
-    let is_done = copy_to(call, database, args.word(2), replaces)?;
+    let is_done = transfer::<true>(call, database, args.word(2), replaces)?;
     call.count(is_done)
 }
 
 pub(super) fn move_to(call: &mut Call<'_, '_>) -> Done {
-    let is_done =
-        copy_to(call, call.args.database(2)?, call.args.word(1), false)? && call.item(1)?.remove();
+    let is_done = transfer::<false>(call, call.args.database(2)?, call.args.word(1), false)?;
     call.count(is_done)
 }
 
 fn give_name(call: &mut Call<'_, '_>, replaces: bool) -> Result<bool, Fault> {
     call.item(1)?.data.as_ref().ok_or("ERR no such key")?;
     let name = call.args.word(2);
-    Ok(name != call.args.word(1)
-        && copy_to(call, call.mode.database, name, replaces)?
-        && call.item(1)?.remove())
+    Ok(name != call.args.word(1) && transfer::<false>(call, call.mode.database, name, replaces)?)
 }
 
-fn copy_to(
+/// Copies or moves the value of the first key. Returns whether it has done so.
+fn transfer<const IS_COPY: bool>(
     call: &mut Call<'_, '_>,
     database: u8,
     name: &[u8],
@@ -98,10 +96,14 @@ fn copy_to(
     }
     let is_free = call.view.item(database, name)?.data.is_none() || replaces;
     let source = call.item(1)?;
-    let Some((data, bytes)) = source.data.as_ref().filter(|_| is_free).map(Data::copy) else {
+    let expiry_ms = source.expiry_ms;
+    let value = is_free.then(|| match IS_COPY {
+        true => source.data.as_ref().map(Data::copy),
+        false => source.take().map(|it| (it, 0)),
+    });
+    let Some((data, bytes)) = value.flatten() else {
         return Ok(false);
     };
-    let expiry_ms = source.expiry_ms;
     call.view.budget.visit(0, bytes)?;
     call.view.item(database, name)?.set(data, expiry_ms);
     Ok(true)

@@ -39,12 +39,7 @@ pub(super) fn zadd(call: &mut Call<'_, '_>) -> Done {
     let pairs = pairs
         .collect::<Option<Vec<_>>>()
         .ok_or("ERR value is not a valid float")?;
-    let set = call.collection(1, SortedSet)?;
-    let visits = match set.are_many(pairs.len()) {
-        true => 2 * (set.len() + pairs.len()),
-        false => pairs.len() * (set.len() + 1).ilog2() as usize,
-    };
-    call.view.budget.visit(visits, 0)?;
+    call.view.budget.visit(pairs.len(), 0)?;
     let (set, mut count, mut last) = (call.collection(1, SortedSet)?, 0, None);
     set.change_scores(pairs.len(), |set| {
         for (given, member) in pairs {

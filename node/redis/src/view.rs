@@ -191,7 +191,8 @@ impl<'s> View<'s> {
         let written_max = self.written_max();
         for &place in &self.touched {
             let item = &mut self.items[place];
-            if let Some(Data::Collection(it)) = &item.data {
+            if let Some(Data::Collection(it)) = &mut item.data {
+                self.budget.visit(std::mem::take(&mut it.visits), 0)?;
                 item.is_written |= it.bytes.is_changed();
                 if it.is_empty() {
                     item.clear();

@@ -93,6 +93,24 @@ fn small_commands_do_not_work_on_whole_values() {
     }
 }
 
+/// Regression: each of these was charged for a whole value, and refused.
+#[test]
+fn changes_of_nothing_differences_and_new_names_cost_little() {
+    let (_ring, mut db) = lone(&[]);
+    let zadd = |count| format!("ZADD z {}", list(0..count, |it| format!("1 m{it}")));
+    db.counts(&zadd(1_600), 1_600);
+    assert_eq!(db.transaction(&zadd(100), 2_000), numbers([0; 2_000]));
+
+    db.counts("SADD a 1 2 3 4 5 6 7 8", 8);
+    db.counts(&format!("SADD b {}", "x".repeat(2_000_000)), 1);
+    db.counts(&format!("SDIFFSTORE c a{}", " b".repeat(700)), 8);
+
+    let renames = "SADD b m;RENAMENX b d;SREM d m;RENAMENX d b";
+    assert_eq!(db.transaction(renames, 400), numbers([1; 1_600]));
+    db.counts("SCARD b;SADD b m;RENAMENX b d;SISMEMBER d m", 1);
+    db.counts("EXISTS b", 0);
+}
+
 #[test]
 fn pipelined_changes_build_on_those_in_flight() {
     let (mut ring, mut db) = lone(&[]);
