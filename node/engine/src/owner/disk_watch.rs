@@ -22,6 +22,8 @@ struct Job {
     id: JobId,
     since: Duration,
     is_write: bool,
+    /// Whether its end shows that the device works, and not only the page cache.
+    is_durable: bool,
 }
 
 impl DiskWatch {
@@ -34,6 +36,13 @@ impl DiskWatch {
             id: job.id,
             since: now,
             is_write: matches!(job.op, DiskOp::Write { .. }),
+            is_durable: matches!(
+                job.op,
+                DiskOp::Write {
+                    is_durable: true,
+                    ..
+                }
+            ),
         });
     }
 
@@ -41,8 +50,13 @@ impl DiskWatch {
     pub(super) fn end(&mut self, id: JobId, now: Duration) -> Option<Duration> {
         let place = self.jobs.iter().position(|it| it.id == id)?;
         let job = self.jobs.remove(place);
+        // Requests go on as long as commits end in their order, however long another job takes.
+        let is_commit = job.is_durable && self.jobs[..place].iter().all(|it| !it.is_write);
         // The page cache still takes writes while a sync waits for a dead device.
-        if place == 0 || self.state != DiskState::Hung && now < self.jobs[0].since + OVERTAKEN_MAX {
+        if place == 0
+            || self.state != DiskState::Hung
+                && (is_commit || now < self.jobs[0].since + OVERTAKEN_MAX)
+        {
             self.state = DiskState::Working;
             self.due = self.jobs.first().map(|_| now + LATE_TIME);
         }
@@ -84,7 +98,7 @@ impl DiskWatch {
 
 /// A disk is late after so long without progress.
 const LATE_TIME: Duration = Duration::from_secs(1);
-/// Later jobs count as progress only until the oldest one has this age.
+/// Other later jobs than commits count as progress only until the oldest one has this age.
 const OVERTAKEN_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
@@ -140,6 +154,17 @@ mod tests {
             watch.end_at(*ms, *ms) == Hung
         });
         assert_eq!(hung_at, Some(12_900));
+    }
+
+    #[test]
+    fn a_disk_that_commits_works_however_long_another_job_takes() {
+        let mut watch = DiskWatch::default();
+        watch.start_at(0, 0);
+        for ms in (100..20_000).step_by(100) {
+            watch.start_at(ms, ms);
+            (watch.jobs[1].is_write, watch.jobs[1].is_durable) = (true, true);
+            assert_eq!(watch.end_at(ms, ms), Working);
+        }
     }
 
     #[test]
