@@ -297,12 +297,10 @@ fn claims_commit(bytes: &[u8]) -> bool {
     bytes.get(12..16) == Some(&[KIND_COMMIT, 0, 0, 0])
 }
 
-/// Whether all bytes are zero. The inner loop has no early exit, so that the compiler can use
-/// vector instructions.
+/// Whether all bytes are zero. A comparison of slices uses vector instructions in every profile.
 pub(super) fn is_zero(bytes: &[u8]) -> bool {
-    bytes
-        .chunks(256)
-        .all(|chunk| chunk.iter().fold(0, |sum, byte| sum | byte) == 0)
+    static ZEROS: [u8; 4096] = [0; _];
+    bytes.chunks(ZEROS.len()).all(|it| *it == ZEROS[..it.len()])
 }
 
 /// Limit for hashing without finding a record, in lengths of the segment. After that, the reader

@@ -138,12 +138,9 @@ impl Made {
 
 /// The value that the record `lsn` has in all tests.
 fn value(lsn: u64, bytes: usize) -> Vec<u8> {
-    lsn.to_le_bytes()
-        .iter()
-        .copied()
-        .cycle()
-        .take(bytes)
-        .collect()
+    let mut value = lsn.to_le_bytes().repeat(bytes.div_ceil(8));
+    value.truncate(bytes);
+    value
 }
 
 fn put(lsn: u64, segment: u64, value: &[u8]) -> Entry<'_> {
