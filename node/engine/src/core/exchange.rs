@@ -169,6 +169,7 @@ impl Core {
         match detour {
             Detour::Retry(host) => {
                 self.tell_later(terms.asker, &request);
+                self.withdraw_grant(terms.asker);
                 let (router, now) = (&mut self.router, self.now);
                 self.gateway.take_back(terms, request, host, router, now);
             }

@@ -56,6 +56,14 @@ impl Core {
         }
     }
 
+    /// Ends the grant of a request, if it has one, before the request joins a line again. It may queue behind
+    /// one that still needs a grant, and the shell gives a client one grant at a time.
+    pub(super) fn withdraw_grant(&mut self, asker: Asker) {
+        if asker.is_client() && self.gateway.batches.room.is_some() {
+            self.pass_room_event(RoomEvent::Withdrawal(asker));
+        }
+    }
+
     /// Whether an operation that this node is about to serve keeps its place in the gateway instead, because
     /// its answer or an earlier one has no room.
     pub(super) fn must_await_room(&mut self, number: RequestId) -> bool {
@@ -65,16 +73,6 @@ impl Core {
         let Some((terms, mut request, is_granted)) = self.gateway.of_client(number) else {
             return false;
         };
-        // On another core the request may queue behind one that still needs a grant. The shell gives
-        // a client one grant at a time, so this one has to end.
-        if is_granted
-            && self.owner.core_of(&mut request) != self.config.core
-            && self.owner.can_serve(&mut request)
-        {
-            let asker = terms.asker;
-            self.pass_room_event(RoomEvent::Withdrawal(asker));
-            return false;
-        }
         if is_granted {
             self.owner.room.grant(terms, self.now);
         }
@@ -97,6 +95,7 @@ impl Core {
     ) -> Taker {
         if terms.asker.is_client() {
             self.tell_later(terms.asker, request);
+            self.withdraw_grant(terms.asker);
             self.gateway
                 .take_long(terms, *request, bytes, &self.router, self.now);
         } else {

@@ -8,6 +8,7 @@ use proto::time::Now;
 use storage::store::record::Record;
 
 use super::Owner;
+use super::room::SHORT_ANSWER_BYTES;
 use crate::request::failure;
 
 impl Owner {
@@ -22,7 +23,7 @@ impl Owner {
                 matches!(it.edit, Edit::Keep | Edit::Append),
             ),
         };
-        let is_long = bytes >= LONG_BYTES;
+        let is_long = bytes > SHORT_ANSWER_BYTES;
         (is_long || may_be_delta)
             && request.is_write()
             && self.must_wait(&request.key, is_long, now)
@@ -43,7 +44,7 @@ impl Owner {
             self.send_base(slot, &delta.key, delta.name, now);
         }
         let bytes: usize = records.iter().map(Record::content_bytes).sum();
-        match bytes >= LONG_BYTES && self.replica.is_backlogged(slot, now) {
+        match bytes > SHORT_ANSWER_BYTES && self.replica.is_backlogged(slot, now) {
             true => Err(failure(FailureCode::Overloaded)),
             false => Ok(()),
         }
@@ -73,11 +74,9 @@ impl Owner {
         let slot = key.slot();
         let is_stored_long = || {
             let found = self.shard.read(self.shard.prepare(key), key, now);
-            found.is_some_and(|it| it.value.len() >= LONG_BYTES)
+            found.is_some_and(|it| it.value.len() > SHORT_ANSWER_BYTES)
         };
         (is_long || self.replica.needs_base(slot, key) && is_stored_long())
             && self.replica.is_backlogged(slot, now)
     }
 }
-
-const LONG_BYTES: usize = 16 * 1024;

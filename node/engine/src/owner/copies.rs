@@ -406,6 +406,7 @@ impl Owner {
         now: Now,
     ) {
         let found = self.shard.read(self.shard.prepare(key), key, now);
+        let found = found.map(|it| self.room.shorten(&terms.asker, it));
         let answer = Box::new(
             self.show_found(key, found, self.is_known(key))
                 .map(ShortValue::from_slice),

@@ -51,8 +51,7 @@ impl Room {
         bytes <= self.short_bytes || self.take_long(asker, bytes)
     }
 
-    /// Takes the room for the value that a GET has found. It cuts a long collection off after its type, if
-    /// the client needs no more.
+    /// Takes the room for the value that a GET has found, which it may shorten first.
     #[inline(always)]
     pub(super) fn take_found(&mut self, asker: &Asker, found: &mut Option<RecordRef<'_>>) -> bool {
         let Some(long) = found
@@ -61,12 +60,19 @@ impl Room {
         else {
             return true;
         };
-        if long.kind != Kind::String
+        *long = self.shorten(asker, *long);
+        self.take(asker, long.value.len())
+    }
+
+    /// Cuts a long collection off after its type, if the client of a GET needs no more.
+    pub(super) fn shorten<'a>(&self, asker: &Asker, mut found: RecordRef<'a>) -> RecordRef<'a> {
+        if found.kind != Kind::String
+            && found.value.len() > self.short_bytes
             && (self.string_readers.contains(asker) || self.type_suffices == Some(*asker))
         {
-            long.value = &long.value[..1];
+            found.value = &found.value[..1];
         }
-        self.take(asker, long.value.len())
+        found
     }
 
     /// Takes the room for an answer that goes straight into a connection of this core.
@@ -131,22 +137,25 @@ impl Owner {
         request: &Request<&[u8]>,
         now: Now,
     ) -> Option<usize> {
-        let bytes = self.answer_bytes(request, now)?;
+        let bytes = self.answer_bytes(asker, request, now)?;
         (bytes > self.room.short_bytes && !self.room.has(asker, bytes)).then_some(bytes)
     }
 
     /// Takes the room for the value that a request returns, before the request runs.
     #[inline]
     pub(super) fn take_room(&mut self, asker: &Asker, request: &Request<&[u8]>, now: Now) -> bool {
-        self.answer_bytes(request, now)
+        self.answer_bytes(asker, request, now)
             .is_none_or(|bytes| self.room.take(asker, bytes))
     }
 
     #[inline]
-    fn answer_bytes(&self, request: &Request<&[u8]>, now: Now) -> Option<usize> {
+    fn answer_bytes(&self, asker: &Asker, request: &Request<&[u8]>, now: Now) -> Option<usize> {
         let (key, shard) = (&request.key, &self.shard);
         match &request.action {
-            Action::Get => Some(shard.read(shard.prepare(key), key, now)?.value.len()),
+            Action::Get => {
+                let found = shard.read(shard.prepare(key), key, now)?;
+                Some(self.room.shorten(asker, found).value.len())
+            }
             Action::Change(it) if it.edit.is_call() => {
                 let programs = (now.mono < self.room.programs_until).then_some(&self.room.programs);
                 programs?.get(&xxh3_64(it.operand)).copied()

@@ -344,7 +344,7 @@ impl Clients {
     pub(super) fn check_deadlines(&self, world: &World) -> Result<(), String> {
         let is_late = |ticket: Ticket, asked: &Asked| {
             let excused = self.excused.get(&asked.node).copied().unwrap_or_default();
-            let renewed_at = world.room.renewed_at(asked.node, ticket);
+            let renewed_at = world.renewed_at(asked.node, ticket);
             let time = world.setup().request_deadline + ANSWER_SLACK;
             asked.by < world.now()
                 && renewed_at.is_none_or(|at| at.max(excused) + time < world.now())

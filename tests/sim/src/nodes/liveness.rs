@@ -27,6 +27,7 @@ impl Run {
     pub(super) fn live(&mut self) -> Result<(), String> {
         self.is_liveness = true;
         self.undo_all();
+        self.world.room.healed_at = Some(self.world.now());
         let core = self.choose_core();
         let before = self.copies(&core);
         self.call_all();

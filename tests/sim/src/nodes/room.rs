@@ -22,6 +22,8 @@ pub(super) const SHORT_BYTES: usize = 4;
 #[derive(Default)]
 pub(super) struct Room {
     pub(super) is_scarce: bool,
+    /// The end of the faults, after which no owner stays busy.
+    pub(super) healed_at: Option<Duration>,
     /// The demands that have no grant yet.
     waiting: BTreeMap<(Place, Ticket), Demand>,
     /// The request that has the grant of each connection.
@@ -31,14 +33,24 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// The time from which the deadline of a request counts again.
-    pub(super) fn renewed_at(&self, node: usize, ticket: Ticket) -> Option<Duration> {
-        let connection = (node, Connection::number_of(ticket));
-        self.granted_at.get(&connection).copied()
+    /// The time of the last grant for a connection of a node.
+    pub(super) fn granted_at(&self, node: usize, number: u32) -> Option<Duration> {
+        self.granted_at.get(&(node, number)).copied()
     }
 }
 
 impl World {
+    /// The latest time from which the deadline of a request counts again, if its connection had a grant.
+    pub(super) fn renewed_at(&self, node: usize, ticket: Ticket) -> Option<Duration> {
+        let granted_at = self.room.granted_at(node, Connection::number_of(ticket))?;
+        let busy_until = granted_at + self.setup.request_deadline * BUSY_DEADLINES_MAX;
+        Some(
+            self.room
+                .healed_at
+                .map_or(busy_until, |it| it.clamp(granted_at, busy_until)),
+        )
+    }
+
     /// Takes the demands of a turn, and offers room for the next one.
     pub(super) fn offer_room(&mut self, to: Place) {
         if !self.room.is_scarce {
@@ -103,6 +115,9 @@ fn ticket_of(asker: Asker) -> Ticket {
         Asker::Gateway(_) => panic!("another gateway has its own room"),
     }
 }
+
+/// The reference promises this limit on the wait for a busy owner.
+const BUSY_DEADLINES_MAX: u32 = 10;
 
 /// No room, room for a part of a turn's answers, and room for all.
 const OFFERS_BYTES: [usize; 3] = [0, 100, 1 << 20];

@@ -91,11 +91,31 @@ fn a_pipeline_that_waits_for_room_outlasts_a_hand_over() -> Outcome {
             .and_then(|it| all_succeed(&it))
             .map_err(|why| format!("seed {seed}: {why}"))?;
         let Connection { node, number, .. } = story.connection;
-        let ticket = engine::request::Ticket(u64::from(number) << 32);
-        let granted = story.world.room.renewed_at(node, ticket);
+        let granted = story.world.room.granted_at(node, number);
         granted
             .map(drop)
             .ok_or_else(|| "no answer has waited".into())
+    })
+}
+
+/// The owner claims its slot again while a granted read waits for its confirmation. That read joins its
+/// line again, behind one that needs the client's only grant.
+#[cfg(test)]
+fn a_displaced_read_returns_its_grant() -> Outcome {
+    (0..4_u8).try_for_each(|seed| {
+        let mut story = Story::new(seed.into(), Via::Owner, seed % 2, true, true)?;
+        let (owner, steps) = (
+            story.owner,
+            [vec![Step::Append(0); 60], vec![Step::Get(0); 200]],
+        );
+        let history = story.send(steps.concat(), 10, |world, sent| {
+            if sent > 60 {
+                world.run_for(Duration::from_micros(700));
+                world.tell_all(owner, || Input::Engine(engine::core::Core::handle_pause));
+            }
+            world.run_for(Duration::from_millis(500));
+        })?;
+        all_succeed(&history)
     })
 }
 
@@ -266,6 +286,11 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn a_displaced_read_returns_its_grant() {
+        assert_eq!(super::a_displaced_read_returns_its_grant(), Ok(()));
+    }
+
     #[test]
     fn a_pipeline_that_waits_for_room_outlasts_a_hand_over() {
         assert_eq!(
