@@ -22,6 +22,8 @@ pub(crate) struct Account {
     pub(crate) memory: Part,
     pub(crate) reserved: Part,
     overdraft: RefCell<Option<Overdraft>>,
+    /// Whether the request for which it took the overdraft has arrived. The next one waits in the queue.
+    is_repaying: Cell<bool>,
     /// The bytes that it has been served, on the clock of the queue.
     served: Cell<u64>,
     /// The bytes of requests that it had sent ahead at its last receive.
@@ -42,6 +44,7 @@ impl Account {
             memory: Part::of(&shell.memory),
             reserved: Part::of(&shell.memory),
             overdraft: RefCell::default(),
+            is_repaying: Cell::default(),
             served: Cell::default(),
             backlog: Cell::default(),
             demands: RefCell::default(),
@@ -85,6 +88,7 @@ impl Account {
         self.memory.set(bytes);
         if self.has_overdraft() && self.reserved.held() == 0 && is_settled() {
             self.overdraft.take();
+            self.is_repaying.set(false);
         }
         if self.has_demands() {
             self.fetcher.notify();
@@ -93,6 +97,15 @@ impl Account {
 
     pub(crate) fn has_overdraft(&self) -> bool {
         self.overdraft.borrow().is_some()
+    }
+
+    /// Says whether the client can free its overdraft without sending more.
+    pub(crate) fn set_repaying(&self, can_repay: bool) {
+        self.is_repaying.set(can_repay && self.has_overdraft());
+    }
+
+    pub(crate) const fn is_repaying(&self) -> bool {
+        self.is_repaying.get()
     }
 
     pub(crate) fn has_demands(&self) -> bool {
@@ -135,7 +148,8 @@ impl Account {
             Need::Time => has_time,
             Need::Requests => has_time && shell.requests.free() > 0,
             Need::Buffer(bytes) | Need::Answer(bytes) => {
-                self.has_overdraft()
+                let is_spent = self.is_repaying() && matches!(need, Need::Buffer(_));
+                self.has_overdraft() && !is_spent
                     || is_called && (bytes <= shell.buffers.supply() || self.overdraw(shell))
             }
         }

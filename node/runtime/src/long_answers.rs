@@ -4,6 +4,7 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use engine::core::effect::Effect;
 use engine::core::room::{Demand, RoomEvent};
@@ -137,7 +138,11 @@ impl LongAnswers {
         self.granted
             .borrow_mut()
             .push((demand.asker, Rc::clone(&arrived)));
-        arrived.notified().await;
+        if let First::Right(()) = race(arrived.notified(), time::sleep(WINDOW_TIME)).await {
+            drop(window);
+            shell.ready.note_room();
+            arrived.notified().await;
+        }
     }
 }
 
@@ -173,3 +178,6 @@ impl Recipient for Account {
         self.set_memory(0, || true);
     }
 }
+
+/// After this time an answer leaves the window, so that a stuck owner does not hold up the others.
+const WINDOW_TIME: Duration = Duration::from_millis(500);

@@ -251,6 +251,13 @@ impl ApiConnection {
             });
     }
 
+    /// Keeps the next request from using the overdraft of an earlier one, except in a long transaction.
+    pub(super) fn repay(&self) {
+        self.account
+            .set_repaying(self.kept_bytes.get() <= MEMORY_ALLOWANCE);
+        self.account();
+    }
+
     /// Memory of the received requests and of the answers that are being sent.
     fn buffer_bytes(&self) -> usize {
         let tls_bytes = self.tls_bytes.get().unwrap_or(0);

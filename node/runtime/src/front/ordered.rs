@@ -56,7 +56,7 @@ pub(crate) struct ApiQueue {
     pipeline: u32,
     output_pipeline: Option<u32>,
     /// The tasks that wait for their turn to publish or to send, by the numbers of their answers.
-    publishers: BTreeMap<u32, Waker>,
+    senders: BTreeMap<u32, Waker>,
     pub(super) groups: Groups,
     /// PUTs that were sent to other nodes.
     writes: Vec<Write>,
@@ -277,7 +277,7 @@ impl ApiQueue {
         if self.next_publisher() == number {
             return Poll::Ready(());
         }
-        self.publishers.insert(number, context.waker().clone());
+        self.senders.insert(number, context.waker().clone());
         Poll::Pending
     }
 
@@ -286,7 +286,7 @@ impl ApiQueue {
         if self.first_asked == number {
             return Poll::Ready(());
         }
-        self.publishers.insert(number, context.waker().clone());
+        self.senders.insert(number, context.waker().clone());
         Poll::Pending
     }
 
@@ -311,8 +311,8 @@ impl ApiQueue {
     /// Call this after requests have ended.
     #[inline]
     pub(crate) fn wake_publisher(&mut self) {
-        if !self.publishers.is_empty()
-            && let Some(waker) = self.publishers.remove(&self.next_publisher())
+        if !self.senders.is_empty()
+            && let Some(waker) = self.senders.remove(&self.next_publisher())
         {
             waker.wake();
         }

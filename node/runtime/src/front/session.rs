@@ -296,10 +296,13 @@ async fn await_memory(shell: &Shell, connection: &ApiConnection, bytes: usize) {
     let account = &connection.account;
     connection.watchdog.disarm();
     connection.awaits_memory.set(true);
+    connection.repay();
     account
         .wait(shell, Need::Buffer(bytes), || connection.has_ended())
         .await;
-    connection.is_on_credit.set(account.has_overdraft());
+    connection
+        .is_on_credit
+        .set(account.has_overdraft() && !account.is_repaying());
     connection.awaits_memory.set(false);
     let now = shell.now().mono;
     connection.moved(now);

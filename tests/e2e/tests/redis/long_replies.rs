@@ -1,6 +1,8 @@
 //! Long values wait for room. `cargo bench --bench crowds` bounds the memory that they take meanwhile.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::thread;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
@@ -49,12 +51,30 @@ fn long_values_take_turns_in_full_buffers_and_idle_clients_stay() {
         println!("{way:?}");
         crowd.run(way, 48);
     }
+    pass_an_endless_pipeline(&ring);
     assert_eq!(
         idle.ask(&[&["PING"]]).ok(),
         Some(Reply::Text("PONG".into()))
     );
     drop((idle, fillers));
     await_rest(&ring);
+}
+
+/// Regression: a client that was never idle kept the overdraft, for which the others waited.
+fn pass_an_endless_pipeline(ring: &Ring) {
+    let mut set = Pipeline::default();
+    set.add(&["SET", "long", &"x".repeat(400_000)], OK);
+    let mut endless = TcpStream::connect(ring.nodes[0].resp).expect("the node listens");
+    let mut send = || endless.write_all(&set.commands).expect("it is open");
+    send();
+    thread::scope(|scope| {
+        // Some of these connections share a shard with the first one.
+        let others =
+            scope.spawn(|| (0..8).for_each(|_| Client::dial(ring.nodes[0].resp).check(&set)));
+        while !others.is_finished() {
+            send();
+        }
+    });
 }
 
 /// No turn offers room for this value, so each read of it is refused first.

@@ -64,6 +64,7 @@ impl PeerLink {
         self.usage.request_bytes.update(|it| it + bytes);
         if count > 0 && self.usage.received_bytes.take() > MEMORY_ALLOWANCE {
             self.set_deadline(shell, false);
+            self.account.set_repaying(true);
         }
         if bytes > RECEIVE_BYTES_MAX {
             // A link frees its requests at the next receive, which reports a failure again.
@@ -79,7 +80,7 @@ impl PeerLink {
         if self.usage.received_bytes.get() <= MEMORY_ALLOWANCE {
             return;
         }
-        if !self.account.has_overdraft() {
+        if !self.account.has_overdraft() || self.account.is_repaying() {
             self.set_deadline(shell, false);
         }
         if shell.spare_bytes() < RECEIVE_BYTES_MAX {
@@ -118,8 +119,13 @@ impl Recipient for PeerLink {
         self.account
             .set_load(usage.requests.get() * FRAME_LOAD + held / BYTES_PER_REQUEST);
         let bytes = received + held + queued + usage.sealed_bytes.get();
+        let on_credit = if self.account.is_repaying() {
+            0
+        } else {
+            received
+        };
         self.account
-            .set_memory(bytes, || queued + received + held <= MEMORY_ALLOWANCE);
+            .set_memory(bytes, || queued + on_credit + held <= MEMORY_ALLOWANCE);
     }
 
     fn has_ended(&self) -> bool {
