@@ -245,6 +245,9 @@ impl Batches {
     /// Closes the next batch that has not left, and returns its host and its frame. The batch shares the
     /// room with the gateway's other `requests`.
     pub(crate) fn poll_unsent(&mut self, requests: usize) -> Option<(&NodeName, &[u8])> {
+        if self.batches.is_empty() {
+            return None;
+        }
         let number = self.unsent;
         self.free_ended(number.wrapping_sub(1));
         let batch = self
