@@ -149,7 +149,10 @@ impl<'s> Call<'_, 's> {
             )
             .into());
         }
-        self.view.budget.visit(1, bytes.saturating_sub(old_bytes))?;
+        // Filling memory with zeros takes an eighth of the time that a scan does.
+        self.view
+            .budget
+            .visit(1, bytes.saturating_sub(old_bytes) / 8)?;
         let item = self.item(1)?;
         let Data::String(value) = item
             .data

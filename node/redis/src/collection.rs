@@ -126,7 +126,7 @@ impl<'a> Collection<'a> {
         self.of.pack(self.iter())
     }
 
-    /// Whether sorting all members costs less than so many changes of an order.
+    /// Whether so many changes of an order pay for a pass over all members.
     fn are_many(&self, changes: usize) -> bool {
         changes >= BULK_MIN.max(self.len() / 16)
     }
@@ -384,7 +384,7 @@ fn offsets<K: Copy>(links: &[Link<K>]) -> Vec<u32> {
 
 /// In a shorter hash, a field keeps its place when its value changes its length, as it does in Redis.
 const ORDERED_BYTES_MAX: usize = 2048;
-/// Each such change copies the hash, so a program gets only so many of them.
+/// Each such change copies the hash, so only the first ones in a program keep their places.
 const SPLICES_MAX: usize = 1024;
 /// With more bytes than this for each change, the changes cost less than a sort.
 const SORTED_BYTES_PER_CHANGE: usize = 1024;

@@ -5,7 +5,7 @@ use hashbrown::hash_table::Entry;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::abort::Abort;
-use super::budget::{Budget, MEMBER_STEPS};
+use super::budget::{BYTES_PER_STEP, Budget, MEMBER_STEPS};
 use super::bulks::BULK_BYTES_MIN;
 use super::collection::Collection;
 use super::packed::score;
@@ -69,9 +69,9 @@ impl Combination<'_> {
     ) -> Result<Vec<Scored<'a>>, Abort> {
         // Reading a small source costs less than asking it for each member of the first one.
         let (first, _) = sources[0];
-        let is_small = |(it, _): &Source<'_>| {
-            it.len() < first.len() / 4 && it.packed_bytes() <= first.packed_bytes()
-        };
+        let asking_bytes = first.packed_bytes() + first.len() * MEMBER_STEPS * BYTES_PER_STEP;
+        let is_small =
+            |(it, _): &Source<'_>| it.len() < first.len() / 4 && it.packed_bytes() <= asking_bytes;
         let (small, large): (Vec<_>, Vec<_>) = sources[1..].iter().copied().partition(is_small);
         let mut found = self.filter(sources[0], &large, false, usize::MAX)?;
         if small.is_empty() || found.is_empty() {

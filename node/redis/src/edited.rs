@@ -48,20 +48,17 @@ impl<'a> Edited<'a> {
 
     /// The same bytes for another key.
     pub(super) fn copy(&self) -> Self {
-        match &self.content {
-            Content::Shared(..) if self.is_changed() => self.get().whole().into_owned().into(),
-            content => Self {
-                content: content.clone(),
-                ..Vec::new().into()
-            },
+        Self {
+            content: self.content.clone(),
+            ..Vec::new().into()
         }
     }
 
-    /// The bytes that [`Edited::copy`] has to copy.
+    /// The work of [`Edited::copy`], as a number of copied bytes.
     pub(super) fn own_bytes(&self) -> usize {
-        match self.content {
-            Content::Shared(..) if !self.is_changed() => 0,
-            _ => self.len(),
+        match &self.content {
+            Content::Shared(_, patches, _) => patches.bytes() + patches.pieces() * PIECE_BYTES,
+            Content::Owned(bytes) => bytes.len(),
         }
     }
 

@@ -100,11 +100,6 @@ impl Index {
         self.committed = Some((version, self.live_bytes));
     }
 
-    /// Makes this the index of another key, which has no version to return to.
-    pub(super) const fn detach(&mut self) {
-        self.committed = None;
-    }
-
     /// Takes back the changes since the last commit, if there was one.
     pub(super) fn undo(&mut self) {
         if let Some((_, live_bytes)) = self.committed {

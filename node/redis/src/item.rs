@@ -150,18 +150,21 @@ impl<'s> Item<'s> {
         (self.data, self.expiry_ms, self.is_written) = (Some(data), expiry_ms, true);
     }
 
-    /// Deletes the key, and returns its value for another one.
-    pub(super) fn take(&mut self) -> Option<Data<'s>> {
-        let mut data = self.data.take()?;
+    /// Deletes the key, and returns its value for another one, and the bytes that this has copied.
+    pub(super) fn take(&mut self) -> Option<(Data<'s>, usize)> {
+        let (mut data, mut copied_bytes) = (self.data.take()?, 0);
         (self.expiry_ms, self.is_written) = (0, true);
         match &mut data {
             Data::String(bytes) => bytes.detach(),
             Data::Collection(it) => {
                 it.bytes.detach();
-                it.index.iter_mut().for_each(|index| index.detach());
+                if let Some(index) = it.index.take_if(|it| it.version().is_some()) {
+                    copied_bytes = index.heap_bytes();
+                    (it.index, self.retired) = (Some(Box::new(index.copy())), Some(index));
+                }
             }
         }
-        Some(data)
+        Some((data, copied_bytes))
     }
 
     /// Drops the value, without noting a write.

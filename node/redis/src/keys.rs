@@ -99,7 +99,7 @@ fn transfer<const IS_COPY: bool>(
     let expiry_ms = source.expiry_ms;
     let value = is_free.then(|| match IS_COPY {
         true => source.data.as_ref().map(Data::copy),
-        false => source.take().map(|it| (it, 0)),
+        false => source.take(),
     });
     let Some((data, bytes)) = value.flatten() else {
         return Ok(false);

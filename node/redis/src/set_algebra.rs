@@ -1,5 +1,6 @@
 //! Unions, intersections and differences of sets and sorted sets. All keys lie in one slot.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use super::args::SYNTAX;
@@ -227,6 +228,11 @@ impl Sources {
                     .budget
                     .afford((members + 3 * len) * MEMBER_STEPS)?;
             }
+        }
+        // To subtract a source again changes nothing.
+        if operation == Operation::Difference {
+            let others = BTreeSet::from_iter(places.drain(1..));
+            places.extend(others);
         }
         let (value_max, reply_limit, seed) = (
             call.view.value_max,

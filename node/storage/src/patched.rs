@@ -123,6 +123,11 @@ impl Patches {
         self.0.len()
     }
 
+    /// The length of all pieces together.
+    pub fn bytes(&self) -> usize {
+        self.0.values().map(|(_, piece)| piece.len()).sum()
+    }
+
     /// Takes time for `bytes` and for the pieces that it removes, however long its neighbours are.
     pub fn write(&mut self, at: usize, mut bytes: &[u8], number: u64) {
         while !bytes.is_empty() {

@@ -95,7 +95,7 @@ fn small_commands_do_not_work_on_whole_values() {
 
 /// Regression: each of these was charged for a whole value, and refused.
 #[test]
-fn changes_of_nothing_differences_and_new_names_cost_little() {
+fn changes_of_nothing_differences_copies_and_new_names_cost_little() {
     let (_ring, mut db) = lone(&[]);
     let zadd = |count| format!("ZADD z {}", list(0..count, |it| format!("1 m{it}")));
     db.counts(&zadd(1_600), 1_600);
@@ -103,7 +103,11 @@ fn changes_of_nothing_differences_and_new_names_cost_little() {
 
     db.counts("SADD a 1 2 3 4 5 6 7 8", 8);
     db.counts(&format!("SADD b {}", "x".repeat(2_000_000)), 1);
-    db.counts(&format!("SDIFFSTORE c a{}", " b".repeat(700)), 8);
+    assert_eq!(db.transaction("SDIFFSTORE c a b", 700), numbers([8; 700]));
+    db.counts(&format!("ZDIFFSTORE c 4001 z{}", " b".repeat(4_000)), 1_600);
+    let copies = "SADD b m;COPY b c REPLACE;SREM b m;SISMEMBER c m";
+    assert_eq!(db.transaction(copies, 700), numbers([1; 2_800]));
+    db.counts("SCARD c", 2);
 
     let renames = "SADD b m;RENAMENX b d;SREM d m;RENAMENX d b";
     assert_eq!(db.transaction(renames, 400), numbers([1; 1_600]));
@@ -178,7 +182,7 @@ fn indexes_stay_while_there_is_room_and_outlive_refusals() {
     );
     let all = gauge("indexes");
     assert!(all > 80 * 12_000 * 20, "{all}");
-    db.fails("MULTI;ZADD m0 -1 x;ZREMRANGEBYRANK m1 0 9000;ZCARD m2;DEL m2;ZRANDMEMBER z -999999999;EXEC", "nothing was changed");
+    db.fails("MULTI;ZADD m0 -1 x;ZREMRANGEBYRANK m1 0 9000;ZCARD m2;DEL m2;ZCARD m4;RENAME m4 t;ZADD t -1 x;ZRANDMEMBER z -999999999;EXEC", "nothing was changed");
     db.counts("EXPIRE m3 900", 1);
     assert!(gauge("indexes") >= all);
     assert_eq!(
