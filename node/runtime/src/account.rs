@@ -22,7 +22,7 @@ pub(crate) struct Account {
     pub(crate) memory: Part,
     pub(crate) reserved: Part,
     overdraft: RefCell<Option<Overdraft>>,
-    /// Whether the request for which it took the overdraft has arrived. The next one waits in the queue.
+    /// Whether further requests may not use its overdraft, and so wait in the queue.
     is_repaying: Cell<bool>,
     /// The bytes that it has been served, on the clock of the queue.
     served: Cell<u64>,
@@ -82,8 +82,8 @@ impl Account {
         self.requests.set(if counts { load } else { 0 });
     }
 
-    /// Sets the memory of the buffers. The overdraft ends once the client `is_settled`: it has no long
-    /// request in progress, and no answer to read.
+    /// Sets the memory of the buffers. The overdraft ends once the client `is_settled`: the requests
+    /// that have used it have ended, and it has no answer to read.
     pub(crate) fn set_memory(&self, bytes: usize, is_settled: impl FnOnce() -> bool) {
         self.memory.set(bytes);
         if self.has_overdraft() && self.reserved.held() == 0 && is_settled() {

@@ -32,7 +32,7 @@ pub struct Demand {
 pub enum RoomEvent {
     /// A request needs a grant. An earlier grant for it has ended.
     Demand(Demand),
-    /// A request returns its grant unused.
+    /// A request joins a line again. Its grant ends, if it has one.
     Withdrawal(Asker),
 }
 

@@ -239,6 +239,12 @@ impl ApiConnection {
     pub(super) fn account(&self) {
         let queue = self.queue.borrow();
         self.account.set_load(queue.load());
+        // The client may read a long reply only when it has sent its whole pipeline.
+        if self.account.is_repaying() && self.sending_bytes.get() > KERNEL_BYTES + MEMORY_ALLOWANCE
+        {
+            self.account.set_repaying(false);
+            self.account.reader.notify();
+        }
         let expected = if self.account.has_demands() {
             0
         } else {
