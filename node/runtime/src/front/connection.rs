@@ -389,7 +389,9 @@ impl ApiConnection {
     }
 
     pub(super) fn wake_writer(&self) {
-        if self.queue.borrow().may_send() {
+        let queue = self.queue.borrow();
+        // The last request may end without further output, because it has sent its reply in parts.
+        if queue.may_send() || queue.is_over() {
             self.writer.notify();
         }
     }

@@ -589,6 +589,11 @@ impl ApiQueue {
         self.has_output() && self.near == 0
     }
 
+    /// Whether the last request has ended, and its answer has left the queue.
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_finished && self.asked.is_empty() && self.output.is_empty()
+    }
+
     /// The next requests come from another receive.
     pub(crate) const fn begin_pipeline(&mut self) {
         self.pipeline = self.pipeline.wrapping_add(1);
@@ -630,7 +635,7 @@ impl ApiQueue {
             std::mem::swap(&mut self.output, emptied);
             return Next::Write;
         }
-        if self.is_finished && self.asked.is_empty() && self.output.is_empty() {
+        if self.is_over() {
             Next::End
         } else {
             Next::Wait

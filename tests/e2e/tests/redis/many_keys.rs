@@ -1,5 +1,8 @@
 //! Commands on more keys of one slot than one atomic step can hold.
 
+use std::io::Read as _;
+use std::net::Shutdown;
+
 use harness::builder::RingBuilder;
 use harness::resp::{Client, OK, Pipeline, Reply, bulk};
 
@@ -31,6 +34,30 @@ fn commands_beyond_one_step_run_key_by_key_and_in_order() {
             Client::dial(node.resp).check(&pipeline);
         }
     }
+}
+
+/// Regression: the connection stayed open for ever if the last part had left before the command ended.
+#[test]
+fn a_connection_ends_after_a_reply_in_parts() {
+    let settings = ["minority=refuse", "value_max=8MiB", "buffers_max=32MiB"];
+    let ring = RingBuilder::new(1).set(&settings).dev();
+    let (mut client, value) = (Client::dial(ring.nodes[0].resp), "x".repeat(7_000_000));
+    assert_eq!(
+        client.ask(&[&["SET", "k", &value]]).ok(),
+        Some(Reply::Text("OK".into()))
+    );
+    let (mut mget, mut replies) = (Pipeline::default(), Vec::new());
+    mget.add(
+        &["MGET", "k", "k", "k", "k", "k", "k"],
+        &format!("*6\r\n{}", bulk(&value).repeat(6)),
+    );
+    client.send(&mget.commands).expect("it is open");
+    let mut stream = client.connect().expect("it is open");
+    stream.shutdown(Shutdown::Write).expect("it is open");
+    stream
+        .read_to_end(&mut replies)
+        .expect("the node closes the connection");
+    assert!(replies == mget.replies);
 }
 
 #[test]
