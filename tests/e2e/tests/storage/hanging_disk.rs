@@ -129,8 +129,10 @@ fn without_a_healthy_majority_no_slot_moves_and_all_resumes() {
         for count in [3, 2] {
             let served = || Vec::from_iter((0..count).map(|it| slots_served(hosts, it)));
             let before = served();
+            // The disks freeze one by one. A host that commits a write in between is healthy without
+            // a majority, and stops serving like the third host of the second round.
+            let frozen = Vec::from_iter(ring.disks[..count].iter().map(Disk::freeze));
             ring.count_during(|| {
-                let frozen = Vec::from_iter(ring.disks[..count].iter().map(Disk::freeze));
                 for host in 0..count {
                     hosts.wait_page(host, "/readyz?verbose", 503, "the disk hangs");
                 }
