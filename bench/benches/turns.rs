@@ -1,6 +1,6 @@
 //! The most processor time that a lone node with one shard spends between two PINGs, while a million keys
 //! are flushed, expire, are evicted or are scanned. Valkey takes turns with it, if it is installed. With
-//! `-- --test` the keys are few, and nothing is judged.
+//! `-- --test` the keys are few, and nothing is judged. An argument such as `-- Scan` chooses cases.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -26,16 +26,21 @@ fn main() {
     let has = |flag| env::args().any(|argument| argument == flag);
     let is_full = has("--bench") && !has("--test");
     let (keys, rounds) = if is_full { (1_000_000, 5) } else { (50_000, 1) };
+    let filter = env::args().skip(1).find(|it| !it.starts_with("--"));
     let mut missed = Vec::new();
     for work in [Work::Flush, Work::Expiry, Work::Eviction, Work::Scan] {
         for prefix in ["spread", "{slot}"] {
+            let name = format!("turns/{work:?}/{prefix}");
+            if filter.as_ref().is_some_and(|it| !name.contains(it)) {
+                continue;
+            }
             let case = Case { work, prefix, keys };
             let (mut ours, mut theirs): (Vec<_>, Vec<_>) = (0..rounds)
                 .map(|_| (case.on_node(), case.on_valkey()))
                 .unzip();
             ours.sort_unstable();
             theirs.sort_unstable();
-            let (name, median) = (format!("turns/{work:?}/{prefix}"), ours[rounds / 2]);
+            let median = ours[rounds / 2];
             let beside = theirs[rounds / 2].map(|it| format!("; Valkey {it:.1?}"));
             println!(
                 "{name}: {median:.1?}, at most {:.1?}{}",

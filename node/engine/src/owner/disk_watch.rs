@@ -98,7 +98,7 @@ impl DiskWatch {
 
 /// A disk is late after so long without progress.
 const LATE_TIME: Duration = Duration::from_secs(1);
-/// Other later jobs than commits count as progress only until the oldest one has this age.
+/// A later job that is no commit counts as progress only until the oldest one has this age.
 const OVERTAKEN_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

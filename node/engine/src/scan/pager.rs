@@ -4,7 +4,7 @@
 //! kept for the next pages. A scan that enters the slot waits for a new pass over it, so the list has
 //! every key that is older than the scan. This holds only while no other host serves the slot.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque, btree_set};
 use std::time::Duration;
 
 use proto::key::Key;
@@ -21,6 +21,8 @@ use super::glob;
 pub(crate) struct Pager {
     /// The least recently used one comes first.
     sorted: VecDeque<SortedSlot>,
+    /// The lists that are being freed. To free a million keys at once would take 50 ms.
+    discarded: Vec<btree_set::IntoIter<(Rank, Key)>>,
 }
 
 #[derive(Debug)]
@@ -107,19 +109,36 @@ impl Pager {
 
     /// Another host may have served some slots.
     pub(crate) fn forget(&mut self) {
-        self.sorted.clear();
+        self.discard(|_| true);
     }
 
     pub(crate) fn forget_slot(&mut self, slot: Slot) {
-        self.sorted.retain(|sorted| sorted.slot != slot);
+        self.discard(|sorted| sorted.slot == slot);
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Now) {
-        self.sorted.retain(|sorted| sorted.kept_until > now.mono);
+        self.discard(|sorted| sorted.kept_until <= now.mono);
+        self.discarded
+            .pop_if(|keys| keys.nth(FREED_KEYS_MAX - 1).is_none());
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
-        self.sorted.front().map(|sorted| sorted.kept_until)
+        match self.discarded.is_empty() {
+            true => self.sorted.front().map(|sorted| sorted.kept_until),
+            false => Some(Duration::ZERO),
+        }
+    }
+
+    fn discard(&mut self, is_meant: impl Fn(&SortedSlot) -> bool) {
+        while let Some(at) = self.sorted.iter().position(&is_meant) {
+            self.discard_at(at);
+        }
+    }
+
+    fn discard_at(&mut self, at: usize) {
+        let keys = self.sorted.remove(at).map(|it| it.keys.into_iter());
+        self.discarded
+            .extend(keys.filter(|it| it.len() > FREED_KEYS_MAX));
     }
 
     /// Adds keys of a large slot. Returns the rank of the next one, if any is left.
@@ -130,11 +149,11 @@ impl Pager {
         store: &Store,
         now: Now,
     ) -> Option<Rank> {
+        // A pass removes no keys that are gone.
+        self.discard(|it| it.slot == slot && it.keys.len() > 2 * store.records_in(slot));
         let at = self.sorted.iter().position(|sorted| sorted.slot == slot);
         let mut sorted = at
             .and_then(|at| self.sorted.remove(at))
-            // A pass removes no keys that are gone.
-            .filter(|it| it.keys.len() <= 2 * store.records_in(slot))
             .unwrap_or_else(|| SortedSlot {
                 slot,
                 keys: BTreeSet::new(),
@@ -145,16 +164,15 @@ impl Pager {
         let next = sorted
             .sort_for(draft.scan.from, store)
             .or_else(|| sorted.list(draft, store));
-        if next.is_some() || sorted.after.is_some() {
+        let (is_needed, newest) = (next.is_some() || sorted.after.is_some(), self.sorted.len());
+        sorted.kept_until = now.mono + KEEP_TIME;
+        self.sorted.push_back(sorted);
+        if !is_needed {
+            self.discard_at(newest);
+        } else if newest == SORTED_SLOTS_MAX {
             // Passes that displaced each other would never end, so the newest one has to wait.
-            if self.sorted.len() == SORTED_SLOTS_MAX
-                && let Some(at) = self.sorted.iter().position(|it| it.after.is_none())
-            {
-                self.sorted.remove(at);
-            }
-            sorted.kept_until = now.mono + KEEP_TIME;
-            self.sorted.push_back(sorted);
-            self.sorted.truncate(SORTED_SLOTS_MAX);
+            let resting = self.sorted.iter().position(|it| it.after.is_none());
+            self.discard_at(resting.unwrap_or(newest));
         }
         next
     }
@@ -249,6 +267,8 @@ const SORTED_SLOTS_MAX: usize = 16;
 const KEEP_TIME: Duration = Duration::from_secs(30);
 /// Bounds the time for a page. A record counts as 1, and more with a long name and a long pattern.
 const WORK_MAX: usize = 4_096;
+/// Bounds the time for freeing a list.
+const FREED_KEYS_MAX: usize = 8_192;
 const COMPARISONS_PER_WORK: usize = 1_024;
 /// Bytes of a slot, or of a name besides its text, in a message.
 const ENTRY_BYTES: usize = 10;
@@ -365,6 +385,25 @@ mod tests {
             }
         }
         assert_eq!(found, names.into_iter().collect());
+        assert_eq!(pager.poll_timeout(), None);
+    }
+
+    #[test]
+    fn a_long_list_is_freed_in_slices() {
+        let keys = (0..3 * FREED_KEYS_MAX as u64 - 1).map(|it| (Rank(it), Key::from_bytes([0; _])));
+        let mut pager = Pager::default();
+        pager.sorted.push_back(SortedSlot {
+            slot: Slot::new(0),
+            keys: keys.collect(),
+            after: None,
+            passes: 1,
+            kept_until: KEEP_TIME,
+        });
+        pager.forget();
+        for _ in 0..3 {
+            assert_eq!(pager.poll_timeout(), Some(Duration::ZERO));
+            pager.handle_timeout(Now::default());
+        }
         assert_eq!(pager.poll_timeout(), None);
     }
 }
