@@ -21,9 +21,7 @@ pub(crate) struct Account {
     /// The memory of its buffers, and that for long answers which have not reached them yet.
     pub(crate) memory: Part,
     pub(crate) reserved: Part,
-    overdraft: RefCell<Option<Overdraft>>,
-    /// Whether further requests may not use its overdraft, and so wait in the queue.
-    is_repaying: Cell<bool>,
+    loan: RefCell<Option<Loan>>,
     /// The bytes that it has been served, on the clock of the queue.
     served: Cell<u64>,
     /// The bytes of requests that it had sent ahead at its last receive.
@@ -35,6 +33,24 @@ pub(crate) struct Account {
     pub(crate) fetcher: Rc<Notify>,
 }
 
+/// The overdraft of a core, while one client has it.
+struct Loan {
+    _overdraft: Overdraft,
+    /// `None` while the request that is being received uses the overdraft.
+    debt: Option<Debt>,
+    sent_bytes: usize,
+}
+
+/// The memory that a client holds for requests which it has sent completely.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Debt {
+    Repaid,
+    /// It becomes free by itself, so the client's next request waits in the queue.
+    Draining,
+    /// It may stay until the client has sent more, so the next request may use the overdraft too.
+    Stuck,
+}
+
 impl Account {
     pub(crate) fn new(shell: &Shell) -> Self {
         Self {
@@ -43,8 +59,7 @@ impl Account {
             is_on_allowance: Cell::default(),
             memory: Part::of(&shell.memory),
             reserved: Part::of(&shell.memory),
-            overdraft: RefCell::default(),
-            is_repaying: Cell::default(),
+            loan: RefCell::default(),
             served: Cell::default(),
             backlog: Cell::default(),
             demands: RefCell::default(),
@@ -82,30 +97,46 @@ impl Account {
         self.requests.set(if counts { load } else { 0 });
     }
 
-    /// Sets the memory of the buffers. The overdraft ends once the client `is_settled`: the requests
-    /// that have used it have ended, and it has no answer to read.
-    pub(crate) fn set_memory(&self, bytes: usize, is_settled: impl FnOnce() -> bool) {
+    /// Sets the memory of the buffers. The overdraft ends once the `debt` is repaid. That function gets
+    /// the bytes that the client was sent since the overdraft began.
+    pub(crate) fn set_memory(&self, bytes: usize, debt: impl FnOnce(usize) -> Debt) {
         self.memory.set(bytes);
-        if self.has_overdraft() && self.reserved.held() == 0 && is_settled() {
-            self.overdraft.take();
-            self.is_repaying.set(false);
-        }
+        self.loan.borrow_mut().take_if(|loan| {
+            let before = loan.debt;
+            loan.debt = before.map(|_| debt(loan.sent_bytes));
+            if loan.debt == Some(Debt::Stuck) && loan.debt != before {
+                self.reader.notify();
+            }
+            loan.debt == Some(Debt::Repaid) && self.reserved.held() == 0
+        });
         if self.has_demands() {
             self.fetcher.notify();
         }
     }
 
     pub(crate) fn has_overdraft(&self) -> bool {
-        self.overdraft.borrow().is_some()
+        self.loan.borrow().is_some()
     }
 
-    /// Says whether the client can free its overdraft without sending more.
-    pub(crate) fn set_repaying(&self, can_repay: bool) {
-        self.is_repaying.set(can_repay && self.has_overdraft());
+    /// Whether the request that is being received uses the overdraft.
+    pub(crate) fn is_on_credit(&self) -> bool {
+        self.loan
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| it.debt.is_none())
     }
 
-    pub(crate) const fn is_repaying(&self) -> bool {
-        self.is_repaying.get()
+    /// A request has arrived completely. Returns whether it has used the overdraft.
+    pub(crate) fn end_request(&self) -> bool {
+        let mut loan = self.loan.borrow_mut();
+        loan.as_mut()
+            .is_some_and(|it| it.debt.replace(Debt::Draining).is_none())
+    }
+
+    pub(crate) fn note_sent(&self, bytes: usize) {
+        if let Some(loan) = &mut *self.loan.borrow_mut() {
+            loan.sent_bytes += bytes;
+        }
     }
 
     pub(crate) fn has_demands(&self) -> bool {
@@ -144,22 +175,34 @@ impl Account {
     /// The clients that were called before this one may have taken more than expected.
     fn may_take(&self, shell: &Shell, need: Need, is_called: bool) -> bool {
         let has_time = is_called && !shell.ready.is_turn_over();
+        let takes = |bytes, debt| {
+            is_called && (bytes <= shell.buffers.supply() || self.overdraw(shell, debt))
+        };
         match need {
             Need::Time => has_time,
             Need::Requests => has_time && shell.requests.free() > 0,
-            Need::Buffer(bytes) | Need::Answer(bytes) => {
-                let is_spent = self.is_repaying() && matches!(need, Need::Buffer(_));
-                self.has_overdraft() && !is_spent
-                    || is_called && (bytes <= shell.buffers.supply() || self.overdraw(shell))
-            }
+            Need::Buffer(bytes) => self.extend_loan() || takes(bytes, None),
+            Need::Answer(bytes) => self.has_overdraft() || takes(bytes, Some(Debt::Draining)),
         }
     }
 
-    fn overdraw(&self, shell: &Shell) -> bool {
+    /// Lets the request that is being received use the overdraft, unless the client has to repay first.
+    fn extend_loan(&self) -> bool {
+        if let Some(loan) = &mut *self.loan.borrow_mut() {
+            loan.debt.take_if(|it| *it == Debt::Stuck);
+        }
+        self.is_on_credit()
+    }
+
+    fn overdraw(&self, shell: &Shell, debt: Option<Debt>) -> bool {
         let Some(overdraft) = shell.buffers.overdraw() else {
             return false;
         };
-        self.overdraft.replace(Some(overdraft));
+        self.loan.replace(Some(Loan {
+            _overdraft: overdraft,
+            debt,
+            sent_bytes: 0,
+        }));
         // The client's other task may wait for memory too.
         self.wake();
         true

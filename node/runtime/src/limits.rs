@@ -184,6 +184,8 @@ pub(crate) const API_UNREAD_BYTES_MAX: usize = 64 * 1024;
 /// Rough estimate of the kernel's memory for a client that does not read. It is added to the
 /// connection's buffers while a send is in progress.
 pub(crate) const KERNEL_BYTES: usize = 32 * 1024;
+/// The buffers of both ends of a connection hold fewer bytes than this, unless the kernel is tuned.
+pub(crate) const SOCKET_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A client that reads no byte of its answers for this long loses its connection.
 pub(crate) const API_USER_TIMEOUT: Duration = Duration::from_secs(30);

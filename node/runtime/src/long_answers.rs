@@ -12,7 +12,7 @@ use engine::request::Asker;
 use monoio::time;
 use proto::codec;
 
-use super::account::Account;
+use super::account::{Account, Debt};
 use super::fair_queue::Need;
 use super::limits::BACKLOG_PAUSE;
 use super::notify::{First, Notify, race};
@@ -175,7 +175,7 @@ impl Recipient for Account {
     }
 
     fn refresh(&self) {
-        self.set_memory(0, || true);
+        self.set_memory(0, |_| Debt::Repaid);
     }
 }
 

@@ -12,12 +12,12 @@ use super::dht::Dht;
 use super::ordered::{ApiQueue, Number};
 use super::resp::{self, Session};
 use super::ticket::{ApiTicket, Front};
-use crate::account::Account;
+use crate::account::{Account, Debt};
 use crate::deadlines::Watchdog;
 use crate::fair_queue::Need;
 use crate::limits::{
     KERNEL_BYTES, MEMORY_ALLOWANCE, MESSAGE_BYTES_MAX, RECEIVE_BYTES_MAX, REST_MIN, SILENCE_MIN,
-    time_earned,
+    SOCKET_BYTES_MAX, time_earned,
 };
 use crate::long_answers::{Fate, Recipient};
 use crate::notify::Notify;
@@ -58,8 +58,6 @@ pub(crate) struct ApiConnection {
     pub(super) moved: Cell<Duration>,
     /// Whether the client has not sent anything yet.
     pub(super) is_silent: Cell<bool>,
-    /// Whether it needs the overdraft for the request that it is receiving.
-    pub(super) is_on_credit: Cell<bool>,
     /// Whether the reader waits for the client, or for memory to receive more.
     pub(crate) is_receiving: Cell<bool>,
     pub(super) awaits_memory: Cell<bool>,
@@ -121,7 +119,6 @@ impl ApiConnection {
             is_extended: Cell::default(),
             moved: Cell::new(shell.now().mono),
             is_silent: Cell::new(true),
-            is_on_credit: Cell::default(),
             is_receiving: Cell::default(),
             awaits_memory: Cell::default(),
             is_paid: Cell::default(),
@@ -190,7 +187,8 @@ impl ApiConnection {
     /// Sets the length of the answers that are being sent, 0 if there are none.
     pub(crate) fn sending(&self, bytes: usize) {
         let kernel_bytes = if bytes > 0 { KERNEL_BYTES } else { 0 };
-        self.sending_bytes.set(bytes + kernel_bytes);
+        let sent = self.sending_bytes.replace(bytes + kernel_bytes);
+        self.account.note_sent(sent.saturating_sub(KERNEL_BYTES));
         self.blocked_since.set(None);
         self.earned.set(Duration::ZERO);
         if self.is_extended.take() {
@@ -239,29 +237,33 @@ impl ApiConnection {
     pub(super) fn account(&self) {
         let queue = self.queue.borrow();
         self.account.set_load(queue.load());
-        // The client may read a long reply only when it has sent its whole pipeline.
-        if self.account.is_repaying() && self.sending_bytes.get() > KERNEL_BYTES + MEMORY_ALLOWANCE
-        {
-            self.account.set_repaying(false);
-            self.account.reader.notify();
-        }
         let expected = if self.account.has_demands() {
             0
         } else {
             queue.expected_bytes()
         };
-        self.account
-            .set_memory(self.buffer_bytes() + queue.memory() + expected, || {
-                let bytes = self.kept_bytes.get() + self.sending_bytes.get() + queue.held_bytes();
-                bytes <= MEMORY_ALLOWANCE && !queue.has_output() && !self.is_on_credit.get()
-            });
+        self.account.set_memory(
+            self.buffer_bytes() + queue.memory() + expected,
+            |sent_bytes| self.debt(&queue, sent_bytes),
+        );
     }
 
-    /// Keeps the next request from using the overdraft of an earlier one, except in a long transaction.
-    pub(super) fn repay(&self) {
-        self.account
-            .set_repaying(self.kept_bytes.get() <= MEMORY_ALLOWANCE);
-        self.account();
+    fn debt(&self, queue: &ApiQueue, sent_bytes: usize) -> Debt {
+        let (kept, sending) = (self.kept_bytes.get(), self.sending_bytes.get());
+        // Many clients read only when they have sent their whole pipeline.
+        let has_read = sent_bytes > SOCKET_BYTES_MAX;
+        let unread = if has_read {
+            0
+        } else {
+            sending.saturating_sub(KERNEL_BYTES)
+        };
+        if kept + unread > MEMORY_ALLOWANCE {
+            Debt::Stuck
+        } else if kept + sending + queue.held_bytes() > MEMORY_ALLOWANCE || queue.has_output() {
+            Debt::Draining
+        } else {
+            Debt::Repaid
+        }
     }
 
     /// Memory of the received requests and of the answers that are being sent.
@@ -358,7 +360,7 @@ impl ApiConnection {
 
     /// Frees the memory that a long request has needed.
     fn end_request(&self, shell: &Shell, buffer: &mut ReceiveBuffer) {
-        if self.is_on_credit.take() {
+        if self.account.end_request() {
             shell.buffers.end_stall();
         }
         let capacity = buffer.capacity();

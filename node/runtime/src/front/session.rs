@@ -250,7 +250,7 @@ async fn read_requests(
             connection.set_received(buffer.capacity());
         }
         if let growth @ 1.. = buffer.growth() {
-            if growth > shell.spare_bytes() && !connection.is_on_credit.get() {
+            if growth > shell.spare_bytes() && !account.is_on_credit() {
                 await_memory(shell, connection, growth).await;
             }
             // The socket of a displaced client still has bytes, which must not take more memory.
@@ -296,13 +296,10 @@ async fn await_memory(shell: &Shell, connection: &ApiConnection, bytes: usize) {
     let account = &connection.account;
     connection.watchdog.disarm();
     connection.awaits_memory.set(true);
-    connection.repay();
+    connection.account();
     account
         .wait(shell, Need::Buffer(bytes), || connection.has_ended())
         .await;
-    connection
-        .is_on_credit
-        .set(account.has_overdraft() && !account.is_repaying());
     connection.awaits_memory.set(false);
     let now = shell.now().mono;
     connection.moved(now);

@@ -1,7 +1,7 @@
 //! Long values wait for room. `cargo bench --bench crowds` bounds the memory that they take meanwhile.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, TcpStream};
 use std::thread;
 
 use harness::builder::RingBuilder;
@@ -51,7 +51,8 @@ fn long_values_take_turns_in_full_buffers_and_idle_clients_stay() {
         println!("{way:?}");
         crowd.run(way, 48);
     }
-    pass_an_endless_pipeline(&ring);
+    pass_an_endless_pipeline(&ring, "SET");
+    pass_an_endless_pipeline(&ring, "GETSET");
     assert_eq!(
         idle.ask(&[&["PING"]]).ok(),
         Some(Reply::Text("PONG".into()))
@@ -61,19 +62,26 @@ fn long_values_take_turns_in_full_buffers_and_idle_clients_stay() {
 }
 
 /// Regression: a client that was never idle kept the overdraft, for which the others waited.
-fn pass_an_endless_pipeline(ring: &Ring) {
-    let mut set = Pipeline::default();
-    set.add(&["SET", "long", &"x".repeat(400_000)], OK);
-    let mut endless = TcpStream::connect(ring.nodes[0].resp).expect("the node listens");
-    let mut send = || endless.write_all(&set.commands).expect("it is open");
+fn pass_an_endless_pipeline(ring: &Ring, command: &str) {
+    let (value, mut set, mut next) = (
+        "x".repeat(400_000),
+        Pipeline::default(),
+        Pipeline::default(),
+    );
+    set.add(&["SET", "long", &value], OK);
+    next.add(&[command, "long", &value], "");
+    let endless = TcpStream::connect(ring.nodes[0].resp).expect("the node listens");
+    let send = || (&endless).write_all(&next.commands).expect("it is open");
     send();
     thread::scope(|scope| {
+        scope.spawn(|| io::copy(&mut &endless, &mut io::sink()));
         // Some of these connections share a shard with the first one.
         let others =
             scope.spawn(|| (0..8).for_each(|_| Client::dial(ring.nodes[0].resp).check(&set)));
         while !others.is_finished() {
             send();
         }
+        endless.shutdown(Shutdown::Both).expect("it is open");
     });
 }
 

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use super::PeerLink;
-use crate::account::Account;
+use crate::account::{Account, Debt};
 use crate::fair_queue::Need;
 use crate::limits::{
     BYTES_PER_REQUEST, FRAME_DEADLINE, LINK_FRAMES_PER_BATCH, MEMORY_ALLOWANCE, RECEIVE_BYTES_MAX,
@@ -64,7 +64,7 @@ impl PeerLink {
         self.usage.request_bytes.update(|it| it + bytes);
         if count > 0 && self.usage.received_bytes.take() > MEMORY_ALLOWANCE {
             self.set_deadline(shell, false);
-            self.account.set_repaying(true);
+            self.account.end_request();
         }
         if bytes > RECEIVE_BYTES_MAX {
             // A link frees its requests at the next receive, which reports a failure again.
@@ -80,7 +80,7 @@ impl PeerLink {
         if self.usage.received_bytes.get() <= MEMORY_ALLOWANCE {
             return;
         }
-        if !self.account.has_overdraft() || self.account.is_repaying() {
+        if !self.account.is_on_credit() {
             self.set_deadline(shell, false);
         }
         if shell.spare_bytes() < RECEIVE_BYTES_MAX {
@@ -119,13 +119,11 @@ impl Recipient for PeerLink {
         self.account
             .set_load(usage.requests.get() * FRAME_LOAD + held / BYTES_PER_REQUEST);
         let bytes = received + held + queued + usage.sealed_bytes.get();
-        let on_credit = if self.account.is_repaying() {
-            0
-        } else {
-            received
-        };
         self.account
-            .set_memory(bytes, || queued + on_credit + held <= MEMORY_ALLOWANCE);
+            .set_memory(bytes, |_| match queued + held <= MEMORY_ALLOWANCE {
+                true => Debt::Repaid,
+                false => Debt::Draining,
+            });
     }
 
     fn has_ended(&self) -> bool {
