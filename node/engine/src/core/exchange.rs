@@ -101,7 +101,11 @@ impl Core {
     /// place in its line.
     fn serve_waiting(&mut self, number: RequestId, terms: &Terms, mut request: Request<&[u8]>) {
         let may_wait = request.is_call() && terms.asker.is_client();
-        if !may_wait || self.owner.core_of(&mut request) != self.config.core {
+        let is_mailed = self.owner.core_of(&mut request) != self.config.core;
+        if is_mailed {
+            self.withdraw_grant(terms);
+        }
+        if !may_wait || is_mailed {
             self.gateway.remove(number);
             self.serve(terms, &mut request, None, None);
         } else if self.try_call(terms, &request) {
@@ -169,7 +173,7 @@ impl Core {
         match detour {
             Detour::Retry(host) => {
                 self.tell_later(terms.asker, &request);
-                self.withdraw_grant(terms.asker);
+                self.withdraw_grant(&terms);
                 let (router, now) = (&mut self.router, self.now);
                 self.gateway.take_back(terms, request, host, router, now);
             }

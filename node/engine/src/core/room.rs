@@ -58,9 +58,9 @@ impl Core {
 
     /// Ends the grant of a request, if it has one, before the request joins a line again. It may queue behind
     /// one that still needs a grant, and the shell gives a client one grant at a time.
-    pub(super) fn withdraw_grant(&mut self, asker: Asker) {
-        if asker.is_client() && self.gateway.batches.room.is_some() {
-            self.pass_room_event(RoomEvent::Withdrawal(asker));
+    pub(super) fn withdraw_grant(&mut self, terms: &Terms) {
+        if terms.asker.is_client() && Some(terms.since) <= self.owner.room.granted_since {
+            self.pass_room_event(RoomEvent::Withdrawal(terms.asker));
         }
     }
 
@@ -95,7 +95,7 @@ impl Core {
     ) -> Taker {
         if terms.asker.is_client() {
             self.tell_later(terms.asker, request);
-            self.withdraw_grant(terms.asker);
+            self.withdraw_grant(terms);
             self.gateway
                 .take_long(terms, *request, bytes, &self.router, self.now);
         } else {

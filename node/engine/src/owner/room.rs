@@ -26,6 +26,8 @@ pub(crate) struct Room {
     pub(crate) of_batch: Option<usize>,
     /// The requests of this node's clients that have room of their own.
     granted: Vec<Terms>,
+    /// No request that came after this time has reached the owner with a grant.
+    pub(crate) granted_since: Option<Duration>,
     /// The length of the answer that has just found no room. The caller takes it.
     pub(crate) lacked: Option<usize>,
     /// The lengths of such answers by the hashes of their programs, so that a program which many
@@ -85,6 +87,7 @@ impl Room {
         self.granted
             .retain(|it| it.deadline > now.mono && it.asker != terms.asker);
         self.granted.push(*terms);
+        self.granted_since = self.granted_since.max(Some(terms.since));
     }
 
     /// Remembers for a moment that the answer to a program has this length.
