@@ -12,6 +12,9 @@ impl Slice {
     /// The timers of slots are several milliseconds apart, so their drops get a longer slice.
     pub const DROP: Self = Self(8_192);
 
+    /// For a page of a scan, a backup or a repair, which only reads.
+    pub const WALK: Self = Self(4_096);
+
     /// A budget for so many short records.
     pub const fn of(records: usize) -> Self {
         Self(records)
@@ -23,7 +26,13 @@ impl Slice {
         self.0 = self.0.saturating_sub(1 + bytes / BYTES_PER_RECORD);
     }
 
-    pub(crate) const fn records(self) -> usize {
+    /// Counts a step through a large slot, which may have passed only records that a flush has hidden.
+    pub const fn spend_step(&mut self) {
+        self.0 = self.0.saturating_sub(STEP_RECORDS);
+    }
+
+    /// The number of short records that are left.
+    pub const fn records(self) -> usize {
         self.0
     }
 
@@ -36,3 +45,4 @@ impl Slice {
 
 /// To return so many bytes to the system takes about as long as to remove a short record.
 const BYTES_PER_RECORD: usize = 8 * 1024;
+const STEP_RECORDS: usize = 256;

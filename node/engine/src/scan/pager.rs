@@ -12,6 +12,7 @@ use proto::limits::{FRAME_BODY_BYTES_MAX, NAME_BYTES_MAX};
 use proto::message::scan::{Listed, Page, Rank, Scan, ScanFilter};
 use proto::slot::{SLOTS, Slot};
 use proto::time::Now;
+use storage::slice::Slice;
 use storage::store::Store;
 use storage::store::record::Record;
 
@@ -119,7 +120,7 @@ impl Pager {
     pub(crate) fn handle_timeout(&mut self, now: Now) {
         self.discard(|sorted| sorted.kept_until <= now.mono);
         self.discarded
-            .pop_if(|keys| keys.nth(FREED_KEYS_MAX - 1).is_none());
+            .pop_if(|keys| keys.nth(Slice::DROP.records() - 1).is_none());
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
@@ -138,7 +139,7 @@ impl Pager {
     fn discard_at(&mut self, at: usize) {
         let keys = self.sorted.remove(at).map(|it| it.keys.into_iter());
         self.discarded
-            .extend(keys.filter(|it| it.len() > FREED_KEYS_MAX));
+            .extend(keys.filter(|it| it.len() > Slice::DROP.records()));
     }
 
     /// Adds keys of a large slot. Returns the rank of the next one, if any is left.
@@ -189,18 +190,17 @@ impl SortedSlot {
         }
         let waits =
             |passes| passes == 0 || [1, 2].map(|ahead| place(passes + ahead)).contains(&from);
-        let mut work = 0;
-        while waits(self.passes) && work < WORK_MAX {
+        let mut slice = Slice::WALK;
+        while waits(self.passes) && !slice.is_spent() {
             self.after = store.walk_from(self.slot, self.after, |record| {
-                work += 1;
+                slice.spend(0);
                 self.keys.extend(
                     record
                         .value
                         .map(|_| (Rank::of(self.slot, &record.key), record.key)),
                 );
             });
-            // A step may pass only records that a flush has hidden.
-            work += WORK_MAX / 16;
+            slice.spend_step();
             self.passes += u64::from(self.after.is_none());
         }
         waits(self.passes).then_some(from)
@@ -266,9 +266,7 @@ const SMALL_SLOT_PATTERNS_BYTES_MAX: usize = 4_096;
 const SORTED_SLOTS_MAX: usize = 16;
 const KEEP_TIME: Duration = Duration::from_secs(30);
 /// Bounds the time for a page. A record counts as 1, and more with a long name and a long pattern.
-const WORK_MAX: usize = 4_096;
-/// Bounds the time for freeing a list.
-const FREED_KEYS_MAX: usize = 8_192;
+const WORK_MAX: usize = Slice::WALK.records();
 const COMPARISONS_PER_WORK: usize = 1_024;
 /// Bytes of a slot, or of a name besides its text, in a message.
 const ENTRY_BYTES: usize = 10;
@@ -390,7 +388,8 @@ mod tests {
 
     #[test]
     fn a_long_list_is_freed_in_slices() {
-        let keys = (0..3 * FREED_KEYS_MAX as u64 - 1).map(|it| (Rank(it), Key::from_bytes([0; _])));
+        let keys =
+            (0..3 * Slice::DROP.records() as u64 - 1).map(|it| (Rank(it), Key::from_bytes([0; _])));
         let mut pager = Pager::default();
         pager.sorted.push_back(SortedSlot {
             slot: Slot::new(0),

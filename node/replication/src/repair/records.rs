@@ -7,6 +7,7 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{Version, stamp_at};
+use storage::slice::Slice;
 use storage::store::copied::{copy_of, entry_of, record_of};
 use storage::store::record::{Record, is_expired};
 use storage::store::{KeyRange, Newest};
@@ -24,8 +25,8 @@ pub(crate) fn page(
     at_ms: u64,
     copies: &dyn Copies,
 ) -> (Vec<Entry>, Option<Key>) {
-    let mut entries = Vec::new();
-    for step in 1.. {
+    let (mut entries, mut slice) = (Vec::new(), Slice::WALK);
+    loop {
         after = copies.walk_from(slot, after, &mut |record| {
             if !is_expired(record.end_ms, at_ms) && last.is_none_or(|last| record.key <= last) {
                 entries.push(entry_of(record));
@@ -34,7 +35,8 @@ pub(crate) fn page(
         if after.is_none() || last.is_some() && after >= last || entries.len() > PAGE_ENTRIES_MAX {
             break;
         }
-        if step == PAGE_STEPS_MAX {
+        slice.spend_step();
+        if slice.is_spent() {
             last = after;
             break;
         }
@@ -138,8 +140,6 @@ pub(crate) fn take_head_start(copies: &mut dyn Copies, now: Now) {
 const HEAD_START_MS: u64 = 500;
 
 const PAGE_ENTRIES_MAX: usize = 2_048;
-/// The most calls of [`Copies::walk_from`] for a page.
-const PAGE_STEPS_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {

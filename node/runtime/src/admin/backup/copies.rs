@@ -8,6 +8,7 @@ use data::backup::{BLOCK_BYTES, Entry};
 use hex::FromHex as _;
 use proto::key::{KEY_BYTES, Key};
 use proto::slot::{SLOTS, Slot};
+use storage::slice::Slice;
 use storage::store::Store;
 
 use crate::admin::{Refusal, bad};
@@ -51,14 +52,14 @@ pub(super) async fn page(
 }
 
 fn fill(store: &Store, mut at: Cursor, wall_ms: u64) -> (Cursor, Vec<u8>) {
-    let (core, mut block, mut records) = (at.core(), Vec::new(), 0);
-    while at.core() == core && records < RECORDS_MAX {
+    let (core, mut block, mut slice) = (at.core(), Vec::new(), Slice::WALK);
+    while at.core() == core && !slice.is_spent() {
         let (slot, mut keys) = (
             Slot::new((at.number % usize::from(SLOTS)) as u16),
             Vec::new(),
         );
         let last = store.walk_from(slot, at.after, |record| {
-            records += 1;
+            slice.spend(0);
             keys.extend(record.shown(wall_ms).map(|_| record.key));
         });
         keys.sort_unstable();
@@ -69,8 +70,9 @@ fn fill(store: &Store, mut at: Cursor, wall_ms: u64) -> (Cursor, Vec<u8>) {
                 return (at, block);
             }
         }
-        // A step in a large slot may pass only records that a flush has hidden.
-        records += last.map_or(0, |_| RECORDS_MAX / 16);
+        if last.is_some() {
+            slice.spend_step();
+        }
         at.after = last;
         at.number += usize::from(last.is_none());
     }
@@ -100,6 +102,3 @@ impl fmt::Display for Cursor {
         self.after.map_or(Ok(()), |key| write!(f, "-{key}"))
     }
 }
-
-/// Bounds the time that a page takes from its core.
-const RECORDS_MAX: usize = 4_096;
