@@ -5,12 +5,12 @@
 //! `chordite serve`. Settings that the caller leaves open are those of `chordite init`.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use harness::ring::node_line;
-use harness::{deployed, http, machine};
+use harness::{deployed, http, machine, ports};
 use serde::Deserialize;
 
 use crate::binaries::Binaries;
@@ -353,7 +353,10 @@ impl RingNode {
     /// Waits until all ports of the node are free. The kernel takes an io_uring apart, with the
     /// listening sockets in it, a moment after the process has ended.
     fn wait_gone(&self) -> Result<(), RingError> {
-        let is_free = |address: &str| TcpListener::bind(address).is_ok();
+        let is_free = |address: &str| {
+            let port = address.rsplit(':').next().and_then(|it| it.parse().ok());
+            port.is_some_and(ports::is_free)
+        };
         let admin = self.admin.to_string();
         let gone = deadline::wait_until("free ports", STOP_WITHIN, || {
             let all = [&self.api, &self.p2p, &admin, &self.resp, &self.cluster];
