@@ -21,6 +21,8 @@ pub(crate) struct Account {
     /// The memory of its buffers, and that for long answers which have not reached them yet.
     pub(crate) memory: Part,
     pub(crate) reserved: Part,
+    /// The memory of the answers that its transactions keep until they have their other answers.
+    pub(crate) collected: Part,
     loan: RefCell<Option<Loan>>,
     /// The bytes that it has been served, on the clock of the queue.
     served: Cell<u64>,
@@ -59,6 +61,7 @@ impl Account {
             is_on_allowance: Cell::default(),
             memory: Part::of(&shell.memory),
             reserved: Part::of(&shell.memory),
+            collected: Part::of(&shell.memory),
             loan: RefCell::default(),
             served: Cell::default(),
             backlog: Cell::default(),

@@ -259,7 +259,10 @@ impl ApiConnection {
         };
         if kept + unread > MEMORY_ALLOWANCE {
             Debt::Stuck
-        } else if kept + sending + queue.held_bytes() > MEMORY_ALLOWANCE || queue.has_output() {
+        } else if kept + sending + queue.held_bytes() + self.account.collected.held()
+            > MEMORY_ALLOWANCE
+            || queue.has_output()
+        {
             Debt::Draining
         } else {
             Debt::Repaid

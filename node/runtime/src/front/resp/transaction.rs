@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Once;
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, future, stream};
 use proto::cause::is_outcome_unknown;
 use proto::key::Key;
 use proto::limits::PROGRAM_BYTES_MAX;
@@ -350,13 +350,18 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
             written,
             held_bytes(queued_bytes, answers.len()),
             async move |task, out| {
-                let mut outcomes = Vec::with_capacity(answers.len());
-                for (slot, answer) in answers {
-                    outcomes.push((slot, task.outcome(&answer.await)));
-                }
+                let collected = &task.connection.account.collected;
+                let outcomes = future::join_all(answers.into_iter().map(async |(slot, answer)| {
+                    let outcome = task.outcome(&answer.await);
+                    collected.set(collected.held() + bytes_of(&outcome));
+                    (slot, outcome)
+                }))
+                .await;
+                let bytes: usize = outcomes.iter().map(|(_, it)| bytes_of(it)).sum();
                 if form.begin(&outcomes, out) {
                     answer(task, steps, outcomes, out).await;
                 }
+                collected.set(collected.held() - bytes);
             },
         );
         return Ok(());
@@ -577,6 +582,13 @@ fn replies(outcome: Outcome) -> Result<Vec<u8>, String> {
         Outcome::Done { replies, .. } => Ok(replies),
         Outcome::Failed(why) => Err(why),
         Outcome::Conflict => Err(LOST.into()),
+    }
+}
+
+const fn bytes_of(outcome: &Outcome) -> usize {
+    match outcome {
+        Outcome::Done { replies, messages } => replies.len() + messages.len(),
+        Outcome::Failed(_) | Outcome::Conflict => 0,
     }
 }
 
