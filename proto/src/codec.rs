@@ -29,6 +29,8 @@ pub(crate) mod protocol_1;
 mod rank_level;
 mod ranked;
 mod report;
+#[doc(hidden)]
+pub mod round;
 mod scan;
 mod slots;
 mod stream;

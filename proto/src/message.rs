@@ -15,6 +15,8 @@ pub mod level;
 pub mod peers;
 pub mod probe;
 pub mod report;
+#[doc(hidden)]
+pub mod round;
 pub mod scan;
 pub mod stream;
 mod summary;

@@ -190,6 +190,51 @@ pub enum Shortcut {
     FollowerRuns,
     /// A gateway keeps the order of a connection's requests only for each key.
     OrderByKey,
+    /// An answer confirms all slots, whatever its set has.
+    #[doc(hidden)]
+    AnyAnswerConfirms,
+    /// A peer's own claim does not change its epoch.
+    #[doc(hidden)]
+    OwnClaimKeepsEpoch,
+    /// The set of an answer replaces that of a later round.
+    #[doc(hidden)]
+    LateAnswerReplacesSet,
+    /// The epochs of each process begin at 0.
+    #[doc(hidden)]
+    EpochRestartsAtZero,
+    /// A peer confirms the slots of which it has no mark.
+    #[doc(hidden)]
+    EmptyDiskConfirms,
+    /// The reads of a slot keep waiting when its term ends.
+    #[doc(hidden)]
+    ValueOutlivesTerm,
+    /// An owner sends a new claim while reads of its old term still wait.
+    #[doc(hidden)]
+    ServesWhileClaiming,
+    /// A lease counts from the answer instead of the probe.
+    #[doc(hidden)]
+    LeaseFromAnswer,
+    /// A read checks the lease by a time from before its arrival.
+    #[doc(hidden)]
+    LeaseByOldClock,
+    /// A claimant ignores its own promise.
+    #[doc(hidden)]
+    ClaimantSkipsPromise,
+    /// A process answers claims as soon as it has started.
+    #[doc(hidden)]
+    RestartForgetsPromise,
+    /// A second claim does not wait for the promise that has delayed the first one.
+    #[doc(hidden)]
+    SecondClaimSkipsWait,
+    /// A peer confirms reads although it has left the group of their slot.
+    #[doc(hidden)]
+    RemovedPeerCounts,
+    /// An owner uses a lease whose promise it has given up.
+    #[doc(hidden)]
+    ReleaseKeepsLease,
+    /// A release ends the promise of a later round.
+    #[doc(hidden)]
+    LateReleaseEndsPromise,
 }
 
 /// Whether this thread takes this shortcut.

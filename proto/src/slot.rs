@@ -124,6 +124,24 @@ impl SlotSet {
         Id::digest(&[&bytes]).high()
     }
 
+    /// Appends a bit for each slot, up to the byte with the last slot of the set.
+    pub(crate) fn write_bits(&self, out: &mut Vec<u8>) {
+        let end = out.len() + self.0.maximum().map_or(0, |last| last / 8 + 1);
+        out.extend(self.0.as_slice().iter().flat_map(|it| it.to_le_bytes()));
+        out.truncate(end);
+    }
+
+    /// Reads such bits, unless there are more than slots.
+    pub(crate) fn from_bits(bits: &[u8]) -> Option<Self> {
+        let mut all = [0; SLOTS as usize / 8];
+        all.get_mut(..bits.len())?.copy_from_slice(bits);
+        let blocks = all.as_chunks().0.iter().map(|it| usize::from_le_bytes(*it));
+        Some(Self(FixedBitSet::with_capacity_and_blocks(
+            SLOTS.into(),
+            blocks,
+        )))
+    }
+
     /// Adds or removes a slot, for which the set must have room.
     #[inline]
     pub fn set(&mut self, slot: Slot, is_in: bool) {

@@ -193,6 +193,12 @@ pub const CHUNK: u8 = 118;
 /// The `Report` with which a node answers while its disk hangs.
 #[doc(hidden)]
 pub const HANG_REPORT: u8 = 119;
+/// [`crate::message::round::RoundProbe`].
+#[doc(hidden)]
+pub const ROUND_PROBE: u8 = 120;
+/// [`crate::message::round::RoundAnswer`].
+#[doc(hidden)]
+pub const ROUND_ANSWER: u8 = 121;
 
 /// The kind of a message.
 #[inline]
@@ -350,6 +356,8 @@ pub const fn name(kind: u8) -> &'static str {
         RANKED_APPEND => "RankedAppend",
         PROBES => "Probes",
         CONFIRMED => "Confirmed",
+        ROUND_PROBE => "RoundProbe",
+        ROUND_ANSWER => "RoundAnswer",
         ACK => "Ack",
         LABELLED_REQUEST => "LabelledRequest",
         LABELLED_ASK => "LabelledAsk",
@@ -384,7 +392,7 @@ pub const fn is_on_copies(kind: u8) -> bool {
 /// Whether the receiver of such a request has to know that the ring keeps ranks.
 #[must_use]
 pub const fn needs_ranks(kind: u8) -> bool {
-    matches!(kind, RANKED_ASK | RANKED_APPEND | PROBES)
+    matches!(kind, RANKED_ASK | RANKED_APPEND | PROBES | ROUND_PROBE)
 }
 
 /// Whether the receiver of such a request has to know that the ring is upgraded.

@@ -510,7 +510,7 @@ fn kinds_are_distinct() {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(
             known,
-            kinds.contains(&kind) || (kind::REPORT..=kind::HANG_REPORT).contains(&kind),
+            kinds.contains(&kind) || (kind::REPORT..=kind::ROUND_ANSWER).contains(&kind),
             "kind {kind}"
         );
         let unknown = Err(DecodeError::UnknownKind { kind });

@@ -1,0 +1,42 @@
+//! Rounds: a core asks a core of a peer which slots still have its terms there, before it gives answers
+//! for which it has written nothing. Peers without [`FEATURE_ROUNDS`] get [`super::probe::Probes`].
+
+use crate::slot::SlotSet;
+
+/// The node answers a [`RoundProbe`].
+pub const FEATURE_ROUNDS: u64 = 1 << 24;
+
+/// The node has `reads = leased`. This bit only describes it.
+pub const FEATURE_LEASED_READS: u64 = 1 << 25;
+
+/// The question of an owner. It is answered from memory.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct RoundProbe {
+    /// The sender's rounds ascend from a random number.
+    pub round: u64,
+    /// The tie of the sender's terms, which names one core of one process.
+    pub tie: u64,
+    /// The epoch of the last set that the sender has got from this core.
+    pub epoch: Option<u64>,
+    /// Whether the sender asks for a promise. If not, it has given up those of its earlier rounds.
+    pub wants_promise: bool,
+}
+
+/// The answer to a [`RoundProbe`].
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct RoundAnswer {
+    /// The round of the probe.
+    pub round: u64,
+    /// The tie of the probe.
+    pub tie: u64,
+    /// The core that answers.
+    pub core: u8,
+    /// The number of cores of its node.
+    pub cores: u8,
+    /// A number that changes whenever the set does, if the core keeps one.
+    pub epoch: Option<u64>,
+    /// The slots with a mark whose highest term has the tie, unless the probe has named this epoch.
+    pub slots: Option<SlotSet>,
+    /// Whether the core has made the promise.
+    pub has_promised: bool,
+}
