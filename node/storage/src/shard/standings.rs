@@ -6,6 +6,7 @@
 
 mod positions;
 mod table;
+mod ties;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -67,6 +68,13 @@ impl Shard {
             self.standings.append(log, self.stamp);
         }
         self.standings.are_appended()
+    }
+
+    /// The slots with a mark whose highest term has this tie, if there are any, and a number above 0
+    /// that changes whenever they do.
+    #[doc(hidden)]
+    pub fn tied_slots(&self, tie: u64) -> Option<(u64, &SlotSet)> {
+        self.standings.table.ties.get(tie)
     }
 
     /// Whether any slot has a mark.

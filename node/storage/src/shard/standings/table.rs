@@ -6,6 +6,7 @@ use proto::mark::Standing;
 use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot};
 
+use super::ties::Ties;
 use crate::wal::entry::Entry;
 use crate::wal::standing::{EncodedStanding, STANDING_COPIES, slots_bytes};
 
@@ -22,6 +23,7 @@ pub(super) struct Table {
     unset: Ranked,
     marked_slots: usize,
     log_bytes: u64,
+    pub(super) ties: Ties,
 }
 
 /// A standing with the rank of the copy.
@@ -68,6 +70,9 @@ impl Table {
     }
 
     pub(super) fn set(&mut self, slot: Slot, standing: Ranked) {
+        let tie = |(it, _): &Ranked| it.mark.as_ref().map(|_| it.term.tie);
+        self.ties
+            .move_slot(slot, tie(self.get(slot)), tie(&standing));
         self.of_slot.resize(usize::from(SLOTS), None);
         self.last = self.find(&standing).unwrap_or_else(|| self.add(standing));
         self.recount(self.last, 1);

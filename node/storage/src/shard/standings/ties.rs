@@ -1,0 +1,103 @@
+//! The slots that have a mark, by the tie of their highest term. A probe asks for one of these sets.
+
+use std::collections::BTreeMap;
+
+use proto::slot::{Slot, SlotSet};
+
+#[derive(Default)]
+pub(super) struct Ties {
+    sets: BTreeMap<u64, Tied>,
+    changes: u64,
+}
+
+struct Tied {
+    slots: SlotSet,
+    len: usize,
+    /// The value of `changes` after the last change of this set.
+    epoch: u64,
+}
+
+impl Ties {
+    /// The epoch and the slots of a tie, if it has any.
+    pub(super) fn get(&self, tie: u64) -> Option<(u64, &SlotSet)> {
+        self.sets.get(&tie).map(|it| (it.epoch, &it.slots))
+    }
+
+    pub(super) fn move_slot(&mut self, slot: Slot, from: Option<u64>, to: Option<u64>) {
+        if from == to {
+            return;
+        }
+        self.changes += 1;
+        for tie in from.into_iter().chain(to) {
+            let empty = || Tied {
+                slots: SlotSet::from_iter([]),
+                len: 0,
+                epoch: 0,
+            };
+            let (tied, is_in) = (self.sets.entry(tie).or_insert_with(empty), Some(tie) == to);
+            tied.slots.set(slot, is_in);
+            tied.len = if is_in { tied.len + 1 } else { tied.len - 1 };
+            tied.epoch = self.changes;
+            if tied.len == 0 {
+                self.sets.remove(&tie);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::mark::{Mark, Standing, Term};
+    use proto::peer::NodeName;
+
+    use super::*;
+    use crate::shard::{Shard, ShardConfig};
+
+    #[test]
+    fn a_term_counts_only_with_a_mark_and_until_a_later_one() {
+        let mut shard = Shard::new(ShardConfig {
+            memory_max: 1 << 24,
+            tombstone_age_ms: 1,
+            seed: 1,
+        });
+        let [own, later] = [7, 8].map(|tie| Term { counter: tie, tie });
+        let mark = Mark {
+            term: own,
+            step: 0,
+            origin: 0,
+            group: [NodeName::parse("a:1").unwrap()].into(),
+        };
+        for (term, mark, is_tied) in [
+            (own, None, false),
+            (own, Some(mark.clone()), true),
+            (later, Some(mark), false),
+        ] {
+            shard.set_standing(
+                Slot::new(1),
+                Standing {
+                    term,
+                    mark,
+                    ..Standing::BLANK
+                },
+            );
+            assert_eq!(shard.tied_slots(7).is_some(), is_tied);
+        }
+    }
+
+    #[test]
+    fn an_epoch_changes_with_its_own_set_and_never_returns() {
+        let (mut ties, [one, two]) = (Ties::default(), [1, 2].map(Slot::new));
+        let of_7 = |ties: &Ties| {
+            ties.get(7)
+                .map(|(epoch, slots)| (epoch, Vec::from_iter(slots.iter())))
+        };
+        ties.move_slot(one, None, Some(7));
+        ties.move_slot(one, Some(7), Some(7));
+        ties.move_slot(two, None, Some(8));
+        assert_eq!(of_7(&ties), Some((1, vec![one])));
+        ties.move_slot(one, Some(7), Some(8));
+        assert_eq!(of_7(&ties), None);
+        ties.move_slot(two, Some(8), Some(7));
+        assert_eq!(of_7(&ties), Some((4, vec![two])));
+    }
+}
