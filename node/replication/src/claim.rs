@@ -14,7 +14,7 @@ use std::time::Duration;
 use proto::mark::Term;
 use proto::message::group::{Holding, Mandate};
 use proto::peer::NodeName;
-use proto::planted::{self, Bug};
+use proto::planted::{self, Bug, Shortcut};
 use proto::rank::Rank;
 
 use self::catch_up::{CatchUp, next_source};
@@ -430,6 +430,8 @@ impl Leadership {
     /// conclusive. Returns false if it cannot go on.
     #[must_use]
     pub(crate) fn advance_claim(&mut self, repair: &mut Repair, cx: &mut Context<'_>) -> bool {
+        // The term is logged only at the end, but the wait for a promise should overlap with the claim.
+        cx.contest(self.term);
         let criteria = self.criteria(cx);
         if let Some(evidence) = self.evidence().filter(|_| repair.is_between_sources()) {
             let mut hosts = evidence.unasked();
@@ -456,7 +458,9 @@ impl Leadership {
             return false;
         }
         let is_taken = repair.sessions.is_empty() && repair.has_committed(cx.copies.committed());
-        if is_taken || planted::is(Bug::ServesAtOnce) {
+        if is_taken && (planted::takes(Shortcut::ClaimantSkipsPromise) || cx.may_vote())
+            || planted::is(Bug::ServesAtOnce)
+        {
             let evidence = std::mem::take(evidence);
             self.decide(evidence, criteria, cx);
         }

@@ -4,6 +4,7 @@
 use proto::codec::AppendFrame;
 use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::probe::Probes;
 use proto::message::stream::{Ack, Span, Streamed};
 use proto::peer::NodeName;
 use proto::rank::Rank;
@@ -15,6 +16,7 @@ use crate::copies::Copies;
 use crate::message::{Request, Response};
 use crate::output::Output;
 use crate::replica::Replica;
+use crate::rounds::Question;
 
 impl Replica {
     /// Handles a request of another host about a slot.
@@ -93,6 +95,32 @@ impl Replica {
     #[inline]
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.pop_output().map(Effect::of)
+    }
+
+    /// This core's link to a host is up, and the host takes a stream for each of so many cores.
+    pub fn handle_streams(&mut self, host: &NodeName, cores: u8) {
+        self.handle_link(host, cores, false);
+    }
+
+    /// Makes a request on a slot that this host serves wait for a majority. It ends with the same
+    /// `ticket` in [`Replica::poll_verdict`].
+    #[inline]
+    pub fn confirm_read(&mut self, slot: Slot, ticket: u32, _copies: &impl Copies, now: Now) {
+        self.await_round(slot, ticket, false, now);
+    }
+
+    /// The next probes, for the core of a host that has their first slot. That core passes them to
+    /// [`Replica::handle_probes`]. Call this until it returns `None`.
+    pub fn poll_probes(&mut self) -> Option<(&NodeName, Probes)> {
+        if self.wants_round() {
+            self.begin_round(|_| false);
+        }
+        match self.pop_question()? {
+            (host, Question::Slots(probes)) => Some((host, probes)),
+            (_, Question::Round(..)) => {
+                unreachable!("no released call says that a peer knows rounds")
+            }
+        }
     }
 
     /// Whether the ring keeps marks.

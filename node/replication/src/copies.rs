@@ -2,8 +2,9 @@
 
 use proto::key::Key;
 use proto::mark::Standing;
+use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
-use proto::slot::Slot;
+use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use storage::shard::{Shard, WriteError};
 use storage::slice::Slice;
@@ -132,6 +133,27 @@ pub trait Copies {
         0
     }
 
+    /// A number that changes whenever [`Copies::tied_slots`] does, if there is one.
+    #[doc(hidden)]
+    fn epoch(&self, _tie: u64) -> Option<u64> {
+        None
+    }
+
+    /// Those of a core's `slots` that have a mark, and whose highest term has this tie. A host that has
+    /// lost its disk adopts the term of any write, but gets a mark only after a new claim.
+    #[doc(hidden)]
+    fn tied_slots(&self, tie: u64, slots: &[Slot]) -> SlotSet {
+        let is_tied = |slot: &Slot| match self.standing(*slot) {
+            Standing {
+                mark: Some(_),
+                term,
+                ..
+            } => term.tie == tie,
+            _ => planted::takes(Shortcut::EmptyDiskConfirms),
+        };
+        slots.iter().copied().filter(is_tied).collect()
+    }
+
     /// The last rank that was set for a slot. That of a whole copy moves on with each committed write.
     fn rank(&self, _slot: Slot) -> Option<Rank> {
         None
@@ -257,6 +279,15 @@ impl Copies for Shard {
 
     fn set_standing(&mut self, slot: Slot, standing: Standing) -> u64 {
         self.set_standing(slot, standing)
+    }
+
+    fn epoch(&self, tie: u64) -> Option<u64> {
+        Some(self.tied_slots(tie).map_or(0, |(epoch, _)| epoch))
+    }
+
+    fn tied_slots(&self, tie: u64, _: &[Slot]) -> SlotSet {
+        self.tied_slots(tie)
+            .map_or_else(SlotSet::default, |(_, slots)| slots.clone())
     }
 
     fn rank(&self, slot: Slot) -> Option<Rank> {

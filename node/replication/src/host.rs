@@ -25,6 +25,8 @@ use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
 use crate::message::{Request, Round};
 use crate::output::Output;
+use crate::rounds::Rounds;
+use crate::rounds::promises::Promises;
 use crate::rules::{Protocol, Rules};
 use crate::stream::outbox::Outbox;
 use crate::unhashed::Unhashed;
@@ -41,6 +43,8 @@ pub(crate) struct Host {
     pub(crate) setting_aside: BTreeSet<Slot>,
     pub(crate) scheduler: Scheduler,
     pub(crate) outbox: Outbox,
+    pub(crate) rounds: Rounds,
+    pub(crate) promises: Promises,
     pub(crate) room: Room,
     pub(crate) hang: Hang,
     /// Whether this host has not served all its slots since it joined the ring.
@@ -71,6 +75,8 @@ impl Host {
             setting_aside: BTreeSet::new(),
             scheduler,
             outbox: Outbox::default(),
+            rounds: Rounds::default(),
+            promises: Promises::default(),
             room: Room::default(),
             hang: Hang::default(),
             is_new: true,
@@ -128,6 +134,12 @@ impl Host {
     /// notices a silent host much sooner, so this concerns a host whose disk or core hangs.
     pub(crate) fn urgent_timeout(&self) -> Duration {
         self.timeout() / 2
+    }
+
+    /// The routes of all slots have to be computed again.
+    pub(crate) fn void_routes(&mut self) {
+        self.reach.epoch.0 += 1;
+        self.rounds.forget_quorums();
     }
 
     pub(crate) fn ask(&mut self, to: &NodeName, slot: Slot, round: Round, request: Request) {

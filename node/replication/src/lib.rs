@@ -14,7 +14,8 @@
 //! | `claim` | catches up, claims the slot, and changes its group |
 //! | `repair` | makes two copies equal, by a merge or a mirror |
 //! | `host` | has the state that all slots share: placement, reachable hosts, the pace of work |
-//! | `stream` | sends writes and probes, and counts the hosts that have answered |
+//! | `stream` | sends writes, and counts the hosts that have them |
+//! | `rounds` | confirms reads by probes and leases, and keeps the promises to other owners |
 //! | `fallback` | finds a way around a broken link where the engine has no tunnel |
 //! | `rules` | decides wherever the four protocols differ ([`Protocol`]), and has the rules of ranks |
 //! | [`message`], [`wire`] | define the messages between hosts, and their released form |
@@ -105,6 +106,7 @@ mod output;
 mod repair;
 mod replica;
 mod report;
+mod rounds;
 mod rules;
 mod slot;
 mod stream;
@@ -119,6 +121,7 @@ pub use self::host::placement::{Placement, choose_hosts};
 pub use self::output::Output;
 pub use self::replica::Replica;
 pub use self::report::{CopiesReport, DoubtReport};
+pub use self::rounds::Question;
 pub use self::rules::Protocol;
 pub use self::rules::ranked::{Choice, choose, rank_of};
 pub use self::slot::SlotState;

@@ -287,7 +287,7 @@ impl Repair {
     pub(crate) fn advance(
         &mut self,
         targets: &[NodeName],
-        may_wait: impl Fn(&NodeName, &Host) -> bool,
+        may_wait: impl Fn(&NodeName, &Context<'_>) -> bool,
         sending: Sending,
         cx: &mut Context<'_>,
     ) {
@@ -297,7 +297,7 @@ impl Repair {
             let is_needed = !self.is_in_sync(host)
                 && self.session(host).is_none()
                 && !cx.host.reach.is_away(cx.slot, host);
-            if is_needed && self.rest_until.is_none() && !may_wait(host, cx.host) {
+            if is_needed && self.rest_until.is_none() && !may_wait(host, cx) {
                 self.compare(host, true, cx);
             }
         }

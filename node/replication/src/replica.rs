@@ -4,6 +4,7 @@
 mod disk;
 mod leaving;
 mod queries;
+mod reads;
 mod timers;
 mod writes;
 
@@ -92,11 +93,14 @@ impl Replica {
         self.host.rules.set_doubt(rules);
     }
 
-    /// Keeps marks from now on. `tie` is a random number of this process. The slots that this host
+    /// Keeps marks from now on. `tie` is a random number of this core and process. The slots that this host
     /// serves get their first marks, and all slots if it `founds` the ring.
     pub fn begin_marks(&mut self, tie: u64, founds: bool, copies: &mut impl Copies, now: Now) {
         self.host.rules.set_marks(Some(tie));
-        self.host.outbox.prober.seed(tie);
+        self.host.rounds.begin(tie);
+        if self.protocol().writes_need_majority() {
+            self.host.promises.inherit(now.mono);
+        }
         let floor = copies.stamp();
         self.tell_each(self.slots.all(), copies, now, |state, cx| {
             state.begin_marks(founds.then_some(tie), floor, cx);
@@ -115,8 +119,8 @@ impl Replica {
             .all()
             .into_iter()
             .filter(|it| !allows_ranks && copies.rank(*it).is_some());
-        self.step_each(outdated.collect(), copies, now, |state, cx| {
-            state.follower.tip.lose();
+        self.step_each(outdated.collect(), copies, now, |_, cx| {
+            cx.tip.lose();
             cx.log_rank(None);
         });
         if is_new {
@@ -337,7 +341,7 @@ impl Replica {
                     let upto = if is_refusal {
                         u64::MAX
                     } else {
-                        state.stream.closed_at.0
+                        state.gate.closed_at.0
                     };
                     cx.host.outbox.senders.end_singles(from, slot, upto);
                 }
@@ -449,12 +453,12 @@ impl Replica {
     pub fn handle_dropped(&mut self, from: Lsn, copies: &mut impl Copies, now: Now) {
         let kept = Lsn(from.0.saturating_sub(1));
         self.refuse_receipts(kept, copies);
-        self.step_all(
-            |it| it.is_waiting(kept) || it.stream.last_lsn() > Some(kept),
-            copies,
-            now,
-            |state, cx| state.handle_dropped(kept, cx),
-        );
+        let has_lost = |slot: &Slot| self.last_unconfirmed(*slot) > Some(kept);
+        let mut slots = BTreeSet::from_iter(self.slots.writing.iter().filter(has_lost));
+        slots.extend(self.slots.select(|it| it.is_waiting(kept)));
+        self.step_each(slots.into_iter().collect(), copies, now, |state, cx| {
+            state.handle_dropped(kept, cx);
+        });
     }
 
     /// Call this when the log has committed more records or standings, or is stuck.
@@ -480,7 +484,7 @@ impl Replica {
         {
             return None;
         }
-        let stream = &mut self.slots.get_mut(slot).stream;
+        let stream = self.slots.stream_mut(slot);
         let stamp = stream.next_stamp(now);
         copies.observe(stream.bound());
         Some(stamp)
@@ -498,11 +502,11 @@ impl Replica {
     /// When the timers are due, in monotonic time.
     #[must_use]
     pub const fn poll_timeout(&self) -> Option<Duration> {
-        match (self.timer_at, self.host.scheduler.sweep_at) {
-            (Some(look), Some(sweep)) if sweep.as_nanos() < look.as_nanos() => Some(sweep),
-            (None, sweep) => sweep,
-            (look, _) => look,
-        }
+        let host = &self.host;
+        earlier(
+            earlier(self.timer_at, host.scheduler.sweep_at),
+            earlier(host.rounds.due, host.promises.due),
+        )
     }
 
     /// A host has confirmed that it knows that this one leaves.
@@ -510,12 +514,13 @@ impl Replica {
         self.untold.remove(host);
     }
 
-    /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and
+    /// The next effect. A ring with ranks also has [`Replica::pop_question`] and
     /// [`Replica::poll_verdict`].
     #[inline]
     #[doc(hidden)]
     pub fn pop_output(&mut self) -> Option<Output> {
         self.host.outbox.flush();
+        self.settle_reads();
         loop {
             let output = self.host.outbox.outputs.pop_front()?;
             match output {
@@ -550,13 +555,7 @@ impl Replica {
     ) {
         let was_whole = self.is_whole();
         self.steps.0 += 1;
-        let state = self.slots.get_mut(slot);
-        let mut cx = Context {
-            slot,
-            now,
-            host: &mut self.host,
-            copies,
-        };
+        let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
         input(state, &mut cx);
         state.advance(&mut cx);
         self.host.scheduler.note_step(slot);
@@ -605,11 +604,14 @@ impl Replica {
             // Without other hosts, one step makes a slot ready.
             return self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
         }
-        self.host.reach.void_routes();
+        self.host.void_routes();
         self.host
             .scheduler
             .sweep(self.slots.active.iter(), now.mono);
-        let urgent = self.slots.writing.iter().chain(self.slots.doubtful.iter());
+        let urgent = self
+            .busy_slots()
+            .into_iter()
+            .chain(self.slots.doubtful.iter());
         self.step_each(urgent.collect(), copies, now, |_, _| {});
         self.sweep(copies, now);
     }
@@ -623,23 +625,15 @@ impl Replica {
         input: impl Fn(&mut SlotState, &mut Context<'_>),
     ) {
         for slot in slots {
-            let state = self.slots.get_mut(slot);
-            if !state.is_at_rest() {
+            let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
+            if !state.is_at_rest(cx.stream) {
                 self.step_alone(slot, copies, now, &input);
                 continue;
             }
-            let mut cx = Context {
-                slot,
-                now,
-                host: &mut self.host,
-                copies,
-            };
             input(state, &mut cx);
-            state.stream.route.0 = None;
-            *self.slots.admitted(slot).expect("the core has the slot") = None;
-            let state = self.slots.get_mut(slot);
             // A slot without a majority must answer no further request.
-            if state.is_at_rest() && !state.lacks_majority(&self.host) {
+            if state.is_at_rest(cx.stream) && !state.lacks_majority(cx.host) {
+                self.slots.withdraw(slot);
                 self.host.scheduler.sweep([slot].into_iter(), now.mono);
             } else {
                 self.step_alone(slot, copies, now, |_, _| {});
@@ -677,11 +671,23 @@ impl Replica {
         }
     }
 
+    /// The slots with requests in progress.
+    fn busy_slots(&self) -> BTreeSet<Slot> {
+        let mut slots = self.host.rounds.slots();
+        slots.extend(self.slots.writing.iter());
+        slots
+    }
+
+    fn is_drained(&mut self) -> bool {
+        self.settle_reads();
+        self.is_quiet() && self.host.rounds.is_idle()
+    }
+
     fn wake_by(&mut self, due: Option<Duration>) {
         self.timer_at = self.timer_at.into_iter().chain(due).min();
     }
 
-    /// Goes on with the hand-overs and the departure that have waited for the answers to writes.
+    /// Goes on with the hand-overs and the departure that have waited for the answers to requests.
     #[inline]
     fn after_answers(&mut self, copies: &mut dyn Copies, now: Now) {
         while let Some(slot) = self.slots.drained.pop() {
@@ -689,7 +695,7 @@ impl Replica {
         }
         if self
             .leaves_by
-            .is_some_and(|at| at <= now.mono || self.is_quiet())
+            .is_some_and(|at| at <= now.mono || self.is_drained())
         {
             self.leave(copies, now);
         }
@@ -699,26 +705,28 @@ impl Replica {
     fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
         self.host.outbox.senders.give_up(host);
         let peer = self.host.outbox.senders.find(host);
-        peer.into_iter()
-            .for_each(|it| self.host.outbox.prober.give_up(it));
+        if let Some(peer) = peer {
+            self.host.rounds.reset(peer, self.host.rounds.link(peer));
+        }
         self.host.reach.detours.0.lose(host);
         let retry_at = self.host.reach.lose(host, now.mono);
         self.wake_by(Some(retry_at));
         // Each send to a dead host ends here, which must not cost a pass over all slots.
-        let slots = match (loss == Loss::Link)
+        let mut slots = self.busy_slots();
+        match (loss == Loss::Link)
             .then(|| self.host.reach.take_askers(host))
             .flatten()
         {
-            Some(mut slots) => {
-                slots.extend(self.slots.writing.iter());
-                slots
+            Some(askers) => slots.extend(
+                askers
                     .into_iter()
-                    .filter(|it| self.share(*it).is_some_and(|it| it.depends_on(host)))
-                    .collect()
-            }
-            None => self.slots.select(|it| it.depends_on(host)),
-        };
-        self.tell_each(slots, copies, now, |state, cx| state.lose(host, loss, cx));
+                    .filter(|it| self.share(*it).is_some_and(|it| it.depends_on(host))),
+            ),
+            None => slots.extend(self.slots.select(|it| it.depends_on(host))),
+        }
+        self.tell_each(slots.into_iter().collect(), copies, now, |state, cx| {
+            state.lose(host, loss, cx);
+        });
     }
 
     /// After a change of the ring, asks each followed host about one slot, and each host of a group
@@ -746,6 +754,14 @@ impl Replica {
                 }
             });
         }
+    }
+}
+
+const fn earlier(one: Option<Duration>, other: Option<Duration>) -> Option<Duration> {
+    match (one, other) {
+        (Some(one), Some(other)) if other.as_nanos() < one.as_nanos() => Some(other),
+        (None, other) => other,
+        (one, _) => one,
     }
 }
 

@@ -149,7 +149,7 @@ impl Protocol {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Rules {
     doubt: DoubtRules,
-    /// The tie of this process's terms, if the ring keeps marks.
+    /// The tie of this core's terms, if the ring keeps marks.
     tie: Option<u64>,
     /// Whether all hosts know ranks, and the settings allow them. The marks may begin later.
     pub(crate) allows_ranks: bool,

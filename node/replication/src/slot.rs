@@ -2,6 +2,7 @@
 //! state. `requests` and `responses` pass the messages of other hosts to them.
 
 pub(crate) mod follower;
+mod gate;
 mod requests;
 mod responses;
 mod routing;
@@ -17,6 +18,7 @@ use proto::slot::Slot;
 use storage::wal::names::Lsn;
 
 use self::follower::Follower;
+use self::gate::Gate;
 use crate::claim::Leadership;
 use crate::claim::catch_up::{Lack, Learners};
 use crate::claim::group::Group;
@@ -29,13 +31,16 @@ use crate::message::Request;
 use crate::repair::Repair;
 use crate::repair::session::Sending;
 use crate::stream::Stream;
+use crate::stream::priming::Priming;
+use crate::unhashed::Unhashed;
 
 /// This host's part in one slot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct SlotState {
     pub(crate) leadership: Leadership,
     pub(crate) repair: Repair,
-    pub(crate) stream: Stream,
+    pub(crate) gate: Gate,
+    pub(crate) priming: Unhashed<Option<Box<Priming>>>,
     pub(crate) follower: Follower,
     pub(crate) learners: Learners,
     /// When an owner compares the copies again.
@@ -123,15 +128,15 @@ impl SlotState {
     }
 
     /// Whether nothing is in progress: this host serves or follows, and no host waits for another.
-    pub(crate) fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_at_rest(&self, stream: &Stream) -> bool {
         let leadership = &self.leadership;
         let is_settled = match leadership.group() {
             Some(group) => group.is_settled(&[]),
             None => leadership.is_replica() && leadership.catch_up().is_none(),
         };
         is_settled
-            && self.stream.is_empty()
-            && !self.stream.is_closed()
+            && stream.is_empty()
+            && !self.gate.is_closed()
             && self.repair.sessions.is_empty()
             && self.learners.is_empty()
             && self.follower.asked().is_none()
@@ -139,10 +144,10 @@ impl SlotState {
     }
 
     /// Whether clients may wait for the sessions.
-    pub(crate) fn is_urgent(&self) -> bool {
+    pub(crate) fn is_urgent(&self, stream: &Stream) -> bool {
         !self.leadership.is_known()
-            || !self.stream.is_empty()
-            || self.stream.is_closed()
+            || !stream.is_empty()
+            || self.gate.is_closed()
             || self.learners.lack_records()
     }
 
@@ -174,13 +179,12 @@ impl SlotState {
         others.chain(source).chain(self.follower.asked())
     }
 
-    /// Whether the loss of a host may change anything.
+    /// Whether the loss of a host may change anything, apart from the requests in progress.
     pub(crate) fn depends_on(&self, host: &NodeName) -> bool {
         self.followed() == Some(host)
             || self.repair.session(host).is_some()
             || self.repair.is_in_sync(host)
             || self.leadership.is_claiming() && self.repair.has_merged(host, None)
-            || !self.stream.is_empty()
             || self.learners.contains(host)
             || self.leadership.group().is_some_and(|it| it.involves(host))
             || self
@@ -197,7 +201,7 @@ impl SlotState {
             self.repair.next_due(host, now),
             self.follower.next_due(),
             self.learners.next_due(),
-            self.stream.next_due(),
+            self.gate.next_due(),
             self.compare_at,
             self.repair_at,
         ];
@@ -206,15 +210,15 @@ impl SlotState {
 
     /// Lets each machine take its next step.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
-        self.stream.route.0 = None;
+        cx.stream.route.0 = None;
         self.learners.expire(cx.now.mono);
         self.repair_at.take_if(|at| *at <= cx.now.mono);
         self.follower.flush(cx);
         if !self.leadership.is_replica() && !cx.protocol().continues(self.leadership.protocol) {
             self.claim_again(cx);
         }
-        if self.stream.is_drained(cx.now.mono) {
-            self.stop(cx.host);
+        if self.gate.is_drained(cx) {
+            self.stop(cx);
         }
         if self.leadership.should_retry_claim(cx) || self.lacks_majority(cx.host) {
             self.reclaim(cx);
@@ -226,7 +230,7 @@ impl SlotState {
             self.try_claim(cx);
         }
         if !self.repair.sessions.is_empty() {
-            self.repair.unblock(self.sending(cx.host), cx);
+            self.repair.unblock(self.sending(cx.stream, cx.host), cx);
             self.end_sessions(cx);
         }
         if self.leadership.is_claiming() {
@@ -241,9 +245,14 @@ impl SlotState {
             let group = self.leadership.group();
             self.repair
                 .rely_on(|host| group.is_some_and(|it| it.relies_on(host)));
-            self.repair.start_queued(self.sending(cx.host), cx);
+            self.repair
+                .start_queued(self.sending(cx.stream, cx.host), cx);
         }
+        let was_closed = self.gate.is_closed();
         self.hand_over(cx);
+        if self.gate.is_closed() != was_closed {
+            cx.stream.route.0 = None;
+        }
 
         let is_replica = self.leadership.is_replica();
         assert!(
@@ -255,8 +264,10 @@ impl SlotState {
             "a replica has no sessions"
         );
         assert!(
-            self.leadership.is_leading() || self.stream.is_empty(),
-            "only a leader has writes"
+            self.leadership.is_leading()
+                || cx.stream.is_empty()
+                || planted::takes(Shortcut::ValueOutlivesTerm),
+            "only a leader has requests"
         );
     }
 
@@ -268,17 +279,17 @@ impl SlotState {
             true => repair.is_in_sync(host),
             false => !is_full,
         };
-        let is_over = cx.is_due(self.stream.yields_until);
+        let is_over = cx.is_due(self.gate.yields_until);
         if !self.learners.has_ready(has_records) {
             if is_over {
-                self.stream.yields_until = None;
+                self.gate.yields_until = None;
             }
             return;
         }
-        let may_release = self.stream.is_empty() || is_over;
-        if self.leadership.is_leading() && (may_release || self.stream.yields_until.is_none()) {
+        let may_release = cx.stream.is_empty() || is_over;
+        if self.leadership.is_leading() && (may_release || self.gate.yields_until.is_none()) {
             let until = cx.now.mono + cx.host.config.reach_timeout;
-            self.stream.yields_until = Some(until);
+            self.gate.yields_until = Some(until);
         }
         if may_release {
             let term = self.leadership.term;
@@ -294,15 +305,14 @@ impl SlotState {
             return;
         };
         // The writes in progress would wait for a hanging disk, so their outcomes stay unknown.
-        if (self.stream.is_empty() || cx.host.hang.is_aside()) && cx.admit(Work::Urgent, [&deputy])
-        {
-            self.stop(cx.host);
+        if (cx.stream.is_empty() || cx.host.hang.is_aside()) && cx.admit(Work::Urgent, [&deputy]) {
+            self.stop(cx);
             self.learners.refer(&deputy, cx.host);
             self.leadership.begin_catch_up(Some(&deputy), true, cx);
         } else {
             // Writes wait for the deputy, instead of failing here.
             let until = cx.now.mono + cx.host.config.reach_timeout;
-            self.stream.yields_until = Some(until);
+            self.gate.yields_until = Some(until);
         }
     }
 
@@ -375,7 +385,7 @@ impl SlotState {
         {
             self.follower.unfollow();
             self.follower.has_led = cx.protocol().logs_marks();
-            self.follower.tip.lose();
+            cx.tip.lose();
             // A host without room is nearer to the slot, and may have its only mark.
             for host in self.learners.hosts() {
                 if self.repair.session(host).is_none() {
@@ -391,15 +401,15 @@ impl SlotState {
     /// Claims the slot anew. A host that the ring does not name does so too, unless it is new:
     /// no other host may know where the records are.
     pub(crate) fn reclaim(&mut self, cx: &mut Context<'_>) {
-        self.stop(cx.host);
+        self.stop(cx);
         self.claim(cx);
     }
 
     /// Claims the slot anew once the requests in progress are answered.
     fn claim_again(&mut self, cx: &mut Context<'_>) {
-        match self.stream.is_empty() {
+        match cx.stream.is_empty() {
             true => self.reclaim(cx),
-            false => self.drain(cx),
+            false => self.gate.drain(cx),
         }
     }
 
@@ -420,14 +430,7 @@ impl SlotState {
         let (targets, group) = (self.targets(cx.slot, cx.host), self.leadership.group());
         self.repair
             .end_claim(|it| group.is_some() && targets.contains(it), cx);
-        self.open_stream(self.leadership.floor, cx);
-    }
-
-    fn open_stream(&mut self, floor: u64, cx: &mut Context<'_>) {
-        if cx.protocol().bounds_stamps() {
-            self.stream.open(floor);
-            cx.copies.observe(self.stream.bound());
-        }
+        open_stream(self.leadership.floor, cx);
     }
 
     fn lead(&mut self, cx: &mut Context<'_>) {
@@ -439,11 +442,11 @@ impl SlotState {
             self.end_sessions(cx);
             let learners = &self.learners;
             let stamps = (
-                self.stream.bound(),
+                cx.stream.bound(),
                 self.leadership
                     .protocol
                     .checks_gaps()
-                    .then(|| self.stream.position()),
+                    .then(|| cx.stream.position()),
             );
             if let Some(group) = self.leadership.group_mut() {
                 group.advance(&self.repair, stamps, |it| learners.contains(it), cx);
@@ -451,17 +454,18 @@ impl SlotState {
                     self.follower.is_live = true;
                 }
             }
-            let (slot, sending) = (cx.slot, self.sending(cx.host));
+            let (slot, sending) = (cx.slot, self.sending(cx.stream, cx.host));
             let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
-            let may_wait = |other: &NodeName, host: &Host| {
+            let may_wait = |other: &NodeName, cx: &Context<'_>| {
                 // A write that began before the host was a replica waits for it.
-                let is_needed = self.stream.has_missed(host.outbox.senders.find(other))
+                let is_needed = cx.stream.has_missed(cx.host.outbox.senders.find(other))
                     || learners.contains(other)
                     || group.is_some_and(|it| it.involves(other));
                 group.is_some_and(|it| it.is_busy_with(other))
-                    || learners.lack_of(other) == Some(Lack::Nothing) && self.stream.is_empty()
+                    || learners.lack_of(other) == Some(Lack::Nothing) && cx.stream.is_empty()
                     || !is_needed
-                        && (self.repair_at.is_some() || host.placement.is_substitute(slot, other))
+                        && (self.repair_at.is_some()
+                            || cx.host.placement.is_substitute(slot, other))
             };
             // A comparison may set a stale copy aside, so this host has to remember its own one first.
             if !group.is_some_and(|it| it.is_logging() && !it.is_open) {
@@ -471,12 +475,15 @@ impl SlotState {
                 return self.lead(cx);
             }
         }
-        self.answer_writes(cx.slot, cx.copies.committed(), cx.host);
-        // A host that knows a later term refuses each probe, and each refusal would cause the next ones.
-        if !self.stream.is_empty() && !self.stream.is_draining() {
-            // Probes may be lost, or other hosts may count by now.
-            let (reads, route) = self.stream.reads();
-            reads.probe(cx.slot, route, &mut cx.host.outbox);
+        if !cx.stream.is_empty() {
+            // Other hosts may count by now.
+            let quorum = self.renew_route(cx.slot, cx.stream, cx.host).read_quorum;
+            cx.stream
+                .answer(cx.slot, cx.copies.committed(), &mut cx.host.outbox);
+            if cx.stream.reads > 0 {
+                cx.host.rounds.note_time(cx.now.mono);
+                cx.host.rounds.move_reads(cx.slot, Some(quorum));
+            }
         }
     }
 
@@ -485,48 +492,41 @@ impl SlotState {
         let mut has_ended = false;
         while let Some(session) = self.repair.poll_done(cx) {
             has_ended = true;
-            if session.pushes && !self.stream.is_empty() {
-                self.stream
+            if session.pushes && !cx.stream.is_empty() {
+                cx.stream
                     .confirm_all(cx.host.outbox.senders.id(&session.host), session.covers);
             }
         }
         has_ended
     }
 
-    pub(crate) fn sending(&self, host: &Host) -> Sending {
+    pub(crate) fn sending(&self, stream: &Stream, host: &Host) -> Sending {
         Sending {
-            mandate: self.leadership.mandate(self.stream.bound(), host),
-            position: self.stream.position(),
-            is_urgent: self.is_urgent(),
-        }
-    }
-
-    #[inline]
-    pub(crate) fn answer_writes(&mut self, slot: Slot, committed: Lsn, host: &mut Host) {
-        if !self.stream.is_empty() {
-            self.route(slot, host);
-            self.stream
-                .answer(slot, committed, &host.config, &mut host.outbox);
+            mandate: self.leadership.mandate(stream.bound(), host),
+            position: stream.position(),
+            is_urgent: self.is_urgent(stream),
         }
     }
 
     /// Becomes a replica. The outcomes of the writes in progress are unknown.
-    pub(crate) fn stop(&mut self, host: &mut Host) {
-        self.leadership.stop();
-        self.repair.reset();
-        self.stream.close(&mut host.outbox);
-        self.compare_at = None;
+    pub(crate) fn stop(&mut self, cx: &mut Context<'_>) {
+        self.end_term(cx.slot, cx.stream, cx.host);
     }
 
-    /// Stops when the requests in progress are answered.
-    fn drain(&mut self, cx: &Context<'_>) {
-        self.stream
-            .drain(&cx.host.config, &cx.host.outbox, cx.now.mono);
+    fn end_term(&mut self, slot: Slot, stream: &mut Stream, host: &mut Host) {
+        self.leadership.stop();
+        self.repair.reset();
+        stream.close(&mut host.outbox);
+        if !planted::takes(Shortcut::ValueOutlivesTerm) && std::mem::take(&mut stream.reads) > 0 {
+            host.rounds.move_reads(slot, None);
+        }
+        (self.gate, self.priming.0, self.compare_at) =
+            (Gate::after(host.outbox.number), None, None);
     }
 
     /// Stops, and claims again after a pause.
     fn back_off(&mut self, cx: &mut Context<'_>) {
-        self.stop(cx.host);
+        self.stop(cx);
         self.leadership.postpone(false, cx.now.mono);
         if cx.host.stays_away() {
             // A claim needs the disk too. The catch-up asks another host to serve instead.
@@ -535,8 +535,12 @@ impl SlotState {
     }
 
     /// Leaves the slot to another host.
-    fn resign(&mut self, host: &mut Host, now: Duration) {
-        self.stop(host);
+    fn resign(&mut self, cx: &mut Context<'_>) {
+        self.stop(cx);
+        self.step_down(cx.host, cx.now.mono);
+    }
+
+    fn step_down(&mut self, host: &mut Host, now: Duration) {
         self.leadership.resign();
         std::mem::take(&mut self.learners).release(|_, _| true, self.leadership.term, host, now);
     }
@@ -545,12 +549,14 @@ impl SlotState {
     pub(crate) fn leave(
         &mut self,
         slot: Slot,
+        stream: &mut Stream,
         host: &mut Host,
         copies: &dyn Copies,
         now: Duration,
     ) {
         let was_leading = self.leadership.is_leading();
-        self.resign(host, now);
+        self.end_term(slot, stream, host);
+        self.step_down(host, now);
         self.leadership.set_named(false, now);
         self.follower.unfollow();
         let is_member = host.protocol().logs_marks() && copies.standing(slot).is_member();
@@ -578,8 +584,11 @@ impl SlotState {
     /// Goes on without a host.
     pub(crate) fn lose(&mut self, host: &NodeName, loss: Loss, cx: &mut Context<'_>) {
         self.repair.distrust(host);
-        self.stream
-            .give_up(cx.host.outbox.senders.find(host), cx.now.mono);
+        let peer = cx.host.outbox.senders.find(host);
+        cx.stream.give_up(peer, cx.now.mono);
+        self.priming
+            .0
+            .take_if(|it| !it.retain(|other| Some(*other) != peer));
         if loss == Loss::Refusal {
             // The host still hands over its records.
             if self.leadership.is_leading() && self.repair.session(host).is_some_and(|it| it.pushes)
@@ -617,8 +626,8 @@ impl SlotState {
 
     /// The log has dropped the records after `kept`.
     pub(crate) fn handle_dropped(&mut self, kept: Lsn, cx: &mut Context<'_>) {
-        self.follower.handle_dropped(kept, cx.host);
-        let has_lost_writes = self.stream.handle_dropped(kept);
+        self.follower.handle_dropped(kept, cx);
+        let has_lost_writes = cx.stream.handle_dropped(kept);
         // The replicas may have the lost writes, and the next ones would get the same ranks.
         let has_forked = has_lost_writes
             && self.leadership.protocol.ranks_copies()
@@ -632,16 +641,16 @@ impl SlotState {
     /// This core has not run for so long that the others may have gone on without it.
     pub(crate) fn handle_pause(&mut self, cx: &mut Context<'_>) {
         if !self.leadership.is_replica() {
-            self.stop(cx.host);
+            self.stop(cx);
         } else if self.is_live() {
             self.follower.offer_by(cx.now.mono + RETRY);
         }
-        self.follower.lapse();
+        self.follower.lapse(cx.tip);
     }
 
     /// Other hosts have taken this one for down. If they were wrong, the writes in progress still end.
     pub(crate) fn handle_given_up(&mut self, cx: &mut Context<'_>) {
-        if self.stream.is_empty() {
+        if cx.stream.is_empty() {
             return self.handle_pause(cx);
         }
         self.give_way(cx);
@@ -650,7 +659,7 @@ impl SlotState {
     /// Stops, because another host has probably served the slot meanwhile.
     pub(crate) fn give_way(&mut self, cx: &mut Context<'_>) {
         self.leadership.expect_rival();
-        self.drain(cx);
+        self.gate.drain(cx);
     }
 
     /// The ring begins to keep marks. An owner marks the slots that it serves, and a founder marks all.
@@ -658,10 +667,10 @@ impl SlotState {
         if self.leadership.is_leading() || founding.is_some() {
             self.leadership.found(founding.unwrap_or_default(), cx);
             self.repair.reset();
-            self.open_stream(floor, cx);
+            open_stream(floor, cx);
         }
         if self.leadership.is_claiming() {
-            self.stop(cx.host);
+            self.stop(cx);
         }
     }
 
@@ -669,16 +678,16 @@ impl SlotState {
     pub(crate) fn end_marks(&mut self, cx: &mut Context<'_>) {
         self.learners = Learners::default();
         self.follower.has_led = false;
-        self.resign(cx.host, cx.now.mono);
-        self.follower.lapse();
+        self.resign(cx);
+        self.follower.lapse(cx.tip);
     }
 
     /// The hosts that have missed a deadline of progress. One that answers other requests is busy, and
     /// gets more time. To go on without it would change all its groups, and make the ring busier still.
-    pub(crate) fn stalled(&mut self, cx: &Context<'_>) -> Vec<NodeName> {
+    pub(crate) fn stalled(&self, cx: &mut Context<'_>) -> Vec<NodeName> {
         let (host, now) = (&*cx.host, cx.now.mono);
         let mut stalled = Vec::new();
-        if !self.stream.is_empty()
+        if cx.stream.has_writes()
             && let Some(since) = now.checked_sub(host.urgent_timeout())
         {
             stalled = if host.protocol().writes_need_majority() {
@@ -689,10 +698,10 @@ impl SlotState {
             .to_vec();
             stalled.retain(|it| {
                 !host.reach.is_away(cx.slot, it)
-                    && self.stream.is_silent(host.outbox.senders.find(it), since)
+                    && cx.stream.is_silent(host.outbox.senders.find(it), since)
             });
             if stalled.is_empty() {
-                self.stream.extend_waits(since, now);
+                cx.stream.extend_waits(since, now);
             }
         }
         let lately = now.saturating_sub(host.urgent_timeout());
@@ -751,5 +760,12 @@ impl SlotState {
                 self.repair.compare(host, true, cx);
             }
         }
+    }
+}
+
+fn open_stream(floor: u64, cx: &mut Context<'_>) {
+    if cx.protocol().bounds_stamps() {
+        cx.stream.open(floor);
+        cx.copies.observe(cx.stream.bound());
     }
 }

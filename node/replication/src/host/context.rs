@@ -18,15 +18,20 @@ use super::scheduler::Work;
 use crate::copies::Copies;
 use crate::message::{Request, Response, Round};
 use crate::output::Output;
-use crate::rules::{Protocol, ranked};
+use crate::rules::Protocol;
+use crate::rules::ranked::{self, Tip};
+use crate::stream::Stream;
 use crate::stream::outbox::intern;
 
-/// All that a step of one slot may read and change besides the slot's own state.
+/// All that a step of one slot may read and change besides the slot's machines.
 pub(crate) struct Context<'a> {
     pub(crate) slot: Slot,
     pub(crate) now: Now,
     pub(crate) host: &'a mut Host,
     pub(crate) copies: &'a mut dyn Copies,
+    /// The slot's rows in the table: that of an owner, and that of a replica.
+    pub(crate) stream: &'a mut Stream,
+    pub(crate) tip: &'a mut Tip,
 }
 
 impl Context<'_> {
@@ -105,8 +110,22 @@ impl Context<'_> {
         change(&mut standing);
         if self.protocol().logs_marks() && standing != *self.standing() {
             assert!(standing.term >= self.standing().term, "terms ascend");
+            self.contest(standing.term);
             self.host.ticket = self.copies.set_standing(self.slot, standing);
         }
+    }
+
+    /// This term is about to replace the slot's present one, whose owner may have a promise.
+    pub(crate) fn contest(&mut self, term: Term) {
+        let tie = self.standing().term.tie;
+        if tie != term.tie {
+            self.host.promises.contest(tie, self.now.mono);
+        }
+    }
+
+    /// Whether the promises let this host count for a new term. If not, the slot takes a step when they do.
+    pub(crate) fn may_vote(&mut self) -> bool {
+        self.host.promises.admit(self.slot, self.now.mono)
     }
 
     pub(crate) fn log_term(&mut self, term: Term) {

@@ -94,11 +94,6 @@ impl Reach {
         was_away
     }
 
-    /// The routes of all slots have to be computed again.
-    pub(crate) const fn void_routes(&mut self) {
-        self.epoch.0 += 1;
-    }
-
     pub(crate) fn note_answer(&mut self, host: &NodeName, now: Duration) {
         match self.heard_at.0.get_mut(host) {
             Some(at) => *at = now,

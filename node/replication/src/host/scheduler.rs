@@ -121,6 +121,7 @@ impl Scheduler {
         None
     }
 
+    #[inline]
     pub(crate) fn is_waiting(&self, slot: Slot) -> bool {
         self.unswept.contains(slot)
             || self.waiting.contains_key(&slot)

@@ -69,6 +69,7 @@ impl Windows {
         open.find_map(|it| it.queue.pop_front())
     }
 
+    #[inline]
     pub(crate) fn is_waiting(&self, slot: Slot) -> bool {
         self.0.values().any(|it| it.queue.contains(&slot))
     }

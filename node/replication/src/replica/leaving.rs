@@ -14,14 +14,15 @@ impl Replica {
         if is_for_good {
             self.host.scheduler.note_leaving(now.mono);
         }
-        if self.is_quiet() {
+        if self.is_drained() {
             return self.leave(copies, now);
         }
         let until = now.mono + self.host.config.reach_timeout;
         self.leaves_by = Some(until);
         self.wake_by(self.leaves_by);
         for slot in self.slots.select(|it| it.leadership.is_leading()) {
-            self.slots.get_mut(slot).stream.yields_until = Some(until * 2);
+            self.slots.get_mut(slot).gate.yields_until = Some(until * 2);
+            self.slots.withdraw(slot);
             self.reindex(slot, copies, now);
         }
     }
@@ -35,9 +36,8 @@ impl Replica {
         self.was_empty = copies.committed() == copies.appended();
         for slot in self.slots.all() {
             self.was_empty &= !copies.has_records(slot);
-            self.slots
-                .get_mut(slot)
-                .leave(slot, &mut self.host, copies, now.mono);
+            let (state, stream, _) = self.slots.parts(slot);
+            state.leave(slot, stream, &mut self.host, copies, now.mono);
             self.reindex(slot, copies, now);
         }
         self.tell_leaving();

@@ -88,7 +88,8 @@ impl Replica {
         self.slots.get(slot)
     }
 
-    /// Begins to load this host's part in a slot into the processor's cache.
+    /// Begins to load the row of a slot into the processor's cache.
+    #[inline]
     pub fn prefetch(&self, slot: Slot) {
         self.slots.prefetch(slot);
     }
@@ -150,6 +151,7 @@ impl Replica {
     }
 
     /// Whether no write waits for other hosts.
+    #[inline]
     #[must_use]
     pub fn is_quiet(&self) -> bool {
         self.slots.writing.is_empty()
@@ -161,13 +163,13 @@ impl Replica {
         if !self.slots.writing.contains(slot) {
             return None;
         }
-        self.slots.get(slot)?.stream.last_of(key, upto)
+        self.slots.stream(slot)?.last_of(key, upto)
     }
 
     /// The last write of a slot that not enough hosts have confirmed.
     #[doc(hidden)]
     pub fn last_unconfirmed(&self, slot: Slot) -> Option<Lsn> {
-        self.slots.get(slot)?.stream.last_lsn()
+        self.slots.stream(slot)?.last_lsn()
     }
 
     /// Whether enough hosts are in reach for a write.
@@ -181,8 +183,11 @@ impl Replica {
     #[inline]
     fn has_hosts(&self, slot: Slot) -> bool {
         // The route is in the processor's cache, and the group is not.
-        let route = self.slots.get(slot).and_then(|it| it.stream.route());
-        match route.filter(|it| it.epoch == self.host.reach.epoch.0) {
+        match self
+            .slots
+            .stream(slot)
+            .and_then(|it| it.route_in(self.host.reach.epoch.0))
+        {
             Some(route) => {
                 debug_assert_eq!(route.has_hosts, self.count_hosts(slot));
                 route.has_hosts
@@ -209,8 +214,8 @@ impl Replica {
     #[must_use]
     pub fn lacks_stamps(&self, slot: Slot) -> bool {
         self.slots
-            .get(slot)
-            .is_some_and(|it| !it.stream.has_stamps() && !it.stream.is_empty())
+            .stream(slot)
+            .is_some_and(|it| !it.has_stamps() && it.has_writes())
     }
 
     /// The host that probably serves a slot until this one claims it: the one that it follows, or else
@@ -263,7 +268,7 @@ impl Replica {
     pub fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
         let streams = self.host.outbox.senders.waiting().map(|(host, _)| host);
         let outbox = &self.host.outbox;
-        let probes = outbox.prober.awaited().map(|it| outbox.senders.name(it));
+        let probes = self.host.rounds.awaited().map(|it| outbox.senders.name(it));
         streams
             .chain(probes)
             .chain(self.host.scheduler.awaited_hosts())

@@ -11,7 +11,6 @@ use proto::time::Now;
 use super::Replica;
 use crate::claim::evidence::Evidence;
 use crate::copies::Copies;
-use crate::host::context::Context;
 use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
 use crate::message::Request;
 use crate::slot::{Loss, SlotState};
@@ -23,8 +22,9 @@ impl Replica {
     #[must_use]
     pub fn run_timers(&mut self, copies: &mut impl Copies, now: Now) -> BTreeSet<NodeName> {
         self.sweep(copies, now);
+        let mut stalled = self.run_read_timers(copies, now);
         if self.timer_at.take_if(|at| *at <= now.mono).is_none() {
-            return BTreeSet::new();
+            return stalled;
         }
         self.retry_away(copies, now);
         self.recheck_hosts(copies, now);
@@ -45,15 +45,10 @@ impl Replica {
         } else {
             TIMER_PAUSE
         };
-        let mut stalled = BTreeSet::from_iter(self.check_streams(copies, now));
+        stalled.extend(self.check_streams(copies, now));
         for &slot in &due {
-            let cx = Context {
-                slot,
-                now,
-                host: &mut self.host,
-                copies,
-            };
-            stalled.extend(self.slots.get_mut(slot).stalled(&cx));
+            let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
+            stalled.extend(state.stalled(&mut cx));
         }
         self.step_each(due, copies, now, SlotState::handle_timeout);
         self.after_answers(copies, now);
@@ -142,10 +137,12 @@ impl Replica {
         }
         let portion =
             (self.host.config.repair_delay / REPAIR_SHARE).min(REPAIR_TIME_MAX) / REPAIR_PORTIONS;
-        self.host.reach.void_routes();
+        self.host.void_routes();
         let slots = self.slots.select(SlotState::is_of_interest);
         self.tell_each(slots, copies, now, |state, cx| {
-            if !state.is_urgent() && !cx.replicas().iter().all(|it| state.repair.is_in_sync(it)) {
+            if !state.is_urgent(cx.stream)
+                && !cx.replicas().iter().all(|it| state.repair.is_in_sync(it))
+            {
                 let turn = u32::from(cx.slot.number()) % REPAIR_PORTIONS;
                 // A slot that still waits for its turn after an earlier loss keeps it.
                 state.repair_at.get_or_insert(now.mono + portion * turn);

@@ -1,9 +1,8 @@
-//! The way of a write or a probe from the owner to the replicas, and of its answer back. While
+//! The way of a write from the owner to the replicas, and of its answer back. While
 //! nothing else happens to a slot, its machines take no step for that.
 
 use proto::key::Key;
 use proto::message::ReplyTo;
-use proto::message::probe::{Confirmed, Probes};
 use proto::message::stream::{Ack, Span, Streamed};
 use proto::peer::NodeName;
 use proto::rank::Rank;
@@ -15,7 +14,8 @@ use storage::wal::names::Lsn;
 
 use super::Replica;
 use crate::copies::Copies;
-use crate::message::{Authority, Request, Response};
+use crate::message::{Authority, Request};
+use crate::rounds::voters::Link;
 use crate::slot::Loss;
 use crate::slot::follower::Requester;
 use crate::stream::route::{PeerId, Peers};
@@ -45,9 +45,8 @@ impl Replica {
     #[doc(hidden)]
     pub fn send_base(&mut self, slot: Slot, base: &Record<'_>, now: Now) {
         for peer in self.lacking_base(slot, &base.key) {
-            let state = self.slots.get_mut(slot);
-            let sending = state.sending(&self.host);
-            let route = state.route(slot, &mut self.host);
+            let (state, stream, _) = self.slots.parts(slot);
+            let (sending, route) = (state.sending(stream, &self.host), stream.route());
             let request = Request::Store {
                 authority: Authority {
                     vnode: route.vnode,
@@ -58,7 +57,6 @@ impl Replica {
                 records: vec![copy_of(base)],
             };
             state
-                .stream
                 .priming
                 .0
                 .get_or_insert_default()
@@ -81,16 +79,16 @@ impl Replica {
         if peers.is_empty() {
             return peers;
         }
-        let state = self.slots.get_mut(slot);
+        let (state, stream, _) = self.slots.parts(slot);
         // A host that was told that its copy is in sync refuses a repair.
-        let relied_on = state.stream.route().and_then(|it| it.relied_on.as_ref());
+        let relied_on = stream.route().relied_on.as_ref();
         peers.retain(|peer| {
             !relied_on.is_some_and(|it| it.contains(peer))
                 && !state
                     .repair
                     .is_in_sync(self.host.outbox.senders.name(*peer))
         });
-        let priming = &mut state.stream.priming.0;
+        let priming = &mut state.priming.0;
         priming.take_if(|it| !it.retain(|peer| peers.contains(peer)));
         peers.retain(|peer| !priming.as_ref().is_some_and(|it| it.has_base(*peer, key)));
         peers
@@ -116,12 +114,17 @@ impl Replica {
         if !self.is_replicated(slot) {
             return Peers::new();
         }
-        Peers::from_slice(&self.slots.get_mut(slot).route(slot, &mut self.host).targets)
+        Peers::from_slice(&self.slots.routed(slot, &mut self.host).route().targets)
     }
 
-    /// This core's link to a host is up, and the host takes a stream for each of so many cores.
-    pub fn handle_streams(&mut self, host: &NodeName, cores: u8) {
+    /// This core's path to a host is up. The host takes a stream for each of so many cores, and may
+    /// know rounds.
+    #[doc(hidden)]
+    pub fn handle_link(&mut self, host: &NodeName, cores: u8, has_rounds: bool) {
         self.host.outbox.senders.open(host, cores);
+        let peer = self.host.outbox.senders.id(host);
+        self.host.rounds.handle_new_link(peer);
+        self.set_link(peer, Link { cores, has_rounds });
     }
 
     /// Whether this host answers for a slot, and its writes concern other hosts.
@@ -129,11 +132,7 @@ impl Replica {
     #[doc(hidden)]
     pub fn is_replicated(&mut self, slot: Slot) -> bool {
         (self.is_serving(slot) || self.is_in_doubt(|| slot))
-            && !self
-                .slots
-                .get_mut(slot)
-                .route(slot, &mut self.host)
-                .is_single
+            && !self.slots.routed(slot, &mut self.host).route().is_single
     }
 
     /// Sends a write to the replicas. This host serves the slot, and has appended the record with
@@ -147,11 +146,9 @@ impl Replica {
         copies: &impl Copies,
         now: Now,
     ) {
-        let state = self.slots.get_mut(slot);
-        let is_repairing = state.route(slot, &mut self.host).is_repairing;
-        state
-            .stream
-            .send((slot, record, lsn), &mut self.host.outbox, now);
+        let stream = self.slots.routed(slot, &mut self.host);
+        let is_repairing = stream.route().is_repairing;
+        stream.send((slot, record, lsn), &mut self.host.outbox, now);
         if is_repairing || self.host.scheduler.unswept.contains(slot) {
             self.slots.waiting.insert(slot);
         }
@@ -325,9 +322,9 @@ impl Replica {
     /// Notes that the copy of a slot lacks a record, so that no answer calls it live.
     pub(super) fn lapse(&mut self, slot: Slot) {
         if self.slots.get(slot).is_some() {
-            let follower = &mut self.slots.get_mut(slot).follower;
-            follower.lapse();
-            follower.tip.lose();
+            let (state, _, tip) = self.slots.parts(slot);
+            state.follower.lapse(tip);
+            tip.lose();
         }
     }
 
@@ -363,7 +360,7 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
-        if number > self.slots.get_mut(slot).stream.closed_at.0
+        if number > self.slots.get_mut(slot).gate.closed_at.0
             && !self.host.reach.is_refusing(slot, host)
         {
             self.host.reach.refuse(slot, host, now.mono);
@@ -377,7 +374,7 @@ impl Replica {
     #[inline]
     pub(super) fn confirm(&mut self, slot: Slot, peer: PeerId, number: u64, committed: Lsn) {
         if self.slots.writing.contains(slot) {
-            self.slots.get_mut(slot).stream.confirm(peer, number);
+            self.slots.stream_mut(slot).confirm(peer, number);
             self.answer_writes(slot, committed);
         }
     }
@@ -389,17 +386,19 @@ impl Replica {
         let unsynced = std::mem::take(&mut self.host.outbox.unsynced.0);
         unsynced.iter().for_each(|slot| self.slots.prefetch(*slot));
         for slot in unsynced {
-            self.slots.get_mut(slot).stream.is_unsynced.0 = false;
-            self.answer_writes(slot, committed);
+            self.slots.stream_mut(slot).is_unsynced.0 = false;
+            if self.slots.writing.contains(slot) {
+                self.answer_writes(slot, committed);
+            }
         }
     }
 
     #[inline]
     fn answer_writes(&mut self, slot: Slot, committed: Lsn) {
-        let state = self.slots.get_mut(slot);
-        state.answer_writes(slot, committed, &mut self.host);
-        let is_writing = !state.stream.is_empty();
-        if !is_writing && state.stream.is_closed() {
+        let stream = self.slots.routed(slot, &mut self.host);
+        stream.answer(slot, committed, &mut self.host.outbox);
+        let is_writing = stream.has_writes();
+        if stream.is_empty() && stream.route().is_closed {
             self.slots.drained.push(slot);
         }
         self.slots.writing.set(slot, is_writing);
@@ -421,7 +420,7 @@ impl Replica {
             streamed.mandate.filter(|_| self.protocol().checks_terms()),
         );
         let sender = Some((peer, mandate.map(|it| it.term).unwrap_or_default()));
-        let Some(is_admitted) = self.slots.admitted(slot).map(|it| *it == sender) else {
+        let Some(inlet) = self.slots.inlet(slot) else {
             return false;
         };
         let record = Record {
@@ -429,8 +428,8 @@ impl Replica {
             ..unstreamed(streamed)
         };
         let stamp = record.version.stamp.max(mandate.map_or(0, |it| it.clock));
-        let is_admitted = is_admitted
-            && expected.is_none_or(|it| self.slots.get_mut(slot).follower.tip.is_at(it));
+        let is_admitted =
+            inlet.admitted.0 == sender && expected.is_none_or(|it| inlet.tip.is_at(it));
         let position = || {
             group
                 .iter()
@@ -439,7 +438,7 @@ impl Replica {
         };
         if is_admitted && apply(copies, &record, group, stamp, now) {
             if expected.is_some() {
-                self.slots.get_mut(slot).follower.tip.note_write(position());
+                inlet.tip.note_write(position());
             }
             return true;
         }
@@ -454,118 +453,18 @@ impl Replica {
             if state.admit_stream(requester, authority, cx) {
                 is_stored = !is_admitted && apply(cx.copies, &record, group, stamp, now);
                 match is_stored {
-                    true => state.follower.tip.note_write(position()),
+                    true => cx.tip.note_write(position()),
                     false => state.refuse_record(requester, cx),
                 }
             }
         });
         if is_stored
             && self.slots.get_mut(slot).follower.is_settled(from)
-            && let Some(admitted) = self.slots.admitted(slot)
+            && let Some(inlet) = self.slots.inlet(slot)
         {
-            *admitted = sender;
+            inlet.admitted.0 = sender;
         }
         is_stored
-    }
-}
-
-/// The way of a probe.
-impl Replica {
-    /// Makes a request on a slot that this host serves wait for a majority. It ends with the same
-    /// `ticket` in [`Replica::poll_verdict`].
-    #[inline]
-    pub fn confirm_read(&mut self, slot: Slot, ticket: u32, copies: &impl Copies, now: Now) {
-        let state = self.slots.get_mut(slot);
-        state.route(slot, &mut self.host);
-        let (reads, route) = state.stream.reads();
-        reads.add(ticket, slot, route, &mut self.host.outbox, now.mono);
-        self.answer_writes(slot, copies.committed());
-        self.wake_by(Some(now.mono + self.host.urgent_timeout()));
-    }
-
-    /// Call this after [`Replica::confirm_read`]. If too few hosts count for a majority, their
-    /// comparisons must not wait for the sweep or for credit.
-    #[inline]
-    #[doc(hidden)]
-    pub fn hurry_read(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
-        if self.host.scheduler.is_waiting(slot)
-            && !self
-                .slots
-                .get_mut(slot)
-                .route(slot, &mut self.host)
-                .is_majority(|_| true)
-        {
-            self.step_hurried(slot, copies, now);
-        }
-    }
-
-    /// The ticket of the next request that waits no longer, and whether it is confirmed.
-    #[inline]
-    pub fn poll_verdict(&mut self) -> Option<(u32, bool)> {
-        self.host.outbox.prober.verdicts.pop_front()
-    }
-
-    /// The next probes, for the core of a host that has their first slot. That core passes them to
-    /// [`Replica::handle_probes`]. Call this until it returns `None`.
-    pub fn poll_probes(&mut self) -> Option<(&NodeName, Probes)> {
-        let outbox = &mut self.host.outbox;
-        let (peer, probes) = outbox.prober.pop()?;
-        Some((outbox.senders.name(peer), probes))
-    }
-
-    /// Answers the probes of an owner, which passes the result to [`Replica::handle_confirmed`]. A
-    /// slot that has a later term here is answered with that term.
-    pub fn handle_probes(
-        &mut self,
-        to: ReplyTo,
-        probes: &Probes,
-        copies: &impl Copies,
-    ) -> Confirmed {
-        let mut slots = Vec::with_capacity(probes.slots.len());
-        for &(slot, term) in &probes.slots {
-            let own = copies.standing(slot).term;
-            if own == term {
-                slots.push(slot);
-            } else if own > term {
-                let to = wire::about_slot(to, slot);
-                self.host.outbox.reply(to, Response::Outdated(own));
-            }
-        }
-        let round = probes.round;
-        Confirmed { round, slots }
-    }
-
-    /// Handles a replica's answer to probes.
-    pub fn handle_confirmed(
-        &mut self,
-        from: &NodeName,
-        confirmed: &Confirmed,
-        copies: &mut impl Copies,
-        now: Now,
-    ) {
-        self.host.reach.note_answer(from, now.mono);
-        let peer = self.host.outbox.senders.id(from);
-        if !self.host.outbox.prober.note_answer(peer, confirmed.round) {
-            return;
-        }
-        let waiting = confirmed
-            .slots
-            .iter()
-            .filter(|it| self.slots.writing.contains(**it));
-        waiting.for_each(|slot| self.slots.prefetch(*slot));
-        for &slot in &confirmed.slots {
-            if self.slots.writing.contains(slot) {
-                let state = self.slots.get_mut(slot);
-                state.route(slot, &mut self.host);
-                let (reads, route) = state.stream.reads();
-                reads.confirm(peer, confirmed.round);
-                if reads.answer(route, &mut self.host.outbox) {
-                    reads.extend_wait(now.mono);
-                    self.answer_writes(slot, copies.committed());
-                }
-            }
-        }
-        self.after_answers(copies, now);
     }
 }
 

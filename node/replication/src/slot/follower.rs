@@ -38,7 +38,6 @@ pub(crate) struct Follower {
     pub(crate) has_led: bool,
     /// The term in which it has last shown its copy, unless it may have missed a record since.
     shown_in: Option<Term>,
-    pub(crate) tip: Tip,
     /// Grows whenever an earlier answer to an offer becomes void.
     round: Unhashed<u32>,
     /// Whether the followed host owes the answer to a check whether it serves, and to an offer.
@@ -158,9 +157,9 @@ impl Follower {
     }
 
     /// This host may have missed a record.
-    pub(crate) const fn lapse(&mut self) {
+    pub(crate) const fn lapse(&mut self, tip: &mut Tip) {
         (self.is_live, self.shown_in) = (false, None);
-        self.tip.lapse();
+        tip.lapse();
     }
 
     /// Follows no host any more, and ignores the answers to earlier offers.
@@ -226,53 +225,9 @@ impl Follower {
             if planted::is(Bug::RefusalCostsMark) {
                 cx.log(|standing| standing.mark = None);
             }
-            self.lapse();
+            self.lapse(cx.tip);
         }
         is_stored
-    }
-
-    /// Whether the copy may take a write of an owner that expects this rank.
-    pub(crate) fn admit_write(&mut self, expected: Rank, cx: &mut Context<'_>) -> bool {
-        if self.tip.is_at(expected) {
-            return true;
-        }
-        let is_admitted = self.admit_repair(expected, cx);
-        if is_admitted {
-            self.tip.note_partial_write(expected);
-        }
-        is_admitted
-    }
-
-    /// Takes records that an owner pushes to make this copy equal to its own. Returns false if it
-    /// cannot.
-    pub(crate) fn mirror(
-        &mut self,
-        records: &[Copied],
-        expected: Rank,
-        cx: &mut Context<'_>,
-    ) -> bool {
-        // Copies of one rank differ in the tombstones that they have dropped, and a list may be out
-        // of date.
-        let is_in_sync = self.tip.is_at(expected);
-        let is_new = |it: &&Copied| {
-            !is_in_sync
-                || !cx.copies.is_writing(&it.entry.key)
-                || planted::takes(Shortcut::ForgetsNewWrites)
-        };
-        let records = Vec::from_iter(records.iter().filter(is_new));
-        let stays_whole = is_in_sync && !records.iter().any(|it| mirror::changes_value(it, cx));
-        (stays_whole || self.admit_repair(expected, cx))
-            && mirror::replace(records, false, cx).is_ok()
-    }
-
-    /// Makes the copy partial, unless the owner relies on it and so has to hear of the change first.
-    fn admit_repair(&mut self, expected: Rank, cx: &mut Context<'_>) -> bool {
-        let is_admitted =
-            ranked::may_change(expected) && mirror::begin_change(self.tip.position(), cx).is_ok();
-        if is_admitted {
-            self.tip.begin_repair();
-        }
-        is_admitted
     }
 
     /// Logs a mark. A host gets its first one only when it has all records.
@@ -284,7 +239,7 @@ impl Follower {
         expected: Option<Rank>,
         cx: &mut Context<'_>,
     ) {
-        let has_gap = expected.is_some_and(|it| self.tip.has_gap(it, copy));
+        let has_gap = expected.is_some_and(|it| cx.tip.has_gap(it, copy));
         let has_shown = self.shown_in == Some(mark.term) && !has_gap;
         if expected.is_some() {
             // The term of the next mark says nothing about the records.
@@ -323,7 +278,7 @@ impl Follower {
             .filter(|_| is_in_sync)
             .map(|it| Rank::whole(it.term, it.position));
         if let Some(rank) = rank {
-            self.tip.make_whole(rank, cx.copies.appended());
+            cx.tip.make_whole(rank, cx.copies.appended());
         }
         // Log the rank only after pending records commit, or it could cover records that the log drops.
         if let Some(rank) = rank.take_if(|_| !cx.copies.is_storing(cx.slot)) {
@@ -373,7 +328,7 @@ impl Follower {
     pub(crate) fn flush(&mut self, cx: &mut Context<'_>) {
         if cx.host.hang.is_aside() {
             for Deferred { to, answer, .. } in std::mem::take(&mut self.deferred) {
-                self.tip.lose();
+                cx.tip.lose();
                 self.refuse(to.0, answer, cx);
             }
         }
@@ -381,7 +336,7 @@ impl Follower {
             && first.lsn <= cx.copies.committed()
         {
             match (first.rank.take(), &mut first.answer) {
-                (Some(rank), _) if self.tip.has_lasted(rank.term, first.lsn) => {
+                (Some(rank), _) if cx.tip.has_lasted(rank.term, first.lsn) => {
                     log_whole(rank, cx);
                     first.ticket = cx.host.ticket;
                 }
@@ -389,6 +344,9 @@ impl Follower {
                 _ => {}
             }
             if !cx.is_logged(first.ticket) && !cx.copies.is_stuck() {
+                return;
+            }
+            if matches!(first.answer, Answer::Held { .. }) && !cx.may_vote() {
                 return;
             }
             let (to, answer, is_logged) = (first.to.0, first.answer, cx.is_logged(first.ticket));
@@ -405,7 +363,7 @@ impl Follower {
 
     /// The log takes no standing. The sender goes on without this host, which counts for no majority.
     fn refuse(&mut self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
-        self.lapse();
+        self.lapse(cx.tip);
         cx.reply(to, Response::Failed);
         if let Answer::Marked(term, step, copy) = answer {
             let copy = copy.min(CopyState::Merged);
@@ -455,20 +413,20 @@ impl Follower {
     }
 
     /// The log has dropped the records after `kept`.
-    pub(crate) fn handle_dropped(&mut self, kept: Lsn, host: &mut Host) {
+    pub(crate) fn handle_dropped(&mut self, kept: Lsn, cx: &mut Context<'_>) {
         let mut has_refused = false;
         self.deferred.retain_mut(|it| {
             let is_refused = it.lsn > kept && matches!(it.answer, Answer::Stored { .. });
             if is_refused {
-                host.outbox.reply(it.to.0, Response::Failed);
+                cx.reply(it.to.0, Response::Failed);
             }
             has_refused |= is_refused;
             it.lsn = it.lsn.min(kept);
             !is_refused
         });
         if has_refused {
-            self.lapse();
-            self.tip.lose();
+            self.lapse(cx.tip);
+            cx.tip.lose();
         }
     }
 
@@ -610,8 +568,8 @@ impl Follower {
             }
             Response::Release if cx.standing().is_member() => {}
             Response::Release => {
-                self.lapse();
-                self.tip.lose();
+                self.lapse(cx.tip);
+                cx.tip.lose();
                 cx.log_rank(cx.copies.rank(cx.slot).map(|_| Rank::default()));
                 cx.log(|standing| {
                     standing.mark.take_if(|_| planted::is(Bug::MarkDropped));
@@ -666,6 +624,44 @@ impl Follower {
         let may_ask = |peer: &Peer| !cx.host.is_leaving || !cx.host.reach.is_lost(peer.name());
         told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name()))
     }
+}
+
+/// Whether the copy may take a write of an owner that expects this rank.
+pub(super) fn admit_write(expected: Rank, cx: &mut Context<'_>) -> bool {
+    if cx.tip.is_at(expected) {
+        return true;
+    }
+    let is_admitted = admit_repair(expected, cx);
+    if is_admitted {
+        cx.tip.note_partial_write(expected);
+    }
+    is_admitted
+}
+
+/// Takes records that an owner pushes to make this copy equal to its own. Returns false if it
+/// cannot.
+pub(super) fn take_repair(records: &[Copied], expected: Rank, cx: &mut Context<'_>) -> bool {
+    // Copies of one rank differ in the tombstones that they have dropped, and a list may be out
+    // of date.
+    let is_in_sync = cx.tip.is_at(expected);
+    let is_new = |it: &&Copied| {
+        !is_in_sync
+            || !cx.copies.is_writing(&it.entry.key)
+            || planted::takes(Shortcut::ForgetsNewWrites)
+    };
+    let records = Vec::from_iter(records.iter().filter(is_new));
+    let stays_whole = is_in_sync && !records.iter().any(|it| mirror::changes_value(it, cx));
+    (stays_whole || admit_repair(expected, cx)) && mirror::replace(records, false, cx).is_ok()
+}
+
+/// Makes the copy partial, unless the owner relies on it and so has to hear of the change first.
+fn admit_repair(expected: Rank, cx: &mut Context<'_>) -> bool {
+    let is_admitted =
+        ranked::may_change(expected) && mirror::begin_change(cx.tip.position(), cx).is_ok();
+    if is_admitted {
+        cx.tip.begin_repair();
+    }
+    is_admitted
 }
 
 /// Logs the rank of a copy that is in sync, unless its records show as much.

@@ -11,7 +11,7 @@ use proto::planted::{self, Bug};
 use proto::rank::RankState;
 
 use super::SlotState;
-use super::follower::{Answer, Requester};
+use super::follower::{self, Answer, Requester};
 use crate::claim::catch_up::Lack;
 use crate::host::context::Context;
 use crate::host::hang::DiskState;
@@ -106,7 +106,7 @@ impl SlotState {
             }
             Request::Dismiss(term) => {
                 if accept_term(term, to, cx) {
-                    self.follower.lapse();
+                    self.follower.lapse(cx.tip);
                     cx.reply(to, Response::Dismissed(term));
                 }
             }
@@ -146,7 +146,7 @@ impl SlotState {
         at_ms: u64,
         cx: &mut Context<'_>,
     ) {
-        self.follower.tip.note_comparison(expected);
+        cx.tip.note_comparison(expected);
         if cx.standing().is_stale && digest == cx.digest(at_ms) {
             cx.log(|standing| standing.is_stale = false);
         }
@@ -217,10 +217,10 @@ impl SlotState {
             .catch_up()
             .is_none_or(|it| it.source != *from)
         {
-            self.resign(cx.host, cx.now.mono);
+            self.resign(cx);
         }
         self.follower.follow_claim(from, distance, cx.now.mono);
-        self.follower.tip.note_comparison(None);
+        cx.tip.note_comparison(None);
         self.follower.defer((from, to), Answer::Held { at_ms }, cx);
     }
 
@@ -301,11 +301,11 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         let is_stored = match authority.expected {
-            Some(expected) if write.is_none() => self.follower.mirror(records, expected, cx),
-            _ => self.is_willing(requester.0, authority, cx) && self.follower.store(records, cx),
+            Some(expected) if write.is_none() => follower::take_repair(records, expected, cx),
+            _ => is_willing(requester.0, authority, cx) && self.follower.store(records, cx),
         };
         if let Some(last) = records.last().filter(|_| is_stored && write.is_some()) {
-            self.follower.tip.note_write(last.entry.version.stamp);
+            cx.tip.note_write(last.entry.version.stamp);
         }
         if !is_stored {
             self.note_full(requester.0, cx);
@@ -315,7 +315,7 @@ impl SlotState {
         if is_stored || is_claim {
             return self.follower.defer(requester, Answer::Stored { write }, cx);
         }
-        self.follower.lapse();
+        self.follower.lapse(cx.tip);
         cx.reply(requester.1, Response::Failed);
     }
 
@@ -329,32 +329,17 @@ impl SlotState {
         if !self.admit(requester, authority, cx) {
             return false;
         }
-        let is_willing = self.is_willing(requester.0, authority, cx);
+        let is_willing = is_willing(requester.0, authority, cx);
         if !is_willing {
             self.refuse_record(requester, cx);
         }
         is_willing
     }
 
-    /// Whether this host stores a write now.
-    fn is_willing(&mut self, from: &NodeName, authority: Authority, cx: &mut Context<'_>) -> bool {
-        match authority.expected {
-            _ if cx.host.hang.is_aside() => false,
-            Some(expected) => {
-                cx.protocol().checks_gaps() && self.follower.admit_write(expected, cx)
-            }
-            None => {
-                (!cx.host.is_leaving || cx.protocol().stores_while_leaving())
-                    && !has_rank(cx)
-                    && clear_stale(from, authority.mandate, cx)
-            }
-        }
-    }
-
     /// This host cannot store a record of a stream.
     pub(crate) fn refuse_record(&mut self, (from, to): Requester<'_>, cx: &mut Context<'_>) {
         self.note_full(from, cx);
-        self.follower.lapse();
+        self.follower.lapse(cx.tip);
         cx.reply(to, Response::Failed);
     }
 
@@ -371,7 +356,7 @@ impl SlotState {
         self.follower.end_check();
         self.leadership.due = None;
         if self.leadership.is_leading() && self.is_meant() {
-            self.drain(cx);
+            self.gate.drain(cx);
         } else if let Some(host) = self.redirect(from, cx) {
             cx.reply(to, Response::Elsewhere { host });
         }
@@ -413,7 +398,7 @@ impl SlotState {
             || placement.distance(cx.slot, from, vnode) < placement.own_distance(cx.slot);
         let progress = if let Some(lacks) = lacks.filter(|_| is_nearer()) {
             self.learners.add((from, to), lacks, is_full, cx.now.mono);
-            if lacks == Lack::Nothing && self.stream.is_empty() {
+            if lacks == Lack::Nothing && cx.stream.is_empty() {
                 // This step already tells the learner to claim.
                 return None;
             }
@@ -542,8 +527,8 @@ impl SlotState {
                     .is_lagging(it, host.outbox.number_at_change)
         };
         // A replica that has confirmed the present mark has the writes that were sent before it.
-        let is_drained = self.stream.is_empty()
-            || host.protocol().logs_marks() && holding.standing.mark.is_some();
+        let is_drained =
+            cx.stream.is_empty() || host.protocol().logs_marks() && holding.standing.mark.is_some();
         let are_in_sync = is_surplus && has_all && is_drained && replicas.iter().all(is_in_sync);
         let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
         if (are_in_sync || is_early) && replicas.len() + 1 == host.placement.copies {
@@ -553,6 +538,19 @@ impl SlotState {
             is_serving: true,
             has_all,
             are_in_sync,
+        }
+    }
+}
+
+/// Whether this host stores a write now.
+fn is_willing(from: &NodeName, authority: Authority, cx: &mut Context<'_>) -> bool {
+    match authority.expected {
+        _ if cx.host.hang.is_aside() => false,
+        Some(expected) => cx.protocol().checks_gaps() && follower::admit_write(expected, cx),
+        None => {
+            (!cx.host.is_leaving || cx.protocol().stores_while_leaving())
+                && !has_rank(cx)
+                && clear_stale(from, authority.mandate, cx)
         }
     }
 }

@@ -11,7 +11,7 @@ use super::SlotState;
 use crate::claim::group::Group;
 use crate::host::context::Context;
 use crate::host::reach::RETRY;
-use crate::message::{CopyInfo, Response, Round};
+use crate::message::{CopyInfo, Request, Response, Round};
 
 impl SlotState {
     pub(crate) fn handle_response(
@@ -51,15 +51,15 @@ impl SlotState {
                 self.abort_session(from, false, cx);
             }
             // The other replicas may still store the writes in progress, as if this answer came later.
-            Response::Follows { .. } if !self.stream.is_empty() => {
-                self.drain(cx);
+            Response::Follows { .. } if !cx.stream.is_empty() => {
+                self.gate.drain(cx);
             }
             // The learner was told to claim, and a claim of this host would cross its claim.
             Response::Follows { .. } if !is_claiming && self.learners.contains(from) => {
                 self.back_off(cx);
             }
             // The host has followed another one since it answered the claim, or before.
-            Response::Follows { .. } if !is_claiming => self.stop(cx.host),
+            Response::Follows { .. } if !is_claiming => self.stop(cx),
             // The host without room has to turn to that other one. At first the answer may be out
             // of date.
             Response::Follows { host }
@@ -68,7 +68,7 @@ impl SlotState {
                     && !self.learners.contains(&host)
                     && (self.leadership.is_rejected() || !self.learners.has_full()) =>
             {
-                self.resign(cx.host, cx.now.mono);
+                self.resign(cx);
             }
             Response::Follows { .. } if is_current => {
                 if self.leadership.is_rejected() {
@@ -100,7 +100,7 @@ impl SlotState {
             }
             Response::Progress(..) => {}
             Response::Compared { is_same, rank }
-                if is_current && !is_claiming && self.was_missed(from, rank, is_same) =>
+                if is_current && !is_claiming && self.was_missed(from, rank, is_same, cx) =>
             {
                 self.claim_with(from, cx);
             }
@@ -111,10 +111,16 @@ impl SlotState {
 
     /// Whether a copy must not be mirrored before a claim has asked for it: it has records of another
     /// origin, stamps that the next write would not exceed, or a vote that it may have forgotten.
-    fn was_missed(&self, host: &NodeName, rank: Option<Rank>, is_same: bool) -> bool {
+    fn was_missed(
+        &self,
+        host: &NodeName,
+        rank: Option<Rank>,
+        is_same: bool,
+        cx: &Context<'_>,
+    ) -> bool {
         rank.filter(|_| self.leadership.protocol.mirrors())
             .is_some_and(|rank| {
-                rank.position > self.stream.position()
+                rank.position > cx.stream.position()
                     || rank.state == RankState::Lost && self.may_have_voted(host)
                     || rank.state == RankState::Foreign
                         && !is_same
@@ -215,10 +221,24 @@ impl SlotState {
             }
             (&Response::Outdated(term), _) if term > own => {
                 self.leadership.note_term(term);
-                if !self.stream.is_empty() {
-                    return self.drain(cx);
+                if planted::takes(Shortcut::ServesWhileClaiming) {
+                    self.leadership.term.counter = term.counter + 1;
+                    cx.ask(
+                        from,
+                        None,
+                        Request::Claim {
+                            vnode: cx.vnode(),
+                            mandate: self.leadership.mandate(0, cx.host),
+                            clock: 0,
+                            at_ms: cx.now.wall_ms,
+                            wants_rank: true,
+                        },
+                    );
                 }
-                self.stop(cx.host);
+                if !cx.stream.is_empty() {
+                    return self.gate.drain(cx);
+                }
+                self.stop(cx);
                 self.leadership.postpone(true, cx.now.mono);
             }
             _ => {}
@@ -231,10 +251,13 @@ impl SlotState {
             Some(evidence) => evidence.is_keeper(cx.host.name()) || self.learners.has_full(),
             None => cx.protocol().repairs_beyond_cap(),
         };
-        match self
-            .repair
-            .handle_response(from, response, self.sending(cx.host), is_beyond_cap, cx)
-        {
+        match self.repair.handle_response(
+            from,
+            response,
+            self.sending(cx.stream, cx.host),
+            is_beyond_cap,
+            cx,
+        ) {
             Ok(()) => drop(self.end_sessions(cx)),
             // The slot is known without these records, and another claim would not make room.
             Err(_) if self.leadership.group().is_some() => {

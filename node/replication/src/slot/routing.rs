@@ -1,42 +1,43 @@
-//! Derives the route of a slot's writes from its other machines.
+//! Derives the route of a slot from its machines.
 
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
 use super::SlotState;
 use crate::host::Host;
+use crate::stream::Stream;
 use crate::stream::route::{Peers, Route};
 
 impl SlotState {
-    /// The route of the writes, which is computed once after each step.
-    #[inline]
-    pub(crate) fn route(&mut self, slot: Slot, host: &mut Host) -> &Route {
-        if self
-            .stream
-            .route()
-            .is_none_or(|it| it.epoch != host.reach.epoch.0)
-        {
-            // The sweep may not have reached this slot, and a former replica misses the next write.
-            let targets = self.targets(slot, host);
-            self.repair.keep_targets(&targets);
-            if let Some(group) = self.leadership.group_mut() {
-                group.keep_targets(&targets);
-            }
-            let route = self.find_route(slot, host);
-            self.stream.route.0 = Some(host.outbox.share_route(route));
+    /// Gives the slot's row its present route.
+    #[cold]
+    pub(super) fn renew_route<'a>(
+        &mut self,
+        slot: Slot,
+        stream: &'a mut Stream,
+        host: &mut Host,
+    ) -> &'a Route {
+        // The sweep may not have reached this slot, and a former replica misses the next write.
+        let targets = self.targets(slot, host);
+        self.repair.keep_targets(&targets);
+        if let Some(group) = self.leadership.group_mut() {
+            group.keep_targets(&targets);
         }
-        let route = self.stream.route().expect("it was just set");
-        debug_assert_eq!(*route, self.find_route(slot, host));
-        route
+        let route = self.find_route(slot, host);
+        self.priming
+            .0
+            .take_if(|it| !it.retain(|peer| route.targets.contains(peer)));
+        stream.route.0.insert(host.outbox.share_route(route))
     }
 
-    fn find_route(&self, slot: Slot, host: &mut Host) -> Route {
+    pub(super) fn find_route(&self, slot: Slot, host: &mut Host) -> Route {
         let (targets, replicas) = (self.targets(slot, host), host.placement.replicas(slot));
         let group = self.leadership.group();
         let needs_majority = host.protocol().writes_need_majority();
         let mandate = self.leadership.mandate(0, host);
         let Host {
             outbox,
+            rounds,
             reach,
             placement,
             config,
@@ -80,6 +81,14 @@ impl SlotState {
             quorum: config.write_quorum.min(1 + reached.len()),
             has_hosts: has_majority && 1 + reached.len() >= config.write_quorum_min,
             replicas: reached,
+            read_quorum: rounds.quorum(slot, &majorities),
+            // With a rival, a write needs the whole `write_quorum`, however few hosts are in reach.
+            hosts_min: if self.gate.is_draining() {
+                config.write_quorum
+            } else {
+                config.write_quorum_min
+            },
+            is_closed: self.gate.is_closed(),
             majorities,
             relied_on,
             is_single: self.is_private() && !needs_majority && replicas.is_empty(),

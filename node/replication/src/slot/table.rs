@@ -1,25 +1,32 @@
 //! The table of a core's slots, and the indexes by which the replica finds those that have
-//! something to do.
+//! something to do. A request touches only the rows of its slot, and never the machines.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::mark::Term;
 use proto::slot::{SLOTS, Slot, SlotSet};
-use storage::store::{prefetch, prefetch_whole};
+use proto::time::Now;
+use storage::store::prefetch_whole;
 use storage::wal::names::Lsn;
 
 use super::SlotState;
+use crate::copies::Copies;
 use crate::host::Host;
+use crate::host::context::Context;
+use crate::rules::ranked::Tip;
+use crate::stream::Stream;
 use crate::stream::route::PeerId;
 use crate::unhashed::Unhashed;
 
 /// The slots of a core, in ascending order, with this host's part in each.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Slots {
-    slots: Vec<Slot>,
+    pub(crate) slots: Vec<Slot>,
     /// The slots that are at the place which follows from their numbers.
     evenly_placed: SlotSet,
+    streams: Vec<Stream>,
+    inlets: Vec<Inlet>,
     states: Vec<SlotState>,
     /// The time of each slot in `plans`.
     planned: Vec<Option<Duration>>,
@@ -28,8 +35,6 @@ pub(crate) struct Slots {
     /// The slots with unanswered writes. Their timeouts are not in `plans`, because it is slow to
     /// change such a large set for each write.
     pub(crate) writing: Tally,
-    /// The host and the term whose records each slot has admitted since its last step.
-    admitted: Unhashed<Vec<Option<(PeerId, Term)>>>,
     /// The slots in which a step waits for this host's disk.
     pub(crate) waiting: BTreeSet<Slot>,
     /// Each request reads these two sets, because the states do not fit into the processor's cache.
@@ -46,10 +51,18 @@ pub(crate) struct Slots {
     pub(crate) in_sync: Tally,
     /// The slots that are not idle. In a large ring these are few.
     pub(crate) active: SlotSet,
-    /// The slots that take no requests, and whose last writes were just answered.
+    /// The slots that take no requests, and whose last requests were just answered.
     pub(crate) drained: Vec<Slot>,
     /// Whether a slot has become known since the owner last asked.
     pub(crate) has_opened: Unhashed<bool>,
+}
+
+/// The row of a slot for the records that its owner sends.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Inlet {
+    /// The host and the term whose records the slot has admitted since its last step.
+    pub(crate) admitted: Unhashed<Option<(PeerId, Term)>>,
+    pub(crate) tip: Tip,
 }
 
 /// A set of slots that knows its size.
@@ -83,7 +96,8 @@ impl Slots {
                 .map(|(_, it)| *it)
                 .collect(),
             writing: none(),
-            admitted: Unhashed(vec![None; slots.len()]),
+            streams: vec![Stream::default(); slots.len()],
+            inlets: vec![Inlet::default(); slots.len()],
             states: vec![SlotState::default(); slots.len()],
             planned: vec![None; slots.len()],
             slots,
@@ -100,14 +114,17 @@ impl Slots {
         now: Duration,
     ) -> Option<Duration> {
         let place = self.place(slot)?;
-        let state = &self.states[place];
-        self.admitted.0[place] = None;
+        let (state, stream) = (&self.states[place], &self.streams[place]);
+        self.inlets[place].admitted.0 = None;
         let leadership = &state.leadership;
         let (is_known, is_in_doubt) = (
-            leadership.is_known() && !state.stream.is_closed(),
+            leadership.is_known() && !state.gate.is_closed(),
             leadership.is_in_doubt(),
         );
         self.has_opened.0 |= is_known && !self.known.contains(slot);
+        if !is_known && self.known.contains(slot) {
+            host.rounds.release_leases(now);
+        }
         self.known.set(slot, is_known);
         self.in_doubt.set(slot, is_in_doubt);
         self.doubtful.set(slot, leadership.doubtful().is_some());
@@ -115,7 +132,7 @@ impl Slots {
             .set(slot, leadership.is_named && !is_known && !is_in_doubt);
         let is_in_sync = is_known
             && leadership.is_named
-            && state.is_at_rest()
+            && state.is_at_rest(stream)
             && state.is_in_sync(&host.placement.replicas(slot), committed);
         self.in_sync.set(slot, is_in_sync);
         self.shared.set(slot, !state.is_private());
@@ -130,25 +147,93 @@ impl Slots {
         }
         let is_awaited = |it: &_| state.repair.is_transferring(it);
         host.scheduler.windows.0.release(slot, is_awaited);
-        self.writing.set(slot, !state.stream.is_empty());
+        self.writing.set(slot, stream.has_writes());
         due.inspect(|at| self.plan(slot, *at))
     }
 
-    /// The host and the term whose records a slot admits. `None` if the slot belongs to another core.
-    #[inline]
-    pub(crate) fn admitted(&mut self, slot: Slot) -> Option<&mut Option<(PeerId, Term)>> {
-        self.place(slot).map(|place| &mut self.admitted.0[place])
+    /// The machines of a slot, and the context for their next step.
+    pub(crate) fn open<'a>(
+        &'a mut self,
+        slot: Slot,
+        host: &'a mut Host,
+        copies: &'a mut dyn Copies,
+        now: Now,
+    ) -> (&'a mut SlotState, Context<'a>) {
+        let (state, stream, tip) = self.parts(slot);
+        (
+            state,
+            Context {
+                slot,
+                now,
+                host,
+                copies,
+                stream,
+                tip,
+            },
+        )
     }
 
-    /// Begins to load the state that a write of a slot needs into the processor's cache.
+    /// The machines and the rows of a slot that the core must have.
+    pub(crate) fn parts(&mut self, slot: Slot) -> (&mut SlotState, &mut Stream, &mut Tip) {
+        let place = self.place(slot).expect("the core has the slot");
+        (
+            &mut self.states[place],
+            &mut self.streams[place],
+            &mut self.inlets[place].tip,
+        )
+    }
+
+    /// The row of a slot that this host leads, with its present route.
+    #[inline(always)]
+    pub(crate) fn routed(&mut self, slot: Slot, host: &mut Host) -> &mut Stream {
+        let place = self.place(slot).expect("the core has the slot");
+        let stream = &mut self.streams[place];
+        if stream.route_in(host.reach.epoch.0).is_none() {
+            self.states[place].renew_route(slot, stream, host);
+        }
+        debug_assert_eq!(*stream.route(), self.states[place].find_route(slot, host));
+        stream
+    }
+
+    /// Makes the next request or record of a slot ask its machines.
+    pub(crate) fn withdraw(&mut self, slot: Slot) {
+        let place = self.place(slot).expect("the core has the slot");
+        (self.streams[place].route.0, self.inlets[place].admitted.0) = (None, None);
+    }
+
+    /// A read of a slot is confirmed.
+    #[inline]
+    pub(crate) fn end_read(&mut self, slot: Slot) {
+        let stream = self.stream_mut(slot);
+        stream.reads -= 1;
+        if stream.is_empty() && !self.known.contains(slot) {
+            self.drained.push(slot);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn stream(&self, slot: Slot) -> Option<&Stream> {
+        self.place(slot).map(|place| &self.streams[place])
+    }
+
+    #[inline]
+    pub(crate) fn stream_mut(&mut self, slot: Slot) -> &mut Stream {
+        let place = self.place(slot).expect("the core has the slot");
+        &mut self.streams[place]
+    }
+
+    /// `None` if the slot belongs to another core.
+    #[inline]
+    pub(crate) fn inlet(&mut self, slot: Slot) -> Option<&mut Inlet> {
+        self.place(slot).map(|place| &mut self.inlets[place])
+    }
+
+    /// Begins to load the row that a request on a slot needs into the processor's cache.
     #[inline]
     pub(crate) fn prefetch(&self, slot: Slot) {
         match self.place(slot) {
-            Some(place) if self.known.contains(slot) => prefetch_whole(&self.states[place].stream),
-            Some(place) => {
-                prefetch(&self.admitted.0[place]);
-                prefetch_whole(&self.states[place].follower.tip);
-            }
+            Some(place) if self.known.contains(slot) => prefetch_whole(&self.streams[place]),
+            Some(place) => prefetch_whole(&self.inlets[place]),
             None => {}
         }
     }
@@ -156,9 +241,7 @@ impl Slots {
     /// The second pass after [`Slots::prefetch`], for a slot whose writes are about to be confirmed.
     #[inline]
     pub(crate) fn warm(&self, slot: Slot) {
-        self.get(slot)
-            .into_iter()
-            .for_each(|it| it.stream.prefetch());
+        self.stream(slot).into_iter().for_each(Stream::prefetch);
     }
 
     /// Notes that a slot has something to do at this time.
@@ -199,7 +282,7 @@ impl Slots {
 
     /// For each slot with unanswered writes, when the oldest of them has waited too long.
     fn write_timeouts(&self, timeout: Duration) -> impl Iterator<Item = (Duration, Slot)> {
-        let since = |slot: Slot| Some((self.get(slot)?.stream.waiting_since()?, slot));
+        let since = |slot: Slot| Some((self.stream(slot)?.waiting_since()?, slot));
         self.writing
             .iter()
             .filter_map(since)

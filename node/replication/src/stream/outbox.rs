@@ -6,8 +6,7 @@ use std::sync::Arc;
 use proto::message::ReplyTo;
 use proto::slot::Slot;
 
-use super::prober::Prober;
-use super::route::{Route, Write};
+use super::route::{Route, Unanswered};
 use super::senders::Senders;
 use crate::message::Response;
 use crate::output::Output;
@@ -17,14 +16,17 @@ use crate::unhashed::Unhashed;
 pub(crate) struct Outbox {
     pub(crate) outputs: VecDeque<Output>,
     pub(crate) senders: Senders,
-    pub(crate) prober: Prober,
     /// The number of the last write that was sent to replicas. The first one is 1.
     pub(crate) number: u64,
     /// The value of `number` when the replicas last changed. A former replica has no later write.
     pub(crate) number_at_change: u64,
     /// The slots whose next answer to a write waits only for this host's disk.
     pub(crate) unsynced: Unhashed<Vec<Slot>>,
-    pub(crate) spare_queues: Unhashed<Vec<VecDeque<Write>>>,
+    #[expect(
+        clippy::vec_box,
+        reason = "the boxes move into the rows of the slot table"
+    )]
+    pub(crate) spare_queues: Unhashed<Vec<Box<Unanswered>>>,
     /// The routes of recent writes. Most slots have the same route as many others.
     routes: Unhashed<BTreeSet<Arc<Route>>>,
 }

@@ -1,6 +1,7 @@
-//! The route of a slot's writes: the hosts that get them, and those that have to acknowledge them.
+//! The route of a slot: the hosts that get its writes, and those that have to confirm its requests.
 //! It follows from the slot's other machines, and lasts until these take a step.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use proto::key::Key;
@@ -23,6 +24,9 @@ pub(crate) struct Route {
     pub(crate) quorum: usize,
     /// For each group whose majority must have a write: the others that count, and how many it takes.
     pub(crate) majorities: Vec<(Peers, usize)>,
+    pub(crate) read_quorum: QuorumId,
+    /// A write that fewer hosts have ends as unknown.
+    pub(crate) hosts_min: usize,
     /// If the slot has ranks: the hosts that were told that their copies are in sync.
     pub(crate) relied_on: Option<Peers>,
     /// Whether enough hosts are in reach for a write.
@@ -31,11 +35,17 @@ pub(crate) struct Route {
     pub(crate) is_single: bool,
     /// Whether sessions are in progress, which a write makes urgent.
     pub(crate) is_repairing: bool,
+    /// Whether the slot takes no requests, and waits for the end of those in progress.
+    pub(crate) is_closed: bool,
 }
 
 /// A core's number for another host. It is never reused.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(crate) struct PeerId(pub(crate) u32);
+
+/// A core's number for the cores of peers that confirm the reads of a route.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct QuorumId(pub(crate) usize);
 
 pub(crate) type Peers = SmallVec<[PeerId; 4]>;
 
@@ -72,6 +82,10 @@ impl Route {
         Some(Rank::expected(term, position, relied_on.contains(&peer)))
     }
 }
+
+/// The writes of a slot without an answer, in the order of their numbers and lsns.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Unanswered(pub(crate) VecDeque<Write>);
 
 /// A write that is not answered yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

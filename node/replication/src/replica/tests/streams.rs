@@ -468,7 +468,7 @@ fn a_replica_that_misses_a_write_before_the_sweep_is_not_in_sync() {
     let view = Arc::new(RoutingView::new(2, vec![own], owner.peers[1..].to_vec()));
     let host = &mut owner.replica.host;
     host.placement.set_view(&view, owner.now.mono);
-    host.reach.void_routes();
+    host.void_routes();
     owner.write(1);
     owner.see(owner.peers.clone());
     assert!(!owner.replica.is_in_sync(owner.slot, &node));

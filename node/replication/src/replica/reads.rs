@@ -1,0 +1,277 @@
+//! The way of a read through its round or its lease, and the answers to the probes of other owners.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::message::ReplyTo;
+use proto::message::probe::{Confirmed, Probes};
+use proto::message::round::{RoundAnswer, RoundProbe};
+use proto::peer::NodeName;
+use proto::planted::{self, Shortcut};
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::Replica;
+use crate::copies::Copies;
+use crate::message::Response;
+use crate::rounds::Question;
+use crate::rounds::voters::Link;
+use crate::stream::route::PeerId;
+use crate::wire;
+
+impl Replica {
+    /// Makes promises to the owners that ask for them, and reads from leases if it `uses_leases`. Call
+    /// this before any input. The monotonic time of each input then has to count suspension, and to be
+    /// read after the input was received.
+    #[doc(hidden)]
+    pub const fn trust_clock(&mut self, uses_leases: bool) {
+        (self.host.promises.is_allowed, self.host.rounds.uses_leases) = (true, uses_leases);
+    }
+
+    #[inline]
+    #[doc(hidden)]
+    pub const fn uses_leases(&self) -> bool {
+        self.host.rounds.uses_leases
+    }
+
+    /// Whether a lease covers a read of a slot, which then needs no round. This may make a round due.
+    #[inline(always)]
+    #[doc(hidden)]
+    pub fn use_lease(&mut self, slot: Slot, now: Now) -> bool {
+        self.uses_leases() && self.is_serving(slot) && {
+            self.settle_reads();
+            let quorum = self.slots.routed(slot, &mut self.host).route().read_quorum;
+            self.host.rounds.use_lease(quorum, slot, now.mono)
+        }
+    }
+
+    /// Makes a request on a slot that this host serves wait for a majority, or for a lease if it
+    /// `may_use_lease`. It ends with the same `ticket` in [`Replica::poll_verdict`].
+    #[inline]
+    #[doc(hidden)]
+    pub fn await_round(&mut self, slot: Slot, ticket: u32, may_use_lease: bool, now: Now) {
+        self.settle_reads();
+        let stream = self.slots.routed(slot, &mut self.host);
+        let quorum = stream.route().read_quorum;
+        stream.reads +=
+            u32::from(
+                self.host
+                    .rounds
+                    .add(quorum, slot, ticket, may_use_lease, now.mono),
+            );
+    }
+
+    /// Call this after [`Replica::await_round`]. If too few hosts count for a majority, their
+    /// comparisons must not wait for the sweep or for credit.
+    #[inline]
+    #[doc(hidden)]
+    pub fn hurry_read(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
+        if self.host.scheduler.is_waiting(slot)
+            && !self
+                .slots
+                .routed(slot, &mut self.host)
+                .route()
+                .is_majority(|_| true)
+        {
+            self.step_hurried(slot, copies, now);
+        }
+    }
+
+    /// The ticket of the next request that waits no longer, and whether it is confirmed.
+    #[inline]
+    pub fn poll_verdict(&mut self) -> Option<(u32, bool)> {
+        self.settle_reads();
+        self.host.rounds.verdicts.pop_front()
+    }
+
+    /// Whether the turn has to end with [`Replica::begin_round`].
+    #[inline]
+    #[doc(hidden)]
+    pub fn wants_round(&self) -> bool {
+        self.host.rounds.is_wanted()
+    }
+
+    /// Asks enough hosts for all reads so far, and prefers those that get a frame anyway. Call
+    /// [`Replica::pop_question`] afterwards until it returns `None`.  A drained replica stays drained.
+    #[doc(hidden)]
+    pub fn begin_round(&mut self, gets_frame: impl Fn(&NodeName) -> bool) {
+        self.settle_reads();
+        let gets_frame = |peer| gets_frame(self.host.outbox.senders.name(peer));
+        let term = |slot| {
+            self.slots
+                .get(slot)
+                .expect("the core has the slot")
+                .leadership
+                .term
+        };
+        self.host.rounds.send(gets_frame, term);
+    }
+
+    #[doc(hidden)]
+    pub fn pop_question(&mut self) -> Option<(&NodeName, Question)> {
+        let (peer, question) = self.host.rounds.questions.pop_front()?;
+        Some((self.host.outbox.senders.name(peer), question))
+    }
+
+    /// Answers the probe of an owner on this one of so many cores. There are outputs or a new timeout
+    /// only if [`Replica::delays_claims`].
+    #[doc(hidden)]
+    pub fn handle_round(
+        &mut self,
+        probe: &RoundProbe,
+        (core, cores): (u8, u8),
+        copies: &mut impl Copies,
+        now: Now,
+    ) -> RoundAnswer {
+        let has_promised = self.host.promises.handle_probe(probe, now.mono);
+        self.resume_claims(copies, now);
+        // No epoch of an earlier process or of another core may recur.
+        let first = match planted::takes(Shortcut::EpochRestartsAtZero) {
+            true => Some(0),
+            false => self.host.rules.term(0).map(|it| it.tie.swap_bytes()),
+        };
+        let mut epoch = first
+            .zip(copies.epoch(probe.tie))
+            .map(|(first, it)| first.wrapping_add(it));
+        if planted::takes(Shortcut::OwnClaimKeepsEpoch) && !self.slots.known.is_empty() {
+            epoch = probe.epoch;
+        }
+        let is_news = epoch.is_none() || epoch != probe.epoch;
+        let slots = is_news.then(|| copies.tied_slots(probe.tie, &self.slots.slots));
+        RoundAnswer {
+            round: probe.round,
+            tie: probe.tie,
+            core,
+            cores,
+            epoch,
+            slots,
+            has_promised,
+        }
+    }
+
+    /// Whether claims wait for the end of a promise.
+    #[doc(hidden)]
+    pub const fn delays_claims(&self) -> bool {
+        self.host.promises.due.is_some()
+    }
+
+    /// Handles the result of [`Replica::handle_round`] on another host.
+    #[doc(hidden)]
+    pub fn handle_round_answer(
+        &mut self,
+        from: &NodeName,
+        answer: RoundAnswer,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        if answer.tie != self.host.rounds.tie {
+            return;
+        }
+        self.host.reach.note_answer(from, now.mono);
+        let peer = self.host.outbox.senders.id(from);
+        // The witness of a tunnel may have named the cores of an earlier process.
+        self.set_link(
+            peer,
+            Link {
+                cores: answer.cores,
+                ..self.host.rounds.link(peer)
+            },
+        );
+        self.settle_reads();
+        self.host
+            .rounds
+            .handle_answer(peer, answer, now.mono, |slot| self.slots.end_read(slot));
+        self.after_answers(copies, now);
+    }
+
+    /// Answers the probes of an owner, which passes the result to [`Replica::handle_confirmed`]. A
+    /// slot that has a later term here is answered with that term.
+    pub fn handle_probes(
+        &mut self,
+        to: ReplyTo,
+        probes: &Probes,
+        copies: &impl Copies,
+    ) -> Confirmed {
+        let mut slots = Vec::with_capacity(probes.slots.len());
+        for &(slot, term) in &probes.slots {
+            let own = copies.standing(slot).term;
+            if own == term {
+                slots.push(slot);
+            } else if own > term {
+                let to = wire::about_slot(to, slot);
+                self.host.outbox.reply(to, Response::Outdated(own));
+            }
+        }
+        let round = probes.round;
+        Confirmed { round, slots }
+    }
+
+    /// Handles a replica's answer to probes.
+    pub fn handle_confirmed(
+        &mut self,
+        from: &NodeName,
+        confirmed: &Confirmed,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.host.reach.note_answer(from, now.mono);
+        let peer = self.host.outbox.senders.id(from);
+        self.settle_reads();
+        self.host
+            .rounds
+            .handle_confirmed(peer, confirmed, now.mono, |slot| self.slots.end_read(slot));
+        self.after_answers(copies, now);
+    }
+
+    /// Returns the hosts that have missed the deadline for a read.
+    pub(super) fn run_read_timers(
+        &mut self,
+        copies: &mut dyn Copies,
+        now: Now,
+    ) -> BTreeSet<NodeName> {
+        self.resume_claims(copies, now);
+        self.settle_reads();
+        let stalled = self
+            .host
+            .rounds
+            .handle_timeout(self.host.urgent_timeout(), now.mono);
+        stalled
+            .into_iter()
+            .map(|it| self.host.outbox.senders.name(it).clone())
+            .collect()
+    }
+
+    /// Other cores of a peer may have to confirm the reads from now on.
+    pub(super) fn set_link(&mut self, peer: PeerId, link: Link) {
+        if self.host.rounds.link(peer) == link {
+            return;
+        }
+        self.settle_reads();
+        self.host.rounds.reset(peer, link);
+        self.host.void_routes();
+        for slot in self.host.rounds.slots() {
+            let stream = self.slots.routed(slot, &mut self.host);
+            self.host
+                .rounds
+                .move_reads(slot, Some(stream.route().read_quorum));
+        }
+    }
+
+    /// Moves the reads whose slots have taken a step.
+    #[inline]
+    pub(super) fn settle_reads(&mut self) {
+        if self.host.rounds.has_moves() {
+            self.host.rounds.settle(|slot| self.slots.end_read(slot));
+            // A hand-over or the departure may have waited for these reads.
+            if !self.slots.drained.is_empty() || self.leaves_by.is_some() {
+                self.timer_at = Some(Duration::ZERO);
+            }
+        }
+    }
+
+    fn resume_claims(&mut self, copies: &mut dyn Copies, now: Now) {
+        if let Some(slots) = self.host.promises.take_due(now.mono) {
+            self.step_each(slots, copies, now, |_, _| {});
+        }
+    }
+}

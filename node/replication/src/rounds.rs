@@ -1,0 +1,470 @@
+//! Confirms reads (docs/design/reads.md). An answer for which the owner has written nothing waits until a
+//! majority has answered a *round* that left after the request arrived, with the slot in its set. One
+//! round serves all reads of a turn. With a *lease* from an earlier round, a read need not wait.
+
+pub(crate) mod promises;
+mod quorum;
+#[cfg(test)]
+mod tests;
+pub(crate) mod voters;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{Hash, Hasher};
+use std::time::Duration;
+
+use proto::mark::Term;
+use proto::message::probe::{Confirmed, Probes};
+use proto::message::round::{RoundAnswer, RoundProbe};
+use proto::planted::{self, Shortcut};
+use proto::slot::Slot;
+
+use self::promises::PROMISE_TIME;
+use self::quorum::{Majorities, Need, Quorum, Wait};
+use self::voters::{Link, Probe, Voter, VoterId, Voters};
+use crate::stream::route::{PeerId, Peers, QuorumId};
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Rounds {
+    pub(crate) uses_leases: bool,
+    /// No probe asks for a promise before this time.
+    rests_until: Duration,
+    pub(crate) tie: u64,
+    /// The number of the next round.
+    round: u64,
+    voters: Voters,
+    quorums: Vec<Quorum>,
+    ids: BTreeMap<Majorities, QuorumId>,
+    /// The quorums that have reads, and those that need a round.
+    busy: Vec<QuorumId>,
+    needy: Vec<QuorumId>,
+    /// The voters that get a probe in the next round.
+    chosen: Vec<VoterId>,
+    /// A time after the arrival of all reads that wait, and before the next round leaves.
+    now: Duration,
+    /// Whether the probes to peers without rounds repeat the slots of earlier ones.
+    repeats: bool,
+    /// The slots whose reads belong to this quorum from now on, or to none because their term has ended.
+    /// One pass moves them all, because a failover changes thousands of slots.
+    moves: BTreeMap<Slot, Option<QuorumId>>,
+    /// The slots that answers have lacked. A probe that names them fetches their terms.
+    missed: BTreeMap<VoterId, BTreeSet<Slot>>,
+    pub(crate) questions: VecDeque<(PeerId, Question)>,
+    /// The tickets of the reads that wait no longer, each with whether it is confirmed.
+    pub(crate) verdicts: VecDeque<(u32, bool)>,
+    pub(crate) due: Option<Duration>,
+}
+
+/// A request to one core of a peer.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Question {
+    /// For [`crate::Replica::handle_round`] on the core with this number.
+    Round(u8, RoundProbe),
+    /// For [`crate::Replica::handle_probes`] on the core of the first slot.
+    Slots(Probes),
+}
+
+impl Rounds {
+    /// The rounds begin at a random number, so that an answer to an earlier process confirms nothing.
+    pub(crate) fn begin(&mut self, tie: u64) {
+        (self.tie, self.round) = (tie, self.round.max(tie >> 1) + 1);
+    }
+
+    #[inline]
+    pub(crate) fn note_time(&mut self, now: Duration) {
+        self.now = self.now.max(now);
+    }
+
+    /// The number of the quorum for a slot whose route has these majorities.
+    pub(crate) fn quorum(&mut self, slot: Slot, majorities: &[(Peers, usize)]) -> QuorumId {
+        let mut voters = |peers: &Peers| peers.iter().map(|it| self.voters.of(*it, slot)).collect();
+        let shared = majorities.iter().filter(|(_, needed)| *needed > 0);
+        let majorities = shared
+            .map(|(peers, needed)| (voters(peers), *needed))
+            .collect();
+        *self.ids.entry(majorities).or_insert_with_key(|majorities| {
+            self.quorums.push(Quorum::new(majorities.clone()));
+            QuorumId(self.quorums.len() - 1)
+        })
+    }
+
+    /// Forgets the quorums, unless any is in use. Call this only when all routes are void.
+    pub(crate) fn forget_quorums(&mut self) {
+        if self.busy.is_empty() && self.needy.is_empty() {
+            self.quorums.clear();
+            self.ids.clear();
+        }
+    }
+
+    /// Expects no answers to the probes so far, because a new link carries none of them.
+    pub(crate) fn handle_new_link(&mut self, peer: PeerId) {
+        self.voters.of_peer(peer).for_each(Voter::forget_probes);
+    }
+
+    pub(crate) fn link(&self, peer: PeerId) -> Link {
+        self.voters.link(peer)
+    }
+
+    /// Forgets all probes and answers of a peer, which is reached in this way from now on.
+    pub(crate) fn reset(&mut self, peer: PeerId, link: Link) {
+        self.voters.reset(peer, link);
+        for at in 0..self.busy.len() {
+            self.want(self.busy[at], Need::Majority, self.now);
+        }
+    }
+
+    /// Whether a lease covers a read that has arrived by `now`. The read may renew it.
+    #[inline(always)]
+    pub(crate) fn use_lease(&mut self, id: QuorumId, slot: Slot, now: Duration) -> bool {
+        let now = if planted::takes(Shortcut::LeaseByOldClock) {
+            self.now
+        } else {
+            now
+        };
+        let quorum = &self.quorums[id.0];
+        let is_leased =
+            quorum.is_majority(&self.voters, |it| now < it.leased_until && it.has(slot));
+        if is_leased && quorum.renew_at <= now {
+            self.want(id, Need::Renewal, now);
+        }
+        is_leased
+    }
+
+    /// Gives up all leases for a while, so that the claims of the next owner wait for no promise.
+    pub(crate) fn release_leases(&mut self, now: Duration) {
+        if !self.uses_leases || now < std::mem::replace(&mut self.rests_until, now + REST_TIME) {
+            return;
+        }
+        self.note_time(now);
+        for (id, voter) in (0..).map(VoterId).zip(&mut self.voters.all) {
+            if !planted::takes(Shortcut::ReleaseKeepsLease) {
+                voter.end_lease();
+            }
+            let may_bind = voter.is_awaited() || now < voter.asked.at + PROMISE_TIME * 2;
+            if voter.asked.wants_promise && may_bind && !self.chosen.contains(&id) {
+                self.chosen.push(id);
+            }
+        }
+    }
+
+    /// Lets a read wait for the next round. Returns false if this host is a majority by itself.
+    #[inline]
+    pub(crate) fn add(
+        &mut self,
+        id: QuorumId,
+        slot: Slot,
+        ticket: u32,
+        may_use_lease: bool,
+        now: Duration,
+    ) -> bool {
+        self.note_time(now);
+        let quorum = &mut self.quorums[id.0];
+        if quorum.waits.is_empty() {
+            if quorum.majorities.is_empty() {
+                self.verdicts.push_back((ticket, true));
+                return false;
+            }
+            quorum.restart_timer(now);
+            self.due = Some(self.due.map_or(quorum.ask_at, |it| it.min(quorum.ask_at)));
+            self.busy.push(id);
+        }
+        quorum.waits.push_back(Wait {
+            round: self.round,
+            ticket,
+            slot,
+            may_use_lease,
+        });
+        if quorum.need < Need::Majority {
+            self.want(id, Need::Majority, now);
+        }
+        true
+    }
+
+    /// The reads of a slot need this quorum from now on. Without one they are refused, because their term
+    /// has ended. Call [`Rounds::settle`] before reads are added, judged or asked for.
+    pub(crate) fn move_reads(&mut self, slot: Slot, to: Option<QuorumId>) {
+        self.moves.insert(slot, to);
+    }
+
+    #[inline]
+    pub(crate) fn has_moves(&self) -> bool {
+        !self.moves.is_empty()
+    }
+
+    /// Carries out the moves. `end` gets the slot of each read that is confirmed now.
+    #[cold]
+    pub(crate) fn settle(&mut self, mut end: impl FnMut(Slot)) {
+        let (moves, now, mut moved) = (std::mem::take(&mut self.moves), self.now, Vec::new());
+        for id in &self.busy {
+            let quorum = &mut self.quorums[id.0];
+            let first = quorum.waits.front().copied();
+            quorum.waits.retain(|wait| {
+                let to = moves.get(&wait.slot).filter(|it| **it != Some(*id));
+                moved.extend(to.map(|to| (*wait, *to)));
+                to.is_none()
+            });
+            if quorum.waits.front().copied() != first {
+                quorum.restart_timer(now);
+            }
+        }
+        self.plan();
+        for (
+            Wait {
+                slot,
+                ticket,
+                may_use_lease,
+                ..
+            },
+            to,
+        ) in moved
+        {
+            match to {
+                None => self.verdicts.push_back((ticket, false)),
+                // A later read could use the lease, and must not overtake this one.
+                Some(to) if may_use_lease && self.use_lease(to, slot, now) => {
+                    self.verdicts.push_back((ticket, true));
+                    end(slot);
+                }
+                Some(to) => {
+                    if !self.add(to, slot, ticket, may_use_lease, now) {
+                        end(slot);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Whether [`Rounds::send`] has anything to do.
+    #[inline]
+    pub(crate) fn is_wanted(&self) -> bool {
+        !self.needy.is_empty() || !self.chosen.is_empty() || self.has_moves()
+    }
+
+    /// Makes the questions of the next round.
+    pub(crate) fn send(
+        &mut self,
+        gets_frame: impl Fn(PeerId) -> bool,
+        term: impl Fn(Slot) -> Term,
+    ) {
+        let now = self.now;
+        while let Some(id) = self.needy.pop() {
+            self.quorums[id.0].choose(&self.voters, &mut self.chosen, &gets_frame, now);
+        }
+        let (round, wants_promise) = (self.round, self.uses_leases && self.rests_until <= now);
+        while let Some(id) = self.chosen.pop() {
+            let voter = &self.voters[id];
+            if voter.link.has_rounds {
+                let probe = RoundProbe {
+                    round,
+                    tie: self.tie,
+                    epoch: voter.epoch,
+                    wants_promise,
+                };
+                self.questions
+                    .push_back((voter.peer, Question::Round(voter.core, probe)));
+            } else {
+                let own = self.busy().filter(|it| it.voters().any(|it| it == id));
+                // Each answer replaces the last one. So the slots of earlier probes are repeated if a read
+                // may still wait for a second voter.
+                let known = |it: &Quorum| {
+                    if it.needs_one && !self.repeats {
+                        voter.asked.round
+                    } else {
+                        0
+                    }
+                };
+                let slots = BTreeSet::from_iter(own.flat_map(|it| it.slots_after(known(it))));
+                if slots.is_empty() {
+                    continue;
+                }
+                self.ask_by_slot(id, slots, &term);
+            }
+            self.voters[id].ask(Probe {
+                round,
+                at: now,
+                wants_promise,
+            });
+        }
+        while let Some((id, slots)) = self.missed.pop_first() {
+            self.ask_by_slot(id, slots, &term);
+        }
+        self.repeats = false;
+        self.round += u64::from(!planted::takes(Shortcut::ProbeNumberReused));
+    }
+
+    /// Takes the answer to a round. `end` gets the slot of each read that is confirmed now.
+    pub(crate) fn handle_answer(
+        &mut self,
+        peer: PeerId,
+        answer: RoundAnswer,
+        now: Duration,
+        end: impl FnMut(Slot),
+    ) {
+        if let Some(id) = self.voters.find(peer, answer.core)
+            && answer.round <= self.voters[id].asked.round
+            && self.voters[id].take_answer(answer, now)
+        {
+            self.judge(id, now, end);
+        }
+    }
+
+    /// Takes the answer to a probe that has named its slots.
+    pub(crate) fn handle_confirmed(
+        &mut self,
+        peer: PeerId,
+        confirmed: &Confirmed,
+        now: Duration,
+        end: impl FnMut(Slot),
+    ) {
+        if self.link(peer).has_rounds {
+            return;
+        }
+        let Some(slot) = confirmed.slots.first() else {
+            for voter in self.voters.of_peer(peer) {
+                voter.end_probes(confirmed.round, now);
+            }
+            return;
+        };
+        let id = self.voters.of(peer, *slot);
+        if (1..=self.voters[id].asked.round).contains(&confirmed.round) {
+            self.voters[id].take_confirmed(confirmed, now);
+            self.judge(id, now, end);
+        }
+    }
+
+    /// Asks all voters for the reads that are late, at growing intervals. Returns the peers that have
+    /// not confirmed a read within `timeout`.
+    pub(crate) fn handle_timeout(&mut self, timeout: Duration, now: Duration) -> Vec<PeerId> {
+        let mut stalled = Vec::new();
+        for at in 0..self.busy.len() {
+            let quorum = &mut self.quorums[self.busy[at].0];
+            if now < quorum.ask_at {
+                continue;
+            }
+            let waited = now.saturating_sub(quorum.since);
+            quorum.ask_at = quorum.since + timeout.min(waited * 2);
+            if waited >= timeout {
+                let (voters, first) = (quorum.voters().map(|it| &self.voters[it]), quorum.waits[0]);
+                stalled.extend(
+                    voters
+                        .filter(|it| {
+                            it.asked.round >= first.round && !first.is_confirmed_by(it, now)
+                        })
+                        .map(|it| it.peer),
+                );
+                quorum.restart_timer(now);
+            }
+            self.repeats = true;
+            self.want(self.busy[at], Need::All, now);
+        }
+        self.plan();
+        stalled
+    }
+
+    /// The slots that have reads.
+    pub(crate) fn slots(&self) -> BTreeSet<Slot> {
+        self.busy()
+            .flat_map(|it| &it.waits)
+            .map(|it| it.slot)
+            .collect()
+    }
+
+    pub(crate) const fn is_idle(&self) -> bool {
+        self.busy.is_empty()
+    }
+
+    /// The peers that owe answers. Some come twice.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = PeerId> {
+        self.voters
+            .all
+            .iter()
+            .filter(|it| it.is_awaited())
+            .map(|it| it.peer)
+    }
+
+    fn busy(&self) -> impl Iterator<Item = &Quorum> {
+        self.busy.iter().map(|it| &self.quorums[it.0])
+    }
+
+    fn want(&mut self, id: QuorumId, need: Need, now: Duration) {
+        let quorum = &mut self.quorums[id.0];
+        if quorum.need == Need::Nothing {
+            self.needy.push(id);
+        }
+        quorum.need = quorum.need.max(need);
+        self.note_time(now);
+    }
+
+    /// Ends the waits that the new answer of a voter completes.
+    fn judge(&mut self, id: VoterId, now: Duration, mut end: impl FnMut(Slot)) {
+        for at in 0..self.busy.len() {
+            let (quorum, voter) = (&mut self.quorums[self.busy[at].0], &self.voters[id]);
+            if !quorum.voters().any(|it| it == id) {
+                continue;
+            }
+            let covers_all = now < voter.leased_until || planted::takes(Shortcut::OldProbeConfirms);
+            let (mut kept, mut has_advanced, mut has_missed) = (0, false, false);
+            while let Some(&wait) = quorum.waits.get(kept)
+                && (wait.round <= voter.answered || covers_all)
+            {
+                if wait.is_confirmed_by(voter, now)
+                    && (quorum.needs_one
+                        || quorum.is_majority(&self.voters, |it| wait.is_confirmed_by(it, now)))
+                {
+                    match kept {
+                        0 => quorum.waits.pop_front(),
+                        _ => quorum.waits.remove(kept),
+                    };
+                    has_advanced |= kept == 0;
+                    self.verdicts.push_back((wait.ticket, true));
+                    end(wait.slot);
+                    continue;
+                }
+                if wait.round <= voter.answered && voter.link.has_rounds && !voter.has(wait.slot) {
+                    has_missed = true;
+                    self.missed.entry(id).or_default().insert(wait.slot);
+                }
+                kept += 1;
+            }
+            if has_advanced && !quorum.waits.is_empty() {
+                quorum.restart_timer(now);
+            }
+            if has_missed {
+                self.want(self.busy[at], Need::Others, now);
+            }
+        }
+        self.plan();
+    }
+
+    fn plan(&mut self) {
+        self.busy.retain(|it| !self.quorums[it.0].waits.is_empty());
+        self.due = self.busy().map(|it| it.ask_at).min();
+    }
+
+    fn ask_by_slot(&mut self, id: VoterId, slots: BTreeSet<Slot>, term: impl Fn(Slot) -> Term) {
+        let (voter, round) = (&self.voters[id], self.round);
+        let slots = Vec::from_iter(slots.into_iter().map(|it| (it, term(it))));
+        // If the number of the peer's cores is not known, each slot needs a frame of its own.
+        for slots in slots.chunks(if voter.link.cores == 0 { 1 } else { usize::MAX }) {
+            self.questions.push_back((
+                voter.peer,
+                Question::Slots(Probes {
+                    round,
+                    slots: slots.to_vec(),
+                }),
+            ));
+        }
+    }
+}
+
+/// The explorer's fingerprint leaves out the quorums and voters that no read has used.
+impl Hash for Rounds {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        (self.round, self.rests_until).hash(hasher);
+        self.busy().for_each(|it| it.hash(hasher));
+        let asked = self.voters.all.iter().filter(|it| it.asked.round > 0);
+        asked.for_each(|it| it.hash(hasher));
+    }
+}
+
+/// The slots of a hand-over follow each other within this time.
+const REST_TIME: Duration = Duration::from_millis(200);

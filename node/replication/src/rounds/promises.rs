@@ -1,0 +1,120 @@
+//! The promises of a core to the owners that read from leases: for [`PROMISE_TIME`] after a probe, it
+//! counts for no term that replaces one of the asker's.
+//!
+//! Such a term *contests* the promise. The core logs the term at once, but answers no claim and ends none
+//! of its own until the promise is over. It makes no new promises meanwhile, so the waits of all slots
+//! overlap.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::message::round::RoundProbe;
+use proto::planted::{self, Shortcut};
+use proto::slot::Slot;
+
+pub(super) const PROMISE_TIME: Duration = Duration::from_millis(50);
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Promises {
+    pub(crate) is_allowed: bool,
+    askers: Vec<Asker>,
+    /// The promises of an earlier process may last until then.
+    inherited_until: Duration,
+    refuses_until: Duration,
+    /// The slots whose claims wait, and until when.
+    waiting: BTreeSet<Slot>,
+    pub(crate) due: Option<Duration>,
+}
+
+/// A core that has lately asked for a promise.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Asker {
+    tie: u64,
+    round: u64,
+    wanted_until: Duration,
+    promised_until: Duration,
+    is_contested: bool,
+}
+
+impl Promises {
+    /// Call this before the process answers its first claim.
+    pub(crate) fn inherit(&mut self, now: Duration) {
+        if self.is_allowed && !planted::takes(Shortcut::RestartForgetsPromise) {
+            self.inherited_until = now + PROMISE_TIME;
+        }
+    }
+
+    /// Makes or ends the promise to the sender of a probe. Returns whether it has made one.
+    pub(crate) fn handle_probe(&mut self, probe: &RoundProbe, now: Duration) -> bool {
+        if !probe.wants_promise || !self.is_allowed {
+            let is_later = |it: &Asker| {
+                it.round > probe.round && !planted::takes(Shortcut::LateReleaseEndsPromise)
+            };
+            self.askers.retain(|it| it.tie != probe.tie || is_later(it));
+            self.due = self.due.map(|_| self.binds_until());
+            return false;
+        }
+        let place = self
+            .askers
+            .iter()
+            .position(|it| it.tie == probe.tie)
+            .unwrap_or_else(|| {
+                self.askers.retain(|it| now < it.wanted_until);
+                self.askers.push(Asker {
+                    tie: probe.tie,
+                    ..Asker::default()
+                });
+                self.askers.len() - 1
+            });
+        let asker = &mut self.askers[place];
+        (asker.round, asker.wanted_until) = (asker.round.max(probe.round), now + PROMISE_TIME);
+        let is_free = self.refuses_until <= now;
+        if is_free {
+            (asker.promised_until, asker.is_contested) = (asker.wanted_until, false);
+        }
+        is_free
+    }
+
+    /// The term of another core replaces one with this tie, or is about to.
+    pub(crate) fn contest(&mut self, tie: u64, now: Duration) {
+        for asker in &mut self.askers {
+            if asker.tie == tie && now < asker.wanted_until {
+                (asker.is_contested, self.refuses_until) = (true, now + REFUSAL_TIME);
+            } else if planted::takes(Shortcut::SecondClaimSkipsWait) {
+                asker.is_contested = false;
+            }
+        }
+    }
+
+    /// Whether this core may count for a new term. If not, the slot waits for [`Promises::take_due`].
+    pub(crate) fn admit(&mut self, slot: Slot, now: Duration) -> bool {
+        let until = self.binds_until();
+        if now < until {
+            self.waiting.insert(slot);
+            self.due = Some(until);
+        }
+        until <= now
+    }
+
+    /// The next portion of the slots that have waited, once their wait is over.
+    pub(crate) fn take_due(&mut self, now: Duration) -> Option<Vec<Slot>> {
+        self.due.filter(|at| *at <= now)?;
+        let portion = std::iter::from_fn(|| self.waiting.pop_first())
+            .take(PORTION)
+            .collect();
+        self.due.take_if(|_| self.waiting.is_empty());
+        Some(portion)
+    }
+
+    fn binds_until(&self) -> Duration {
+        let contested = self.askers.iter().filter(|it| it.is_contested);
+        contested
+            .map(|it| it.promised_until)
+            .fold(self.inherited_until, Duration::max)
+    }
+}
+
+/// A core makes no promise for so long after one was contested, because further claims are likely.
+const REFUSAL_TIME: Duration = PROMISE_TIME.saturating_mul(2);
+/// The most slots that go on in one turn.
+const PORTION: usize = 256;

@@ -1,0 +1,178 @@
+//! The reads that wait for the same majorities, and the choice of the voters that are asked for them.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use proto::planted::{self, Shortcut};
+use proto::slot::Slot;
+use smallvec::SmallVec;
+
+use super::voters::{LEASE_TIME, Voter, VoterId, Voters};
+use crate::stream::route::PeerId;
+
+/// For each group whose majority has to confirm a read: the voters that count, and how many it takes.
+pub(super) type Majorities = Vec<(Vec<VoterId>, usize)>;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Quorum {
+    pub(super) majorities: Majorities,
+    /// Whether any one voter is enough, as in a group of three.
+    pub(super) needs_one: bool,
+    /// In the order of their rounds.
+    pub(super) waits: VecDeque<Wait>,
+    pub(super) need: Need,
+    /// A read from a lease renews it from this time on.
+    pub(super) renew_at: Duration,
+    /// Since when the first read has been the first, and when all voters are asked for it.
+    pub(super) since: Duration,
+    pub(super) ask_at: Duration,
+    /// The longest round trip among the voters that were chosen last.
+    round_trip: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Wait {
+    /// The first round that leaves after the read has arrived.
+    pub(super) round: u64,
+    pub(super) ticket: u32,
+    pub(super) slot: Slot,
+    pub(super) may_use_lease: bool,
+}
+
+/// The voters that the next round has to ask.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub(super) enum Need {
+    #[default]
+    Nothing,
+    /// A majority, of which those count that were asked lately.
+    Renewal,
+    Majority,
+    /// All that were not asked for the last read.
+    Others,
+    All,
+}
+
+impl Quorum {
+    pub(super) fn new(majorities: Majorities) -> Self {
+        Self {
+            needs_one: matches!(majorities[..], [(_, 1)]),
+            majorities,
+            ..Self::default()
+        }
+    }
+
+    /// Some of them come twice.
+    pub(super) fn voters(&self) -> impl Iterator<Item = VoterId> {
+        self.majorities.iter().flat_map(|(ids, _)| ids).copied()
+    }
+
+    /// Whether this host and the voters for which `has` returns true are a majority of each group.
+    #[inline(always)]
+    pub(super) fn is_majority(&self, voters: &Voters, has: impl Fn(&Voter) -> bool) -> bool {
+        self.majorities.iter().all(|(ids, needed)| {
+            let mut lacking = *needed;
+            ids.iter().any(|id| {
+                lacking -= usize::from(has(&voters[*id]));
+                lacking == 0
+            }) || planted::takes(Shortcut::RemovedPeerCounts) && voters.all.iter().any(&has)
+        })
+    }
+
+    /// The slots of the reads that need a later round than this one.
+    pub(super) fn slots_after(&self, round: u64) -> impl Iterator<Item = Slot> {
+        self.waits
+            .iter()
+            .rev()
+            .take_while(move |it| it.round > round)
+            .map(|it| it.slot)
+    }
+
+    /// Another read has become the first one.
+    pub(super) fn restart_timer(&mut self, now: Duration) {
+        (self.since, self.ask_at) = (
+            now,
+            now + (self.round_trip * PATIENCE_ROUND_TRIPS).clamp(PATIENCE_MIN, PATIENCE_MAX),
+        );
+    }
+
+    /// Adds the voters that this quorum needs to those that are `chosen` for the next round.
+    pub(super) fn choose(
+        &mut self,
+        voters: &Voters,
+        chosen: &mut Vec<VoterId>,
+        gets_frame: impl Fn(PeerId) -> bool,
+        now: Duration,
+    ) {
+        let need = std::mem::take(&mut self.need);
+        let last = self.waits.back().map_or(0, |it| it.round);
+        if self.waits.is_empty() && need != Need::Renewal {
+            return;
+        }
+        let mut renewed_at = now;
+        self.round_trip = Duration::ZERO;
+        for (ids, needed) in &self.majorities {
+            let nearest = ids.iter().map(|it| voters[*it].delay(now)).min();
+            let near = nearest.unwrap_or_default() * 2 + NEAR_TIME;
+            let is_renewed =
+                |it: &Voter| need == Need::Renewal && now < it.asked.at + LEASE_TIME / 2;
+            let mut ranked = SmallVec::<[_; 4]>::from_iter(ids.iter().map(|id| {
+                let (voter, delay) = (&voters[*id], voters[*id].delay(now));
+                let is_asked = chosen.contains(id) || is_renewed(voter);
+                (
+                    !voter.link.has_rounds,
+                    delay > near,
+                    !is_asked,
+                    !gets_frame(voter.peer),
+                    delay,
+                    *id,
+                )
+            }));
+            ranked.sort_unstable();
+            for (place, &(.., id)) in ranked.iter().enumerate() {
+                let (voter, is_needed) = (&voters[id], place < *needed);
+                if is_needed {
+                    self.round_trip = self.round_trip.max(voter.round_trip);
+                }
+                let is_due = match need {
+                    Need::All => true,
+                    // Programs that drive a replica through the released calls expect probes for all peers.
+                    _ if need == Need::Others || !voter.link.has_rounds => voter.asked.round < last,
+                    _ if is_needed && is_renewed(voter) => {
+                        renewed_at = renewed_at.min(voter.asked.at);
+                        false
+                    }
+                    // A near voter that was slow for a moment has to get its place back.
+                    _ => {
+                        is_needed
+                            || voter.shortest_trip * 2 + NEAR_TIME < self.round_trip
+                                && voter.asked.at + RETRIAL_PAUSE <= now
+                    }
+                };
+                if is_due && !chosen.contains(&id) {
+                    chosen.push(id);
+                }
+            }
+        }
+        self.renew_at = renewed_at + LEASE_TIME / 2;
+    }
+}
+
+impl Wait {
+    /// Whether a voter had counted for no later term of the slot when the read arrived.
+    #[inline]
+    pub(super) fn is_confirmed_by(&self, voter: &Voter, now: Duration) -> bool {
+        let is_recent =
+            voter.answered >= self.round || self.may_use_lease && now < voter.leased_until;
+        (is_recent || planted::takes(Shortcut::OldProbeConfirms)) && voter.has(self.slot)
+    }
+}
+
+/// All voters are asked when a read has waited for so many round trips, within these bounds. A
+/// shorter timer would wake a core more often than its reads do.
+const PATIENCE_ROUND_TRIPS: u32 = 4;
+const PATIENCE_MIN: Duration = Duration::from_millis(10);
+const PATIENCE_MAX: Duration = Duration::from_millis(200);
+
+/// A voter that gets a frame anyway may be slower than twice the nearest one by this time.
+const NEAR_TIME: Duration = Duration::from_millis(1);
+const RETRIAL_PAUSE: Duration = Duration::from_secs(1);

@@ -1,0 +1,173 @@
+//! The choice of voters, and reads of several slots. The simulator's stories cover stale reads.
+
+use super::*;
+
+#[test]
+fn one_probe_confirms_all_reads_of_a_turn_and_a_missing_slot_blocks_no_other() {
+    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    (0..3).for_each(|slot| rig.read(slot));
+    assert_eq!(rig.send(), [(0, None)]);
+    assert_eq!(rig.answer(0, &[1, 2]), [1, 2]);
+    assert_eq!(rig.send(), [(1, None), (0, Some(vec![0]))]);
+    // Regression: only the first voter that lacked the slot was asked for its term.
+    assert!(rig.answer(1, &[]).is_empty());
+    assert_eq!(rig.send(), [(1, Some(vec![0]))]);
+    assert_eq!(rig.send(), []);
+}
+
+#[test]
+fn a_read_needs_both_majorities_while_its_group_changes() {
+    let mut rig = Rig::new(true, &[(&[0, 1], 1), (&[1, 2], 1)]);
+    rig.read(0);
+    assert_eq!(rig.send().len(), 2);
+    assert!(rig.answer(0, &[0]).is_empty());
+    assert_eq!(rig.answer(1, &[0]), [0]);
+}
+
+#[test]
+fn a_silent_voter_delays_a_read_until_the_others_are_asked() {
+    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    rig.read(0);
+    assert_eq!(rig.send(), [(0, None)]);
+    assert_eq!(rig.rounds.due, Some(rig.now + ms(10)));
+    // Regression: a late timer blamed the voter that had not been asked.
+    rig.now += ms(3_000);
+    assert_eq!(rig.rounds.handle_timeout(ms(2_000), rig.now), [PeerId(0)]);
+    assert_eq!(rig.send().len(), 2);
+    assert_eq!(rig.answer(1, &[0]), [0]);
+    assert_eq!(rig.rounds.due, None);
+}
+
+/// Regression: all later reads went to the far voter.
+#[test]
+fn a_near_voter_gets_its_place_back_after_one_slow_answer() {
+    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    for (pause_ms, asked, trip_ms) in [
+        (0, &[0][..], 1),
+        (0, &[1], 45),
+        (0, &[0], 400),
+        (0, &[1], 45),
+        (1_000, &[0, 1], 1),
+        (50, &[0], 1),
+    ] {
+        rig.now += ms(pause_ms);
+        rig.read(0);
+        assert_eq!(Vec::from_iter(rig.send().into_iter().map(|it| it.0)), asked);
+        rig.now += ms(trip_ms);
+        assert_eq!(rig.answer(asked[0], &[0]), [0]);
+    }
+}
+
+#[test]
+fn a_voter_that_gets_a_frame_anyway_is_preferred() {
+    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    rig.read(0);
+    rig.rounds
+        .send(|peer| peer == PeerId(1), |_| Term::default());
+    assert_eq!(rig.send(), [(1, None)]);
+}
+
+#[test]
+fn a_peer_without_rounds_gets_each_slot_once_unless_a_second_voter_is_needed() {
+    for (needed, slots) in [(1, vec![1]), (2, vec![0, 1])] {
+        let mut rig = Rig::new(false, &[(&[0, 1], needed)]);
+        rig.read(0);
+        assert_eq!(rig.send().len(), 2);
+        rig.read(1);
+        assert_eq!(rig.send()[0].1, Some(slots));
+    }
+}
+
+/// Regression: the lost peer got another probe, whose answer was awaited for ever.
+#[test]
+fn the_reads_of_a_lost_peer_move_to_the_others_or_end_with_their_term() {
+    let mut rig = Rig::new(true, &[(&[0, 1], 1)]);
+    (0..2).for_each(|slot| rig.read(slot));
+    assert_eq!(rig.send(), [(0, None)]);
+    rig.rounds.reset(PeerId(0), rig.rounds.link(PeerId(0)));
+    let rest = rig
+        .rounds
+        .quorum(Slot::new(0), &[(Peers::from_slice(&[PeerId(1)]), 1)]);
+    rig.rounds.move_reads(Slot::new(0), Some(rest));
+    rig.rounds.move_reads(Slot::new(1), None);
+    rig.rounds.settle(|_| unreachable!("no read is confirmed"));
+    assert_eq!(rig.rounds.verdicts, [(1, false)]);
+    assert_eq!(rig.send(), [(1, None)]);
+    assert_eq!(rig.answer(1, &[0, 1]), [0]);
+    assert_eq!(rig.rounds.awaited().count(), 0);
+}
+
+/// An owner whose slots all have one quorum. The ticket of a read is the number of its slot.
+struct Rig {
+    rounds: Rounds,
+    quorum: QuorumId,
+    now: Duration,
+}
+
+impl Rig {
+    fn new(has_rounds: bool, majorities: &[(&[u32], usize)]) -> Self {
+        let mut rounds = Rounds::default();
+        rounds.begin(7);
+        (0..3).for_each(|peer| {
+            rounds.reset(
+                PeerId(peer),
+                Link {
+                    cores: 1,
+                    has_rounds,
+                },
+            )
+        });
+        let majorities = majorities
+            .iter()
+            .map(|(peers, needed)| (peers.iter().copied().map(PeerId).collect(), *needed));
+        Self {
+            quorum: rounds.quorum(Slot::new(0), &Vec::from_iter(majorities)),
+            rounds,
+            now: ms(1),
+        }
+    }
+
+    fn read(&mut self, slot: u16) {
+        assert!(
+            self.rounds
+                .add(self.quorum, Slot::new(slot), slot.into(), false, self.now)
+        );
+    }
+
+    /// The peers that are asked, each with the slots that its probe names.
+    fn send(&mut self) -> Vec<(u32, Option<Vec<u16>>)> {
+        self.rounds.send(|_| false, |_| Term::default());
+        let describe = |(PeerId(peer), question)| match question {
+            Question::Round(..) => (peer, None),
+            Question::Slots(it) => (
+                peer,
+                Some(it.slots.iter().map(|it| it.0.number()).collect()),
+            ),
+        };
+        self.rounds.questions.drain(..).map(describe).collect()
+    }
+
+    /// Lets a peer answer its last probe, and returns the slots of the reads that this confirms.
+    fn answer(&mut self, peer: u32, slots: &[u16]) -> Vec<u16> {
+        let voter = self.rounds.voters.find(PeerId(peer), 0).unwrap();
+        let answer = RoundAnswer {
+            round: self.rounds.voters[voter].asked.round,
+            tie: 7,
+            core: 0,
+            cores: 1,
+            epoch: None,
+            slots: Some(slots.iter().copied().map(Slot::new).collect()),
+            has_promised: false,
+        };
+        let mut ended = Vec::new();
+        self.rounds
+            .handle_answer(PeerId(peer), answer, self.now, |slot| {
+                ended.push(slot.number())
+            });
+        ended
+    }
+}
+
+const fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}

@@ -1,0 +1,214 @@
+//! The cores of peers that can confirm reads, each with its newest answer and its open probes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::{Index, IndexMut};
+use std::time::Duration;
+
+use proto::message::probe::Confirmed;
+use proto::message::round::RoundAnswer;
+use proto::planted::{self, Shortcut};
+use proto::slot::{Slot, SlotSet};
+
+use super::promises::PROMISE_TIME;
+use crate::stream::route::PeerId;
+
+/// The owner uses a promise for so long from its probe.
+pub(super) const LEASE_TIME: Duration = Duration::from_millis(40);
+
+// The owner's clock may be slow by a twelfth while that of the peer is fast by a twelfth.
+const _: () = assert!(LEASE_TIME.as_micros() * 13 < PROMISE_TIME.as_micros() * 11);
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Voters {
+    pub(super) all: Vec<Voter>,
+    ids: BTreeMap<(PeerId, u8), VoterId>,
+    links: BTreeMap<PeerId, Link>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) struct VoterId(pub(super) usize);
+
+/// The way in which a peer is probed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Link {
+    /// The number of its cores, or 0 if that is not known.
+    pub(crate) cores: u8,
+    /// Whether it knows rounds. Otherwise each probe has to name its slots.
+    pub(crate) has_rounds: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Voter {
+    pub(super) peer: PeerId,
+    pub(super) core: u8,
+    pub(super) link: Link,
+    /// The newest answer.
+    pub(super) answered: u64,
+    pub(super) epoch: Option<u64>,
+    slots: SlotSet,
+    pub(super) leased_until: Duration,
+    /// The last probe, and those without an answer.
+    pub(super) asked: Probe,
+    open: VecDeque<Probe>,
+    /// The estimate falls at once, and rises slowly.
+    pub(super) round_trip: Duration,
+    pub(super) shortest_trip: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Probe {
+    pub(super) round: u64,
+    /// The probe has not left before this time.
+    pub(super) at: Duration,
+    pub(super) wants_promise: bool,
+}
+
+impl Voters {
+    /// The core of a peer that has a slot.
+    pub(super) fn of(&mut self, peer: PeerId, slot: Slot) -> VoterId {
+        let link = self.link(peer);
+        let core = slot.core(link.cores);
+        *self.ids.entry((peer, core)).or_insert_with(|| {
+            self.all.push(Voter {
+                peer,
+                core,
+                link,
+                ..Voter::default()
+            });
+            VoterId(self.all.len() - 1)
+        })
+    }
+
+    pub(super) fn find(&self, peer: PeerId, core: u8) -> Option<VoterId> {
+        self.ids.get(&(peer, core)).copied()
+    }
+
+    pub(super) fn of_peer(&mut self, peer: PeerId) -> impl Iterator<Item = &mut Voter> {
+        self.all.iter_mut().filter(move |it| it.peer == peer)
+    }
+
+    pub(super) fn link(&self, peer: PeerId) -> Link {
+        self.links.get(&peer).copied().unwrap_or_default()
+    }
+
+    /// Forgets all probes and answers of a peer, which is reached in this way from now on.
+    pub(super) fn reset(&mut self, peer: PeerId, link: Link) {
+        self.links.insert(peer, link);
+        for voter in self.of_peer(peer) {
+            *voter = Voter {
+                peer,
+                core: voter.core,
+                link,
+                ..Voter::default()
+            };
+        }
+    }
+}
+
+impl Index<VoterId> for Voters {
+    type Output = Voter;
+
+    #[inline]
+    fn index(&self, id: VoterId) -> &Voter {
+        &self.all[id.0]
+    }
+}
+
+impl IndexMut<VoterId> for Voters {
+    #[inline]
+    fn index_mut(&mut self, id: VoterId) -> &mut Voter {
+        &mut self.all[id.0]
+    }
+}
+
+impl Voter {
+    /// Whether its newest answer has this slot.
+    #[inline]
+    pub(super) fn has(&self, slot: Slot) -> bool {
+        self.slots.contains(slot) || planted::takes(Shortcut::AnyAnswerConfirms)
+    }
+
+    pub(super) fn is_awaited(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// The time that its next answer will probably take.
+    pub(super) fn delay(&self, now: Duration) -> Duration {
+        let waited = self.open.front().map(|it| now.saturating_sub(it.at));
+        self.round_trip.max(waited.unwrap_or_default())
+    }
+
+    pub(super) fn ask(&mut self, probe: Probe) {
+        if self.open.len() == OPEN_PROBES_MAX {
+            self.open.pop_back();
+        }
+        self.open.push_back(probe);
+        self.asked = probe;
+    }
+
+    /// Returns false if a later answer has overtaken this one, or its set is not known.
+    pub(super) fn take_answer(&mut self, answer: RoundAnswer, now: Duration) -> bool {
+        let is_late =
+            answer.round < self.answered && !planted::takes(Shortcut::LateAnswerReplacesSet);
+        if is_late || answer.slots.is_none() && answer.epoch != self.epoch {
+            return false;
+        }
+        (self.answered, self.epoch) = (self.answered.max(answer.round), answer.epoch);
+        if let Some(slots) = answer.slots {
+            self.slots = slots;
+        }
+        let probe = self.end_probes(answer.round, now);
+        self.leased_until = match probe.filter(|it| it.wants_promise && answer.has_promised) {
+            Some(_) if planted::takes(Shortcut::LeaseFromAnswer) => now + LEASE_TIME,
+            Some(probe) => probe.at + LEASE_TIME,
+            None => Duration::ZERO,
+        };
+        true
+    }
+
+    /// Takes the answer of a peer without rounds. It covers only its own slots, and promises nothing.
+    pub(super) fn take_confirmed(&mut self, confirmed: &Confirmed, now: Duration) {
+        if confirmed.round > self.answered {
+            (self.answered, self.slots) = (confirmed.round, SlotSet::from_iter([]));
+        }
+        if confirmed.round == self.answered {
+            confirmed
+                .slots
+                .iter()
+                .for_each(|slot| self.slots.set(*slot, true));
+        }
+        self.end_probes(confirmed.round, now);
+    }
+
+    /// Expects no answers up to this round. Returns the probe of that round, if it was open.
+    pub(super) fn end_probes(&mut self, round: u64, now: Duration) -> Option<Probe> {
+        let ended = self.open.partition_point(|it| it.round <= round);
+        let probe = self
+            .open
+            .drain(..ended)
+            .next_back()
+            .filter(|it| it.round == round)?;
+        let sample = now.saturating_sub(probe.at);
+        (self.round_trip, self.shortest_trip) = match self.round_trip {
+            Duration::ZERO => (sample, sample),
+            usual => (
+                sample.min((usual * 3 + sample) / 4),
+                sample.min(self.shortest_trip),
+            ),
+        };
+        Some(probe)
+    }
+
+    pub(super) fn forget_probes(&mut self) {
+        self.open.clear();
+    }
+
+    /// Ends the lease, and those that the open probes would bring.
+    pub(super) fn end_lease(&mut self) {
+        self.leased_until = Duration::ZERO;
+        self.open.iter_mut().for_each(|it| it.wants_promise = false);
+    }
+}
+
+/// The answers to further probes still confirm reads, but bring no lease.
+const OPEN_PROBES_MAX: usize = 256;
