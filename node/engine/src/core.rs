@@ -1,11 +1,12 @@
 //! One core of a node. It passes each input to the state machine that it concerns (peers, ring,
 //! router, gateway, owner, formats, scans or operators), and passes their outputs to each other and to
-//! the outbox. `dispatch` decides which of them gets a request.
+//! the outbox. Each request on a key passes through `admission`.
 //!
 //! Drain rule: after any call that takes `&mut self`, call [`Core::poll_effect`] until it returns
 //! `None`, then [`Core::poll_timeout`], and call [`Core::handle_timeout`] when that moment comes.
 //! Calls may be batched: draining once after several keeps frames for one peer together.
 
+mod admission;
 mod batches;
 mod builder;
 mod compat;
@@ -35,25 +36,23 @@ use std::time::Duration;
 
 use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
-use proto::id::Id;
 use proto::key::{Key, slot_of_database};
 use proto::message::copies::Copied;
 use proto::message::health::ClockState;
 use proto::message::scan::Tally;
-use proto::message::{Answer, FailureCode, LookupMode, Request, RequestIds};
+use proto::message::{Request, RequestIds};
 use proto::peer::{NodeName, Peer};
 use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::Now;
 use replication::{CopiesReport, DoubtReport, Replica, ReplicaConfig, SharedView};
 use storage::shard::Shard;
-use storage::store::{Probe, to_warm};
 use storage::wal::cipher::Encryption;
 use storage::wal::disk::DiskDone;
 use storage::wal::recovery::FoundFile;
 
 #[doc(hidden)]
-pub use self::builder::{Builder, StoredLevels};
+pub use self::builder::{Builder, Leases, StoredLevels};
 use self::effect::Effect;
 pub use self::frames::BrokenRule;
 use self::lazy::Lazy;
@@ -64,13 +63,13 @@ pub use super::gateway::OPERATIONS_MAX;
 use super::operators::crawl::Crawl;
 use super::operators::inquiries::Inquiries;
 use super::operators::{AdminAnswer, AdminRequest, Operators};
-use super::owner::{LocalRead, Located, Owner, OwnerConfig, Prepared, Serving};
-use super::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket};
+use super::owner::{Owner, OwnerConfig, ReadCounts};
+use super::request::Ticket;
 use super::scan::pager::Pager;
 use super::scan::{ScanError, ScanRequest, Scans};
 use crate::cluster::clock::RingClock;
 use crate::cluster::clock::hold::Hold;
-use crate::cluster::formats::{Capabilities, Formats, Support};
+use crate::cluster::formats::{Capabilities, Formats};
 use crate::cluster::peers::Peers;
 use crate::cluster::peers::tunnels::Tunnels;
 use crate::cluster::roster::Roster;
@@ -451,8 +450,14 @@ impl Core {
     #[doc(hidden)]
     pub fn poll_effect(&mut self) -> Option<Effect> {
         loop {
+            if self.replica().wants_round() {
+                self.send_round();
+            }
             if let Some(output) = self.poll_decided_effect() {
                 return Some(output);
+            }
+            if self.replica().wants_round() {
+                continue;
             }
             if !self.owner.is_changed() {
                 return None;
@@ -471,7 +476,7 @@ impl Core {
     }
 
     /// The next effect in the middle of a turn: like [`Core::poll_effect`], but the log's batch
-    /// stays open.
+    /// and the next round stay open.
     #[doc(hidden)]
     pub fn poll_decided_effect(&mut self) -> Option<Effect> {
         loop {
@@ -603,6 +608,12 @@ impl Core {
         self.counters.plus(&machines)
     }
 
+    /// The counts of leased and confirmed reads since this core started.
+    #[doc(hidden)]
+    pub fn read_counts(&self) -> ReadCounts {
+        self.owner.read_counts
+    }
+
     /// The shard: its records, memory and counters.
     #[must_use]
     pub fn shard(&self) -> &Shard {
@@ -637,11 +648,12 @@ impl Core {
             && self.handed_over.1 + requests <= self.config.operations_max
     }
 
-    /// Whether each read waits for a majority, so that no core answers one at once.
+    /// Whether each read waits for a majority, so that no core answers one at once. That is not so
+    /// with leases.
     #[inline]
     #[must_use]
     pub fn confirms_reads(&self) -> bool {
-        self.owner.must_confirm(false)
+        self.owner.must_confirm(false) && !self.replica().uses_leases()
     }
 
     /// The number of clients' requests in progress.
@@ -689,220 +701,6 @@ impl Core {
     #[must_use]
     pub const fn router(&self) -> &Router {
         &self.router
-    }
-}
-
-type OnAnswer<'a> = &'a mut dyn FnMut(&Answer<&[u8]>);
-
-/// The way of a request into a core. Requests of clients, of peers and of other cores come in
-/// batches, and all reach the owner through `serve`, except reads that are answered at once.
-impl Core {
-    /// Serves a batch of requests. One pass finds out where their keys are and prefetches the records,
-    /// so that the cache misses overlap. Then `serve` gets each request in turn, up to its first error.
-    #[inline(always)]
-    pub fn handle_batch<T, E>(
-        &mut self,
-        requests: &mut [T],
-        key: impl Fn(&T) -> &Key,
-        serve: impl FnMut(&mut Self, &mut T, &Located) -> Result<(), E>,
-    ) -> Result<(), E> {
-        self.locate_and_serve(requests, |owner, it| owner.locate(key(it)), serve)
-    }
-
-    #[inline(always)]
-    fn locate_and_serve<T, E>(
-        &mut self,
-        requests: &mut [T],
-        locate: impl Fn(&Owner, &T) -> Located,
-        mut serve: impl FnMut(&mut Self, &mut T, &Located) -> Result<(), E>,
-    ) -> Result<(), E> {
-        let mut places = smallvec::SmallVec::<[_; AHEAD_MAX]>::new();
-        for requests in requests.chunks_mut(AHEAD_MAX) {
-            places.clear();
-            places.extend(requests.iter().map(|it| {
-                let located = locate(&self.owner, it);
-                if let Prepared::Elsewhere(slot) = located.prepared {
-                    self.gateway.prefetch(slot);
-                }
-                located
-            }));
-            let places = places.as_mut_slice();
-            for (at, request) in requests.iter_mut().enumerate() {
-                to_warm(places, at)
-                    .iter_mut()
-                    .for_each(|it| self.warm(&mut it.prepared));
-                serve(self, request, &places[at])?;
-            }
-        }
-        Ok(())
-    }
-
-    /// The first pass over the keys that a turn reads or writes: see [`Owner::prepare`].
-    #[inline]
-    #[must_use]
-    pub fn prepare(&self, key: &Key) -> Prepared {
-        self.owner.prepare(key)
-    }
-
-    /// The second pass: see [`Owner::warm`].
-    #[inline]
-    pub fn warm(&self, prepared: &mut Prepared) {
-        self.owner.warm(prepared);
-    }
-
-    /// The fast path of a read, after the key was prepared: see [`Owner::read_local`].
-    #[inline(always)]
-    pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
-        if matches!(prepared, Prepared::Here(_)) && self.gateway.may_hold_own(now) {
-            // An earlier write of this client may have to be served first.
-            return LocalRead::Pending;
-        }
-        self.owner.without_effects().read_local(prepared, key, now)
-    }
-
-    /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
-    /// an answer in `Effect::Answers`. Returns the part of the system that has the request now.
-    #[inline(always)]
-    pub fn handle_request(
-        &mut self,
-        ticket: Ticket,
-        mut request: Request<&[u8]>,
-        now: Now,
-    ) -> Taker {
-        self.now = now;
-        self.take_request(&self.terms(self.front(ticket)), &mut request, None, None)
-    }
-
-    /// The same for a server that can send an answer at once. Returns [`Taker::Answered`] if
-    /// `on_answer` has got the answer. Otherwise the answer comes in `Effect::Answers`.
-    pub fn handle_or_answer(
-        &mut self,
-        ticket: Ticket,
-        request: &mut Request<&[u8]>,
-        now: Now,
-        AtOnce { probe, on_answer }: AtOnce<'_>,
-    ) -> Taker {
-        self.now = now;
-        self.take_request(
-            &self.terms(self.front(ticket)),
-            request,
-            probe,
-            Some(on_answer),
-        )
-    }
-
-    /// The same for a request for the owner of a position.
-    pub fn handle_lookup(&mut self, ticket: Ticket, target: Id, mode: LookupMode, now: Now) {
-        self.now = now;
-        let asker = self.front(ticket);
-        self.take_lookup(asker, target, mode);
-    }
-
-    const fn front(&self, ticket: Ticket) -> Asker {
-        let core = self.config.core;
-        Asker::Front { core, ticket }
-    }
-
-    #[inline(always)]
-    fn terms(&self, asker: Asker) -> Terms {
-        Terms {
-            asker,
-            since: self.now.mono,
-            deadline: self.now.mono + self.config.request_deadline,
-            is_doubtful: false,
-        }
-    }
-
-    /// Serves a client's request, or one that another node relays.
-    #[inline(always)]
-    fn take_request(
-        &mut self,
-        terms: &Terms,
-        request: &mut Request<&[u8]>,
-        probe: Option<Probe>,
-        at_once: Option<OnAnswer<'_>>,
-    ) -> Taker {
-        if let Err(failed) = self
-            .gateway
-            .accept(terms.asker, request)
-            .and_then(|()| self.capabilities.admit(request))
-        {
-            self.outbox.answer(terms.asker, Answer::Failed(failed));
-            return Taker::Elsewhere;
-        }
-        if self.owner.serving(request) == Serving::Here
-            && !self.gateway.must_wait(terms, &request.key, self.now)
-        {
-            return self.serve(terms, request, probe, at_once);
-        }
-        self.gateway
-            .handle_request(terms.asker, request, &mut self.router, self.now);
-        Taker::Elsewhere
-    }
-
-    fn take_lookup(&mut self, asker: Asker, target: Id, mode: LookupMode) {
-        if let Err(failed) = self.gateway.accept_from(asker) {
-            return self.outbox.answer(asker, Answer::Failed(failed));
-        }
-        let (router, now) = (&mut self.router, self.now);
-        self.gateway.handle_lookup(asker, target, mode, router, now);
-    }
-
-    /// Serves a request on a key of this node, here or on the key's core. If the answer is known at
-    /// once, `at_once` gets it.
-    #[inline(always)]
-    fn serve(
-        &mut self,
-        terms: &Terms,
-        request: &mut Request<&[u8]>,
-        probe: Option<Probe>,
-        at_once: Option<OnAnswer<'_>>,
-    ) -> Taker {
-        let core = self.owner.core_of(request);
-        if core != self.config.core {
-            return self.mail_to_core(core, *terms, *request);
-        }
-        let probe = probe.unwrap_or_else(|| self.shard().prepare(&request.key));
-        if let Some(detour) = self.owner.detour(&terms.asker, request, probe, self.now) {
-            // A busy owner would let the deadline pass before it told the length.
-            if request.is_call()
-                && self.owner.takes(request)
-                && let Some(bytes) = self.owner.lacked_room(&terms.asker, request, self.now)
-            {
-                return self.put_off(terms, request, bytes);
-            }
-            return self.take_detour(detour, *terms, *request);
-        }
-        if request.is_call() {
-            return self.serve_call(terms, request);
-        }
-        if self.capabilities.names != Support::On {
-            request.name = None;
-        }
-
-        // The answer is not moved: the processor stalls when it copies what it has just stored.
-        let answer = self
-            .owner
-            .handle_request(terms, request, Some(probe), self.now);
-        match (&answer, at_once) {
-            (Some(answer), Some(on_answer)) => {
-                on_answer(answer);
-                return Taker::Answered;
-            }
-            (Some(answer), None) => {
-                self.outbox.answer(terms.asker, answer.clone());
-                if matches!(answer, Answer::Failed(it) if it.code == FailureCode::Overloaded) {
-                    return Taker::Elsewhere;
-                }
-            }
-            (None, _) => {
-                if let Some(bytes) = self.owner.room.lacked.take() {
-                    return self.put_off(terms, request, bytes);
-                }
-                self.tell_later(terms.asker, request);
-            }
-        }
-        Taker::Shard
     }
 }
 

@@ -70,7 +70,6 @@ mod compat;
 mod config;
 pub mod core;
 pub mod counters;
-mod dispatch;
 mod gateway;
 mod ids;
 pub mod latency;

@@ -8,17 +8,19 @@
 //! leave only through [`crate::core::Core`].
 
 mod absences;
+pub(crate) mod admission;
 mod answers;
 mod backlog;
 mod calls;
 mod clocks;
 mod commands;
-mod confirmations;
 mod copies;
 mod disk_watch;
 mod doubt;
 mod eviction;
+mod held;
 mod marks;
+mod reads;
 mod recency;
 mod replies;
 pub(crate) mod room;
@@ -34,10 +36,9 @@ use std::time::Duration;
 use proto::doubt::DoubtRules;
 use proto::id::Id;
 use proto::key::Key;
-use proto::label::Kind;
 use proto::message::copies::Copied;
-use proto::message::{Action, Answer, Edit, Failed, FailureCode, Request};
-use proto::peer::{NodeName, Peer};
+use proto::message::{Action, Answer, Failed, FailureCode, Request};
+use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use proto::version::VersionClock;
@@ -60,11 +61,13 @@ pub use self::answers::LocalRead;
 use self::answers::refusal;
 use self::calls::Programs;
 use self::clocks::PeerClocks;
-use self::confirmations::Confirmations;
 use self::disk_watch::DiskWatch;
 use self::eviction::Evictor;
+use self::held::HeldAnswers;
 use self::marks::Marking;
-use self::replies::{Replies, Wanted};
+#[doc(hidden)]
+pub use self::reads::ReadCounts;
+use self::replies::Replies;
 use self::room::Room;
 use self::settling::Settling;
 use self::txn::Txn;
@@ -112,7 +115,8 @@ pub struct Owner {
     /// Whether this node is the only one in the ring, and so owns every key.
     is_alone: bool,
     replies: Replies,
-    confirmations: Confirmations,
+    held: HeldAnswers,
+    pub(crate) read_counts: ReadCounts,
     /// Whether requests that can only read need no confirmation (`reads = local`).
     pub(crate) reads_locally: bool,
     /// Requests whose wait has failed, each with whether it is a write.
@@ -154,7 +158,7 @@ pub struct Owner {
     may_evict: bool,
     /// Whether the ring takes deltas and the other records of format 5.
     pub(crate) has_format_5: bool,
-    /// A random number of this process.
+    /// A random number of this core and process.
     tie: u64,
 }
 
@@ -210,6 +214,7 @@ impl Owner {
         let tie = Id::digest(&[
             &config.shard.seed.to_le_bytes(),
             &config.id_high.to_le_bytes(),
+            &[config.core],
         ])
         .high();
         Self {
@@ -222,7 +227,8 @@ impl Owner {
             settling: Settling::default(),
             is_alone: false,
             replies: Replies::default(),
-            confirmations: Confirmations::default(),
+            held: HeldAnswers::default(),
+            read_counts: ReadCounts::default(),
             reads_locally: false,
             failed: VecDeque::new(),
             displaced: Vec::new(),
@@ -346,38 +352,6 @@ impl Owner {
             && self.serves(|| slot)
     }
 
-    /// Whether a host may forward its requests for a slot here: the ring names it, and it has yet
-    /// to claim.
-    pub(super) fn may_forward(&self, host: &NodeName, slot: Slot) -> bool {
-        let named = self.view.closest_following(&slot.position(), |_| true);
-        named.is_some_and(|named| named.name() == host) || self.forwarders.contains(host)
-    }
-
-    /// The host that gets the requests of a slot which this one does not serve: the next one on a
-    /// detour, or before a claim the deputy, the followed host or the next one on the ring.
-    pub(super) fn former_host(&self, slot: Slot, now: Now) -> Option<NodeName> {
-        if let Some(host) = self.replica.detour(slot, now.mono) {
-            return Some(host.clone());
-        }
-        let own = self.view.owner_of(&slot.position())?;
-        if let Some(deputy) = self.replica.deputy(slot) {
-            return Some(deputy.clone());
-        }
-        // After a partition, the successor list may still lack the member that took over.
-        let members = own.successors.iter().chain(self.replica.returning(slot));
-        let others = members.filter(|it| it.name() != own.me.name());
-        let next = others
-            .min_by_key(|it| own.me.id().distance_to(&it.id()))
-            .map(Peer::name);
-        self.replica.server(slot, next).cloned()
-    }
-
-    /// Whether this core serves the key of a request now, or another core of this node has the key.
-    pub(super) fn can_serve<V>(&self, request: &mut Request<V>) -> bool {
-        self.serving(request) == Serving::Here
-            && (self.core_of(request) != self.config.core || self.takes(request))
-    }
-
     /// The first pass over the keys that a turn reads or writes: finds out where each key is, and
     /// prefetches the memory where the search for it begins, so that the cache misses of the turn
     /// overlap. [`Owner::warm`] is the second pass.
@@ -403,7 +377,7 @@ impl Owner {
             Some(slot) if slot.core(self.config.cores) != self.config.core => Prepared::Near(slot),
             Some(slot) if !self.serves(|| slot) => Prepared::Elsewhere(slot),
             _ => {
-                // Writes and confirmed reads need the state of their slot.
+                // Writes and confirmed reads need the row of their slot.
                 let is_needed = self.must_confirm(false) || !self.replica.is_quiet();
                 if let Some(slot) = slot.filter(|_| is_needed) {
                     self.replica.prefetch(slot);
@@ -420,60 +394,6 @@ impl Owner {
         if let Prepared::Here(probe) = prepared {
             self.shard.warm(probe);
         }
-    }
-
-    /// The fast path of a read. It succeeds if this core has the key's slot, no write of the key
-    /// waits for the disk, and reads need no confirmation. `prepared` is the result of
-    /// [`Owner::prepare`] in the same turn.
-    #[inline(always)]
-    pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
-        match prepared {
-            Prepared::Here(probe) if self.must_confirm(false) || self.is_pending(probe, key) => {
-                LocalRead::Pending
-            }
-            Prepared::Here(probe) => {
-                let found = self.shard.read(probe, key, now);
-                if found.is_some_and(|it| {
-                    it.kind != Kind::String || !self.room.take_local(it.value.len())
-                }) {
-                    return LocalRead::Pending;
-                }
-                self.evictor.recency.touch(probe, now);
-                self.counters.count_get(found.is_some());
-                self.counters.latencies.reads.record_at_once();
-                found.map_or(LocalRead::Absent, LocalRead::Value)
-            }
-            Prepared::Near(slot) => LocalRead::Near(slot),
-            Prepared::Elsewhere(slot) => LocalRead::Elsewhere(slot),
-        }
-    }
-
-    /// Whether this core has the newest record of the key in memory. If not, the disk has it at
-    /// this moment, and a change has to be tried again.
-    #[inline(always)]
-    pub(super) fn can_run(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
-        let key = &request.key;
-        if self.replica.protocol().bounds_stamps()
-            && request.is_write()
-            && self
-                .replica
-                .lacks_stamps(request.slot.unwrap_or_else(|| key.slot()))
-        {
-            return false;
-        }
-        if self.waits_for_backlog(request, now) {
-            return false;
-        }
-        if (self.evictor.is_on() || request.is_call()) && self.is_busy(request, probe, now) {
-            return false;
-        }
-        if !matches!(request.action, Action::Change(_))
-            || self.shard.pending().last_write(probe, key).is_none()
-        {
-            return true;
-        }
-        self.watch(probe, now);
-        self.shard.pending().read_newest(probe, key, now).is_some()
     }
 
     /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
@@ -620,17 +540,16 @@ impl Owner {
     /// Whether another request that holds `bytes` of a value may wait for the disk.
     #[must_use]
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.replies.len + self.confirmations.len < self.config.waits_max
-            && self.replies.held_bytes + self.confirmations.held_bytes + bytes
-                <= self.config.waits_bytes_max
+        self.replies.len + self.held.len < self.config.waits_max
+            && self.replies.held_bytes + self.held.bytes + bytes <= self.config.waits_bytes_max
     }
 
     /// The number of requests that wait for the disk: those of this node's clients, and all.
     #[must_use]
     pub fn waits_len(&self) -> (usize, usize) {
-        let terms = self.replies.terms().chain(self.confirmations.terms());
+        let terms = self.replies.terms().chain(self.held.terms());
         let clients = terms.filter(|it| it.asker.is_client()).count();
-        (clients, self.replies.len + self.confirmations.len)
+        (clients, self.replies.len + self.held.len)
     }
 }
 
@@ -654,30 +573,6 @@ impl Owner {
     fn fail<V>(&mut self, terms: &Terms, is_write: bool, failed: Failed, now: Now) -> Answer<V> {
         self.counters.count_answer(terms, is_write, true, now);
         terms.settle(Answer::Failed(failed))
-    }
-
-    /// Whether a request has to wait for evictions, or because programs have had their share of time.
-    #[inline(never)]
-    fn is_busy(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
-        let edit = match request.action {
-            Action::Get | Action::Delete { .. } => return false,
-            Action::Put { .. } => Edit::Put,
-            Action::Change(change) => change.edit,
-        };
-        if matches!(edit, Edit::Run | Edit::Query) && !self.programs.may_run(now.mono) {
-            return true;
-        }
-        let kept = || {
-            self.shard
-                .read(probe, &request.key, now)
-                .filter(|_| edit != Edit::Put)
-                .map_or(0, |it| it.value.len())
-        };
-        self.evictor.is_on()
-            && !matches!(edit, Edit::Delete | Edit::Query | Edit::Broker)
-            && self
-                .evictor
-                .must_wait(request.held_bytes() + kept(), self.shard.store(), now.mono)
     }
 
     /// Keeps the pending values of a key's puts from now on, because a change has met one of its writes.
@@ -704,70 +599,6 @@ impl Owner {
         }
     }
 
-    #[inline(always)]
-    fn is_pending(&self, probe: Probe, key: &Key) -> bool {
-        self.shard.pending().last_write(probe, key).is_some() || self.unconfirmed(key).is_some()
-    }
-
-    #[inline(always)]
-    fn read(
-        &mut self,
-        terms: &Terms,
-        probe: Probe,
-        request: &Request<&[u8]>,
-        now: Now,
-    ) -> Option<Answer<&[u8]>> {
-        let (key, until) = (&request.key, self.pending(probe, &request.key));
-        if until.is_none() && !self.must_confirm(false) {
-            return self.answer_read(terms, probe, key, now);
-        }
-        if !self.has_room(0) {
-            return Some(self.fail(terms, false, failure(FailureCode::Overloaded), now));
-        }
-        // This may find that the pending write has its majority. The wait for it then ends in this turn.
-        let ticket = self.confirm(false, || request.slot.unwrap_or_else(|| key.slot()), now);
-        let Some(until) = until else {
-            self.hold_read(
-                ticket.expect("the read needs a confirmation"),
-                terms,
-                probe,
-                key,
-                now,
-            );
-            return None;
-        };
-        self.counters.waited_reads += 1;
-
-        if self.shard.pending().last_write(probe, key).is_some() {
-            self.wait((until, ticket), terms, || Wanted::Read(*key), 0);
-        } else if self.take_room(&terms.asker, request, now) {
-            self.show_later((until, ticket), *terms, key, now);
-        } else {
-            self.confirmations.abandon(ticket);
-        }
-        None
-    }
-
-    /// Answers a read whose key is not pending, unless the value has no room.
-    #[inline(always)]
-    fn answer_read(
-        &mut self,
-        terms: &Terms,
-        probe: Probe,
-        key: &Key,
-        now: Now,
-    ) -> Option<Answer<&[u8]>> {
-        let mut found = self.shard.read(probe, key, now);
-        if !self.room.take_found(&terms.asker, &mut found) {
-            return None;
-        }
-        self.evictor.recency.touch(probe, now);
-        let is_known = found.is_some() || self.is_known(key);
-        self.counters.count_get(found.is_some());
-        self.counters.count_answer(terms, false, !is_known, now);
-        Some(self.show_found(key, found, is_known))
-    }
-
     /// Runs a command. Its reply waits for all that it has read or written.
     #[inline(always)]
     fn execute(
@@ -790,11 +621,6 @@ impl Owner {
         };
         let trace = txn.trace();
         self.conclude((terms, request, true), &mut reply, trace, now)
-    }
-
-    /// Whether a missing record means that the key is absent.
-    fn is_known(&self, key: &Key) -> bool {
-        !self.replica.protocol().may_doubt() || self.serves(|| key.slot())
     }
 }
 

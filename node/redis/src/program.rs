@@ -144,6 +144,12 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Whether these bytes encode [`Outcome::Conflict`].
+    #[doc(hidden)]
+    pub fn is_conflict(bytes: &[u8]) -> bool {
+        Bulks(bytes).next() == Some(b"conflict")
+    }
+
     /// The outcome in the answer to a program.
     #[must_use]
     pub fn of(answer: &Answer<&[u8]>) -> Self {

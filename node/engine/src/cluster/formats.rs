@@ -10,12 +10,18 @@
 
 use proto::codec::kind;
 use proto::doubt::DoubtRules;
-use proto::message::Message;
+use proto::key::DATABASES;
+use proto::label::Kind;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
+use proto::message::{Action, Edit, Failed, FailureCode, Message, Request};
+use proto::payload::Payload;
 use proto::peer::NodeName;
+use redis_commands::outcome::invalid;
+use redis_commands::table::NEEDS_FORMAT_5;
 use replication::Protocol;
 
 use super::levels::{LevelOutput, Levels, TooOld};
+use crate::request::failure;
 
 #[derive(Debug)]
 pub(crate) struct Formats {
@@ -181,6 +187,41 @@ impl Format {
 }
 
 impl Capabilities {
+    /// Refuses the requests that need a format which the ring does not write.
+    #[inline(always)]
+    pub(crate) fn admit(self, request: &Request<&[u8]>) -> Result<(), Failed> {
+        let needs_names = || {
+            request.is_call()
+                || request.key.database() != 0
+                || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash)
+        };
+        match self.names {
+            Support::Unknown if needs_names() => return Err(failure(FailureCode::NotMember)),
+            Support::Off if needs_names() => {
+                return Err(invalid(
+                    "this needs format 3: run `chordite upgrade`".into(),
+                ));
+            }
+            _ => {}
+        }
+        let is_mark = request.key.flushed_database().is_some();
+        let needs_deltas = is_mark
+            || request.key.database() >= DATABASES
+            || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash && Payload::of(Kind::Hash, it.operand).needs_format_5());
+        if !needs_deltas {
+            return Ok(());
+        }
+        match (self.deltas, request.action) {
+            (Support::Unknown, _) => Err(failure(FailureCode::NotMember)),
+            (Support::Off, _) => Err(invalid(NEEDS_FORMAT_5.into())),
+            // A flush mark can only be deleted.
+            (_, Action::Put { .. } | Action::Change(_)) if is_mark && !request.is_call() => {
+                Err(invalid("this key is reserved for FLUSHDB".into()))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The message in a form that every node of the ring may get.
     #[inline(always)]
     pub(crate) fn fit(self, mut message: Message<'_>) -> Message<'_> {

@@ -170,11 +170,12 @@ impl Peers {
         let peer = self.expect(host, now);
         let path = peer.path.clone();
         if matches!(path, Path::Failing | Path::Down) {
-            // The machines may answer the news with more frames, so a turn tells them only once.
-            if peer.dropped_at.replace(now) == Some(now) {
+            // The machines may answer the news with more frames, so further news waits for the next timeout.
+            if peer.dropped_at.is_some_and(|at| now < at + DROP_PAUSE) {
                 peer.has_dropped = true;
                 self.tick_by(now);
             } else {
+                peer.dropped_at = Some(now);
                 self.outputs.push_back(PeersOutput::Dropped(host.clone()));
             }
         }
@@ -620,3 +621,6 @@ const PEERS_MAX: usize = 4_096;
 
 #[cfg(test)]
 mod tests;
+
+/// Frames that are dropped within about a turn are reported together.
+const DROP_PAUSE: Duration = Duration::from_millis(1);

@@ -1,5 +1,6 @@
 //! The released entry points of the owner that a core no longer calls.
 
+use proto::key::Key;
 use proto::message::copies::{Ask, Reply};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
@@ -9,7 +10,7 @@ use replication::message::{Request, Response};
 use replication::{Effect, ReplicaOutput};
 use storage::wal::recovery::FoundFile;
 
-use crate::owner::Owner;
+use crate::owner::{LocalRead, Located, Owner, Prepared};
 
 impl Owner {
     /// Call this at the time given by [`Owner::poll_timeout`].
@@ -23,6 +24,21 @@ impl Owner {
     pub fn handle_ask(&mut self, from: &NodeName, to: ReplyTo, ask: Ask, now: Now) {
         let request = Request::from_wire(to.request.sequence(), ask, None);
         self.handle_copy_request(from, to, request, now);
+    }
+
+    /// The fast path of a read. It succeeds if this core has the key's slot, no write of the key
+    /// waits for the disk, and reads need no confirmation. `prepared` is the result of
+    /// [`Owner::prepare`] in the same turn.
+    #[inline]
+    pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
+        self.read_located(
+            &Located {
+                prepared,
+                slot: None,
+            },
+            key,
+            now,
+        )
     }
 
     /// Handles the answer of another host.

@@ -40,6 +40,8 @@ pub struct Builder {
     pub doubt_rules: DoubtRules,
     /// Lets commands that can only read skip the confirmation by a majority.
     pub has_local_reads: bool,
+    /// The part that the core takes in leases.
+    pub leases: Leases,
     /// The log may lack writes that this host has acknowledged, so its copies count for no majority
     /// until they are mirrored. Set this at each start until [`Core::has_distrusted`] is true.
     pub is_distrusted: bool,
@@ -47,6 +49,18 @@ pub struct Builder {
     pub founding_rule: Option<FoundingRule>,
     /// The number of other hosts that the successor lists should have.
     pub hosts_wanted: Option<usize>,
+}
+
+/// Unless this is `Off`, the monotonic time of each input has to count suspension, and to be read after
+/// the input was received.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Leases {
+    /// The core makes no promises.
+    Off,
+    /// It makes promises to other owners.
+    Granted,
+    /// It also reads from leases itself.
+    Used,
 }
 
 /// The levels that an earlier process has stored.
@@ -78,6 +92,7 @@ impl Builder {
             is_open: false,
             doubt_rules: DoubtRules::standard(config.log.is_some()),
             has_local_reads: false,
+            leases: Leases::Off,
             is_distrusted: false,
             founding_rule: None,
             hosts_wanted: None,
@@ -105,6 +120,9 @@ impl Builder {
         core.gateway.batches.string_readers = StringReaders(self.reads_strings);
         core.owner.room.short_bytes = self.short_answer_bytes;
         core.owner.reads_locally = self.has_local_reads;
+        if self.leases != Leases::Off {
+            core.owner.replica.trust_clock(self.leases == Leases::Used);
+        }
         core.owner.marking.distrusts = self.is_distrusted;
         if let Some(ring) = &mut core.ring {
             match self.founding_rule {

@@ -4,6 +4,7 @@ use proto::codec;
 use proto::doubt::DoubtRules;
 use proto::frame::{Frame, Header};
 use proto::kademlia::KademliaConfig;
+use proto::key::Key;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
 use proto::message::{Message, ReplyTo, RequestId, Role};
@@ -20,8 +21,29 @@ use crate::cluster::formats::Format;
 use crate::compat::mail as released;
 use crate::compat::output::Output;
 use crate::gateway::fences::Fence;
+use crate::owner::{LocalRead, Located, Prepared};
 
 impl Core {
+    /// The first pass over the keys that a turn reads or writes: see [`crate::owner::Owner::prepare`].
+    #[inline]
+    #[must_use]
+    pub fn prepare(&self, key: &Key) -> Prepared {
+        self.owner.prepare(key)
+    }
+
+    /// The fast path of a read, after the key was prepared: see [`crate::owner::Owner::read_local`].
+    #[inline]
+    pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
+        self.read_located(
+            &Located {
+                prepared,
+                slot: None,
+            },
+            key,
+            now,
+        )
+    }
+
     /// Routes by buckets instead of fingers. Call this before any input.
     pub fn use_kademlia(&mut self, config: KademliaConfig) {
         self.choose_routing(Some(config), false);

@@ -3,13 +3,14 @@
 use proto::codec;
 use proto::message::copies::{Ask, Reply};
 use proto::message::health::ClockState;
+use proto::message::round::RoundProbe;
 use proto::message::{Message, ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
-use replication::Output;
 use replication::message::{Request, Response};
 use replication::wire::NO_ROUND;
+use replication::{Output, Question};
 
 use super::Core;
 use super::frames::Sender;
@@ -125,16 +126,37 @@ impl Core {
         }
     }
 
-    pub(super) fn send_probes(&mut self) {
-        while let Some((to, probes)) = self.owner.replica.poll_probes() {
-            let id = RequestId::of(
-                self.config.core,
-                TAG_COPIES,
-                probes.slots[0].0.number(),
-                NO_ROUND,
-            );
-            self.outbox
-                .send_short(to, &codec::encode_probes(id, &probes));
+    /// Sends the probes for all reads of the turn, together with its other frames.
+    pub(super) fn send_round(&mut self) {
+        if self.gateway.len() > 0 || !self.replica().is_quiet() {
+            self.settle();
         }
+        let replica = &mut self.owner.without_effects().replica;
+        replica.begin_round(|host| self.outbox.has_frames_to(host));
+        let id = |slot| RequestId::of(self.config.core, TAG_COPIES, slot, NO_ROUND);
+        while let Some((to, question)) = replica.pop_question() {
+            let frames = self.outbox.frames_to(to);
+            match question {
+                // The slot with the number of a core is on that core.
+                Question::Round(core, probe) => {
+                    codec::round::encode_probe(frames, id(core.into()), &probe);
+                }
+                Question::Slots(probes) => frames.extend(codec::encode_probes(
+                    id(probes.slots[0].0.number()),
+                    &probes,
+                )),
+            }
+        }
+    }
+
+    pub(super) fn answer_round(&mut self, reply: ReplyTo, probe: &RoundProbe) {
+        let owner = match self.replica().delays_claims() {
+            true => &mut *self.owner,
+            false => self.owner.without_effects(),
+        };
+        let answer = owner.handle_round(probe, self.now);
+        self.outbox.reply_with(reply, |out| {
+            codec::round::encode_answer(out, reply.request, &answer);
+        });
     }
 }

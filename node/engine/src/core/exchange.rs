@@ -8,7 +8,7 @@ use proto::codec;
 use proto::frame::RELAYED;
 use proto::message::health::ClockState;
 use proto::message::scan::{Page, Scan};
-use proto::message::{Answer, FailureCode, GetNeighbours, LookupMode, Message, Request, RequestId};
+use proto::message::{Answer, GetNeighbours, LookupMode, Message, Request, RequestId};
 use proto::peer::{NodeName, Peer};
 use replication::SharedView;
 
@@ -16,12 +16,11 @@ use super::Core;
 use super::effect::Effect;
 use super::mail::Mail;
 use crate::cluster::roster::RosterOutput;
-use crate::dispatch::Detour;
 use crate::gateway::GatewayOutput;
 use crate::gateway::demands::RoomEvent;
 use crate::ids::{Seeker, TAG_COPIES, TAG_ROSTER};
 use crate::operators::{AdminAnswer, OperatorsOutput};
-use crate::request::{Asker, Taker, Terms, failure};
+use crate::request::Asker;
 use crate::scan::{ScanError, ScanOutput};
 
 impl Core {
@@ -66,10 +65,13 @@ impl Core {
             return self.drain_owner();
         }
         loop {
-            if let Some((asker, answer)) = self.owner.poll_answer(now) {
-                self.outbox.answer(asker, answer);
-            } else if let Some((terms, key)) = self.owner.poll_displaced() {
-                self.turn_away(terms, Request::get(key));
+            while let Some(()) = self.owner.pass_answer(
+                now,
+                #[inline(always)]
+                |asker, answer| self.outbox.answer(asker, answer),
+            ) {}
+            if let Some((terms, key)) = self.owner.poll_displaced() {
+                self.turn_away(&terms, key);
                 self.drain_gateway();
             } else if let Some((terms, key, bytes)) = self.owner.long_reads.pop_front() {
                 self.put_off(&terms, &Request::get(key), bytes);
@@ -78,7 +80,6 @@ impl Core {
                 break;
             }
         }
-        self.send_probes();
     }
 
     fn drain_broker(&mut self) {
@@ -95,94 +96,6 @@ impl Core {
                 self.outbox.mail(core, Mail::Push(push));
             }
         }
-    }
-
-    /// Serves a request that has waited in the gateway. A client's call that has to wait on keeps its
-    /// place in its line.
-    fn serve_waiting(&mut self, number: RequestId, terms: &Terms, mut request: Request<&[u8]>) {
-        let may_wait = request.is_call() && terms.asker.is_client();
-        let is_mailed = self.owner.core_of(&mut request) != self.config.core;
-        if is_mailed {
-            self.withdraw_grant(terms);
-        }
-        if !may_wait || is_mailed {
-            self.gateway.remove(number);
-            self.serve(terms, &mut request, None, None);
-        } else if self.try_call(terms, &request) {
-            self.gateway.remove(number);
-        } else if let Some(bytes) = self.owner.room.lacked.take() {
-            self.gateway.put_off(number, bytes);
-        } else {
-            self.gateway.back_off(number, self.now);
-        }
-    }
-
-    #[inline(never)]
-    pub(super) fn serve_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> Taker {
-        let known = self.owner.lacked_room(&terms.asker, request, self.now);
-        if known.is_none() && self.try_call(terms, request) {
-            return Taker::Shard;
-        }
-        if let Some(bytes) = known.or_else(|| self.owner.room.lacked.take()) {
-            return self.put_off(terms, request, bytes);
-        }
-        let detour = if terms.asker.is_client() {
-            Detour::Retry(None)
-        } else {
-            Detour::Refuse(FailureCode::Overloaded)
-        };
-        self.take_detour(detour, *terms, *request)
-    }
-
-    fn try_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> bool {
-        let is_ring_new =
-            self.now.mono < self.ring_changed_at + 20 * self.config.copies.reach_timeout;
-        match self
-            .owner
-            .handle_call(terms, request, is_ring_new, self.now)
-        {
-            Ok(Some(answer)) => self.outbox.answer(terms.asker, answer),
-            Ok(None) => self.tell_later(terms.asker, request),
-            Err(_) => {
-                if let Some(bytes) = self.owner.room.lacked {
-                    self.owner.room.note_program(request, bytes, self.now);
-                }
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Passes on a request that this core does not serve now.
-    pub(super) fn turn_away(&mut self, terms: Terms, mut request: Request<&[u8]>) {
-        let detour = self
-            .owner
-            .detour_unserved(terms.asker, &mut request, self.now);
-        self.take_detour(detour, terms, request);
-    }
-
-    /// Gives a request back to the gateway, or refuses it.
-    #[cold]
-    pub(super) fn take_detour(
-        &mut self,
-        detour: Detour,
-        terms: Terms,
-        request: Request<&[u8]>,
-    ) -> Taker {
-        self.owner.hasten(request.key.slot(), self.now);
-        match detour {
-            Detour::Retry(host) => {
-                self.tell_later(terms.asker, &request);
-                self.withdraw_grant(&terms);
-                let (router, now) = (&mut self.router, self.now);
-                self.gateway.take_back(terms, request, host, router, now);
-            }
-            Detour::Refuse(code) => {
-                let answer = terms.settle(Answer::Failed(failure(code)));
-                self.outbox.answer(terms.asker, answer);
-            }
-        }
-        Taker::Elsewhere
     }
 
     /// Passes on another core's answer to a request of this one.
@@ -398,17 +311,7 @@ impl Core {
                     self.gateway.begin(number, &mut self.router, self.now);
                 }
                 GatewayOutput::Serve(number) if self.must_await_room(number) => {}
-                GatewayOutput::Serve(number) => {
-                    let can_serve = |request: &mut Request<Vec<u8>>| {
-                        self.owner
-                            .check_hand_over(self.config.core, request, self.now)
-                    };
-                    let router = &mut self.router;
-                    let taken = self.gateway.hand_over(number, can_serve, router, self.now);
-                    if let Some((terms, request)) = taken {
-                        self.serve_waiting(number, &terms, request.borrowed());
-                    }
-                }
+                GatewayOutput::Serve(number) => self.readmit(number),
                 GatewayOutput::Answer(asker, answer) => {
                     self.outbox.answer(asker, answer.borrowed());
                 }

@@ -29,14 +29,14 @@ use super::inbound::{self, Home, Inbound, Needs};
 use super::mail::Mail;
 use crate::cluster::formats::Format;
 use crate::cluster::levels::TooOld;
-use crate::dispatch;
 use crate::ids::{
     self, Origin, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_PEERS, TAG_RING, TAG_ROSTER,
     TAG_ROUTER, TAG_SCAN,
 };
 use crate::operators::AdminAnswer;
 use crate::operators::inquiries::Inquiry;
-use crate::request::{AHEAD_MAX, Asker, Taker, Ticket};
+use crate::owner::admission::{Source, is_late};
+use crate::request::{AHEAD_MAX, Asker, Taker, Ticket, failure};
 
 /// A message that its sender may not send (the peer's fault).
 #[derive(Debug, Error)]
@@ -277,6 +277,9 @@ impl Core {
                     self.take_inbound_answer(from, &header, body, is_path)?;
                 }
             }
+            Inbound::RoundAnswer(answer) => self
+                .owner
+                .steer_copies(|it, shard| it.handle_round_answer(from, answer, shard, now)),
             Inbound::Confirmed(confirmed) => self
                 .owner
                 .steer_copies(|it, shard| it.handle_confirmed(from, &confirmed, shard, now)),
@@ -298,7 +301,7 @@ impl Core {
                 self.drain_peers();
             }
             Inbound::Tunnel(tunnel) => self.take_tunnel_answer(id, from, &tunnel),
-            Inbound::Ranked(..) | Inbound::Probes(_) => {
+            Inbound::Ranked(..) | Inbound::Probes(_) | Inbound::RoundProbe(_) => {
                 return Err(DecodeError::UnknownKind { kind }.into());
             }
         }
@@ -408,6 +411,7 @@ impl Core {
                     self.route_frame(&sender, header, body);
                 }
             }
+            Inbound::RoundProbe(probe) => self.answer_round(reply, &probe),
             Inbound::Probes(probes) => {
                 let confirmed = self.owner.handle_probes(reply, &probes);
                 self.outbox
@@ -424,7 +428,7 @@ impl Core {
             Inbound::Level(format, level) => self.answer_level(reply, format, level),
             Inbound::Rumour(rumour) => self.take_rumour(sender.name, Some(reply), rumour),
             Inbound::Tunnel(tunnel) => self.take_tunnel(sender, tunnel),
-            Inbound::Ranked(..) | Inbound::Confirmed(_) => {
+            Inbound::Ranked(..) | Inbound::Confirmed(_) | Inbound::RoundAnswer(_) => {
                 return Err(DecodeError::UnknownKind { kind }.into());
             }
         }
@@ -627,33 +631,42 @@ impl Core {
         probe: Option<Probe>,
     ) -> Taker {
         let reply = sender.reply;
-        let refusal = if sender.role == Role::Client {
-            if !request.is_call() {
-                return self.take_request(&self.terms(Asker::Client(reply)), request, probe, None);
-            }
-            Message::Answer(Answer::Failed(crate::request::failure(
-                FailureCode::Forbidden,
-            )))
-        } else if dispatch::is_late(request, self.now) {
-            // The gateway learns by how much the clocks differ.
-            Message::Late {
-                at_ms: self.now.wall_ms,
-            }
-        } else if self.peers.is_shut_out(sender.name, self.now.mono) {
-            // The two hosts are in different rings, although the sender's caches may not know that.
-            Message::NotOwner
-        } else if sender.relays(header) {
-            return self.take_request(&self.terms(Asker::Gateway(reply)), request, probe, None);
-        } else {
-            self.counters.owner_requests += 1;
-            match self.owner.refusal_for_peer(sender.name, request) {
-                Some(refusal) => refusal,
-                None => {
-                    return self.serve(&self.terms(Asker::Gateway(reply)), request, probe, None);
-                }
+        if let Some(refusal) = self.check_sender(sender, request) {
+            self.outbox.reply(reply, &refusal);
+            return Taker::Elsewhere;
+        }
+        let (source, asker) = match sender.role {
+            Role::Client => (Source::Client, Asker::Client(reply)),
+            Role::Node if sender.relays(header) => (Source::Client, Asker::Gateway(reply)),
+            Role::Node => {
+                self.counters.owner_requests += 1;
+                (Source::Peer(sender.name, reply), Asker::Gateway(reply))
             }
         };
-        self.outbox.reply(reply, &refusal);
-        Taker::Elsewhere
+        self.admit(source, &self.terms(asker), request, probe, None)
+    }
+
+    /// The refusal of a request that its sender may not make, or no longer.
+    #[inline(always)]
+    fn check_sender(
+        &self,
+        sender: &Sender<'_>,
+        request: &Request<&[u8]>,
+    ) -> Option<Message<'static>> {
+        if sender.role == Role::Client {
+            request
+                .is_call()
+                .then(|| Message::Answer(Answer::Failed(failure(FailureCode::Forbidden))))
+        } else if is_late(request, self.now) {
+            // The gateway learns by how much the clocks differ.
+            Some(Message::Late {
+                at_ms: self.now.wall_ms,
+            })
+        } else if self.peers.is_shut_out(sender.name, self.now.mono) {
+            // The two hosts are in different rings, although the sender's caches may not know that.
+            Some(Message::NotOwner)
+        } else {
+            None
+        }
     }
 }

@@ -7,6 +7,7 @@ use proto::message::level::Level;
 use proto::message::peers::{Rumour, Tunnel};
 use proto::message::probe::{Confirmed, Probes};
 use proto::message::report::Report;
+use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::peer::RingParams;
 use proto::rank::Rank;
 
@@ -20,6 +21,8 @@ pub(super) enum Inbound<'a> {
     Batch(&'a [u8]),
     /// Messages about the copies of many slots.
     Slots(Vec<(Header, &'a [u8])>),
+    RoundProbe(RoundProbe),
+    RoundAnswer(RoundAnswer),
     Probes(Probes),
     Confirmed(Confirmed),
     Report(Report),
@@ -43,6 +46,8 @@ impl<'a> Inbound<'a> {
                 Self::Ranked(rank, message)
             }
             kind::SLOTS => Self::Slots(codec::split_slots(body)?),
+            kind::ROUND_PROBE => Self::RoundProbe(codec::round::decode_probe(body)?),
+            kind::ROUND_ANSWER => Self::RoundAnswer(codec::round::decode_answer(body)?),
             kind::PROBES => Self::Probes(codec::decode_probes(body)?),
             kind::CONFIRMED => Self::Confirmed(codec::decode_confirmed(body)?),
             kind::REPORT => Self::Report(codec::decode_report(body)?),
@@ -130,7 +135,7 @@ pub(super) const fn rules(kind: u8) -> Rules {
         DELTA_LEVEL                            => (Home::Any,    FORMAT_5, Fate::Waits),
         RUMOUR | SLOTS                         => (Home::Any,    Peers,    Fate::Lost),
         APPEND | RANKED_APPEND                 => (Home::Slot,   SameLink, Fate::StreamRefused),
-        PROBES                                 => (Home::Slot,   SameLink, Fate::Waits),
+        PROBES | ROUND_PROBE                   => (Home::Slot,   SameLink, Fate::Waits),
         TUNNEL                                 => (Home::Any,    SameLink, Fate::Lost),
         _ if needs_format_3(kind)              => (Home::Any,    FORMAT_3, Fate::Lost),
         _                                      => (Home::Any,    Nothing,  Fate::Lost),
@@ -140,5 +145,8 @@ pub(super) const fn rules(kind: u8) -> Rules {
 
 /// Whether an answer of this kind ends the waits of clients. It is never dropped at a full mailbox.
 pub(super) const fn ends_waits(kind: u8) -> bool {
-    matches!(kind, kind::ACK | kind::CONFIRMED | kind::BATCH)
+    matches!(
+        kind,
+        kind::ACK | kind::CONFIRMED | kind::ROUND_ANSWER | kind::BATCH
+    )
 }

@@ -14,8 +14,8 @@ use super::frames::Sender;
 use super::inbound::{self, Fate};
 use super::mail::{Mail, Parcel};
 use crate::cluster::formats::Format;
-use crate::dispatch::Detour;
 use crate::owner::Located;
+use crate::owner::admission::{Refusal, Source};
 use crate::request::{Asker, Taker, Terms, failure};
 use crate::values::Values;
 
@@ -62,7 +62,7 @@ impl Core {
         mut request: Request<&[u8]>,
     ) -> Taker {
         if self.handed_over.1 >= self.config.operations_max {
-            return self.take_detour(Detour::Refuse(FailureCode::Overloaded), terms, request);
+            return self.refuse(Refusal::Failed(FailureCode::Overloaded), &terms, &request);
         }
         self.counters.mailbox_hops += 1;
         if terms.asker.is_client() {
@@ -94,7 +94,6 @@ impl Core {
         requests.clear();
     }
 
-    /// Serves a request of another core's client, after earlier ones that were taken back.
     fn serve_mailed(
         &mut self,
         terms: &Terms,
@@ -102,11 +101,7 @@ impl Core {
         located: &Located,
     ) -> Result<(), Infallible> {
         request.slot = located.slot;
-        if self.gateway.must_wait(terms, &request.key, self.now) {
-            self.turn_away(*terms, *request);
-        } else {
-            self.serve(terms, request, located.probe(), None);
-        }
+        self.admit(Source::Mail, terms, request, located.probe(), None);
         Ok(())
     }
 

@@ -156,12 +156,17 @@ impl Outbox {
 
     /// Answers a peer, on this core's link or through the mailbox of the core that holds it.
     pub(crate) fn reply(&mut self, reply: ReplyTo, message: &Message<'_>) {
-        if reply.core != self.core {
-            let mut frames = Vec::new();
-            codec::encode(&mut frames, reply.request, message);
-            return self.reply_frame(reply, frames);
+        self.reply_with(reply, |out| codec::encode(out, reply.request, message));
+    }
+
+    /// Answers a peer with the frame that `encode` appends.
+    pub(crate) fn reply_with(&mut self, reply: ReplyTo, encode: impl FnOnce(&mut Vec<u8>)) {
+        if reply.core == self.core {
+            return encode(self.frames_on(reply.link));
         }
-        codec::encode(self.frames_on(reply.link), reply.request, message);
+        let mut frames = Vec::new();
+        encode(&mut frames);
+        self.reply_frame(reply, frames);
     }
 
     /// The same for a whole frame.
@@ -274,6 +279,10 @@ impl Outbox {
             _ => {}
         }
         Some(output)
+    }
+
+    pub(crate) fn has_frames_to(&self, to: &NodeName) -> bool {
+        self.peers.contains_key(to)
     }
 
     /// The frames of this turn for a peer.

@@ -4,6 +4,7 @@
 use proto::codec::{self, TUNNEL_BYTES_MAX, kind};
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::peers::{Rumour, Tunnel};
+use proto::message::round::FEATURE_ROUNDS;
 use proto::message::stream::streams_of;
 use proto::message::{Message, ReplyTo, RequestId, Role};
 use proto::peer::NodeName;
@@ -291,7 +292,9 @@ impl Core {
     pub(super) fn take_features(&mut self, host: &NodeName, features: u64) {
         self.gateway.batches.set_features(host, features);
         let cores = streams_of(features);
-        self.owner.replica.handle_streams(host, cores);
+        self.owner
+            .replica
+            .handle_link(host, cores, features & FEATURE_ROUNDS != 0);
         if let Some(roster) = &mut self.roster {
             roster.handle_hello(host, features);
         }

@@ -14,6 +14,7 @@ use proto::time::Now;
 use super::Core;
 use super::mail::Mail;
 pub use crate::gateway::demands::{Demand, RoomEvent};
+use crate::owner::Serving;
 pub use crate::owner::room::SHORT_ANSWER_BYTES;
 use crate::request::{Asker, Taker, Terms};
 
@@ -77,7 +78,10 @@ impl Core {
             self.owner.room.grant(terms, self.now);
         }
         let lacked = self.owner.lacked_room(&terms.asker, &request, self.now);
-        if self.owner.can_serve(&mut request) {
+        if self.owner.serving(&mut request) == Serving::Here
+            && (self.owner.core_of(&mut request) != self.config.core
+                || self.owner.takes(&mut request))
+        {
             self.gateway.note_busy(number, self.now);
         }
         lacked

@@ -16,6 +16,8 @@ use super::output::GatewayOutput;
 use crate::ids::Origin;
 use crate::request::{Asker, Terms, failure};
 
+type HandedOver = (Terms, Request<Vec<u8>>);
+
 impl Gateway {
     /// The path to a peer has ended. If it `was_up`, the peer may still apply the writes on it, so they
     /// wait for their time limits. Otherwise it could apply one after the client's next write.
@@ -144,25 +146,25 @@ impl Gateway {
         self.ask_owner(number, host, router, now);
     }
 
-    /// Returns a request that this node can serve by now; the caller removes `number`. If the node cannot, asks
+    /// Returns a request that this node can serve by now, with its way; the caller removes `number`. Otherwise asks
     /// the host that still serves the key, which `can_serve` names, or tries again after a pause.
-    pub(crate) fn hand_over(
+    pub(crate) fn hand_over<W>(
         &mut self,
         number: RequestId,
-        can_serve: impl FnOnce(&mut Request<Vec<u8>>) -> Result<(), Option<NodeName>>,
+        can_serve: impl FnOnce(&Asker, &mut Request<&[u8]>) -> Result<W, Option<NodeName>>,
         router: &mut Router,
         now: Now,
-    ) -> Option<(Terms, Request<Vec<u8>>)> {
+    ) -> Option<(W, HandedOver)> {
         let operation = self.operations.get_mut(number)?;
         let is_foreign = !operation.terms.asker.is_client();
         let asks_outcome = operation.lost_write.is_some();
         let Task::Request(request) = &mut operation.task else {
             return None;
         };
-        match can_serve(request) {
+        match can_serve(&operation.terms.asker, &mut request.borrowed()) {
             _ if is_foreign && !operation.is_valid(now) => self.send_back(number, now),
-            Ok(()) if asks_outcome => return self.ask_shard(number, router, now),
-            Ok(()) => return Some((operation.terms, operation.task.request()?.clone())),
+            Ok(way) if asks_outcome => return Some((way, self.ask_shard(number, router, now)?)),
+            Ok(way) => return Some((way, (operation.terms, operation.task.request()?.clone()))),
             Err(_) if is_foreign && !operation.may_wait_here(router, now) => {
                 self.send_back(number, now);
             }
@@ -283,12 +285,7 @@ impl Gateway {
 
     /// Asks a shard of this node for an outcome as if it were a peer, so that its answer comes back
     /// here and does not go to the client. The operation stays, under a new number.
-    fn ask_shard(
-        &mut self,
-        number: RequestId,
-        router: &Router,
-        now: Now,
-    ) -> Option<(Terms, Request<Vec<u8>>)> {
+    fn ask_shard(&mut self, number: RequestId, router: &Router, now: Now) -> Option<HandedOver> {
         let (request, operation) = self.operations.next_attempt(number)?;
         let name = &self.name;
         operation.expect_owner(name, router.rtt().timeout(name), 0, now);

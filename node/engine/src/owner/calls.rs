@@ -210,7 +210,7 @@ impl Owner {
                     until: last
                         .filter(|_| self.replica.protocol().confirms_reads())
                         .map(Until::Confirmed),
-                    has_written: false,
+                    ..Trace::default()
                 };
                 return Ok((Outcome::Failed(text).encode(), trace));
             }
@@ -247,6 +247,7 @@ impl Owner {
                 .map(Until::Confirmed)
                 .or_else(committed);
         }
+        trace.is_aborted = Outcome::is_conflict(&outcome);
         self.counters.gets += misses + hits;
         self.counters.hits += hits;
         Ok((outcome, trace))

@@ -11,6 +11,7 @@ use proto::message::ReplyTo;
 use proto::message::copies::Copied;
 use proto::message::level::Level;
 use proto::message::probe::{Confirmed, Probes};
+use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::message::stream::{Append, Span};
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -18,7 +19,6 @@ use proto::time::Now;
 use replication::message::{Request, Response, Round};
 use replication::{CopiesReport, Output, Replica, SharedView};
 use smallvec::SmallVec;
-use storage::ShortValue;
 use storage::shard::Shard;
 use storage::store::Probe;
 use storage::wal::names::Lsn;
@@ -188,6 +188,15 @@ impl Owner {
         self.replica.handle_missed(to, span, slots, &self.shard);
     }
 
+    pub(crate) fn handle_round(&mut self, probe: &RoundProbe, now: Now) -> RoundAnswer {
+        self.replica.handle_round(
+            probe,
+            (self.config.core, self.config.cores),
+            &mut self.shard,
+            now,
+        )
+    }
+
     pub(crate) fn handle_probes(&mut self, to: ReplyTo, probes: &Probes) -> Confirmed {
         self.replica.handle_probes(to, probes, &self.shard)
     }
@@ -348,7 +357,7 @@ impl Owner {
     /// slot.
     fn displace(&mut self, place: usize) {
         let waiter = self.replies.get(place);
-        self.confirmations.abandon(waiter.ticket);
+        self.held.abandon(waiter.ticket);
         match waiter.wanted {
             Wanted::Read(key) | Wanted::Seen(key, _) => {
                 self.displaced.push((waiter.terms, key));
@@ -368,11 +377,11 @@ impl Owner {
 
     /// The event that makes the newest record of a key visible, if that is pending.
     #[inline(always)]
-    pub(super) fn pending(&self, probe: Probe, key: &Key) -> Option<Until> {
+    pub(super) fn pending(&self, probe: Probe, key: &Key, slot: Option<Slot>) -> Option<Until> {
         let Some(last) = self.shard.pending().last_write(probe, key) else {
-            return self.unconfirmed(key);
+            return self.unconfirmed(key, slot);
         };
-        let is_sent = self.last_unconfirmed(key, last.lsn) == Some(last.lsn);
+        let is_sent = self.last_unconfirmed(key, slot, last.lsn) == Some(last.lsn);
         Some(if is_sent {
             Until::Confirmed(last.lsn)
         } else {
@@ -383,36 +392,17 @@ impl Owner {
     /// The event that makes the value of a key visible, if this host has committed the value and
     /// too few others have confirmed it.
     #[inline]
-    pub(super) fn unconfirmed(&self, key: &Key) -> Option<Until> {
-        let last = self.last_unconfirmed(key, self.shard.committed());
+    pub(super) fn unconfirmed(&self, key: &Key, slot: Option<Slot>) -> Option<Until> {
+        let last = self.last_unconfirmed(key, slot, self.shard.committed());
         last.map(Until::Confirmed)
     }
 
     #[inline]
-    fn last_unconfirmed(&self, key: &Key, upto: Lsn) -> Option<Lsn> {
+    fn last_unconfirmed(&self, key: &Key, slot: Option<Slot>, upto: Lsn) -> Option<Lsn> {
         if self.replica.is_quiet() {
             return None;
         }
-        self.replica.unconfirmed(key.slot(), key, upto)
-    }
-
-    /// Answers a read with the present value when enough hosts have it. A later value would have to
-    /// wait longer, and a key that is always being written could never be read.
-    pub(super) fn show_later(
-        &mut self,
-        until: (Until, Option<u32>),
-        terms: Terms,
-        key: &Key,
-        now: Now,
-    ) {
-        let found = self.shard.read(self.shard.prepare(key), key, now);
-        let found = found.map(|it| self.room.shorten(&terms.asker, it));
-        let answer = Box::new(
-            self.show_found(key, found, self.is_known(key))
-                .map(ShortValue::from_slice),
-        );
-
-        let bytes = found.map_or(0, |it| it.value.len());
-        self.wait(until, &terms, || Wanted::Seen(*key, answer), bytes);
+        self.replica
+            .unconfirmed(slot.unwrap_or_else(|| key.slot()), key, upto)
     }
 }

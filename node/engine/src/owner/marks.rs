@@ -22,7 +22,7 @@ pub(crate) struct Marking {
     distrust_ticket: u64,
     /// When to check again whether such a log has caught up in a ring without ranks.
     distrust_check_at: Option<Duration>,
-    /// A random number of this process.
+    /// A random number of this core and process.
     tie: u64,
     /// Whether this host has founded the ring. It logs the marks only when it meets another host,
     /// and again if it has crashed at that moment.

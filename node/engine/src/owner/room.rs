@@ -67,7 +67,7 @@ impl Room {
     }
 
     /// Cuts a long collection off after its type, if the client of a GET needs no more.
-    pub(super) fn shorten<'a>(&self, asker: &Asker, mut found: RecordRef<'a>) -> RecordRef<'a> {
+    fn shorten<'a>(&self, asker: &Asker, mut found: RecordRef<'a>) -> RecordRef<'a> {
         if found.kind != Kind::String
             && found.value.len() > self.short_bytes
             && (self.string_readers.contains(asker) || self.type_suffices == Some(*asker))
@@ -128,7 +128,7 @@ impl Room {
 impl Owner {
     /// Sets the room of the next turn. The answers that wait here use a part of it.
     pub(crate) const fn offer_room(&mut self, bytes: usize) {
-        let held_bytes = self.replies.held_bytes + self.confirmations.held_bytes;
+        let held_bytes = self.replies.held_bytes + self.held.bytes;
         self.room.of_turn = Some(bytes.saturating_sub(held_bytes));
     }
 

@@ -40,6 +40,8 @@ pub(super) struct Trace {
     /// The event that makes all that it has read or written durable.
     pub(super) until: Option<Until>,
     pub(super) has_written: bool,
+    /// Whether it is a transaction that a watched key has aborted.
+    pub(super) is_aborted: bool,
 }
 
 impl<'a> Txn<'a> {
@@ -151,6 +153,7 @@ impl<'a> Txn<'a> {
         Trace {
             until: self.until(),
             has_written: self.written.is_some(),
+            is_aborted: false,
         }
     }
 
@@ -194,20 +197,23 @@ impl<'a> Txn<'a> {
             }
         }
         let last_read = || {
-            let pending = |it: &Used| self.owner.pending(it.probe, &it.key);
+            let pending = |it: &Used| self.owner.pending(it.probe, &it.key, self.request.slot);
             used.iter().filter_map(pending).max_by_key(|it| it.lsn())
         };
         Ok(Trace {
             until: self.written.flatten().or_else(last_read),
             has_written: self.written.is_some(),
+            is_aborted: false,
         })
     }
 
     /// The event that the reply has to wait for, because of what the command has read or written.
     #[inline(always)]
     fn until(&self) -> Option<Until> {
-        self.written
-            .unwrap_or_else(|| self.owner.pending(self.probe, &self.request.key))
+        self.written.unwrap_or_else(|| {
+            self.owner
+                .pending(self.probe, &self.request.key, self.request.slot)
+        })
     }
 
     #[inline(always)]

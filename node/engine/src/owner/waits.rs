@@ -1,16 +1,13 @@
 //! The requests that wait: for a write to reach its disks (`replies`), and for a majority to confirm an
-//! answer that has written nothing (`confirmations`).
+//! answer that has written nothing (`held`).
 
-use proto::key::Key;
 use proto::message::{Answer, Changed, Failed, FailureCode, Request, Route, Stored};
-use proto::slot::Slot;
 use proto::time::Now;
 use storage::ShortValue;
-use storage::store::Probe;
 
 use super::Owner;
 use super::answers::{self, given_up};
-use super::confirmations::{Held, Unwritten};
+use super::held::Unwritten;
 use super::replies::{Until, Wanted};
 use super::txn::Trace;
 use crate::request::{Asker, Terms};
@@ -19,44 +16,34 @@ impl Owner {
     /// The next answer that had to wait, and where it goes.
     #[inline(always)]
     pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
+        self.pass_answer(now, |asker, answer| (asker, answer))
+    }
+
+    /// Gives that answer to `take`. Each kind of answer has its own call, which saves several copies.
+    #[inline(always)]
+    pub(crate) fn pass_answer<'a, T>(
+        &'a mut self,
+        now: Now,
+        take: impl FnOnce(Asker, Answer<&'a [u8]>) -> T,
+    ) -> Option<T> {
         loop {
             if let Some((terms, is_write, failed)) = self.failed.pop_front() {
-                return Some((terms.asker, self.fail(&terms, is_write, failed, now)));
+                return Some(take(terms.asker, self.fail(&terms, is_write, failed, now)));
             }
-            while let Some((ticket, is_confirmed)) = self.replica.poll_verdict() {
-                self.confirmations.handle_verdict(ticket, is_confirmed);
-            }
-            if let Some((held, is_confirmed)) = self.confirmations.pop() {
+            if let Some((ticket, is_confirmed)) = self.held.poll(|| self.replica.poll_verdict()) {
                 if is_confirmed {
-                    return Some((held.terms.asker, self.release(held, now)));
+                    return Some(self.release(ticket, now, take));
                 }
-                self.reject(&held);
+                self.reject(ticket);
                 continue;
             }
             let (place, hosts) = self.replies.pop(self.shard.committed())?;
             let waiter = self.replies.get(place);
             let (terms, ticket) = (waiter.terms, waiter.ticket);
             match (&waiter.wanted, ticket) {
-                (&Wanted::Read(key), _) => {
-                    let read = Request::get(key);
-                    if !self.is_known(&key) && !self.replica.is_in_doubt(|| key.slot()) {
-                        self.confirmations.abandon(ticket);
-                        self.displaced.push((terms, key));
-                    } else if let Some(bytes) = self.lacked_room(&terms.asker, &read, now) {
-                        self.confirmations.abandon(ticket);
-                        self.long_reads.push_back((terms, key, bytes));
-                    } else if let Some(until) = self.unconfirmed(&key) {
-                        self.take_room(&terms.asker, &read, now);
-                        self.show_later((until, ticket), terms, &key, now);
-                    } else if let Some(ticket) = ticket {
-                        self.hold_read(ticket, &terms, self.shard.prepare(&key), &key, now);
-                    } else {
-                        let probe = self.shard.prepare(&key);
-                        return Some((terms.asker, self.answer_read(&terms, probe, &key, now)?));
-                    }
-                }
+                (&Wanted::Read(key), _) => self.resume_read(&terms, &key, ticket, now),
                 (_, Some(ticket)) => self.hold_waiter(ticket, place),
-                (_, None) => return Some((terms.asker, self.answer_waiter(place, hosts, now))),
+                (_, None) => return Some(take(terms.asker, self.answer_waiter(place, hosts, now))),
             }
         }
     }
@@ -74,17 +61,19 @@ impl Owner {
         now: Now,
     ) -> Option<Answer<&[u8]>> {
         let slot = || request.slot.unwrap_or_else(|| request.key.slot());
-        let ticket = match trace.has_written {
-            true => None,
-            false => self.confirm(is_write, slot, now),
-        };
+        // No lock may rest on a clock.
+        let may_use_lease = !is_write && !trace.is_aborted;
+        let needs_round = !trace.has_written
+            && self.must_confirm(is_write)
+            && !(may_use_lease && self.use_lease(slot(), now));
+        let ticket = needs_round.then(|| self.await_round(terms, may_use_lease, slot(), now));
         let Some(until) = trace.until else {
             if let Some(ticket) = ticket {
                 let kind = match is_write {
                     true => Unwritten::Write,
                     false => Unwritten::Query,
                 };
-                self.hold(ticket, terms, kind, take(reply));
+                self.held.hold(ticket, terms, kind, reply.as_deref());
                 return None;
             }
             self.counters.count_answer(terms, is_write, false, now);
@@ -104,28 +93,6 @@ impl Owner {
         None
     }
 
-    /// Asks the copies to confirm a request on a slot, if it needs that. Returns its ticket.
-    #[inline(always)]
-    pub(super) fn confirm(
-        &mut self,
-        is_write: bool,
-        slot: impl FnOnce() -> Slot,
-        now: Now,
-    ) -> Option<u32> {
-        self.must_confirm(is_write).then(|| {
-            let (ticket, slot) = (self.confirmations.begin(), slot());
-            self.replica.confirm_read(slot, ticket, &self.shard, now);
-            self.replica.hurry_read(slot, &mut self.shard, now);
-            ticket
-        })
-    }
-
-    /// Whether the answer to a request has to be confirmed if nothing is written for it.
-    #[inline(always)]
-    pub(crate) const fn must_confirm(&self, is_write: bool) -> bool {
-        self.replica.protocol().confirms_reads() && (is_write || !self.reads_locally)
-    }
-
     /// Lets a request wait for a write, and then for the verdict on its ticket if it has one.
     #[inline(always)]
     pub(super) fn wait(
@@ -141,81 +108,51 @@ impl Owner {
             .push((until, ticket), terms, wanted, held_bytes);
     }
 
-    /// Lets an answer wait for the verdict on its ticket.
-    #[inline]
-    fn hold(&mut self, ticket: u32, terms: &Terms, request: Unwritten, answer: Answer<ShortValue>) {
-        let bytes = match &answer {
-            Answer::Value(found) => found.value.len(),
-            Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
-            _ => 0,
-        };
-        self.sweep
-            .expect(terms.deadline.saturating_sub(self.margin));
-        self.confirmations.hold(
-            ticket,
-            Held {
-                terms: *terms,
-                request,
-                answer,
-                bytes,
-            },
-        );
-    }
-
-    /// The same with the present value of a key, unless that has no room.
-    #[inline]
-    pub(super) fn hold_read(
-        &mut self,
-        ticket: u32,
-        terms: &Terms,
-        probe: Probe,
-        key: &Key,
-        now: Now,
-    ) {
-        let mut found = self.shard.read(probe, key, now);
-        if !self.room.take_found(&terms.asker, &mut found) {
-            return self.confirmations.abandon(Some(ticket));
-        }
-        self.evictor.recency.touch(probe, now);
-        let answer = self
-            .show_found(key, found, true)
-            .map(ShortValue::from_slice);
-        self.hold(ticket, terms, Unwritten::Read(*key), answer);
-    }
-
-    /// The same for a request whose wait for a write is over.
+    /// Lets the answer of a request whose wait for a write is over wait for the verdict on its ticket.
     fn hold_waiter(&mut self, ticket: u32, place: usize) {
         let waiter = self.replies.get(place);
         let (request, answer) = match &waiter.wanted {
-            Wanted::Written(answer) => (Unwritten::Write, answer.clone()),
-            Wanted::Queried(answer) => (Unwritten::Query, (**answer).clone()),
-            Wanted::Seen(key, answer) => (Unwritten::Read(*key), (**answer).clone()),
+            Wanted::Written(answer) => (Unwritten::Write, answer),
+            Wanted::Queried(answer) => (Unwritten::Query, &**answer),
+            Wanted::Seen(key, answer) => (Unwritten::Read(*key), &**answer),
             Wanted::Read(_) => unreachable!("it has no answer yet"),
         };
-        self.hold(ticket, &{ waiter.terms }, request, answer);
+        self.held
+            .hold(ticket, &waiter.terms, request, answer.as_deref());
     }
 
-    /// Counts an answer that is confirmed, and returns it.
-    #[inline]
-    fn release(&mut self, held: Held, now: Now) -> Answer<&[u8]> {
-        let Held {
-            terms,
-            request,
-            answer,
-            ..
-        } = held;
-        if let Unwritten::Read(_) = request {
+    /// Counts an answer that is confirmed, and gives it to `take`.
+    #[inline(always)]
+    fn release<'a, T>(
+        &'a mut self,
+        ticket: u32,
+        now: Now,
+        take: impl FnOnce(Asker, Answer<&'a [u8]>) -> T,
+    ) -> T {
+        let (held, value) = self.held.end(ticket);
+        if let (Answer::Value(found), false) = (&held.answer, held.terms.is_doubtful) {
+            self.counters.count_get(true);
+            self.counters.count_answer(&held.terms, false, false, now);
+            return take(held.terms.asker, Answer::Value(found.with(value)));
+        }
+        let answer = held.answer.clone().map(|()| value);
+        if let Unwritten::Read(_) = held.request {
             self.counters
                 .count_get(matches!(answer, Answer::Value(_)) || answer.is_hash());
         }
-        self.counters
-            .count_answer(&terms, request == Unwritten::Write, answer.is_failed(), now);
-        terms.settle(self.seen.insert(answer).as_deref())
+        self.counters.count_answer(
+            &held.terms,
+            held.request == Unwritten::Write,
+            answer.is_failed(),
+            now,
+        );
+        take(held.terms.asker, held.terms.settle(answer))
     }
 
     /// Another host may have served the slot when the request arrived.
     #[cold]
-    fn reject(&mut self, held: &Held) {
+    fn reject(&mut self, ticket: u32) {
+        let (held, _) = self.held.end(ticket);
         match held.request {
             Unwritten::Read(key) => self.displaced.push((held.terms, key)),
             request => self.failed.push_back((
@@ -268,7 +205,7 @@ impl Owner {
                         continue;
                     }
                 };
-                self.confirmations.abandon(waiter.ticket);
+                self.held.abandon(waiter.ticket);
                 self.failed.push_back((waiter.terms, is_write, failed));
             }
         }
@@ -291,18 +228,18 @@ impl Owner {
             };
             let reason = format!("{silent} not answer{effect}");
             let is_write = matches!(waiter.wanted, Wanted::Written(_));
-            self.confirmations.abandon(waiter.ticket);
+            self.held.abandon(waiter.ticket);
             self.failed
                 .push_back((waiter.terms, is_write, Failed { code, reason }));
         }
-        for held in self.confirmations.take_overdue(now.mono + self.margin) {
+        for held in self.held.take_overdue(now.mono + self.margin) {
             self.failed.push_back((
                 held.terms,
                 held.request == Unwritten::Write,
                 answers::replaced(),
             ));
         }
-        let terms = self.confirmations.terms().chain(self.replies.terms());
+        let terms = self.held.terms().chain(self.replies.terms());
         if let Some(due) = terms.map(|it| it.deadline).min() {
             self.sweep.expect(due.saturating_sub(self.margin));
         }

@@ -1,0 +1,386 @@
+//! The one way of a request on a key into a core. Requests of servers, native clients, peers and other
+//! cores come in batches. The owner names the [`Way`] of each, and the core follows it.
+
+use proto::id::Id;
+use proto::key::Key;
+use proto::message::{Action, Answer, FailureCode, LookupMode, Message, Request, RequestId};
+use proto::peer::NodeName;
+use proto::time::Now;
+use storage::store::{Probe, to_warm};
+
+use super::Core;
+use crate::cluster::formats::Support;
+use crate::owner::admission::{Refusal, Source, Way};
+use crate::owner::{LocalRead, Located, Owner, Prepared};
+use crate::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket, failure};
+
+type OnAnswer<'a> = &'a mut dyn FnMut(&Answer<&[u8]>);
+
+impl Core {
+    /// Serves a batch of requests. One pass finds out where their keys are and prefetches the records,
+    /// so that the cache misses overlap. Then `serve` gets each request in turn, up to its first error.
+    #[inline(always)]
+    pub fn handle_batch<T, E>(
+        &mut self,
+        requests: &mut [T],
+        key: impl Fn(&T) -> &Key,
+        serve: impl FnMut(&mut Self, &mut T, &Located) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.locate_and_serve(requests, |owner, it| owner.locate(key(it)), serve)
+    }
+
+    #[inline(always)]
+    pub(super) fn locate_and_serve<T, E>(
+        &mut self,
+        requests: &mut [T],
+        locate: impl Fn(&Owner, &T) -> Located,
+        mut serve: impl FnMut(&mut Self, &mut T, &Located) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut places = smallvec::SmallVec::<[_; AHEAD_MAX]>::new();
+        for requests in requests.chunks_mut(AHEAD_MAX) {
+            places.clear();
+            places.extend(requests.iter().map(|it| {
+                let located = locate(&self.owner, it);
+                if let Prepared::Elsewhere(slot) = located.prepared {
+                    self.gateway.prefetch(slot);
+                }
+                located
+            }));
+            let places = places.as_mut_slice();
+            for (at, request) in requests.iter_mut().enumerate() {
+                to_warm(places, at)
+                    .iter_mut()
+                    .for_each(|it| self.warm(&mut it.prepared));
+                serve(self, request, &places[at])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The first pass for a key outside of a batch: see [`Owner::prepare`].
+    #[inline]
+    #[doc(hidden)]
+    pub fn locate(&self, key: &Key) -> Located {
+        self.owner.locate(key)
+    }
+
+    /// The second pass: see [`Owner::warm`].
+    #[inline]
+    pub fn warm(&self, prepared: &mut Prepared) {
+        self.owner.warm(prepared);
+    }
+
+    /// The fast path of a read whose key was located in this turn.
+    #[inline(always)]
+    #[doc(hidden)]
+    pub fn read_located(&mut self, located: &Located, key: &Key, now: Now) -> LocalRead<'_> {
+        if located.probe().is_some() && self.gateway.may_hold_own(now) {
+            // An earlier write of this client may have to be served first.
+            return LocalRead::Pending;
+        }
+        self.now = now;
+        self.owner.without_effects().read_located(located, key, now)
+    }
+
+    /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
+    /// an answer in `Effect::Answers`. Returns the part of the system that has the request now.
+    #[inline(always)]
+    pub fn handle_request(
+        &mut self,
+        ticket: Ticket,
+        mut request: Request<&[u8]>,
+        now: Now,
+    ) -> Taker {
+        self.handle_probed(ticket, &mut request, None, now)
+    }
+
+    /// Like [`Core::handle_request`], with the probe of a key that was located in this turn.
+    #[inline(always)]
+    #[doc(hidden)]
+    pub fn handle_probed(
+        &mut self,
+        ticket: Ticket,
+        request: &mut Request<&[u8]>,
+        probe: Option<Probe>,
+        now: Now,
+    ) -> Taker {
+        self.now = now;
+        self.admit(
+            Source::Client,
+            &self.terms(self.front(ticket)),
+            request,
+            probe,
+            None,
+        )
+    }
+
+    /// Like [`Core::handle_request`], for a server that can send an answer at once. Returns [`Taker::Answered`] if
+    /// `on_answer` has got the answer. Otherwise the answer comes in `Effect::Answers`.
+    pub fn handle_or_answer(
+        &mut self,
+        ticket: Ticket,
+        request: &mut Request<&[u8]>,
+        now: Now,
+        AtOnce { probe, on_answer }: AtOnce<'_>,
+    ) -> Taker {
+        self.now = now;
+        self.admit(
+            Source::Client,
+            &self.terms(self.front(ticket)),
+            request,
+            probe,
+            Some(on_answer),
+        )
+    }
+
+    /// Handles a client's request for the owner of a position.
+    pub fn handle_lookup(&mut self, ticket: Ticket, target: Id, mode: LookupMode, now: Now) {
+        self.now = now;
+        let asker = self.front(ticket);
+        self.take_lookup(asker, target, mode);
+    }
+
+    pub(super) const fn front(&self, ticket: Ticket) -> Asker {
+        let core = self.config.core;
+        Asker::Front { core, ticket }
+    }
+
+    #[inline(always)]
+    pub(super) fn terms(&self, asker: Asker) -> Terms {
+        Terms {
+            asker,
+            since: self.now.mono,
+            deadline: self.now.mono + self.config.request_deadline,
+            is_doubtful: false,
+        }
+    }
+
+    pub(super) fn take_lookup(&mut self, asker: Asker, target: Id, mode: LookupMode) {
+        if let Err(failed) = self.gateway.accept_from(asker) {
+            return self.outbox.answer(asker, Answer::Failed(failed));
+        }
+        let (router, now) = (&mut self.router, self.now);
+        self.gateway.handle_lookup(asker, target, mode, router, now);
+    }
+
+    /// Takes a request on its way. If the answer is known at once, `at_once` gets it.
+    #[inline(always)]
+    pub(super) fn admit(
+        &mut self,
+        source: Source<'_>,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        probe: Option<Probe>,
+        at_once: Option<OnAnswer<'_>>,
+    ) -> Taker {
+        if matches!(source, Source::Client)
+            && let Err(failed) = self
+                .gateway
+                .accept(terms.asker, request)
+                .and_then(|()| self.capabilities.admit(request))
+        {
+            self.outbox.answer(terms.asker, Answer::Failed(failed));
+            return Taker::Elsewhere;
+        }
+        // Only the question about a write or a program can begin evictions.
+        let owner = match request.action {
+            Action::Get => self.owner.without_effects(),
+            _ => &mut *self.owner,
+        };
+        let way = owner.way(
+            (source, &terms.asker),
+            request,
+            probe,
+            #[inline(always)]
+            |it| self.gateway.must_wait(terms, &it.key, self.now),
+            self.now,
+        );
+        self.follow(way, terms, request, at_once)
+    }
+
+    /// Admits a request that has waited in the gateway. It keeps its place in its line if it has to wait on.
+    pub(super) fn readmit(&mut self, number: RequestId) {
+        let now = self.now;
+        let ask = |asker: &Asker, request: &mut Request<&[u8]>| match self.owner.way(
+            (Source::Retry, asker),
+            request,
+            None,
+            |_| false,
+            now,
+        ) {
+            Way::Hold(host) => {
+                self.owner.hasten(request.slot(), now);
+                Err(host)
+            }
+            way => Ok(way),
+        };
+        let Some((way, (terms, request))) =
+            self.gateway.hand_over(number, ask, &mut self.router, now)
+        else {
+            return;
+        };
+        let (mut request, is_mailed) = (request.borrowed(), matches!(way, Way::Mail(_)));
+        if is_mailed {
+            self.withdraw_grant(&terms);
+        }
+        if is_mailed || !request.is_call() || !terms.asker.is_client() {
+            self.gateway.remove(number);
+            self.follow(way, &terms, &mut request, None);
+        } else if self.try_call(&terms, &request) {
+            self.gateway.remove(number);
+        } else if let Some(bytes) = self.owner.room.lacked.take() {
+            self.gateway.put_off(number, bytes);
+        } else {
+            self.gateway.back_off(number, now);
+        }
+    }
+
+    /// Passes on a read that has waited here, and that another host has to answer now.
+    #[cold]
+    pub(super) fn turn_away(&mut self, terms: &Terms, key: Key) {
+        let request = &mut Request::get(key);
+        let way = self.owner.way_around(&terms.asker, request, self.now);
+        self.follow(way, terms, request, None);
+    }
+
+    #[inline(always)]
+    fn follow(
+        &mut self,
+        way: Way,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        at_once: Option<OnAnswer<'_>>,
+    ) -> Taker {
+        match way {
+            Way::Serve(_) if request.is_call() => self.serve_call(terms, request),
+            Way::Serve(probe) => self.serve(terms, request, probe, at_once),
+            Way::Mail(core) => self.mail_to_core(core, *terms, *request),
+            Way::Forward => {
+                self.gateway
+                    .handle_request(terms.asker, request, &mut self.router, self.now);
+                Taker::Elsewhere
+            }
+            Way::Hold(host) => self.hold_request(host, terms, request),
+            Way::Refuse(refusal) => self.refuse(refusal, terms, request),
+        }
+    }
+
+    #[inline(always)]
+    fn serve(
+        &mut self,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        probe: Probe,
+        at_once: Option<OnAnswer<'_>>,
+    ) -> Taker {
+        if self.capabilities.names != Support::On {
+            request.name = None;
+        }
+
+        // The answer is not moved: the processor stalls when it copies what it has just stored.
+        let answer = self
+            .owner
+            .handle_request(terms, request, Some(probe), self.now);
+        match (&answer, at_once) {
+            (Some(answer), Some(on_answer)) => {
+                on_answer(answer);
+                return Taker::Answered;
+            }
+            (Some(answer), None) => {
+                self.outbox.answer(terms.asker, answer.clone());
+                if matches!(answer, Answer::Failed(it) if it.code == FailureCode::Overloaded) {
+                    return Taker::Elsewhere;
+                }
+            }
+            (None, _) => {
+                if let Some(bytes) = self.owner.room.lacked.take() {
+                    return self.put_off(terms, request, bytes);
+                }
+                self.tell_later(terms.asker, request);
+            }
+        }
+        Taker::Shard
+    }
+
+    #[inline(never)]
+    fn serve_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> Taker {
+        let known = self.owner.lacked_room(&terms.asker, request, self.now);
+        if known.is_none() && self.try_call(terms, request) {
+            return Taker::Shard;
+        }
+        if let Some(bytes) = known.or_else(|| self.owner.room.lacked.take()) {
+            return self.put_off(terms, request, bytes);
+        }
+        match terms.asker.is_client() {
+            true => self.hold_request(None, terms, request),
+            false => self.refuse(Refusal::Failed(FailureCode::Overloaded), terms, request),
+        }
+    }
+
+    fn try_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> bool {
+        let is_ring_new =
+            self.now.mono < self.ring_changed_at + 20 * self.config.copies.reach_timeout;
+        match self
+            .owner
+            .handle_call(terms, request, is_ring_new, self.now)
+        {
+            Ok(Some(answer)) => self.outbox.answer(terms.asker, answer),
+            Ok(None) => self.tell_later(terms.asker, request),
+            Err(_) => {
+                if let Some(bytes) = self.owner.room.lacked {
+                    self.owner.room.note_program(request, bytes, self.now);
+                }
+                return false;
+            }
+        }
+        true
+    }
+
+    #[cold]
+    fn hold_request(
+        &mut self,
+        host: Option<NodeName>,
+        terms: &Terms,
+        request: &Request<&[u8]>,
+    ) -> Taker {
+        self.owner.hasten(request.key.slot(), self.now);
+        if let Some(bytes) = self.lacked_by_call(terms, *request) {
+            return self.put_off(terms, request, bytes);
+        }
+        self.tell_later(terms.asker, request);
+        self.withdraw_grant(terms);
+        self.gateway
+            .take_back(*terms, *request, host, &mut self.router, self.now);
+        Taker::Elsewhere
+    }
+
+    #[cold]
+    pub(super) fn refuse(
+        &mut self,
+        refusal: Refusal,
+        terms: &Terms,
+        request: &Request<&[u8]>,
+    ) -> Taker {
+        match refusal {
+            Refusal::NotOwner(reply) => self.outbox.reply(reply, &Message::NotOwner),
+            Refusal::Failed(code) => {
+                self.owner.hasten(request.key.slot(), self.now);
+                if let Some(bytes) = self.lacked_by_call(terms, *request) {
+                    return self.put_off(terms, request, bytes);
+                }
+                self.outbox
+                    .answer(terms.asker, terms.settle(Answer::Failed(failure(code))));
+            }
+        }
+        Taker::Elsewhere
+    }
+
+    /// The known length of a call's answer, if that has no room. A busy owner would let the deadline pass
+    /// before it told the length.
+    fn lacked_by_call(&self, terms: &Terms, mut request: Request<&[u8]>) -> Option<usize> {
+        let is_own = request.is_call()
+            && self.owner.core_of(&mut request) == self.config.core
+            && self.owner.takes(&mut request);
+        is_own.then(|| self.owner.lacked_room(&terms.asker, &request, self.now))?
+    }
+}

@@ -1,0 +1,191 @@
+//! Reads at the owner. A read is answered at once, unless it has to wait for a write of its key, or for a
+//! majority to confirm that this host still serves its slot.
+
+use proto::key::Key;
+use proto::label::Kind;
+use proto::message::{Answer, FailureCode, Request};
+use proto::slot::Slot;
+use proto::time::Now;
+use storage::ShortValue;
+use storage::store::Probe;
+
+use super::held::Unwritten;
+use super::replies::{Until, Wanted};
+use super::{LocalRead, Located, Owner, Prepared};
+use crate::request::{Terms, failure};
+
+/// The requests for which the owner has written nothing, by the way in which they were confirmed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ReadCounts {
+    /// A lease has covered them when they arrived.
+    pub leased: u64,
+    /// They have waited for a round.
+    pub confirmed: u64,
+}
+
+impl Owner {
+    /// The fast path of a read. It succeeds if this core has the key's slot, and the read need not wait.
+    /// Its only effect is that a round may become due.
+    #[inline(always)]
+    pub(crate) fn read_located(&mut self, located: &Located, key: &Key, now: Now) -> LocalRead<'_> {
+        let probe = match located.prepared {
+            Prepared::Here(probe) => probe,
+            Prepared::Near(slot) => return LocalRead::Near(slot),
+            Prepared::Elsewhere(slot) => return LocalRead::Elsewhere(slot),
+        };
+        let needs_lease = self.must_confirm(false);
+        if needs_lease
+            && !self
+                .replica
+                .use_lease(located.slot.unwrap_or_else(|| key.slot()), now)
+            || self.pending(probe, key, located.slot).is_some()
+        {
+            return LocalRead::Pending;
+        }
+        let found = self.shard.read(probe, key, now);
+        if found.is_some_and(|it| it.kind != Kind::String || !self.room.take_local(it.value.len()))
+        {
+            return LocalRead::Pending;
+        }
+        self.evictor.recency.touch(probe, now);
+        self.read_counts.leased += u64::from(needs_lease);
+        self.counters.count_get(found.is_some());
+        self.counters.latencies.reads.record_at_once();
+        found.map_or(LocalRead::Absent, LocalRead::Value)
+    }
+
+    /// Returns the answer to a read, unless that has to wait or has no room.
+    #[inline(always)]
+    pub(super) fn read(
+        &mut self,
+        terms: &Terms,
+        probe: Probe,
+        request: &Request<&[u8]>,
+        now: Now,
+    ) -> Option<Answer<&[u8]>> {
+        let (key, slot) = (&request.key, || {
+            request.slot.unwrap_or_else(|| request.key.slot())
+        });
+        let until = self.pending(probe, key, request.slot);
+        let needs_round = self.must_confirm(false) && !self.use_lease(slot(), now);
+        if until.is_none() && !needs_round {
+            return self.answer_read(terms, probe, key, now);
+        }
+        if !self.has_room(0) {
+            return Some(self.fail(terms, false, failure(FailureCode::Overloaded), now));
+        }
+        // This may find that the pending write has its majority. The wait for it then ends in this turn.
+        let ticket = needs_round.then(|| self.await_round(terms, true, slot(), now));
+        self.counters.waited_reads += u64::from(until.is_some());
+        match until.filter(|_| self.shard.pending().last_write(probe, key).is_some()) {
+            Some(until) => self.wait((until, ticket), terms, || Wanted::Read(*key), 0),
+            None => self.hold_value((until, ticket), terms, probe, key, now),
+        }
+        None
+    }
+
+    /// Goes on with a read whose key has had a write on its way to the disk.
+    pub(super) fn resume_read(&mut self, terms: &Terms, key: &Key, ticket: Option<u32>, now: Now) {
+        let serves_in_doubt =
+            || self.replica.protocol().serves_in_doubt() && self.replica.is_in_doubt(|| key.slot());
+        if !self.is_known(key) && !serves_in_doubt() {
+            self.held.abandon(ticket);
+            return self.displaced.push((*terms, *key));
+        }
+        self.hold_value(
+            (self.unconfirmed(key, None), ticket),
+            terms,
+            self.shard.prepare(key),
+            key,
+            now,
+        );
+        if let Some(bytes) = self.room.lacked.take() {
+            self.long_reads.push_back((*terms, *key, bytes));
+        }
+    }
+
+    /// Whether the answer to a request has to be confirmed if nothing is written for it.
+    #[inline(always)]
+    pub(crate) const fn must_confirm(&self, is_write: bool) -> bool {
+        self.replica.protocol().confirms_reads() && (is_write || !self.reads_locally)
+    }
+
+    /// Whether a lease covers a read of a slot.
+    #[inline(always)]
+    pub(super) fn use_lease(&mut self, slot: Slot, now: Now) -> bool {
+        let is_leased = self.replica.use_lease(slot, now);
+        self.read_counts.leased += u64::from(is_leased);
+        is_leased
+    }
+
+    /// Asks the copies to confirm a request, and returns its ticket.
+    #[inline]
+    pub(super) fn await_round(
+        &mut self,
+        terms: &Terms,
+        may_use_lease: bool,
+        slot: Slot,
+        now: Now,
+    ) -> u32 {
+        let ticket = self.held.begin();
+        self.read_counts.confirmed += 1;
+        self.sweep
+            .expect(terms.deadline.saturating_sub(self.margin));
+        self.replica.await_round(slot, ticket, may_use_lease, now);
+        self.replica.hurry_read(slot, &mut self.shard, now);
+        ticket
+    }
+
+    /// Copies the present value of a key for a later answer, unless it has no room. A later value would
+    /// have to wait longer, and a key that is always being written could never be read.
+    #[inline(always)]
+    fn hold_value(
+        &mut self,
+        (until, ticket): (Option<Until>, Option<u32>),
+        terms: &Terms,
+        probe: Probe,
+        key: &Key,
+        now: Now,
+    ) {
+        let mut found = self.shard.read(probe, key, now);
+        if !self.room.take_found(&terms.asker, &mut found) {
+            return self.held.abandon(ticket);
+        }
+        self.evictor.recency.touch(probe, now);
+        // A ticket is confirmed only in a slot that is known.
+        let answer = self.show_found(key, found, ticket.is_some() || self.is_known(key));
+        let Some(until) = until else {
+            let ticket = ticket.unwrap_or_else(|| self.held.begin_confirmed());
+            return self.held.hold(ticket, terms, Unwritten::Read(*key), answer);
+        };
+        let (answer, bytes) = (
+            Box::new(answer.map(ShortValue::from_slice)),
+            found.map_or(0, |it| it.value.len()),
+        );
+        self.wait((until, ticket), terms, || Wanted::Seen(*key, answer), bytes);
+    }
+
+    #[inline(always)]
+    fn answer_read(
+        &mut self,
+        terms: &Terms,
+        probe: Probe,
+        key: &Key,
+        now: Now,
+    ) -> Option<Answer<&[u8]>> {
+        let mut found = self.shard.read(probe, key, now);
+        if !self.room.take_found(&terms.asker, &mut found) {
+            return None;
+        }
+        self.evictor.recency.touch(probe, now);
+        let is_known = found.is_some() || self.is_known(key);
+        self.counters.count_get(found.is_some());
+        self.counters.count_answer(terms, false, !is_known, now);
+        Some(self.show_found(key, found, is_known))
+    }
+
+    /// Whether a missing record means that the key is absent.
+    fn is_known(&self, key: &Key) -> bool {
+        !self.replica.protocol().may_doubt() || self.serves(|| key.slot())
+    }
+}
