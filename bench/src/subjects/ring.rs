@@ -44,6 +44,13 @@ impl RingOptions {
         if self.nodes > 1 && !self.settings.iter().any(is_in_memory) {
             let mut chosen = deployed::settings(chordite, self.nodes.into(), folder)?;
             chosen.retain(|key, _| self.settings.iter().all(|(own, _)| own != key));
+            if self
+                .settings
+                .iter()
+                .any(|(key, value)| deployed::forbids_leases(key, value))
+            {
+                chosen.remove("reads");
+            }
             options.settings.extend(chosen);
         }
         Ok(options)

@@ -5,6 +5,7 @@ use std::fmt;
 
 use proto::kademlia::FEATURE_KADEMLIA;
 use proto::message::level::{FEATURE_CONFIRMED_READS, FEATURE_MAJORITY};
+use proto::message::round::FEATURE_LEASED_READS;
 use proto::proximity::FEATURE_PROXIMITY;
 
 use super::{Metric, Summary};
@@ -12,12 +13,15 @@ use super::{Metric, Summary};
 /// The settings `routing`, `proximity`, `minority` and `reads` of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-#[expect(clippy::struct_excessive_bools, reason = "four independent settings")]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct RingMode {
     pub is_kademlia: bool,
     pub has_proximity: bool,
     pub refuses_minority: bool,
+    /// Whether a majority confirms reads, one by one or through leases.
     pub confirms_reads: bool,
+    #[doc(hidden)]
+    pub has_leases: bool,
 }
 
 impl RingMode {
@@ -48,6 +52,7 @@ impl RingMode {
             has_proximity: features & FEATURE_PROXIMITY != 0,
             refuses_minority: features & FEATURE_MAJORITY != 0,
             confirms_reads: features & FEATURE_CONFIRMED_READS != 0,
+            has_leases: features & FEATURE_LEASED_READS != 0,
         }
     }
 
@@ -59,7 +64,8 @@ impl RingMode {
             is("routing", &["kademlia"]),
             is("proximity", &["1", "true"]),
             is("minority", &["refuse"]),
-            is("reads", &["confirmed"]),
+            is("reads", &["confirmed", "leased"]),
+            is("reads", &["leased"]),
         ])
     }
 
@@ -70,17 +76,22 @@ impl RingMode {
             self.has_proximity,
             self.refuses_minority,
             self.confirms_reads,
+            self.has_leases,
         ];
         let named = METRICS.into_iter().zip(flags);
         named.map(|(name, flag)| Metric::new(name, "flag", flag.into()))
     }
 
-    fn from_flags([routing, proximity, minority, reads]: [Option<bool>; 4]) -> Option<Self> {
+    fn from_flags(
+        [routing, proximity, minority, reads, leases]: [Option<bool>; 5],
+    ) -> Option<Self> {
         Some(Self {
             is_kademlia: routing?,
             has_proximity: proximity?,
             refuses_minority: minority?,
             confirms_reads: reads?,
+            // The summaries of earlier versions lack it.
+            has_leases: leases == Some(true),
         })
     }
 }
@@ -94,15 +105,20 @@ impl fmt::Display for RingMode {
             word(self.is_kademlia, "kademlia", "chord"),
             word(self.has_proximity, "on", "off"),
             word(self.refuses_minority, "refuse", "serve"),
-            word(self.confirms_reads, "confirmed", "local"),
+            word(
+                self.confirms_reads,
+                word(self.has_leases, "leased", "confirmed"),
+                "local"
+            ),
         )
     }
 }
 
-const METRICS: [&str; 4] = [
+const METRICS: [&str; 5] = [
     "ring_is_kademlia",
     "ring_has_proximity",
     "ring_refuses_minority",
     "ring_confirms_reads",
+    "ring_has_leases",
 ];
 const UNKNOWN: &str = "ring: routing and mode unknown, because the targets have not told them";

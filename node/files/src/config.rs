@@ -36,6 +36,7 @@ use proto::message::level::{
 };
 use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
+use proto::message::round::{FEATURE_LEASED_READS, FEATURE_ROUNDS};
 use proto::message::stream::feature_streams;
 use proto::peer::{NodeName, RingParams};
 use proto::proximity::FEATURE_PROXIMITY;
@@ -290,11 +291,19 @@ impl Config {
         self.minority == Minority::Serve || self.has_word("reads", "local")
     }
 
+    /// Whether the serving host answers reads from leases.
+    #[doc(hidden)]
+    pub fn has_leased_reads(&self) -> bool {
+        !self.has_local_reads() && self.has_word("reads", "leased")
+    }
+
     /// The word that the setting `reads` stands for.
     #[doc(hidden)]
     pub fn reads(&self) -> &'static str {
         if self.has_local_reads() {
             "local"
+        } else if self.has_leased_reads() {
+            "leased"
         } else {
             "confirmed"
         }
@@ -313,6 +322,7 @@ impl Config {
         self.features()
             | bit(self.has_proximity(), FEATURE_PROXIMITY)
             | bit(!self.has_local_reads(), FEATURE_CONFIRMED_READS)
+            | bit(self.has_leased_reads(), FEATURE_LEASED_READS)
     }
 
     /// Whether a setting that has no field here is this word.
@@ -350,6 +360,7 @@ impl Config {
             | FEATURE_REPORTS
             | FEATURE_HANG_REPORTS
             | FEATURE_PEERS
+            | FEATURE_ROUNDS
             | FEATURE_BATCHES
             | majority
             | routing

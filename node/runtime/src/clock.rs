@@ -1,7 +1,8 @@
-//! The clocks of a core. Inputs of one turn of the event loop get the same time, until the clock is
-//! read again; the engine itself never reads a clock.
+//! The clocks of a core. Monotonic time counts while the machine is suspended, because leases rest on
+//! it. The engine itself never reads a clock.
 
 use std::cell::Cell;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use proto::time::Now;
@@ -9,7 +10,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// Monotonic time since the start of the process, and wall-clock time.
 pub(crate) struct Clock {
-    start: Instant,
+    /// The uptime of the machine at the zero of monotonic time.
+    start: Duration,
     turn: Cell<Option<Now>>,
     last: Cell<Duration>,
     /// The time since the start of the machine, suspended time included, at the last turn.
@@ -18,10 +20,10 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// A clock whose zero is `start`, the same for every core of the process.
-    pub(crate) fn new(start: Instant) -> Self {
+    /// A clock with the same zero as all others of the process.
+    pub(crate) fn new() -> Self {
         let clock = Self {
-            start,
+            start: start(),
             turn: Cell::new(None),
             last: Cell::default(),
             booted: Cell::new(since_boot()),
@@ -58,7 +60,7 @@ impl Clock {
     }
 
     pub(crate) fn read(&self) -> Now {
-        let mono = self.start.elapsed();
+        let mono = since_boot().saturating_sub(self.start);
         let last = self.wall_read.get();
         let since = mono.saturating_sub(last.mono);
         let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
@@ -80,7 +82,8 @@ impl Clock {
 
     /// Converts monotonic time into an instant, for the timer.
     pub(crate) fn instant_of(&self, mono: Duration) -> Instant {
-        self.start + mono
+        let wait = mono.saturating_sub(self.read().mono);
+        Instant::now() + wait
     }
 
     /// Whether the wall clock should be read again in this turn.
@@ -92,7 +95,7 @@ impl Clock {
     pub(crate) fn read_wall(&self) -> (Now, Duration) {
         loop {
             let uptime = since_boot();
-            let mono = self.start.elapsed();
+            let mono = uptime.saturating_sub(self.start);
             let wall = files::utc::wall_clock();
             // A pause between the readings would look like a jump.
             if since_boot().saturating_sub(uptime) < WALL_CLOCK_PERIOD {
@@ -128,6 +131,17 @@ pub(crate) fn explain_correction(correction_ms: i64) -> String {
     )
 }
 
+/// The monotonic time of the cores, for other threads.
+pub(crate) fn monotonic() -> Duration {
+    let start = start();
+    since_boot().saturating_sub(start)
+}
+
+fn start() -> Duration {
+    static START: OnceLock<Duration> = OnceLock::new();
+    *START.get_or_init(since_boot)
+}
+
 fn since_boot() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
@@ -160,9 +174,9 @@ mod tests {
 
     #[test]
     fn a_turn_has_one_time_until_the_clock_is_read_again() {
-        let clock = Clock::new(Instant::now());
+        let clock = Clock::new();
         let first = clock.now();
-        while clock.start.elapsed() <= first.mono {}
+        while clock.read().mono <= first.mono {}
         assert_eq!(clock.now(), first);
         clock.renew();
         assert!(clock.now().mono > first.mono);

@@ -65,7 +65,6 @@ pub(crate) struct Node {
     pub(crate) renewed: Notify,
     pub(crate) reloader: Reloader,
     pub(crate) choice: DriverChoice,
-    pub(crate) start: Instant,
     /// Time of the start since 1970.
     pub(crate) start_wall: Duration,
     /// Shared with the workers.
@@ -149,7 +148,7 @@ impl Node {
     /// Starts the workers and waits until each has its event loop. They do not serve yet.
     pub(crate) fn start(prepared: Prepared, reloader: Reloader) -> Result<Started, ServeError> {
         let (current, data) = (prepared.current, prepared.data);
-        let (start, config) = (Instant::now(), &current.config);
+        let config = &current.config;
         let (ready, readiness) = flume::unbounded();
         let (lost_sender, lost) = flume::bounded::<()>(1);
         let (mut cores, mut workers, mut go) = (Vec::new(), Vec::new(), Vec::new());
@@ -179,7 +178,6 @@ impl Node {
                 questions: asked.clone(),
                 current: Arc::clone(&current),
                 calls: call_queue,
-                start,
                 recovered: recovered_sender.clone(),
             };
             let (ready, lost) = (ready.clone(), lost_sender.clone());
@@ -194,7 +192,6 @@ impl Node {
             renewed: Notify::new(),
             reloader,
             choice,
-            start,
             start_wall: wall_clock(),
             rate_limits,
             cores,

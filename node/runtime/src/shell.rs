@@ -2,7 +2,7 @@
 //!
 //! A turn of the event loop handles all inputs that are ready. The first input schedules the end of
 //! the turn after the others, and there the outputs are carried out. So all frames for one peer
-//! leave in one send. The clock is read once, and again for messages of other nodes and cores.
+//! leave in one send. The clock is read for each input.
 
 mod persistence;
 pub(crate) mod slices;
@@ -198,7 +198,7 @@ impl Shell {
         self.buffers.set_max(config.buffers_max);
     }
 
-    /// The time of this turn. The first call in a turn also schedules its end.
+    /// The time of the last input of this turn. The first call in a turn also schedules its end.
     pub(crate) fn now(&self) -> Now {
         if !self.clock.is_read() {
             self.mail.stay_awake();
@@ -232,15 +232,6 @@ impl Shell {
         }
     }
 
-    /// Reads the clock again. Other nodes limit the time in which a write may be applied, so a
-    /// write must not get the time of a turn that has begun long before it came.
-    pub(crate) fn renew_time(&self) {
-        // The first input of a turn reads the clock in any case.
-        if self.clock.is_read() {
-            self.clock.renew();
-        }
-    }
-
     /// Tells the core if it did not run for too long. Other hosts may have taken it for dead, and
     /// what waits in the sockets is too old.
     fn notice_pause(&self) {
@@ -264,7 +255,13 @@ impl Shell {
     }
 
     /// Passes an input to the core. The core's outputs are carried out at the end of the turn.
+    ///
+    /// The input gets a time that is read after it was received. Leases, promises and the time limits of
+    /// writes count on that, and a turn may have begun long before.
     pub(crate) fn input<T>(&self, hand: impl FnOnce(&mut Core, Now) -> T) -> T {
+        if self.clock.is_read() {
+            self.clock.renew();
+        }
         let now = self.now();
         let mut core = self.core.borrow_mut();
         let result = hand(&mut core, now);
@@ -366,7 +363,6 @@ impl Shell {
             }
             slices.run(&self, "mail of other shards", || {
                 for parcel in parcels.drain(..) {
-                    self.renew_time();
                     self.input(|core, now| core.handle_parcel(parcel, now));
                 }
             });

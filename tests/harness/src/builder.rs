@@ -67,6 +67,12 @@ impl RingBuilder {
     pub fn set(mut self, lines: &[&str]) -> Self {
         for line in lines {
             serve::replace(&mut self.settings, line);
+            if line
+                .split_once('=')
+                .is_some_and(|(key, value)| deployed::forbids_leases(key, value))
+            {
+                self.settings.retain(|it| it != "reads=leased");
+            }
         }
         self
     }

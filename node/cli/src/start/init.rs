@@ -108,7 +108,7 @@ impl Init {
     /// Checks the flags against the folder. It writes nothing.
     fn change<'a>(&'a self, folder: Folder<'a>) -> Result<Change<'a>, Failure> {
         let stored = folder.plan()?;
-        let (mode, settings) = (self.mode(stored.is_some())?, self.settings()?);
+        let (mode, mut settings) = (self.mode(stored.is_some())?, self.settings()?);
         let san: Vec<_> = self.san.iter().map(|it| it.host().to_owned()).collect();
         let mut plan = stored.unwrap_or_else(|| {
             Plan::new(
@@ -117,6 +117,7 @@ impl Init {
                 &settings,
             )
         });
+        plan.fit_reads(&mut settings);
         if self.ring.as_ref().is_some_and(|it| *it != plan.ring) {
             return Err(self.refusal("has a ring with another name: choose another --dir"));
         }

@@ -320,9 +320,12 @@ fn name_of_p2p(config: &Config, settings: &Settings) -> Result<NodeName, ConfigE
 
 /// Only a ring whose copies have ranks can confirm reads.
 fn reads_rules(c: &Config, settings: &Settings) -> [Rule; 2] {
-    let is_confirmed = settings
-        .get("reads")
-        .is_some_and(|it| it.text.eq_ignore_ascii_case("confirmed"));
+    let is = |word| {
+        settings
+            .get("reads")
+            .is_some_and(|it| it.text.eq_ignore_ascii_case(word))
+    };
+    let is_confirmed = is("confirmed") || is("leased");
     let rule =
         |other, holds: bool, why: &str| Rule::new("reads", other, holds || !is_confirmed, why);
     [

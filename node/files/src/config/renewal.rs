@@ -64,8 +64,11 @@ impl Config {
             renewal.waiting.push("advertise");
         }
         // The loop sees only settings that have a field.
-        for (key, word) in [("reads", "local"), ("proximity", "off")] {
-            if new.has_word(key, word) != self.has_word(key, word) {
+        for (key, words) in [("reads", &["local", "leased"][..]), ("proximity", &["off"])] {
+            if words
+                .iter()
+                .any(|it| new.has_word(key, it) != self.has_word(key, it))
+            {
                 renewal.waiting.push(key);
             }
         }

@@ -51,10 +51,16 @@ fn reads_are_confirmed_only_with_refuse() {
         (MINIMAL.to_owned(), true),
         (refuse.clone(), false),
         (refuse.clone() + "reads = confirmed", false),
+        (refuse.clone() + "reads = Leased", false),
         (refuse + "reads = Local", true),
     ] {
         let config = load(&text, &[], &[]).unwrap();
         assert_eq!(config.has_local_reads(), is_local, "{text}");
+        assert_eq!(
+            config.reads() == "leased",
+            text.contains("Leased"),
+            "{text}"
+        );
     }
     let error = error(&format!("{MINIMAL}reads = confirmed"), &[], &[]);
     assert!(error.contains("set minority = refuse"), "{error}");
@@ -376,7 +382,7 @@ const WRONG_LINES: &[(&str, &str)] = &[
     ),
     (
         "reads = yes",
-        "reads = yes: not one of these; allowed: auto | confirmed | local",
+        "reads = yes: not one of these; allowed: auto | leased | confirmed | local",
     ),
     (
         "minority = yes",

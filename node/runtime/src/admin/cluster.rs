@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::serving;
 use crate::aside::CLUSTER_DOWN;
+use crate::clock;
 use crate::cluster::{Host, Range, SlotMap};
 use crate::front::resp::question::Part;
 use crate::node::{NoAnswer, Node};
@@ -19,12 +20,12 @@ use crate::node::{NoAnswer, Node};
 /// The map of the ring. If a silent node holds up a new one, the last one has to do.
 pub(super) async fn current(node: &Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
     if serving::is_aside(node).await {
-        let map = SlotMap::new(&[], &node.current().config, node.start.elapsed());
+        let map = SlotMap::new(&[], &node.current().config, clock::monotonic());
         return Ok(Arc::new(map));
     }
     let last = match node.cluster.last() {
         None => return renew(Arc::clone(node)).await,
-        Some(map) if !map.is_old(node.start.elapsed()) => return Ok(map),
+        Some(map) if !map.is_old(clock::monotonic()) => return Ok(map),
         Some(map) => map,
     };
     let renewed = node.cluster.renewed.notified();
@@ -48,7 +49,7 @@ pub(super) async fn at_hand(node: &Arc<Node>) -> Option<Arc<SlotMap>> {
 /// Makes a new map, unless there is one.
 async fn renew(node: Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
     let _one_at_a_time = node.cluster.renewal.lock().await;
-    let now = node.start.elapsed();
+    let now = clock::monotonic();
     if let Some(map) = node.cluster.last().filter(|map| !map.is_old(now)) {
         return Ok(map);
     }
@@ -56,7 +57,7 @@ async fn renew(node: Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
     if is_deserted(&node, &members).await? {
         members.clear();
     }
-    let map = SlotMap::new(&members, &node.current().config, node.start.elapsed());
+    let map = SlotMap::new(&members, &node.current().config, clock::monotonic());
     Ok(node.cluster.renew(map))
 }
 

@@ -8,6 +8,7 @@ use proto::message::scan::Tally;
 use proto::slot::Slot;
 use redis_commands::{bulks, reply};
 
+use crate::clock;
 use crate::front::meter::SLOW_MAX;
 use crate::front::resp::clients::Filter;
 use crate::front::resp::question::Slowlog;
@@ -155,7 +156,7 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
         "slots_in_doubt",
         sum(|core| core.doubt.in_doubt).to_string(),
     );
-    let uptime_s = node.start.elapsed().as_secs();
+    let uptime_s = clock::monotonic().as_secs();
     let clients: usize = reports.iter().map(|core| core.api_open).sum();
     vec![
         (

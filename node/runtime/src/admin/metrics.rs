@@ -395,7 +395,7 @@ fn counters_of_copies() -> [Row; 7] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 65] {
+fn counters() -> [Row; 67] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -459,6 +459,8 @@ fn counters() -> [Row; 65] {
         ("store_dropped_writes", "Writes lost before their answer", None, |c| {
             c.shard.dropped_writes
         }),
+        ("store_leased_reads", "Reads that a lease has covered, so that they asked no other host", None, |c| c.reads.leased),
+        ("store_confirmed_reads", "Reads, and writes without effect, that waited for a round of a majority", None, |c| c.reads.confirmed),
         ("store_waited_reads", "Reads that waited for a write of their key", None, |c| {
             c.counters.waited_reads
         }),

@@ -13,6 +13,7 @@ use super::readiness::{self, Check};
 use super::sentinel;
 use super::survey::Survey;
 use crate::aside::judge::Sight;
+use crate::clock;
 use crate::front::resp::dismissal;
 use crate::limits::ADMIN_DEADLINE;
 use crate::node::control::CoreReport;
@@ -78,7 +79,7 @@ async fn look(node: &Node) -> Result<Sight, NoAnswer> {
     let was_aside = node.cluster.aside.is_on();
     let cores = node.run_all(move |it| it.shell.look(|core| Sight::of(core, was_aside)));
     let sight = Sight::of_node(&cores.await?);
-    let is_aside = judge.is_aside(sight, node.start.elapsed());
+    let is_aside = judge.is_aside(sight, clock::monotonic());
     let is_change = node.cluster.aside.set(is_aside);
     match (is_change, is_aside) {
         (true, true) => tracing::warn!("sending clients to other nodes: {CUT_OFF}"),

@@ -9,6 +9,7 @@ use storage::wal::log::LogReport;
 
 use super::routing::{DelayStatus, KademliaStatus};
 use super::{metrics, readiness};
+use crate::clock;
 use crate::node::control::{CoreReport, doubt_advice, total_doubt};
 use crate::node::{Node, resident_bytes};
 
@@ -33,7 +34,7 @@ pub(super) struct NodeStatus {
     lookup_shortcuts: bool,
     proximity: bool,
     minority: String,
-    /// `confirmed` or `local`.
+    /// `leased`, `confirmed` or `local`.
     reads: &'static str,
     /// The format of new records: 2 until the ring is upgraded, and 4 if its copies have ranks.
     format: u8,
@@ -178,7 +179,7 @@ impl NodeStatus {
             cores: config.shards,
             io_driver: node.choice.driver.name(),
             io_driver_reason: node.choice.reason.clone(),
-            uptime_s: node.start.elapsed().as_secs(),
+            uptime_s: clock::monotonic().as_secs(),
             is_ready: readiness::is_ready(&readiness::checks(node, Ok(reports))),
             memory: MemoryStatus {
                 resident_bytes: resident_bytes(),

@@ -299,14 +299,13 @@ impl ApiConnection {
             return Served::Paused;
         }
         let shell = &connections.shell;
-        let now = shell.now();
         let (received, owed) = (
             buffer.unread().len(),
             called.map(|_| self.queue.borrow().owed_bytes()),
         );
         let (mut unread, mut work) = (usize::MAX, 0);
         let mut served = loop {
-            let served = shell.input(|core, _| {
+            let served = shell.input(|core, now| {
                 // Having waited counts once.
                 let room = self.account.requests_allowed(shell, called.take());
                 let mut slice = Slice {

@@ -121,7 +121,7 @@ fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> 
     if queue.must_read_wait(key) {
         return Err(Served::Paused);
     }
-    match core.read_local(located.prepared, key, slice.now) {
+    match core.read_located(located, key, slice.now) {
         LocalRead::Value(found) => {
             queue.answer_now(|out| write_value(out, key, found.value));
             bump(&slice.connections.counts.hits, 1);
@@ -139,11 +139,12 @@ fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> 
                 .filter(|_| core.has_room(0))
                 .ok_or(Served::Full)?;
             let number = Number::Asked(queue.start_read(*key, Form::Dht));
-            let request = message::Request {
+            let request = &mut message::Request {
                 slot: located.slot,
                 ..message::Request::get(*key)
             };
-            let taker = core.handle_request(slice.ticket(number), request, slice.now);
+            let taker =
+                core.handle_probed(slice.ticket(number), request, located.probe(), slice.now);
             slice.queue.hand(taker);
         }
     }

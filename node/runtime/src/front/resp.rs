@@ -560,12 +560,12 @@ impl<'a> Turn<'a> {
         let Some(index) = command.keys(self.words.len()).next() else {
             return Ok(());
         };
-        let ((key, prepared), now) = (self.prepare(index), self.now.mono);
+        let ((key, located), now) = (self.locate(index), self.now.mono);
         let Some(redirects) = &mut self.session.redirects else {
             return Ok(());
         };
         let is_outdated = redirects.is_outdated(self.core.ring_changed_at, now);
-        let slot = match prepared {
+        let slot = match located.prepared {
             Prepared::Elsewhere(slot) => slot,
             _ if is_outdated => key.slot(),
             _ => return Ok(()),
@@ -615,12 +615,12 @@ impl<'a> Turn<'a> {
 
     /// A word as a key, and where that key is.
     #[inline(always)]
-    fn prepare(&self, index: usize) -> (Key, Prepared) {
+    fn locate(&self, index: usize) -> (Key, Located) {
         if index == 1 {
-            return (*self.first_key, self.located.prepared);
+            return (*self.first_key, *self.located);
         }
         let key = self.key(index);
-        (key, self.core.prepare(&key))
+        (key, self.core.locate(&key))
     }
 
     fn number(&self, index: usize) -> Result<i64, Stop> {
@@ -651,9 +651,9 @@ impl<'a> Turn<'a> {
     /// Reads the key in a word and answers in this form. `is_query` says that the command is nothing but
     /// this read, so that a program which only reads can replace it.
     fn read(&mut self, index: usize, shape: Shape, is_query: bool) -> Done {
-        let (key, prepared) = self.prepare(index);
+        let (key, located) = self.locate(index);
         let (now, reply) = (self.now, self.reply(shape));
-        let slot = match self.core.read_local(prepared, &key, now) {
+        let slot = match self.core.read_located(&located, &key, now) {
             LocalRead::Value(found) => {
                 *self.work += found.value.len() / BYTES_PER_WORK;
                 let write = |out: &mut Vec<u8>| {
@@ -665,7 +665,7 @@ impl<'a> Turn<'a> {
             LocalRead::Absent => {
                 return self.answer(|out| reply.write_absent(out));
             }
-            LocalRead::Pending => None,
+            LocalRead::Pending => located.slot,
             LocalRead::Near(slot) | LocalRead::Elsewhere(slot) => Some(slot),
         };
         // A plain read would make the next write of the slot wait for the disk of the last one.
@@ -729,7 +729,7 @@ impl<'a> Turn<'a> {
                 access,
                 request.held_bytes(),
             );
-            let taker = self.pass(Number::Asked(number), *request);
+            let taker = self.pass(Number::Asked(number), request);
             if !self.core.confirms_reads() {
                 self.queue.hand(taker);
             }
@@ -769,11 +769,11 @@ impl<'a> Turn<'a> {
         }
     }
 
-    fn ask_part(&mut self, group: u32, request: Request<&[u8]>) -> Done {
+    fn ask_part(&mut self, group: u32, mut request: Request<&[u8]>) -> Done {
         self.admit(&request)?;
         let (is_read, held_bytes) = (!request.is_write(), request.held_bytes());
         let part = self.queue.groups.start_part(group, is_read, held_bytes);
-        self.pass(Number::Part(part), request);
+        self.pass(Number::Part(part), &mut request);
         Ok(())
     }
 
@@ -825,10 +825,14 @@ impl<'a> Turn<'a> {
         Ok(())
     }
 
-    fn pass(&mut self, number: Number, request: Request<&[u8]>) -> Taker {
-        self.connection.written.note(&request);
+    fn pass(&mut self, number: Number, request: &mut Request<&[u8]>) -> Taker {
+        self.connection.written.note(request);
         let ticket = self.ticket(number);
-        self.core.handle_request(ticket, request, self.now)
+        let probe = self
+            .located
+            .probe()
+            .filter(|_| *self.first_key == request.key);
+        self.core.handle_probed(ticket, request, probe, self.now)
     }
 
     fn ticket(&self, number: Number) -> Ticket {

@@ -242,9 +242,6 @@ impl PeerLink {
         let Some((name, role)) = self.peer.get().filter(|_| !self.is_ending()) else {
             return false;
         };
-        if *role == Role::Node {
-            shell.renew_time();
-        }
         let mut machine = self.machine.borrow_mut();
         let (mut taken, mut bytes, load) = (0, 0, Cell::new(0));
         let broken = shell.timed_input("messages on links", |core, now| {

@@ -13,6 +13,7 @@ use engine::latency::Histogram;
 use engine::operators::inquiries::Inquiry;
 use engine::operators::member::advise_on_doubt;
 use engine::operators::{AdminAnswer, AdminRequest};
+use engine::owner::ReadCounts;
 use engine::scan::ScanRequest;
 use monoio::time;
 use proto::chord::Ring;
@@ -140,6 +141,7 @@ pub(crate) struct CoreReport {
     pub(crate) clock_skew_ms: u64,
     pub(crate) shard: ShardCounters,
     pub(crate) index_bytes: u64,
+    pub(crate) reads: ReadCounts,
     pub(crate) memory: ShardMemory,
     /// The figures of the log, if it is open.
     pub(crate) log: Option<LogReport>,
@@ -241,6 +243,7 @@ impl CoreReport {
                 clock_correction_ms: core.clock().correction_ms(),
                 clock_skew_ms: core.clock_skew_ms(),
                 shard: *core.shard().counters(),
+                reads: core.read_counts(),
                 index_bytes: core.index_bytes() as u64,
                 memory: core.shard().memory(),
                 log,

@@ -7,11 +7,11 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use core_affinity::CoreId;
 use data::segments::{Access, Listing, is_in_user_space};
-use engine::core::{Builder, Core, CoreConfig, StoredLevels};
+use engine::core::{Builder, Core, CoreConfig, Leases, StoredLevels};
 use files::config::{Config, Routing};
 use monoio::{FusionRuntime, time};
 use storage::shard::Phase;
@@ -51,8 +51,6 @@ pub(crate) struct Worker {
     /// Where questions of clients about the whole node go.
     pub(crate) questions: flume::Sender<Question>,
     pub(crate) calls: flume::Receiver<Call>,
-    /// The zero of the monotonic clock.
-    pub(crate) start: Instant,
     pub(crate) recovered: flume::Sender<Recovered>,
 }
 
@@ -136,10 +134,7 @@ impl Worker {
             ..builder(self.core, &self.current.config)
         }
         .build();
-        let (clock, key) = (
-            Clock::new(self.start),
-            go.encryption.as_ref().map(|it| it.key),
-        );
+        let (clock, key) = (Clock::new(), go.encryption.as_ref().map(|it| it.key));
         let shell = Shell::new(core, clock, self.ports, disk, key, &self.current.config);
         let connections = Connections::of(&shell, &self.current, self.cluster, self.questions);
         shell.spawn_loop(Rc::clone(&shell).run_turns());
@@ -200,6 +195,11 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
         is_open: config.work().is_some(),
         doubt_rules: config.doubt_rules(),
         has_local_reads: config.has_local_reads(),
+        leases: if config.has_leased_reads() {
+            Leases::Used
+        } else {
+            Leases::Granted
+        },
         founding_rule: Some(config.founding_rule()),
         hosts_wanted: config.zone.is_blank().then_some(hosts),
         ..Builder::new(core)

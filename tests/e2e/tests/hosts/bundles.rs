@@ -27,7 +27,7 @@ fn init_can_be_repeated_and_refuses_what_would_split_a_ring() {
         same "$(cd chordite-ring; stat -c %a . password a/key.pem a/password | xargs)" '700 600 600 600'
 
         chordite init --add d
-        for line in 'minority = refuse' 'bootstrap_expect = never' 'zone = x' \
+        for line in 'minority = refuse' 'reads = leased' 'bootstrap_expect = never' 'zone = x' \
             'bootstrapper = a:7501, b:7501, [fd00::3]:7501, d:7501' "$(grep requirepass before/a/node.ini)"; do
           grep -Fx "$line" chordite-ring/d/node.ini
         done
@@ -40,6 +40,14 @@ fn init_can_be_repeated_and_refuses_what_would_split_a_ring() {
         grep "$(printf %s "$(cat chordite-ring/password)" | sha256sum | cut -c-64)" chordite-ring/a/node.ini
         chordite init a b --dir "it's two" | grep -F "it'\\''s two/a' root@a:"
         grep 'minority = serve' "it's two/b/node.ini"
+        chordite init a b c --dir evicting --set eviction=allkeys-lru
+        same "$(cat evicting/a/node.ini "it's two/b/node.ini" | grep -c '^reads')" 0
+        fails 2 'needs a majority' chordite init a b --dir few --set reads=leased
+        sed -i '/^reads/d' chordite-ring/*/node.ini
+        chordite init --add f
+        grep -x 'reads = auto' chordite-ring/f/node.ini
+        chordite init --update --set minority=serve
+        grep -x 'reads = auto' chordite-ring/a/node.ini
         fails 2 'has no node.ini' chordite install chordite-ring
     "#);
 }

@@ -26,6 +26,11 @@ fn start(program: &Path, ring: RingBuilder) -> Upgrade {
     hosts
 }
 
+/// The ring of a release's `init`, which knows no leases.
+fn released_ring() -> RingBuilder {
+    RingBuilder::without_init(3).set(&["minority = refuse", "bootstrap_expect = 3"])
+}
+
 /// Hosts, with the steps of an upgrade.
 struct Upgrade(Hosts);
 
@@ -232,7 +237,7 @@ fn update_node_by_node(release: &str) {
         return;
     };
     let new = binaries::chordite();
-    let mut hosts = start(&old, RingBuilder::new(3).set(&["bootstrap_expect = 3"]));
+    let mut hosts = start(&old, released_ring());
     let client = |number: usize| {
         let mut client = resp::Client::new(hosts.plans[number % 3].resp(), secs(20));
         move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
@@ -307,7 +312,7 @@ fn a_ring_of_e2d31c5_gets_format_4_although_hosts_are_killed_meanwhile() {
 /// while `switch` upgrades the ring.
 fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Upgrade)) -> Upgrade {
     let new = binaries::chordite();
-    let mut hosts = start(old, RingBuilder::new(3).set(&["bootstrap_expect = 3"]));
+    let mut hosts = start(old, released_ring());
     let mut counts = Counts([(0, 0); 600]);
     counts.round(hosts.plans[0].resp()).expect("a round");
     let client = |number: usize| {

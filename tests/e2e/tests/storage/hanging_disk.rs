@@ -76,7 +76,7 @@ fn released_hosts_serve_in_place_of_a_new_one() {
     let Some(old) = released::chordite("98e18177") else {
         return;
     };
-    let Some(mut ring) = DiskRing::plan(RingBuilder::new(3)) else {
+    let Some(mut ring) = DiskRing::plan(RingBuilder::new(3).set(&["reads = auto"])) else {
         return;
     };
     for host in [0, 2] {

@@ -63,8 +63,16 @@ impl Change<'_> {
         let mut drafts = existing
             .map(|it| self.edit(it))
             .collect::<Result<Vec<_>, _>>()?;
-        let shared = shared_settings(&drafts);
-        let old = drafts.len();
+        let (mut shared, old) = (shared_settings(&drafts), drafts.len());
+        // The plan may be newer than the bundles, or the operator may have removed their leases.
+        if old > 0
+            && self.plan.has_leases()
+            && !drafts.iter().any(|it| it.config.has_leased_reads())
+        {
+            shared
+                .entry("reads".into())
+                .or_insert_with(|| "auto".into());
+        }
         for name in self.named.iter().filter(|it| !self.folder.has_bundle(it)) {
             let new = self.create(name, &shared)?;
             warn_of_missing(&drafts[..old], &new);

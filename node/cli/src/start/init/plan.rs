@@ -8,6 +8,7 @@ use files::config::keys::Section;
 use files::config::{Config, Flag, edit, keys};
 use proto::peer::NodeName;
 use serde::{Deserialize, Serialize};
+use storage::store::Eviction;
 
 use crate::address;
 use crate::failure::Failure;
@@ -31,11 +32,34 @@ impl Plan {
         let mut settings = Settings::from([("minority".into(), minority.into())]);
         settings
             .extend(has_room_for_long_values(chosen).then(|| ("value_max".into(), "8MiB".into())));
+        let is_cache = chosen
+            .get("eviction")
+            .is_some_and(|it| !it.eq_ignore_ascii_case(Eviction::WORDS[0]));
+        let refuses = chosen
+            .get("minority")
+            .map_or(minority, String::as_str)
+            .eq_ignore_ascii_case("refuse");
+        if refuses && !is_cache && !forbids_leases(chosen) {
+            settings.insert("reads".into(), "leased".into());
+        }
         Self {
             ring: ring.into(),
             bootstrappers: hosts.iter().map(NodeName::to_string).collect(),
             san: Vec::new(),
             settings,
+        }
+    }
+
+    pub(super) fn has_leases(&self) -> bool {
+        self.settings.get("reads").is_some_and(|it| it == "leased")
+    }
+
+    /// Ends the plan's leases if the `chosen` settings allow none, and say nothing about reads.
+    pub(super) fn fit_reads(&self, chosen: &mut Settings) {
+        if forbids_leases(chosen) && self.has_leases() {
+            chosen
+                .entry("reads".into())
+                .or_insert_with(|| "auto".into());
         }
     }
 
@@ -110,6 +134,16 @@ impl Plan {
             .map(|(key, value)| (key.to_owned(), value));
         defaults.chain(self.settings.clone()).collect()
     }
+}
+
+/// Leases need a majority of known hosts.
+fn forbids_leases(chosen: &Settings) -> bool {
+    let is = |key: &str, word| {
+        chosen
+            .get(key)
+            .is_some_and(|it| it.eq_ignore_ascii_case(word))
+    };
+    is("minority", "serve") || is("admission", "work")
 }
 
 /// Whether the operator's own limits leave room for several values of 8 MiB.

@@ -283,11 +283,12 @@ pub const KEYS: &[Key] = &[
         "reads",
         Some(AUTO),
         Kind::Word {
-            words: &[AUTO, "confirmed", "local"],
+            words: &[AUTO, "leased", "confirmed", "local"],
             set: |_, _| {},
         },
         "With `confirmed`, a read waits until a majority of its slot's group has confirmed the \
-         serving host. With `local`, it is faster, but may show an old value during a failover. \
+         serving host. With `leased`, a confirmation covers the reads of the next 40 ms, which needs \
+         a clock that never stops. With `local`, a read asks no other host, and may show an old value during a failover. \
          `auto` is `confirmed` with minority = refuse, and otherwise `local`",
     ),
     live(dht(

@@ -257,8 +257,8 @@ pub(super) fn exists(turn: &mut Turn<'_>) -> Done {
         return turn.read(1, Shape::Count, true);
     }
     each(turn, 1, Shape::Sum, false, |turn, group, index| {
-        let ((key, prepared), may_ask) = (turn.prepare(index), turn.may_ask());
-        match turn.core.read_local(prepared, &key, turn.now) {
+        let ((key, located), may_ask) = (turn.locate(index), turn.may_ask());
+        match turn.core.read_located(&located, &key, turn.now) {
             LocalRead::Value(_) => turn.queue.groups.count(group, 1),
             LocalRead::Absent => {}
             _ if may_ask => {

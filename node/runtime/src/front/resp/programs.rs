@@ -26,7 +26,7 @@ pub(super) fn start(turn: &mut Turn<'_>, request: &Request<Vec<u8>>, replies: Re
     let number = turn
         .queue
         .start(place, Form::Program(replies), access, request.held_bytes());
-    turn.pass(Number::Asked(number), request);
+    turn.pass(Number::Asked(number), &mut request);
 }
 
 /// Handles the answer to a program. The caller lets the connection go on.
