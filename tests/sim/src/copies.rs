@@ -8,7 +8,8 @@
 //! those of known slots, and `cases` has a story for each of their rules.
 //!
 //! A plan with ranks has two keys, and the further events of `ranked`. `history` is its only judge.
-//! `shortcuts` has a story for each of its rules, and `replay` those that need a real shard.
+//! `shortcuts` has a story for each of its rules, and `replay` those that need a real shard. `rounds` has
+//! the reads, probes and leases of such a plan, and `read_stories` a story for each of their rules.
 //!
 //! # Checks
 //!
@@ -69,7 +70,10 @@ pub mod log;
 pub mod plan;
 mod promises;
 mod ranked;
+#[doc(hidden)]
+pub mod read_stories;
 mod replay;
+mod rounds;
 mod rules;
 pub mod search;
 mod shared;

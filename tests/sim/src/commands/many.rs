@@ -20,7 +20,8 @@ use crate::nodes::tally::FaultKind;
 pub(super) struct Many {
     /// Number of seeds.
     seeds: u64,
-    /// The first seed. Those from 700000000 on have open rings, those from 800000000 on local reads,
+    /// The first seed. Those from 500000000 on have confirmed reads on all hosts, those from 600000000 on
+    /// leased reads, those from 700000000 on open rings, those from 800000000 on local reads,
     /// and those from 900000000 on hosts with restored and distrusted disks.
     #[arg(long, default_value_t = 0)]
     from: u64,

@@ -11,6 +11,7 @@ use proto::planted::Bug;
 use serde_json::json;
 
 use crate::copies::cases::CASES;
+use crate::copies::read_stories;
 use crate::copies::shortcuts::STORIES;
 use crate::nodes::pipelines::stories;
 use crate::planted::{Hunted, Hunts, expose};
@@ -18,7 +19,7 @@ use crate::planted::{Hunted, Hunts, expose};
 /// Count the seeds until each planted bug is found.
 #[derive(Debug, Args)]
 pub(super) struct Planted {
-    /// Hunt only for bugs whose name contains this text. `shortcuts` selects those of ranks and pipelines.
+    /// Hunt only for bugs whose name contains this text. `shortcuts` selects those of ranks, reads and pipelines.
     #[arg(default_value = "")]
     filter: String,
     /// Number of hunts for each bug.
@@ -85,7 +86,11 @@ impl Planted {
     /// Each shortcut has a story instead of seeds.
     fn expose_shortcuts(&self) -> anyhow::Result<()> {
         let mut missed = Vec::new();
-        for (shortcut, story) in STORIES.into_iter().chain(stories::STORIES) {
+        for (shortcut, story) in STORIES
+            .into_iter()
+            .chain(read_stories::STORIES)
+            .chain(stories::STORIES)
+        {
             let name = format!("{shortcut:?}");
             if name.contains(&self.filter) || self.filter == "shortcuts" {
                 match expose(shortcut, story) {

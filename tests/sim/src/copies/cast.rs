@@ -21,15 +21,16 @@ use storage::store::record::Record;
 use storage::wal::names::Lsn;
 
 use super::log::Log;
-use super::plan::{Change, Plan, Start, Step};
+use super::plan::{Change, Plan, Reads, Start, Step};
 use super::shared::{Shared, hash_of};
 use super::world::{Content, Host, Number, World, Written};
-use super::{history, promises, ranked, rules};
+use super::{history, promises, ranked, rounds, rules};
 
 /// The names of the hosts, and the slot. They never change.
 #[derive(Clone, Debug)]
 pub struct Cast {
     pub plan: Plan,
+    pub(super) reads: Reads,
     params: RingParams,
     pub(super) peers: Vec<Peer>,
     pub slot: Slot,
@@ -41,6 +42,10 @@ pub struct Cast {
 impl Cast {
     #[must_use]
     pub fn new(plan: Plan) -> Self {
+        Self::with_reads(plan, Reads::BySlot)
+    }
+
+    pub(super) fn with_reads(plan: Plan, reads: Reads) -> Self {
         let params = RingParams {
             ring: "copies".into(),
             successors: 4,
@@ -55,6 +60,7 @@ impl Cast {
         peers.sort_by_key(|peer| slot.position().distance_to(&peer.id()));
         Self {
             plan,
+            reads,
             params,
             peers,
             slot,
@@ -110,18 +116,34 @@ impl Cast {
         for &number in &members {
             self.begin_marks(&mut world, number, members.last() == Some(&number));
         }
+        if self.has_leases() {
+            // No promise of an earlier process delays the first claim.
+            rounds::pass(&mut world, Duration::from_secs(1));
+        }
         for number in members {
             self.show_view(&mut world, number);
         }
         world
     }
 
+    /// The tie of the core that has the slot, in the present process of a host.
+    pub(super) fn tie(&self, world: &World, number: Number) -> u64 {
+        (self.plan.hosts - number) as u64 * 256 + u64::from(world.crashes[number])
+    }
+
+    pub(super) fn has_leases(&self) -> bool {
+        self.reads == Reads::Leased
+    }
+
     fn begin_marks(&self, world: &mut World, number: Number, founds: bool) {
         let Some(rules) = self.plan.marks else { return };
-        let tie = (self.plan.hosts - number) as u64 * 256 + u64::from(world.crashes[number]);
+        let tie = self.tie(world, number);
         let host = &mut *world.hosts[number];
         let (knows_ranks, is_salvaged) = (host.knows_ranks, std::mem::take(&mut host.is_salvaged));
         self.on(world, number, |machine, log, now| {
+            if self.has_leases() {
+                machine.trust_clock(true);
+            }
             machine.set_doubt_rules(rules);
             machine.set_ranks(knows_ranks, log, now);
             machine.begin_marks(tie, founds, log, now);
@@ -160,12 +182,13 @@ impl Cast {
         let mut awaited = Vec::new();
         for (&(from, to), packets) in world.links.iter() {
             awaited.extend(packets.iter().map(|packet| match packet.content {
-                Content::Ask(..) | Content::Append(_) | Content::Probes(_) => {
+                Content::Ask(..) | Content::Append(_) | Content::Probes(_) | Content::Round(..) => {
                     is_awaited(from, to, packet.request)
                 }
-                Content::Reply(..) | Content::Ack(_) | Content::Confirmed(_) => {
-                    is_awaited(to, from, packet.request)
-                }
+                Content::Reply(..)
+                | Content::Ack(_)
+                | Content::Confirmed(_)
+                | Content::RoundAnswer(_) => is_awaited(to, from, packet.request),
                 Content::Leaving => None,
             }));
         }
@@ -191,7 +214,7 @@ impl Cast {
         hash_of(&(awaited, hosts, links, cuts, writes, history, left, offence))
     }
 
-    fn host(&self, number: Number) -> Host {
+    pub(super) fn host(&self, number: Number) -> Host {
         let config = ReplicaConfig {
             copies: self.plan.copies,
             write_quorum: self.plan.write_quorum,
@@ -216,6 +239,7 @@ impl Cast {
             view,
             broken: vec![false; self.plan.hosts],
             partners: vec![false; self.plan.hosts],
+            linked: vec![false; self.plan.hosts],
             machine: Replica::new(config, &self.params, name, vec![self.slot]),
             log: Log::default(),
             clock: Duration::ZERO,
@@ -312,7 +336,7 @@ impl Cast {
             }
             Step::Read(number) => {
                 world.left.reads -= 1;
-                ranked::read(self, world, number);
+                rounds::read(self, world, number);
             }
             Step::Skip(from, to) => {
                 world.left.skips -= 1;
@@ -363,6 +387,7 @@ impl Cast {
         self.on(world, number, |machine, log, now| {
             machine.handle_unreachable(name, log, now);
         });
+        world.hosts[number].linked[other] = false;
         if !world.reaches(number, other) {
             self.see(world, number, other, false);
         }
@@ -385,6 +410,9 @@ impl Cast {
         let due = world.hosts[number].machine.poll_timeout();
         // A host that seems to be silent counts as out of reach.
         world.hosts[number].partners.fill(false);
+        if self.has_leases() {
+            rounds::pass_until(world, number, due.unwrap_or_default());
+        }
         let clock = &mut world.hosts[number].clock;
         *clock = (*clock).max(due.unwrap_or_default());
         self.on(world, number, |machine, log, now| {
@@ -511,7 +539,13 @@ impl Cast {
             link: from as u64,
             request,
         };
+        if let Content::Round(core, probe) = &packet.content {
+            let answer = rounds::answer(self, world, (to, *core), probe);
+            return reply(world, to, asker, Content::RoundAnswer(answer));
+        }
         self.on(world, to, |machine, log, now| match packet.content {
+            Content::Round(..) => unreachable!("it is answered"),
+            Content::RoundAnswer(answer) => machine.handle_round_answer(name, answer, log, now),
             Content::Ask(ask, rank) => {
                 machine.handle_ranked_ask(name, asker, slot, (ask, rank), log, now);
             }
@@ -640,9 +674,10 @@ impl Cast {
         while let Some(effect) = world.hosts[number].machine.poll_effect() {
             self.put_out(world, number, effect, now);
         }
-        while let Some((to, probes)) = world.hosts[number].machine.poll_probes() {
-            let to = self.number(to);
-            ask(world, (number, to), 0, Content::Probes(probes));
+        while let Some((to, content)) =
+            rounds::poll_question(self, &mut world.hosts[number].machine)
+        {
+            ask(world, (number, to), 0, content);
         }
         while let Some((ticket, is_confirmed)) = world.hosts[number].machine.poll_verdict() {
             if is_confirmed {

@@ -8,7 +8,8 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use super::cast::Cast;
 use super::judge;
-use super::plan::{Plan, Step};
+use super::plan::{Plan, Reads, Step};
+use super::rounds::Move;
 use super::search::Found;
 use super::world::{Pools, World};
 
@@ -36,7 +37,7 @@ pub struct Explored {
 
 /// Visits all states within the limits.
 pub fn all(plan: Plan, scope: Scope) -> Result<Explored, Found> {
-    let cast = Cast::new(plan);
+    let cast = Cast::with_reads(plan, Reads::Confirmed);
     let start = cast.start();
     let mut explorer = Explorer {
         seen: Seen::from_iter([cast.hash(&start)]),
@@ -135,7 +136,7 @@ impl Explorer {
     }
 
     fn tell(&self, why: String, place: u32) -> Found {
-        Found::new(why, self.cast.plan, self.trail.steps(&self.cast, place))
+        Found::new(why, &self.cast, self.trail.steps(&self.cast, place))
     }
 }
 
@@ -151,7 +152,7 @@ impl Trail {
     }
 
     /// All events on the way to a state.
-    fn steps(&self, cast: &Cast, mut place: u32) -> Vec<Step> {
+    fn steps(&self, cast: &Cast, mut place: u32) -> Vec<Move> {
         let mut choices = Vec::new();
         while place > 0 {
             let (before, choice) = self.0[place as usize];
@@ -162,7 +163,7 @@ impl Trail {
         let steps = choices.into_iter().rev().map(|choice| {
             let step = cast.steps(&world)[usize::from(choice)];
             cast.apply(&mut world, step);
-            step
+            Move::Step(step)
         });
         steps.collect()
     }

@@ -35,6 +35,8 @@ pub struct Log {
     is_raised: bool,
     /// The number of standings that have become durable.
     standings_synced: u64,
+    /// The changes of the tie that a probe can ask for, since the last crash.
+    epoch: u64,
     /// Whether the memory takes no values, and whether the disk takes nothing.
     pub is_full: bool,
     is_stalled: bool,
@@ -196,7 +198,7 @@ impl Log {
         self.in_flight.clear();
         self.dropped.clear();
         (self.is_changed, self.is_raised, self.is_stalled) = (false, false, false);
-        self.memory = self.disk.clone();
+        (self.memory, self.epoch) = (self.disk.clone(), 0);
     }
 
     /// The committed record of a key.
@@ -386,8 +388,14 @@ impl Copies for Log {
     }
 
     fn set_standing(&mut self, _: Slot, standing: Standing) -> u64 {
+        let tie = |it: &Standing| it.mark.as_ref().map(|_| it.term.tie);
+        self.epoch += u64::from(tie(&standing) != tie(&self.memory.standing));
         self.memory.standing = standing;
         self.change()
+    }
+
+    fn epoch(&self, _: u64) -> Option<u64> {
+        Some(self.epoch)
     }
 
     fn rank(&self, _: Slot) -> Option<Rank> {

@@ -35,6 +35,17 @@ pub struct Ranks {
     pub is_upgrade: bool,
 }
 
+/// The way in which the reads of a ring with ranks are confirmed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Reads {
+    /// By the released probes, which name their slots.
+    BySlot,
+    /// By rounds. The hosts have different numbers of cores, which only their answers tell.
+    Confirmed,
+    /// By rounds and leases. All clocks advance together, at different rates.
+    Leased,
+}
+
 /// A write in a slot with two keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {

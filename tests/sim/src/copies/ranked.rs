@@ -1,4 +1,4 @@
-//! The events that only a ring with ranks has: transactions, confirmed reads, streams, and the finer
+//! The events that only a ring with ranks has: transactions, streams, and the finer
 //! faults of a log.
 
 use proto::time::Now;
@@ -8,7 +8,7 @@ use storage::store::copied::record_of;
 use storage::store::record::Record;
 
 use super::cast::Cast;
-use super::plan::{Change, Ranks, Step};
+use super::plan::{Change, Ranks, Reads, Step};
 use super::world::{Content, Number, World};
 
 /// Adds the events that are possible at a host that runs.
@@ -98,14 +98,6 @@ pub(super) fn change(cast: &Cast, world: &mut World, number: Number, change: Cha
     });
 }
 
-/// A read arrives at a serving host.
-pub(super) fn read(cast: &Cast, world: &mut World, number: Number) {
-    let ticket = world.history.note_read(number);
-    cast.on(world, number, |machine, log, now| {
-        machine.confirm_read(cast.slot, ticket, log, now);
-    });
-}
-
 /// The disk of a host runs full, and its log drops the records on their way.
 pub(super) fn stall(cast: &Cast, world: &mut World, number: Number) {
     let log = &mut world.hosts[number].log;
@@ -121,8 +113,14 @@ pub(super) fn stall(cast: &Cast, world: &mut World, number: Number) {
 /// Opens the streams of a host on its links that are up.
 pub(super) fn open_streams(cast: &Cast, world: &mut World, number: Number) {
     for (other, peer) in cast.peers.iter().enumerate() {
-        if world.reaches(number, other) && !world.hosts[number].broken[other] {
-            world.hosts[number].machine.handle_streams(peer.name(), 1);
+        if world.reaches(number, other)
+            && !world.hosts[number].broken[other]
+            && !world.hosts[number].linked[other]
+        {
+            let host = &mut *world.hosts[number];
+            host.linked[other] = true;
+            host.machine
+                .handle_link(peer.name(), 1, cast.reads != Reads::BySlot);
         }
     }
 }

@@ -6,7 +6,8 @@ use harness::random::Dice;
 
 use super::cast::Cast;
 use super::judge::{heals, holds};
-use super::plan::{Budget, Plan, RANKS, REFUSE, Ranks, SERVE, Start, Step};
+use super::plan::{Budget, Plan, RANKS, REFUSE, Ranks, Reads, SERVE, Start, Step};
+use super::rounds::Move;
 use super::world::{Number, World};
 
 /// A state that breaks a property, and the way there.
@@ -14,19 +15,24 @@ use super::world::{Number, World};
 pub struct Found {
     pub why: String,
     plan: Box<Plan>,
-    steps: Vec<Step>,
+    reads: Reads,
+    steps: Vec<Move>,
 }
 
 impl Found {
-    pub(super) fn new(why: String, plan: Plan, steps: Vec<Step>) -> Self {
-        let plan = Box::new(plan);
-        Self { why, plan, steps }
+    pub(super) fn new(why: String, cast: &Cast, steps: Vec<Move>) -> Self {
+        Self {
+            why,
+            plan: Box::new(cast.plan),
+            reads: cast.reads,
+            steps,
+        }
     }
 
     /// The same error after fewer steps.
     #[must_use]
     pub fn shrink(mut self) -> Self {
-        let cast = Cast::new(*self.plan);
+        let cast = Cast::with_reads(*self.plan, self.reads);
         let start = cast.start();
         let mut length = self.steps.len();
         while length > 0 {
@@ -48,11 +54,14 @@ impl Found {
     /// All steps in words.
     #[must_use]
     pub fn story(&self) -> Vec<String> {
-        let cast = Cast::new(*self.plan);
+        let cast = Cast::with_reads(*self.plan, self.reads);
         let mut world = cast.start();
         let steps = self.steps.iter().map(|step| {
-            let told = world.tell(*step);
-            cast.apply(&mut world, *step);
+            let told = match step {
+                Move::Step(step) => world.tell(*step),
+                other => format!("{other:?}"),
+            };
+            cast.make(&mut world, *step);
             told
         });
         steps.collect()
@@ -62,7 +71,11 @@ impl Found {
 /// Takes the random walk of a seed, and heals the last state.
 pub fn trial(seed: u64) -> Result<(), Found> {
     let plans = PLANS.len() as u64;
-    walk(PLANS[usize::try_from(seed % plans).unwrap_or(0)], seed)
+    walk(
+        PLANS[usize::try_from(seed % plans).unwrap_or(0)],
+        Reads::BySlot,
+        seed,
+    )
 }
 
 /// The same in a ring that keeps marks. One walk in three has `minority = refuse`.
@@ -74,21 +87,25 @@ pub fn trial_with_marks(seed: u64) -> Result<(), Found> {
     } else {
         SERVE
     });
-    walk(Plan { marks, ..plan }, seed)
+    walk(Plan { marks, ..plan }, Reads::BySlot, seed)
 }
 
-/// The same in a ring with ranks. One walk in eight has no streams.
+/// The same in a ring with ranks. One walk in eight has no streams, and half of them have leases.
 pub fn trial_with_ranks(seed: u64) -> Result<(), Found> {
     let plans = RANKED.len() as u64;
     let mut plan = RANKED[(seed % plans) as usize];
-    plan.ranks
-        .iter_mut()
-        .for_each(|it| it.has_streams = seed / plans % 8 != 7);
-    walk(plan, seed)
+    let ranks = plan.ranks.as_mut().expect("the plan has ranks");
+    let reads;
+    (ranks.has_streams, reads) = match seed / plans % 8 {
+        0..4 => (true, Reads::Leased),
+        4 | 5 => (true, Reads::Confirmed),
+        kind => (kind == 6, Reads::BySlot),
+    };
+    walk(plan, reads, seed)
 }
 
-fn walk(plan: Plan, seed: u64) -> Result<(), Found> {
-    let cast = Cast::new(plan);
+fn walk(plan: Plan, reads: Reads, seed: u64) -> Result<(), Found> {
+    let cast = Cast::with_reads(plan, reads);
     let mut walk = Walk {
         world: cast.start(),
         cast,
@@ -97,17 +114,17 @@ fn walk(plan: Plan, seed: u64) -> Result<(), Found> {
         slow: Vec::new(),
     };
     let walked = walk.run().and_then(|()| heals(&walk.cast, &walk.world));
-    walked.map_err(|why| Found::new(why, plan, walk.steps))
+    walked.map_err(|why| Found::new(why, &walk.cast, walk.steps))
 }
 
 /// Takes those of the steps that are possible, up to the first error, and heals the last state.
 /// Returns the steps that it has taken.
-fn replay(cast: &Cast, mut world: World, steps: Vec<Step>) -> (Vec<Step>, Result<(), String>) {
+fn replay(cast: &Cast, mut world: World, steps: Vec<Move>) -> (Vec<Move>, Result<(), String>) {
     let mut taken = Vec::new();
     for step in steps {
-        if cast.steps(&world).contains(&step) {
+        if cast.moves(&world).contains(&step) {
             taken.push(step);
-            cast.apply(&mut world, step);
+            cast.make(&mut world, step);
             if let Err(why) = holds(cast, &world) {
                 return (taken, Err(why));
             }
@@ -123,9 +140,9 @@ struct Walk {
     cast: Cast,
     world: World,
     dice: Dice,
-    steps: Vec<Step>,
+    steps: Vec<Move>,
     /// The steps that have been possible, each with whether it is held back.
-    slow: Vec<(Step, bool)>,
+    slow: Vec<(Move, bool)>,
 }
 
 impl Walk {
@@ -138,6 +155,7 @@ impl Walk {
         };
         // Each host that has crashed needs another strike to start.
         for _ in 0..strikes + 3 * usize::from(self.cast.plan.left.crashes.saturating_sub(2)) {
+            self.read_everywhere()?;
             if let Some(strike) = self.choose_strike() {
                 self.take(strike)?;
             }
@@ -155,18 +173,38 @@ impl Walk {
         self.go_on(STEPS_MAX, u64::MAX)
     }
 
+    /// A stale read needs a lease or a probe from just before a fault, so reads come often.
+    fn read_everywhere(&mut self) -> Result<(), String> {
+        if self.world.left.reads == 0 {
+            return Ok(());
+        }
+        for step in self.cast.moves(&self.world) {
+            if matches!(step, Move::Step(Step::Read(_)))
+                && self.world.left.reads > 0
+                && self.dice.one_in(2)
+            {
+                self.take(step)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Chooses the kind of a strike first, so that kinds with many possible steps are not favoured.
-    fn choose_strike(&mut self) -> Option<Step> {
-        let mut strikes = self.cast.steps(&self.world);
+    fn choose_strike(&mut self) -> Option<Move> {
+        let mut strikes = self.cast.moves(&self.world);
         strikes.retain(|step| is_strike(*step));
+        let kind_of = |it: &Move| match it {
+            Move::Step(step) => Ok(discriminant(step)),
+            other => Err(discriminant(other)),
+        };
         let mut kinds = Vec::new();
-        for kind in strikes.iter().map(discriminant) {
+        for kind in strikes.iter().map(kind_of) {
             if !kinds.contains(&kind) {
                 kinds.push(kind);
             }
         }
         let kind = *kinds.get(self.dice.index(kinds.len()))?;
-        strikes.retain(|step| discriminant(step) == kind);
+        strikes.retain(|step| kind_of(step) == kind);
         // The first steps are those of the nearest hosts, which matter most.
         Some(strikes[self.choose_low(strikes.len())])
     }
@@ -180,7 +218,7 @@ impl Walk {
     /// Takes up to `length` steps that are no strikes. One in so many new ones is held back.
     fn go_on(&mut self, length: usize, one_in: u64) -> Result<(), String> {
         for _ in 0..length {
-            let mut possible = self.cast.steps(&self.world);
+            let mut possible = self.cast.moves(&self.world);
             possible.retain(|step| !is_strike(*step) && !self.is_slow(*step, one_in));
             let Some(&step) = possible.get(self.dice.index(possible.len())) else {
                 break;
@@ -190,7 +228,7 @@ impl Walk {
         Ok(())
     }
 
-    fn is_slow(&mut self, step: Step, one_in: u64) -> bool {
+    fn is_slow(&mut self, step: Move, one_in: u64) -> bool {
         let known = self.slow.iter().find(|(other, _)| *other == step);
         if let Some((_, is_slow)) = known {
             return *is_slow;
@@ -200,9 +238,9 @@ impl Walk {
         is_slow
     }
 
-    fn take(&mut self, step: Step) -> Result<(), String> {
+    fn take(&mut self, step: Move) -> Result<(), String> {
         self.steps.push(step);
-        self.cast.apply(&mut self.world, step);
+        self.cast.make(&mut self.world, step);
         holds(&self.cast, &self.world)
     }
 }
@@ -290,7 +328,7 @@ const fn ranked(mut plan: Plan, [skips, stalls, sheds]: [u8; 3]) -> Plan {
     plan.left = Budget {
         writes: 8,
         retries: 0,
-        reads: 3,
+        reads: 60,
         ticks: 10,
         skips,
         stalls,
@@ -369,15 +407,17 @@ const fn short_lived(lives_ms: [u64; 3], mut plan: Plan) -> Plan {
 }
 
 /// Whether a step is a fault, its end, an action of a client, or a timer that runs out.
-const fn is_strike(step: Step) -> bool {
+const fn is_strike(step: Move) -> bool {
     !matches!(
         step,
-        Step::Deliver(..)
-            | Step::Sync(_)
-            | Step::SyncFirst(_)
-            | Step::EndTurn(_)
-            | Step::Notice(..)
-            | Step::Learn(..)
-            | Step::Forget(..)
+        Move::Step(
+            Step::Deliver(..)
+                | Step::Sync(_)
+                | Step::SyncFirst(_)
+                | Step::EndTurn(_)
+                | Step::Notice(..)
+                | Step::Learn(..)
+                | Step::Forget(..)
+        )
     )
 }

@@ -7,9 +7,9 @@ use proto::message::copies::Ask;
 
 use super::cast::Cast;
 use super::plan::Step::{Free, Heal, Start, Write};
-use super::plan::{self, Budget, Plan, RANKS, REFUSE, Ranks, Step};
+use super::plan::{self, Budget, Plan, RANKS, REFUSE, Reads, Step};
 use super::world::{Content, Number, World};
-use super::{history, promises};
+use super::{history, promises, rounds};
 
 /// The error names the broken promise.
 pub type Outcome = Result<(), String>;
@@ -32,7 +32,12 @@ impl Story {
 
     /// Three hosts with ranks.
     pub(super) fn ranked() -> Self {
-        Self::begin(3, 3, &[], REFUSE, Some(RANKS))
+        Self::begin(3, 3, &[], REFUSE, Some(Reads::BySlot))
+    }
+
+    /// Three hosts with ranks, and a fourth one if it joins.
+    pub(super) fn reading(reads: Reads, joiners: &'static [Number]) -> Self {
+        Self::begin(3 + joiners.len(), 3, joiners, REFUSE, Some(reads))
     }
 
     fn begin(
@@ -40,8 +45,9 @@ impl Story {
         copies: usize,
         joiners: &'static [Number],
         rules: DoubtRules,
-        ranks: Option<Ranks>,
+        reads: Option<Reads>,
     ) -> Self {
+        let ranks = reads.map(|_| RANKS);
         let cuts = if rules.needs_majority { 9 } else { 0 };
         let left = Budget {
             writes: 9,
@@ -50,13 +56,13 @@ impl Story {
             fills: 9,
             ticks: 9,
             cuts,
-            reads: 9,
+            reads: 99,
             skips: if ranks.is_some() { 9 } else { 0 },
             stalls: if ranks.is_some() { 9 } else { 0 },
             wipes: u8::from(ranks.is_some()),
             ..Budget::default()
         };
-        let cast = Cast::new(Plan {
+        let plan = Plan {
             hosts,
             joiners,
             copies,
@@ -66,7 +72,8 @@ impl Story {
             left,
             marks: Some(rules),
             ranks,
-        });
+        };
+        let cast = Cast::with_reads(plan, reads.unwrap_or(Reads::BySlot));
         Self {
             world: cast.start(),
             cast,
@@ -124,17 +131,23 @@ impl Story {
         is_reached: impl Fn(&Self) -> bool,
     ) -> Outcome {
         let may_happen = |it: &Self, step| !held.contains(&step) && !is_reached(it);
-        for _ in 0..seconds * 20 {
+        let step_ms = if self.cast.has_leases() { 1 } else { 50 };
+        let step = Duration::from_millis(step_ms);
+        for _ in 0..seconds * 1_000 / step_ms {
             for number in 0..self.world.hosts.len() {
                 self.run(may_happen)?;
                 if is_reached(self) {
                     return Ok(());
                 }
-                self.world.hosts[number].clock += Duration::from_millis(50);
-                if self
-                    .world
-                    .timer(number)
-                    .is_some_and(|due| due <= self.world.hosts[number].clock)
+                match self.cast.has_leases() {
+                    true => rounds::pass(&mut self.world, step / self.cast.plan.hosts as u32),
+                    false => self.world.hosts[number].clock += step,
+                }
+                if !held.contains(&Step::Tick(number))
+                    && self
+                        .world
+                        .timer(number)
+                        .is_some_and(|due| due <= self.world.hosts[number].clock)
                 {
                     self.cast.tick(&mut self.world, number);
                 }

@@ -95,8 +95,11 @@ fn a_transaction_and_a_read_show_one_history_in_the_first_orders_of_a_crash() {
 }
 
 #[test]
-fn each_rule_of_ranks_prevents_its_counter_example() {
-    for (shortcut, story) in super::shortcuts::STORIES {
+fn each_rule_of_ranks_and_reads_prevents_its_counter_example() {
+    for (shortcut, story) in super::shortcuts::STORIES
+        .into_iter()
+        .chain(super::read_stories::STORIES)
+    {
         assert_eq!(story(), Ok(()), "{shortcut:?}");
     }
 }

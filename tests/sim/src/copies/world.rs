@@ -9,6 +9,7 @@ use proto::codec::AppendFrame;
 use proto::message::RequestId;
 use proto::message::copies::{Ask, Reply};
 use proto::message::probe::{Confirmed, Probes};
+use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::message::stream::Ack;
 use proto::rank::Rank;
 use proto::version::{Version, WriteId};
@@ -63,9 +64,11 @@ pub struct Host {
     pub(super) broken: Vec<bool>,
     /// The hosts that have answered a claim of this one, and have been in reach since then.
     pub(super) partners: Vec<bool>,
+    /// The hosts to which it has streams.
+    pub(super) linked: Vec<bool>,
     pub machine: Replica,
     pub log: Log,
-    /// Its monotonic clock, which only timers advance.
+    /// Its monotonic clock, which only timers advance, unless the plan has leases.
     pub clock: Duration,
 }
 
@@ -116,6 +119,9 @@ pub(super) enum Content {
     Reply(Reply, Option<Rank>),
     Append(AppendFrame),
     Ack(Ack),
+    /// A probe for the core with this number.
+    Round(u8, RoundProbe),
+    RoundAnswer(RoundAnswer),
     Probes(Probes),
     Confirmed(Confirmed),
     Leaving,

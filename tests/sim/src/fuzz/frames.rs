@@ -31,6 +31,8 @@ fn round_trip(kind: u8, body: &[u8]) -> bool {
     }
     match kind {
         codec::kind::HANG_REPORT => return codec::decode_hang_report(body).is_ok(),
+        codec::kind::ROUND_PROBE => return codec::round::decode_probe(body).is_ok(),
+        codec::kind::ROUND_ANSWER => return codec::round::decode_answer(body).is_ok(),
         codec::kind::RUMOUR => return codec::decode_rumour(body).is_ok(),
         codec::kind::TUNNEL => return codec::decode_tunnel(body).is_ok(),
         codec::kind::SLOTS => return codec::split_slots(body).is_ok_and(|it| !it.is_empty()),

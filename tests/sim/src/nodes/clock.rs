@@ -1,5 +1,7 @@
-//! The wall clock of a host: true time plus a skew and a drift that the driver chooses. Version
-//! stamps and lifetimes use it; timers do not.
+//! The clocks of a host. Version stamps and lifetimes use its wall clock: true time plus a skew and a drift
+//! that the driver chooses. Timers and leases use its monotonic clock, which has a rate.
+
+use harness::random::Dice;
 
 /// The error of a host's wall clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,6 +48,29 @@ impl HostClock {
             drift_ppm,
             set_at: at,
         };
+    }
+}
+
+/// The nanoseconds that a monotonic clock counts in 1,200 true ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Rate(u64);
+
+impl Rate {
+    pub(super) const TRUE: Self = Self(1_200);
+
+    /// A time service slews a clock by up to a twelfth.
+    pub(super) fn choose(dice: &mut Dice) -> Self {
+        Self([1_100, 1_100 + dice.below(201), 1_300][dice.index(3)])
+    }
+
+    /// The reading after so many true nanoseconds.
+    pub(super) const fn reading(self, nanos: u64) -> u64 {
+        (nanos as u128 * self.0 as u128 / Self::TRUE.0 as u128) as u64
+    }
+
+    /// The true nanoseconds until a reading.
+    pub(super) const fn time_until(self, reading: u64) -> u64 {
+        (reading as u128 * Self::TRUE.0 as u128).div_ceil(self.0 as u128) as u64
     }
 }
 

@@ -1,7 +1,7 @@
 //! Gives a client's request to a core through one of the entries that the real servers use.
 
 use engine::core::Core;
-use engine::owner::{LocalRead, Prepared};
+use engine::owner::LocalRead;
 use engine::request::{AtOnce, Ticket};
 use proto::codec;
 use proto::message::{Action, Answer, Message, Request, RequestId, Role, Route, Value};
@@ -79,10 +79,10 @@ fn ask_prepared(
     mut request: Request<&[u8]>,
     now: Now,
 ) -> Option<Answer<Vec<u8>>> {
-    let mut prepared = core.prepare(&request.key);
-    core.warm(&mut prepared);
+    let mut located = core.locate(&request.key);
+    core.warm(&mut located.prepared);
     if request.action == Action::Get {
-        match core.read_local(prepared, &request.key, now) {
+        match core.read_located(&located, &request.key, now) {
             LocalRead::Value(record) => {
                 return Some(Answer::Value(Value {
                     version: record.version,
@@ -97,10 +97,7 @@ fn ask_prepared(
     }
     let mut known = None;
     let at_once = AtOnce {
-        probe: match prepared {
-            Prepared::Here(probe) => Some(probe),
-            Prepared::Near(_) | Prepared::Elsewhere(_) => None,
-        },
+        probe: located.probe(),
         on_answer: &mut |answer| known = Some(answer.clone().into_owned()),
     };
     core.handle_or_answer(ticket, &mut request, now, at_once);

@@ -1,6 +1,7 @@
 //! One simulated host: its clock, its disks and, while the node runs, the process with its cores.
 //! Inputs wait in a core's inbox until the core's next turn.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use engine::core::Core;
@@ -9,14 +10,16 @@ use engine::operators::AdminRequest;
 use engine::request::Ticket;
 use engine::scan::ScanRequest;
 use proto::id::Id;
+use proto::key::Key;
 use proto::message::level::Level;
 use proto::message::{LookupMode, Request};
 use proto::peer::NodeName;
 use proto::roster::Remembered;
 use proto::time::Now;
+use proto::version::Version;
 use storage::wal::disk::DiskDone;
 
-use super::clock::HostClock;
+use super::clock::{HostClock, Rate};
 use super::drive::{DiskMood, Drive};
 use super::link::LinkId;
 use super::net::Side;
@@ -31,6 +34,8 @@ pub(super) struct Place {
 
 pub(super) struct Host {
     pub(super) clock: HostClock,
+    /// That of its monotonic clock. It changes only between two processes.
+    pub(super) rate: Rate,
     /// The disk of each core.
     pub(super) drives: Vec<Drive>,
     /// The level in its manifest.
@@ -51,6 +56,8 @@ pub(super) struct Host {
     pub(super) is_memory_full: bool,
     /// The hosts whose dials its firewall drops.
     pub(super) closed_to: Vec<usize>,
+    /// The records that its nodes have set aside.
+    pub(super) set_aside: BTreeSet<(Key, Version)>,
     pub(super) mood: DiskMood,
     pub(super) has_power: bool,
     /// Whether the host refuses connections although its node listens.
@@ -186,6 +193,7 @@ impl Host {
     pub(super) fn new(drives: Vec<Drive>, mood: DiskMood) -> Self {
         Self {
             clock: HostClock::new(),
+            rate: Rate::TRUE,
             last: drives.iter().map(|_| None).collect(),
             drives,
             level: Level::Joining,
@@ -197,6 +205,7 @@ impl Host {
             bootstrap: Vec::new(),
             is_memory_full: false,
             closed_to: Vec::new(),
+            set_aside: BTreeSet::new(),
             mood,
             has_power: true,
             refuses_dials: false,
@@ -222,7 +231,7 @@ impl Host {
     pub(super) fn now(&self, at: u64) -> Now {
         let since = self.process.as_ref().map_or(0, |process| process.since);
         Now {
-            mono: Duration::from_nanos(at - since),
+            mono: Duration::from_nanos(self.rate.reading(at - since)),
             wall_ms: self.clock.wall_ms(at),
         }
     }

@@ -5,11 +5,13 @@ use std::mem;
 use std::time::Duration;
 
 use engine::cluster::roster::Roster;
-use engine::core::{Builder, Core, StoredLevels};
+use engine::core::{Builder, Core, Leases, StoredLevels};
 use engine::operators::{AdminAnswer, AdminRequest};
 use engine::request::Ticket;
+use harness::random::Dice;
 use proto::message::level::Level;
 
+use super::clock::Rate;
 use super::drive::Drive;
 use super::host::{Input, Place, Process, Seat, Stage};
 use super::link::{Cargo, LinkId};
@@ -38,6 +40,18 @@ impl World {
         let names: Vec<_> = names.collect();
         let cores = self.setup.cores;
         let is_open = self.variant == Variant::Open;
+        let mut dice = Dice::new(
+            self.setup.seed ^ (node as u64) << 32 ^ u64::from(self.hosts[node].boots) << 48,
+        );
+        let (leases, rate) = match self.variant {
+            Variant::LeasedReads => (Leases::Used, Rate::choose(&mut dice)),
+            Variant::ConfirmedReads | Variant::LocalReads | Variant::Open => {
+                (Leases::Granted, Rate::TRUE)
+            }
+            Variant::Usual | Variant::Restored if dice.one_in(4) => (Leases::Granted, Rate::TRUE),
+            Variant::Usual | Variant::Restored => (Leases::Used, Rate::TRUE),
+        };
+        self.hosts[node].rate = rate;
         let mut seats = Vec::new();
         for core in 0..cores {
             let seed = self.dice.roll();
@@ -56,6 +70,7 @@ impl World {
                 has_proximity: !is_open && !self.setup.seed.is_multiple_of(4),
                 is_open,
                 has_local_reads: self.variant == Variant::LocalReads,
+                leases,
                 is_distrusted: host.is_distrusted,
                 eviction: self.setup.eviction,
                 doubt_rules: self.setup.doubt,

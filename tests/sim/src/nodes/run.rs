@@ -539,7 +539,12 @@ impl Run {
                 let held = |core: &Core| held_in(core.shard().store());
                 let may_return =
                     |key: &Key| has_dropped || last.shard().may_have_more_on_disk(key.slot());
-                let (last, new) = (held(last), held(new));
+                let (mut last, new) = (held(last), held(new));
+                // A mirror replaces such a record with an older one, which may have reached only the disk.
+                let set_aside = &self.world.hosts[node].set_aside;
+                last.retain(|key, it| {
+                    !(may_return(key) && set_aside.contains(&(*key, it.entry.version)))
+                });
                 let checked = excuse.check(&last, &new, greatest, may_return, is_hidden);
                 lost += checked.map_err(|why| format!("core {core} of node {node}: {why}"))?;
             }

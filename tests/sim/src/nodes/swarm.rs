@@ -129,7 +129,12 @@ pub const KADEMLIA_SEEDS: u64 = 1_000_000_000;
 /// The kinds of ring that have a range of seeds of their own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Variant {
+    /// Each process has its own setting of `reads`, which is `leased` or `confirmed`.
     Usual,
+    /// The ring of `init` with `reads = confirmed` on all hosts.
+    ConfirmedReads,
+    /// The ring of `init` with `reads = leased` on all hosts, whose monotonic clocks run at different rates.
+    LeasedReads,
     /// `admission = work`, with either setting of `minority`.
     Open,
     /// The ring of `init` with `reads = local`.
@@ -141,6 +146,8 @@ pub(super) enum Variant {
 impl Variant {
     pub(super) const fn of(seed: u64) -> Self {
         match seed {
+            500_000_000..600_000_000 => Self::ConfirmedReads,
+            600_000_000..700_000_000 => Self::LeasedReads,
             700_000_000..800_000_000 => Self::Open,
             800_000_000..900_000_000 => Self::LocalReads,
             900_000_000..KADEMLIA_SEEDS => Self::Restored,
@@ -155,7 +162,7 @@ impl Swarm {
     pub fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed ^ 0x5a17_0f5e_ed00);
         let variant = Variant::of(seed);
-        let is_init = matches!(variant, Variant::LocalReads | Variant::Restored);
+        let is_init = !matches!(variant, Variant::Usual | Variant::Open);
         let profile = match dice.below(12) {
             // Old reads and old disks matter only where hosts lose contact.
             roll if is_init => [Profile::Ring, Profile::Mixed][usize::from(roll >= 6)],

@@ -283,6 +283,11 @@ fn open_rings_keep_the_promises_of_rings_that_merge() {
 }
 
 #[test]
+fn histories_are_linearizable_with_leases_and_clocks_of_different_rates() {
+    assert!(pass_seeds(600_000_001) > 0);
+}
+
+#[test]
 fn writes_are_linearizable_with_local_reads() {
     assert!(pass_seeds(800_000_001) > 0);
 }

@@ -14,6 +14,7 @@ use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
 use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
+use proto::message::round::FEATURE_ROUNDS;
 use proto::message::stream::feature_streams;
 use proto::time::Now;
 use storage::shard::Phase;
@@ -112,6 +113,8 @@ impl World {
         self.note_doubt(to);
         let host = &mut self.hosts[usize::from(to.node)];
         let now = host.now(self.now);
+        // A slew changes the wall clock too, so it does not look like a jump.
+        let uptime = Duration::from_nanos(host.rate.time_until(nanos(now.mono)));
         let is_paused = host.process.as_ref().is_some_and(|it| it.is_paused);
         let Some(seat) = host.seat(to).filter(|_| !is_paused) else {
             return;
@@ -120,7 +123,7 @@ impl World {
         let given_up = seat.core.peers().given_up();
         let (epoch, steps) = (epoch_of(&seat.core), seat.core.replica().steps());
         if self.setup.compares_clocks {
-            seat.core.handle_clock(now, now.mono);
+            seat.core.handle_clock(now, uptime);
             assert_eq!(
                 seat.core.clock().correction_ms(),
                 0,
@@ -229,12 +232,13 @@ impl World {
         let is_dialled = peer == Side::Acceptor;
         let peer = self.names[self.net.link(link).node(peer)].clone();
         let zone = self.setup.zone_of(&peer);
-        // Some links have no batches, or no streams either, as those to earlier releases. Every
+        // Some links lack rounds, batches or streams, as those to earlier releases. Every
         // program that can be in a ring with ranks has streams.
-        let (cores, batches) = match (self.dice.below(8), self.work.is_charged) {
+        let (cores, features) = match (self.dice.below(8), self.work.is_charged) {
             (0, false) if !self.setup.doubt.needs_majority => (0, 0),
             (0 | 1, false) => (self.setup.cores, 0),
-            _ => (self.setup.cores, FEATURE_BATCHES),
+            (2, false) => (self.setup.cores, FEATURE_BATCHES),
+            _ => (self.setup.cores, FEATURE_BATCHES | FEATURE_ROUNDS),
         };
         if let Some(seat) = self.seat(to) {
             seat.core.note_time(now);
@@ -246,7 +250,7 @@ impl World {
                     | FEATURE_REPORTS
                     | FEATURE_HANG_REPORTS
                     | FEATURE_PEERS
-                    | batches
+                    | features
                     | feature_streams(cores),
                 is_dialled,
             );
@@ -327,7 +331,10 @@ impl World {
     }
 
     fn set_alarm(&mut self, to: Place) {
-        let late = self.dice.below(TIMER_SLACK);
+        let (late, rate) = (
+            self.dice.below(TIMER_SLACK),
+            self.hosts[usize::from(to.node)].rate,
+        );
         let now = self.now;
         let Some(process) = &mut self.hosts[usize::from(to.node)].process else {
             return;
@@ -338,7 +345,11 @@ impl World {
             return;
         };
         // The runtime's timers fire at whole milliseconds.
-        let at = (since + nanos(due)).max(now).div_ceil(NANOS_PER_MS) * NANOS_PER_MS + late;
+        let at = (since + rate.time_until(nanos(due)))
+            .max(now)
+            .div_ceil(NANOS_PER_MS)
+            * NANOS_PER_MS
+            + late;
         if at > now && seat.timer_at.is_none_or(|planned| at < planned) {
             seat.timer_at = Some(at);
             self.agenda.plan(at, Event::Timer { to });
@@ -386,6 +397,9 @@ impl World {
     fn set_aside(&mut self, from: Place) {
         let node = usize::from(from.node);
         while let Some(records) = self.seat(from).and_then(|seat| seat.core.poll_set_aside()) {
+            self.hosts[node]
+                .set_aside
+                .extend(records.iter().map(|it| (it.entry.key, it.entry.version)));
             let records = records.len() as u64;
             self.note(node, Some(from.core), || {
                 format!("sets {records} records aside")

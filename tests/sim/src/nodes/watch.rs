@@ -96,6 +96,16 @@ fn show(
         kind::RUMOUR => write!(f, "{:?}", codec::decode_rumour(body)),
         kind::DELTA_LEVEL => write!(f, "DeltaLevel {:?}", codec::decode_rank_level(body)),
         kind::RANK_LEVEL => write!(f, "RankLevel {:?}", codec::decode_rank_level(body)),
+        kind::ROUND_PROBE => write!(f, "{:?}", codec::round::decode_probe(body)),
+        kind::ROUND_ANSWER => {
+            let mut answer = codec::round::decode_answer(body);
+            let slots = answer.as_mut().ok().and_then(|it| it.slots.take());
+            write!(
+                f,
+                "{answer:?} with {:?}",
+                slots.map(|it| Vec::from_iter(it.iter()))
+            )
+        }
         kind::PROBES => write!(f, "{:?}", codec::decode_probes(body)),
         kind::CONFIRMED => write!(f, "{:?}", codec::decode_confirmed(body)),
         kind::RANKED_ASK | kind::RANKED_REPLY => {

@@ -1,0 +1,137 @@
+//! The reads of a ring with ranks: their probes, the further cores of the hosts, and the clocks of leases.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use proto::message::round::{RoundAnswer, RoundProbe};
+use proto::time::Now;
+use replication::{Question, Replica};
+
+use super::cast::Cast;
+use super::plan::{Reads, Step};
+use super::world::{Content, Number, Packet, World};
+
+/// An event of a random walk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Move {
+    Step(Step),
+    /// The last probe or answer of a round between two hosts overtakes all other messages.
+    Overtake(Number, Number),
+    /// A fraction of a lease passes.
+    Pass,
+}
+
+impl Cast {
+    pub(super) fn moves(&self, world: &World) -> Vec<Move> {
+        let links = world
+            .links
+            .iter()
+            .filter(|(_, packets)| may_overtake(packets));
+        let steps = self.steps(world).into_iter().map(Move::Step);
+        steps
+            .chain(links.map(|(&(from, to), _)| Move::Overtake(from, to)))
+            .chain(self.has_leases().then_some(Move::Pass))
+            .collect()
+    }
+
+    pub(super) fn make(&self, world: &mut World, next: Move) {
+        match next {
+            Move::Step(step) => self.apply(world, step),
+            Move::Overtake(from, to) => overtake(world, from, to),
+            Move::Pass => pass(world, Duration::from_millis(11)),
+        }
+    }
+}
+
+/// A read arrives at a serving host.
+pub(super) fn read(cast: &Cast, world: &mut World, number: Number) {
+    let (ticket, mut is_leased) = (world.history.note_read(number), false);
+    cast.on(world, number, |machine, log, now| {
+        is_leased = machine.use_lease(cast.slot, now);
+        if !cast.has_leases() {
+            machine.confirm_read(cast.slot, ticket, log, now);
+        } else if !is_leased {
+            machine.await_round(cast.slot, ticket, true, now);
+        }
+    });
+    if is_leased {
+        world.history.confirm(ticket);
+    }
+}
+
+/// The next probe of a machine, and the host that gets it.
+pub(super) fn poll_question(cast: &Cast, machine: &mut Replica) -> Option<(Number, Content)> {
+    if cast.reads == Reads::BySlot {
+        let (to, probes) = machine.poll_probes()?;
+        return Some((cast.number(to), Content::Probes(probes)));
+    }
+    if machine.wants_round() {
+        machine.begin_round(|_| false);
+    }
+    let (to, question) = machine.pop_question()?;
+    let content = match question {
+        Question::Round(core, probe) => Content::Round(core, probe),
+        Question::Slots(probes) => Content::Probes(probes),
+    };
+    Some((cast.number(to), content))
+}
+
+/// The answer of a core. Only one core of a host has the slot, and the others are empty.
+pub(super) fn answer(
+    cast: &Cast,
+    world: &mut World,
+    (number, core): (Number, u8),
+    probe: &RoundProbe,
+) -> RoundAnswer {
+    let (cores, mut answer) = (CORES[number], None);
+    if core == cast.slot.core(cores) {
+        cast.on(world, number, |machine, log, now| {
+            answer = Some(machine.handle_round(probe, (core, cores), log, now));
+        });
+    }
+    answer.unwrap_or_else(|| {
+        let (mut other, now) = (cast.host(number), Now::default());
+        other.machine.trust_clock(false);
+        other
+            .machine
+            .begin_marks(!cast.tie(world, number), false, &mut other.log, now);
+        other
+            .machine
+            .handle_round(probe, (core, cores), &mut other.log, now)
+    })
+}
+
+/// Whether the last message of a link belongs to a later round than the first one.
+fn may_overtake(packets: &VecDeque<Packet>) -> bool {
+    let round = |packet: Option<&Packet>| match &packet?.content {
+        Content::Round(_, RoundProbe { round, .. })
+        | Content::RoundAnswer(RoundAnswer { round, .. }) => Some(*round),
+        _ => None,
+    };
+    round(packets.front()).is_some_and(|first| Some(first) < round(packets.back()))
+}
+
+pub(super) fn overtake(world: &mut World, from: Number, to: Number) {
+    world
+        .links
+        .get_mut(&(from, to))
+        .expect("the link has messages")
+        .rotate_right(1);
+}
+
+/// Lets so much true time pass on all hosts.
+pub(super) fn pass(world: &mut World, time: Duration) {
+    for (host, rate) in world.hosts.iter_mut().zip(RATES) {
+        host.clock += time * rate / 12;
+    }
+}
+
+/// Lets time pass until the clock of a host has this reading.
+pub(super) fn pass_until(world: &mut World, number: Number, reading: Duration) {
+    let left = reading.saturating_sub(world.hosts[number].clock);
+    pass(world, left * 12 / RATES[number]);
+}
+
+/// The number of cores of each host, and the rate of its clock in twelfths.
+const CORES: [u8; 4] = [3, 2, 4, 1];
+const RATES: [u32; 4] = [11, 13, 13, 12];
