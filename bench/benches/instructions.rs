@@ -1,6 +1,6 @@
 //! Counts the instructions that a request needs in the engine, with callgrind. The count hardly
 //! depends on the machine, and not at all on its load. If a path needs more than its bound, this
-//! program names the path and fails.
+//! program names the path and fails. It also counts the allocations and the frames of reads.
 //!
 //! `cargo bench --bench instructions`, with valgrind installed. Incremental builds exceed the
 //! bounds.
@@ -9,12 +9,14 @@ use std::collections::BTreeMap;
 use std::env;
 use std::hint::black_box;
 use std::process::{Command, ExitCode};
+use std::time::Duration;
 
 use proto::key::Key;
 use proto::message::Request;
 use proto::resp::{self, Parse, Words};
 use proto::time::Now;
 use proto::version::Version;
+use stats_alloc::{Region, StatsAlloc};
 use storage::shard::{Shard, ShardConfig};
 use storage::store::record::Record;
 use storage::wal::settings::LogConfig;
@@ -27,9 +29,9 @@ mod ring;
 use self::disk::{Disk, log_config};
 use self::ring::{NODES, Ring};
 
-/// The same allocator as in the node.
+/// The same allocator as in the node, with counters.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: StatsAlloc<mimalloc::MiMalloc> = StatsAlloc::new(mimalloc::MiMalloc);
 
 /// A path of requests, and the most instructions that one request may need. The bounds are at most
 /// about 2 % above the counts.
@@ -40,7 +42,7 @@ struct Path {
     run: fn(),
 }
 
-const PATHS: [Path; 12] = [
+const PATHS: [Path; 13] = [
     Path {
         name: "read a command",
         bound: 142,
@@ -73,17 +75,22 @@ const PATHS: [Path; 12] = [
     },
     Path {
         name: "local get",
-        bound: 1_245,
+        bound: 1_195,
         run: || get_in_ring("local", TURN),
     },
     Path {
+        name: "leased get",
+        bound: 1_310,
+        run: || get_in_ring("leased", TURN),
+    },
+    Path {
         name: "confirmed get",
-        bound: 4_555,
+        bound: 2_290,
         run: || get_in_ring("confirmed", TURN),
     },
     Path {
         name: "confirmed get, alone",
-        bound: 25_400,
+        bound: 14_850,
         run: || get_in_ring("confirmed", 1),
     },
     Path {
@@ -131,12 +138,46 @@ fn main() -> ExitCode {
         let (name, bound) = (path.name, path.bound);
         println!("{name:<22} {each:>6} instructions, at most {bound:>6}: {verdict}");
         counts.insert(name, each);
+        if let Some(reads @ ("leased" | "confirmed")) = name.strip_suffix(" get") {
+            is_slower |= !judge_reads(reads);
+        }
     }
     if let (Some(own), Some(forwarded)) = (counts.get(REPLICATED), counts.get(FORWARDED)) {
         let (name, further) = ("forwarding", forwarded.saturating_sub(*own));
         println!("{name:<22} {further:>6} instructions: {FORWARDED} less {REPLICATED}");
     }
     ExitCode::from(u8::from(is_slower))
+}
+
+/// Prints the allocations of a pipelined read and the frames of a lone one. Returns whether both are
+/// within their bounds.
+fn judge_reads(reads: &str) -> bool {
+    let (mut ring, keys) = filled_ring(reads, true);
+    let before = ring.frames();
+    for key in keys.chunks(1) {
+        ring.advance(Duration::from_secs(1) / LONE_READS_PER_S);
+        ring.ask(key, Request::get);
+    }
+    let frames = (ring.frames() - before) as f64 / REQUESTS as f64;
+    ring.ask(&keys[..TURN], Request::get);
+    let region = Region::new(&ALLOCATOR);
+    for turn in keys.chunks(TURN) {
+        ring.ask(turn, Request::get);
+    }
+    let allocations = region.change().allocations + region.change().reallocations;
+    let figures = [
+        ("allocations", allocations as f64 / REQUESTS as f64, 0.2),
+        (
+            "frames alone",
+            frames,
+            if reads == "leased" { 0.2 } else { 2.0 },
+        ),
+    ];
+    for (what, count, bound) in figures {
+        let verdict = if count <= bound { "ok" } else { "TOO MANY" };
+        println!("{count:>29.2} {what:>12}, at most {bound:>6}: {verdict}");
+    }
+    figures.iter().all(|(_, count, bound)| count <= bound)
 }
 
 /// The instructions of the counted rounds of a path.
@@ -233,8 +274,9 @@ fn put_request(key: Key) -> Request<&'static [u8]> {
 /// Reads values from the node that serves them, so many in each turn.
 fn get_in_ring(reads: &str, turn_len: usize) {
     let (mut ring, keys) = filled_ring(reads, true);
-    // Only a local read is answered before another node has had a turn.
-    let at_once = if reads == "local" { turn_len } else { 0 };
+    // The first read brings the lease. A confirmed one always waits for the turn of another node.
+    ring.ask(&keys, Request::get);
+    let at_once = if reads == "confirmed" { 0 } else { turn_len };
     rounds(|_| {
         for turn in keys.chunks(turn_len) {
             assert_eq!(ring.ask(turn, Request::get), at_once);
@@ -244,7 +286,7 @@ fn get_in_ring(reads: &str, turn_len: usize) {
 
 /// Replaces values on three nodes, through the one that serves them or through another one.
 fn put_in_ring(is_local: bool, turn_len: usize) {
-    let (mut ring, keys) = filled_ring("auto", is_local);
+    let (mut ring, keys) = filled_ring("leased", is_local);
     let mut value = [0; VALUE_BYTES];
     rounds(|round| {
         value.fill(round as u8);
@@ -325,6 +367,7 @@ const REQUESTS: usize = 1_000;
 /// Requests of one turn, unless a request is alone.
 const TURN: usize = 20;
 
+const LONE_READS_PER_S: u32 = 2_000;
 const VALUE_BYTES: usize = 64;
 const SHARD: ShardConfig = ShardConfig {
     memory_max: 1 << 30,

@@ -66,7 +66,7 @@ impl Ring {
         for Seat { core, .. } in &ring.seats {
             assert!(core.is_member() && core.protocol().ranks_copies() && core.has_format_5());
             assert!(core.protocol().writes_need_majority() && core.shard().has_log());
-            assert_eq!(core.confirms_reads(), reads != "local");
+            assert_eq!(core.confirms_reads(), reads == "confirmed");
             let copies = core.copies_report();
             assert_eq!(copies.incomplete() + copies.unserved, 0);
             served += copies.served;
@@ -138,6 +138,19 @@ impl Ring {
             found.is_some_and(|record| record.value == value)
         };
         self.seats.iter().filter(has_copy).count()
+    }
+
+    /// The frames that all cores have received.
+    pub(crate) fn frames(&self) -> u64 {
+        self.seats
+            .iter()
+            .map(|it| it.core.counters().frames_in)
+            .sum()
+    }
+
+    /// Advances the monotonic clock without running the timers.
+    pub(crate) fn advance(&mut self, time: Duration) {
+        self.now.mono += time;
     }
 
     /// Lets five seconds pass.

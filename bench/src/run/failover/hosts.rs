@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
@@ -56,6 +57,7 @@ impl Hosts {
             let mut client = resp::Client::new(address, PATIENCE);
             move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
         })?;
+        let _reader = keep_leases(address);
         witness.see("rest", || Ok(()))?;
         for [fault, order, mending, order_back] in FAULTS {
             witness.see(fault, || Ok(self.ring.order(victim, order)?))?;
@@ -120,6 +122,25 @@ impl Hosts {
     }
 }
 
+/// Reads keys of all hosts until the result is dropped. Without reads no host would have a lease, and
+/// a failover would wait for no promise.
+fn keep_leases(address: SocketAddr) -> Sender<()> {
+    let (running, ended) = mpsc::channel();
+    std::thread::spawn(move || {
+        let (mut client, mut keys) = (
+            resp::Client::new(address, PATIENCE),
+            (0..).map(|it: u64| format!("read-{it}")),
+        );
+        while ended.recv_timeout(READ_PAUSE) == Err(RecvTimeoutError::Timeout) {
+            let keys = Vec::from_iter(keys.by_ref().take(READ_KEYS));
+            let words = ["MGET"].into_iter().chain(keys.iter().map(String::as_str));
+            // Only the waits and errors of the counting clients are measured.
+            drop(client.ask(&[&Vec::from_iter(words)]));
+        }
+    });
+    running
+}
+
 pub(super) const NAME: &str = "chordite";
 
 /// The name of an event and its order to `chordite dev`, then the same for the way back.
@@ -129,6 +150,8 @@ const FAULTS: [[&str; 4]; 3] = [
     ["silence", "pause", "healing", "resume"],
 ];
 
+const READ_PAUSE: Duration = Duration::from_millis(10);
+const READ_KEYS: usize = 20;
 const HOSTS: u16 = 5;
 const FRAMES: &str = "chordite_frames_received_total";
 

@@ -9,7 +9,7 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::resp::{Client, Reply};
 use harness::ring::Ring;
-use harness::workdir;
+use harness::{http, workdir};
 use proto::key::Key;
 use rustix::process::Signal;
 
@@ -171,6 +171,55 @@ fn a_long_pipeline_of_confirmed_reads_keeps_its_order_without_errors() {
             .position(|(got, it)| got != it);
         assert_eq!((replies.len(), wrong), (expected.len(), None));
     }
+}
+
+#[test]
+fn reads_use_leases_and_requests_that_decide_about_locks_never_do() {
+    let hosts = Hosts::start();
+    let ([lock, absent], mut client) = (hosts.keys(), hosts.client(A));
+    let counts = || {
+        let page = http::get(hosts.ring.nodes[A].admin, "/metrics", PATIENCE).unwrap();
+        ["leased", "confirmed"].map(|it| {
+            page.metric(&format!("chordite_store_{it}_reads_total"))
+                .unwrap() as u64
+        })
+    };
+    hosts.answer(A, &["SET", &lock, "held"]);
+    let get = ["GET", &lock];
+    let aborted = [&["MULTI"][..], &get, &["EXEC"]];
+    for (commands, reply) in [
+        (&[&["SET", &lock, "mine", "NX"][..]][..], Reply::Nil),
+        (&[&["DEL", &absent]], Reply::Integer(0)),
+        (&aborted, Reply::Nil),
+    ] {
+        // The command has met a lease if the reads on both sides of it have.
+        deadline::until("a lease lasts for three requests", PATIENCE, || {
+            client
+                .ask(&[&["WATCH", &lock], &["SET", &lock, "held"], &get])
+                .unwrap();
+            let before = counts();
+            assert_eq!(client.ask(&[&get]).unwrap(), text("held"));
+            assert_eq!(client.ask(commands).unwrap(), reply);
+            assert_eq!(client.ask(&[&get]).unwrap(), text("held"));
+            let [leased, confirmed] = counts();
+            assert_eq!(leased + confirmed, before[0] + before[1] + 3);
+            assert!(confirmed > before[1], "{commands:?} has used a lease");
+            (leased == before[0] + 2).then_some(())
+        });
+    }
+}
+
+#[test]
+fn a_lease_ends_while_its_owner_is_paused() {
+    let hosts = Hosts::start();
+    let ([key], mut client) = (hosts.keys(), hosts.client(A));
+    hosts.answer(A, &["SET", &key, "old"]);
+    assert_eq!(client.ask(&[&["GET", &key]]).unwrap(), text("old"));
+    hosts.ring.pause(A);
+    hosts.cut(&[[Some(A), None], [None, Some(A)]]);
+    hosts.answer(B, &["SET", &key, "new"]);
+    hosts.ring.signal(A, Signal::CONT);
+    assert_ne!(client.ask(&[&["GET", &key]]).unwrap(), text("old"));
 }
 
 struct Hosts {

@@ -2,13 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::{env, fmt, fs};
+use std::sync::Arc;
+use std::time::Instant;
+use std::{env, fmt, fs, thread};
 
-use harness::deadline::secs;
+use driver::recording::{HistoryPace, Node, Recording};
+use harness::builder::RingBuilder;
+use harness::deadline::{self, millis, secs};
 use harness::process::Process;
 use harness::test_slots::{Permit, UNITS_PER_CORE};
-use harness::{binaries, deployed, workdir};
+use harness::{binaries, deployed, released, workdir};
+use rustix::process::Signal;
 use serde_json::Value;
+use tokio::sync::oneshot;
 
 /// The exit code and the output of `loadgen`.
 fn loadgen(arguments: &str, file: &Path) -> (Option<i32>, String) {
@@ -76,12 +82,25 @@ fn the_history_of_a_ring_of_init_under_faults_is_linearizable() {
     assert!(tally.faults.is_empty(), "{tally}");
 }
 
+#[test]
+#[ignore = "long: rings under faults for six minutes"]
+fn two_thousand_histories_with_leased_reads_are_linearizable() {
+    check_two_thousand_histories("leased", "confirmed");
+}
+
+#[test]
+#[ignore = "long: rings under faults for six minutes"]
+fn two_thousand_histories_with_confirmed_reads_are_linearizable() {
+    check_two_thousand_histories("confirmed", "leased");
+}
+
 /// A history is all calls on one register, counter, lock or set of three accounts, which has a slot
 /// of its own. It counts if at least [`ANSWERS_MIN`] of them were answered; the shorter ones are
 /// checked too. `CHORDITE_UNDER_TEST` may name another `chordite`. `--nocapture` shows the figures.
-#[test]
-#[ignore = "long: rings under faults for six minutes"]
-fn two_thousand_histories_of_rings_of_init_under_faults_are_linearizable() {
+fn check_two_thousand_histories(reads: &str, other_reads: &str) {
+    let mut tally = Tally::default();
+    tally.add_update([reads, other_reads, reads]);
+    println!("after the update: {}", tally.figures());
     let _permit = Permit::whole_machine();
     let other = env::var_os("CHORDITE_UNDER_TEST");
     let loadgen = other.map_or_else(binaries::loadgen, |it| loadgen_beside(it.as_ref()));
@@ -95,9 +114,9 @@ fn two_thousand_histories_of_rings_of_init_under_faults_are_linearizable() {
         (31, "pause"),
         (35, "stop"),
     ];
-    let mut tally = Tally::default();
     for (seed, nodes) in (1..=20).zip([3, 5].into_iter().cycle()) {
-        let pace = format!("--seed {seed} --history-rate 1000 --history-calls 80");
+        let pace =
+            format!("--set reads={reads} --seed {seed} --history-rate 1000 --history-calls 80");
         tally.add_run(&loadgen, nodes, &events, &pace);
         println!("after run {seed}, with {nodes} hosts: {}", tally.figures());
         if nodes == 5 && tally.histories >= 2_000 {
@@ -176,6 +195,73 @@ impl Tally {
             }
         }
         self.count(&fs::read_to_string(&file).unwrap_or_default(), length_s);
+    }
+
+    /// Updates a ring of release 98e18177 host by host, to these values of `reads`. Each mix of programs
+    /// gets pauses and a lost disk.
+    fn add_update(&mut self, reads: [&str; 3]) {
+        let Some(old) = released::chordite("98e18177") else {
+            return;
+        };
+        let mut hosts = RingBuilder::without_init(3)
+            .set(&["minority = refuse", "bootstrap_expect = 3"])
+            .alone()
+            .plan();
+        (0..3).for_each(|host| hosts.launch(host, &old));
+        hosts.wait_level();
+
+        let nodes = [0, 1, 2].map(|host| Node {
+            name: host.to_string(),
+            resp: Some(hosts.resp(host)),
+        });
+        self.add_recording(&nodes, || {
+            for (host, reads) in reads.into_iter().enumerate() {
+                hosts.end([host], Signal::TERM);
+                hosts.plans[host] = hosts.plans[host].clone().set(&format!("reads = {reads}"));
+                hosts.start([host]);
+                hosts.wait_level();
+                for paused in [host, (host + 1) % 3] {
+                    hosts.running[&paused].process.signal(Signal::STOP);
+                    // The others take over after a second, and the host notices a pause of two by itself.
+                    deadline::pass(millis(1_700));
+                    hosts.running[&paused].process.signal(Signal::CONT);
+                    hosts.wait_level();
+                }
+                hosts.kill([host]);
+                fs::remove_dir_all(hosts.data(host)).unwrap();
+                hosts.start([host]);
+                hosts.wait_level();
+            }
+        });
+    }
+
+    /// Records a history on these nodes for as long as `faults` runs, and checks it.
+    fn add_recording(&mut self, nodes: &[Node], faults: impl FnOnce()) {
+        let file = workdir::create("history-recorded").join("history.jsonl");
+        let pace = HistoryPace {
+            calls_per_s: 1_000,
+            object_calls_max: 80,
+        };
+        let (recording, began) = (Recording::create(&file, pace).unwrap(), Instant::now());
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
+        thread::scope(|scope| {
+            let ((_running, ended), listed) = (oneshot::channel(), nodes.to_vec());
+            let calls = async {
+                Arc::clone(&recording)
+                    .start(Box::new(move || listed.clone()), 1, ended)
+                    .await
+            };
+            scope.spawn(|| runtime.block_on(calls).unwrap());
+            faults();
+        });
+        let length_s = began.elapsed().as_secs();
+        runtime.block_on(recording.close(nodes)).unwrap();
+        let (code, said) = loadgen("check", &file);
+        self.faults.extend((code != Some(0)).then_some(said));
+        self.count(&fs::read_to_string(&file).unwrap(), length_s);
     }
 
     /// Counts the calls of the time with faults. Later ones are checked, but would flatter the figures.
