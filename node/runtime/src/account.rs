@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use engine::core::room::Demand;
 
-use super::buffer_pool::Overdraft;
 use super::fair_queue::Need;
 use super::limits::{RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, SPARSE_BYTES_MAX};
+use super::loan::{Debt, Loan, State};
 use super::notify::Notify;
 use super::share::Part;
 use super::shell::Shell;
@@ -33,24 +33,6 @@ pub(crate) struct Account {
     /// Wakes the task that reads its requests, and the one that fetches its long answers.
     pub(crate) reader: Rc<Notify>,
     pub(crate) fetcher: Rc<Notify>,
-}
-
-/// The overdraft of a core, while one client has it.
-struct Loan {
-    _overdraft: Overdraft,
-    /// `None` while the request that is being received uses the overdraft.
-    debt: Option<Debt>,
-    sent_bytes: usize,
-}
-
-/// The memory that a client holds for requests which it has sent completely.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Debt {
-    Repaid,
-    /// It becomes free by itself, so the client's next request waits in the queue.
-    Draining,
-    /// It may stay until the client has sent more, so the next request may use the overdraft too.
-    Stuck,
 }
 
 impl Account {
@@ -100,17 +82,16 @@ impl Account {
         self.requests.set(if counts { load } else { 0 });
     }
 
-    /// Sets the memory of the buffers. The overdraft ends once the `debt` is repaid. That function gets
-    /// the bytes that the client was sent since the overdraft began.
-    pub(crate) fn set_memory(&self, bytes: usize, debt: impl FnOnce(usize) -> Debt) {
+    /// Sets the memory of the buffers. The overdraft ends once the `debt` is repaid.
+    pub(crate) fn set_memory(&self, bytes: usize, debt: impl FnOnce() -> Debt) {
         self.memory.set(bytes);
         self.loan.borrow_mut().take_if(|loan| {
-            let before = loan.debt;
-            loan.debt = before.map(|_| debt(loan.sent_bytes));
-            if loan.debt == Some(Debt::Stuck) && loan.debt != before {
+            let before = loan.state;
+            loan.set_debt(debt());
+            if loan.state == State::Stuck && before != State::Stuck {
                 self.reader.notify();
             }
-            loan.debt == Some(Debt::Repaid) && self.reserved.held() == 0
+            loan.state == State::Repaid && self.reserved.held() == 0
         });
         if self.has_demands() {
             self.fetcher.notify();
@@ -126,14 +107,15 @@ impl Account {
         self.loan
             .borrow()
             .as_ref()
-            .is_some_and(|it| it.debt.is_none())
+            .is_some_and(|it| it.state == State::Receiving)
     }
 
     /// A request has arrived completely. Returns whether it has used the overdraft.
     pub(crate) fn end_request(&self) -> bool {
-        let mut loan = self.loan.borrow_mut();
-        loan.as_mut()
-            .is_some_and(|it| it.debt.replace(Debt::Draining).is_none())
+        self.loan
+            .borrow_mut()
+            .as_mut()
+            .is_some_and(Loan::end_request)
     }
 
     pub(crate) fn note_sent(&self, bytes: usize) {
@@ -178,34 +160,25 @@ impl Account {
     /// The clients that were called before this one may have taken more than expected.
     fn may_take(&self, shell: &Shell, need: Need, is_called: bool) -> bool {
         let has_time = is_called && !shell.ready.is_turn_over();
-        let takes = |bytes, debt| {
-            is_called && (bytes <= shell.buffers.supply() || self.overdraw(shell, debt))
+        let takes = |bytes, state| {
+            is_called && (bytes <= shell.buffers.supply() || self.overdraw(shell, state))
         };
         match need {
             Need::Time => has_time,
             Need::Requests => has_time && shell.requests.free() > 0,
-            Need::Buffer(bytes) => self.extend_loan() || takes(bytes, None),
-            Need::Answer(bytes) => self.has_overdraft() || takes(bytes, Some(Debt::Draining)),
+            Need::Buffer(bytes) => {
+                let is_covered = self.loan.borrow_mut().as_mut().is_some_and(Loan::extend);
+                is_covered || takes(bytes, State::Receiving)
+            }
+            Need::Answer(bytes) => self.has_overdraft() || takes(bytes, State::Draining),
         }
     }
 
-    /// Lets the request that is being received use the overdraft, unless the client has to repay first.
-    fn extend_loan(&self) -> bool {
-        if let Some(loan) = &mut *self.loan.borrow_mut() {
-            loan.debt.take_if(|it| *it == Debt::Stuck);
-        }
-        self.is_on_credit()
-    }
-
-    fn overdraw(&self, shell: &Shell, debt: Option<Debt>) -> bool {
+    fn overdraw(&self, shell: &Shell, state: State) -> bool {
         let Some(overdraft) = shell.buffers.overdraw() else {
             return false;
         };
-        self.loan.replace(Some(Loan {
-            _overdraft: overdraft,
-            debt,
-            sent_bytes: 0,
-        }));
+        self.loan.replace(Some(Loan::new(overdraft, state)));
         // The client's other task may wait for memory too.
         self.wake();
         true

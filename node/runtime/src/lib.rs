@@ -27,6 +27,7 @@ mod front;
 mod limits;
 mod link;
 mod listen;
+mod loan;
 mod log_limit;
 mod logging;
 mod long_answers;

@@ -12,9 +12,10 @@ use engine::request::Asker;
 use monoio::time;
 use proto::codec;
 
-use super::account::{Account, Debt};
+use super::account::Account;
 use super::fair_queue::Need;
 use super::limits::BACKLOG_PAUSE;
+use super::loan::Debt;
 use super::notify::{First, Notify, race};
 use super::share::Part;
 use super::shell::Shell;
@@ -175,7 +176,7 @@ impl Recipient for Account {
     }
 
     fn refresh(&self) {
-        self.set_memory(0, |_| Debt::Repaid);
+        self.set_memory(0, Debt::default);
     }
 }
 

@@ -12,13 +12,14 @@ use super::dht::Dht;
 use super::ordered::{ApiQueue, Number};
 use super::resp::{self, Session};
 use super::ticket::{ApiTicket, Front};
-use crate::account::{Account, Debt};
+use crate::account::Account;
 use crate::deadlines::Watchdog;
 use crate::fair_queue::Need;
 use crate::limits::{
     KERNEL_BYTES, MEMORY_ALLOWANCE, MESSAGE_BYTES_MAX, RECEIVE_BYTES_MAX, REST_MIN, SILENCE_MIN,
-    SOCKET_BYTES_MAX, time_earned,
+    time_earned,
 };
+use crate::loan::Debt;
 use crate::long_answers::{Fate, Recipient};
 use crate::notify::Notify;
 use crate::rate_limits::Client;
@@ -242,31 +243,13 @@ impl ApiConnection {
         } else {
             queue.expected_bytes()
         };
-        self.account.set_memory(
-            self.buffer_bytes() + queue.memory() + expected,
-            |sent_bytes| self.debt(&queue, sent_bytes),
-        );
-    }
-
-    fn debt(&self, queue: &ApiQueue, sent_bytes: usize) -> Debt {
-        let (kept, sending) = (self.kept_bytes.get(), self.sending_bytes.get());
-        // Many clients read only when they have sent their whole pipeline.
-        let has_read = sent_bytes > SOCKET_BYTES_MAX;
-        let unread = if has_read {
-            0
-        } else {
-            sending.saturating_sub(KERNEL_BYTES)
-        };
-        if kept + unread > MEMORY_ALLOWANCE {
-            Debt::Stuck
-        } else if kept + sending + queue.held_bytes() + self.account.collected.held()
-            > MEMORY_ALLOWANCE
-            || queue.has_output()
-        {
-            Debt::Draining
-        } else {
-            Debt::Repaid
-        }
+        self.account
+            .set_memory(self.buffer_bytes() + queue.memory() + expected, || Debt {
+                kept: self.kept_bytes.get(),
+                sending: self.sending_bytes.get(),
+                held: queue.held_bytes() + self.account.collected.held(),
+                has_output: queue.has_output(),
+            });
     }
 
     /// Memory of the received requests and of the answers that are being sent.
@@ -393,9 +376,7 @@ impl ApiConnection {
     }
 
     pub(super) fn wake_writer(&self) {
-        let queue = self.queue.borrow();
-        // The last request may end without further output, because it has sent its reply in parts.
-        if queue.may_send() || queue.is_over() {
+        if self.queue.borrow().needs_writer() {
             self.writer.notify();
         }
     }

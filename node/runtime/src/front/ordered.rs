@@ -589,8 +589,14 @@ impl ApiQueue {
         self.has_output() && self.near == 0
     }
 
+    /// Whether the writer has work. The last request may end without further output, because it has sent
+    /// its reply in parts.
+    pub(crate) fn needs_writer(&self) -> bool {
+        self.may_send() || self.is_over()
+    }
+
     /// Whether the last request has ended, and its answer has left the queue.
-    pub(crate) fn is_over(&self) -> bool {
+    fn is_over(&self) -> bool {
         self.is_finished && self.asked.is_empty() && self.output.is_empty()
     }
 

@@ -61,7 +61,7 @@ fn long_values_take_turns_in_full_buffers_and_idle_clients_stay() {
     await_rest(&ring);
 }
 
-/// Regression: a client that was never idle kept the overdraft, for which the others waited.
+/// Other clients get their turns beside one that is never idle.
 fn pass_an_endless_pipeline(ring: &Ring, command: &str) {
     let (value, mut set, mut next) = (
         "x".repeat(400_000),

@@ -36,7 +36,6 @@ fn commands_beyond_one_step_run_key_by_key_and_in_order() {
     }
 }
 
-/// Regression: the connection stayed open for ever if the last part had left before the command ended.
 #[test]
 fn a_connection_ends_after_a_reply_in_parts() {
     let settings = ["minority=refuse", "value_max=8MiB", "buffers_max=32MiB"];

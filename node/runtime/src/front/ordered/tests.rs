@@ -302,3 +302,17 @@ fn answers_wait_for_the_rest_of_their_pipeline_and_not_for_the_next_one() {
     assert!(!queue.is_partial());
     assert_eq!(written(&mut queue), b"ab");
 }
+
+/// Regression: the connection stayed open for ever if the last part had left before the command ended.
+#[test]
+fn the_writer_sees_the_end_of_a_reply_that_has_left_in_parts() {
+    let mut queue = ApiQueue::default();
+    let number = queue.start_read(NO_KEY, Form::Dht);
+    queue.add_part(|out| out.push(1));
+    queue.finish();
+    assert_eq!(queue.take_output(&mut Vec::new()), Next::Write);
+    assert!(!queue.needs_writer());
+    queue.end(number, |_, _, _| {});
+    assert!(queue.needs_writer());
+    assert_eq!(queue.take_output(&mut Vec::new()), Next::End);
+}

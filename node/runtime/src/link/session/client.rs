@@ -3,11 +3,12 @@
 use std::cell::Cell;
 
 use super::PeerLink;
-use crate::account::{Account, Debt};
+use crate::account::Account;
 use crate::fair_queue::Need;
 use crate::limits::{
     BYTES_PER_REQUEST, FRAME_DEADLINE, LINK_FRAMES_PER_BATCH, MEMORY_ALLOWANCE, RECEIVE_BYTES_MAX,
 };
+use crate::loan::Debt;
 use crate::long_answers::Recipient;
 use crate::shell::Shell;
 
@@ -119,11 +120,10 @@ impl Recipient for PeerLink {
         self.account
             .set_load(usage.requests.get() * FRAME_LOAD + held / BYTES_PER_REQUEST);
         let bytes = received + held + queued + usage.sealed_bytes.get();
-        self.account
-            .set_memory(bytes, |_| match queued + held <= MEMORY_ALLOWANCE {
-                true => Debt::Repaid,
-                false => Debt::Draining,
-            });
+        self.account.set_memory(bytes, || Debt {
+            held: queued + held,
+            ..Debt::default()
+        });
     }
 
     fn has_ended(&self) -> bool {
