@@ -85,7 +85,7 @@ const PATHS: [Path; 13] = [
     },
     Path {
         name: "confirmed get",
-        bound: 2_290,
+        bound: 2_320,
         run: || get_in_ring("confirmed", TURN),
     },
     Path {

@@ -39,13 +39,13 @@ impl Core {
         let mut places = smallvec::SmallVec::<[_; AHEAD_MAX]>::new();
         for requests in requests.chunks_mut(AHEAD_MAX) {
             places.clear();
-            places.extend(requests.iter().map(|it| {
-                let located = locate(&self.owner, it);
+            for request in &*requests {
+                let located = locate(&self.owner, request);
                 if let Prepared::Elsewhere(slot) = located.prepared {
                     self.gateway.prefetch(slot);
                 }
-                located
-            }));
+                places.push(located);
+            }
             let places = places.as_mut_slice();
             for (at, request) in requests.iter_mut().enumerate() {
                 to_warm(places, at)

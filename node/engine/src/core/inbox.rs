@@ -94,6 +94,7 @@ impl Core {
         requests.clear();
     }
 
+    #[inline(always)]
     fn serve_mailed(
         &mut self,
         terms: &Terms,
