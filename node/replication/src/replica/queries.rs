@@ -210,12 +210,21 @@ impl Replica {
         has_majority && hosts >= self.host.config.write_quorum_min
     }
 
-    /// Whether the next write of a slot has to wait until a majority has confirmed earlier ones.
+    /// Whether the next write of a slot has to wait until a majority has confirmed earlier ones: its
+    /// stamps have run out, or it could leave a majority of the copies partial.
     #[must_use]
     pub fn lacks_stamps(&self, slot: Slot) -> bool {
-        self.slots
-            .stream(slot)
-            .is_some_and(|it| !it.has_stamps() && it.has_writes())
+        let Some(stream) = self.slots.stream(slot).filter(|it| it.has_writes()) else {
+            return false;
+        };
+        let may_pipeline = match stream.route_in(self.host.reach.epoch.0) {
+            Some(route) => route.may_pipeline,
+            None => self
+                .slots
+                .get(slot)
+                .is_none_or(|it| it.may_pipeline(self.host.name())),
+        };
+        !may_pipeline || !stream.has_stamps()
     }
 
     /// The host that probably serves a slot until this one claims it: the one that it follows, or else

@@ -30,6 +30,14 @@ impl SlotState {
         stream.route.0.insert(host.outbox.share_route(route))
     }
 
+    /// Whether a majority of the copies stays whole, whatever write it gets. Otherwise these could turn
+    /// partial at a position that the owner's disk lacks, and after its crash no copy could be chosen.
+    pub(crate) fn may_pipeline(&self, me: &NodeName) -> bool {
+        let group = self.leadership.group();
+        !self.leadership.protocol.checks_gaps()
+            || group.is_none_or(|it| it.is_majority(me, |host| it.relies_on(host)))
+    }
+
     pub(super) fn find_route(&self, slot: Slot, host: &mut Host) -> Route {
         let (targets, replicas) = (self.targets(slot, host), host.placement.replicas(slot));
         let group = self.leadership.group();
@@ -80,6 +88,7 @@ impl SlotState {
             }),
             quorum: config.write_quorum.min(1 + reached.len()),
             has_hosts: has_majority && 1 + reached.len() >= config.write_quorum_min,
+            may_pipeline: self.may_pipeline(&placement.name),
             replicas: reached,
             read_quorum: rounds.quorum(slot, &majorities),
             // With a rival, a write needs the whole `write_quorum`, however few hosts are in reach.

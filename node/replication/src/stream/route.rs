@@ -31,6 +31,8 @@ pub(crate) struct Route {
     pub(crate) relied_on: Option<Peers>,
     /// Whether enough hosts are in reach for a write.
     pub(crate) has_hosts: bool,
+    /// Whether a write may be sent before the earlier ones are answered.
+    pub(crate) may_pipeline: bool,
     /// Whether a write concerns no other host.
     pub(crate) is_single: bool,
     /// Whether sessions are in progress, which a write makes urgent.

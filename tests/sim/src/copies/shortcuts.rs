@@ -244,6 +244,28 @@ fn a_lost_disk_revives_no_replaced_owner() -> Outcome {
     story.expect_service(0)
 }
 
+/// Both replicas have a write that the owner's hanging disk lacks, and are no longer in sync.
+#[test]
+fn an_owner_that_loses_its_last_write_leaves_a_whole_copy() -> Outcome {
+    let mut story = Story::ranked();
+    let try_write = |story: &mut Story| {
+        if story.serves(0) && !story.world.hosts[0].machine.lacks_stamps(story.cast.slot) {
+            story.take(&[Step::Change(0, SetFirst)])?;
+        }
+        let until = story.world.hosts[0].clock + std::time::Duration::from_millis(100);
+        story.wait(&[Sync(0)], |it| it.world.hosts[0].clock >= until)
+    };
+    try_write(&mut story)?;
+    story.take(&[Step::Change(0, SetSecond), Skip(0, 1), Skip(0, 2)])?;
+    // After a second, the owner begins to repair both copies, and sends them its writes again.
+    for _ in 0..25 {
+        story.world.left.writes += 1;
+        try_write(&mut story)?;
+    }
+    story.take(&[Crash(0), Start(0)])?;
+    story.expect_service(0)
+}
+
 /// Lets a host write, and waits for the acknowledgement.
 fn write(story: &mut Story, number: Number, change: Change) -> Outcome {
     story.wait(&[], |it| it.serves(number))?;
