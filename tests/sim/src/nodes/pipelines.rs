@@ -24,6 +24,7 @@ use super::marks::Mark;
 use super::net::nanos;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
+use super::swarm::Variant;
 use super::tally::FaultKind;
 use super::world::Connection;
 
@@ -175,6 +176,8 @@ fn read(run: &mut Run, client: usize) {
 /// Judges a pipeline, with this answer to its final read.
 fn check(run: &mut Run, client: usize, answer: Option<&Answer<Vec<u8>>>) -> Result<(), String> {
     let clock_faults = CLOCK_FAULTS.map(|kind| run.world.tally().of(kind));
+    // A time limit travels as wall time and ends by a timer, so a rate is a drift between the two.
+    let clocks_agree = clock_faults == [0; 3] && run.world.variant != Variant::LeasedReads;
     let it = &mut run.pipelines.clients[client];
     let (history, given) = (it.pipeline.history(answer)?, &it.pipeline.given);
     let is_certain = !given
@@ -182,7 +185,7 @@ fn check(run: &mut Run, client: usize, answer: Option<&Answer<Vec<u8>>>) -> Resu
         .any(|it| it.0.is_write() && it.1 == End::Unknown);
     // A write that a full disk has dropped may be there after a restart, although reads have missed it.
     let may_return = !is_certain && run.marks.of(Mark::WritesDropped) > 0;
-    let promise = if !is_certain && clock_faults != [0; 3] {
+    let promise = if !is_certain && !clocks_agree {
         Promise::Acknowledged
     } else if run.swarm.setup.doubt.needs_majority && run.workload.is_active() && !may_return {
         Promise::Exact

@@ -539,11 +539,17 @@ impl Run {
                 let held = |core: &Core| held_in(core.shard().store());
                 let may_return =
                     |key: &Key| has_dropped || last.shard().may_have_more_on_disk(key.slot());
+                let is_mirroring = |key: &Key| {
+                    let rank = new.shard().rank(key.slot());
+                    may_return(key) && rank.is_some_and(|it| !it.is_whole())
+                };
                 let (mut last, new) = (held(last), held(new));
-                // A mirror replaces such a record with an older one, which may have reached only the disk.
+                // A mirror may replace a record with an older one, which has reached only the disk. It
+                // sets a value aside first, but not a tombstone.
                 let set_aside = &self.world.hosts[node].set_aside;
-                last.retain(|key, it| {
-                    !(may_return(key) && set_aside.contains(&(*key, it.entry.version)))
+                last.retain(|key, it| match it.value {
+                    Some(_) => !(may_return(key) && set_aside.contains(&(*key, it.entry.version))),
+                    None => !is_mirroring(key),
                 });
                 let checked = excuse.check(&last, &new, greatest, may_return, is_hidden);
                 lost += checked.map_err(|why| format!("core {core} of node {node}: {why}"))?;
