@@ -106,7 +106,7 @@ impl Replica {
     /// `ticket` in [`Replica::poll_verdict`].
     #[inline]
     pub fn confirm_read(&mut self, slot: Slot, ticket: u32, _copies: &impl Copies, now: Now) {
-        self.await_round(slot, ticket, false, now);
+        self.join_round(slot, ticket, false, now);
     }
 
     /// The next probes, for the core of a host that has their first slot. That core passes them to

@@ -75,7 +75,7 @@ impl Owner {
             return Some(self.fail(terms, false, failure(FailureCode::Overloaded), now));
         }
         // This may find that the pending write has its majority. The wait for it then ends in this turn.
-        let ticket = needs_round.then(|| self.await_round(terms, true, slot(), now));
+        let ticket = needs_round.then(|| self.join_round(terms, true, slot(), now));
         self.counters.waited_reads += u64::from(until.is_some());
         match until.filter(|_| self.shard.pending().last_write(probe, key).is_some()) {
             Some(until) => self.wait((until, ticket), terms, || Wanted::Read(*key), 0),
@@ -120,7 +120,7 @@ impl Owner {
 
     /// Asks the copies to confirm a request, and returns its ticket.
     #[inline]
-    pub(super) fn await_round(
+    pub(super) fn join_round(
         &mut self,
         terms: &Terms,
         may_use_lease: bool,
@@ -131,7 +131,7 @@ impl Owner {
         self.read_counts.confirmed += 1;
         self.sweep
             .expect(terms.deadline.saturating_sub(self.margin));
-        self.replica.await_round(slot, ticket, may_use_lease, now);
+        self.replica.join_round(slot, ticket, may_use_lease, now);
         self.replica.hurry_read(slot, &mut self.shard, now);
         ticket
     }

@@ -66,7 +66,7 @@ impl Owner {
         let needs_round = !trace.has_written
             && self.must_confirm(is_write)
             && !(may_use_lease && self.use_lease(slot(), now));
-        let ticket = needs_round.then(|| self.await_round(terms, may_use_lease, slot(), now));
+        let ticket = needs_round.then(|| self.join_round(terms, may_use_lease, slot(), now));
         let Some(until) = trace.until else {
             if let Some(ticket) = ticket {
                 let kind = match is_write {

@@ -49,7 +49,7 @@ impl Replica {
     /// `may_use_lease`. It ends with the same `ticket` in [`Replica::poll_verdict`].
     #[inline]
     #[doc(hidden)]
-    pub fn await_round(&mut self, slot: Slot, ticket: u32, may_use_lease: bool, now: Now) {
+    pub fn join_round(&mut self, slot: Slot, ticket: u32, may_use_lease: bool, now: Now) {
         self.settle_reads();
         let stream = self.slots.routed(slot, &mut self.host);
         let quorum = stream.route().read_quorum;
@@ -61,7 +61,7 @@ impl Replica {
             );
     }
 
-    /// Call this after [`Replica::await_round`]. If too few hosts count for a majority, their
+    /// Call this after [`Replica::join_round`]. If too few hosts count for a majority, their
     /// comparisons must not wait for the sweep or for credit.
     #[inline]
     #[doc(hidden)]

@@ -51,7 +51,7 @@ pub(super) fn read(cast: &Cast, world: &mut World, number: Number) {
         if !cast.has_leases() {
             machine.confirm_read(cast.slot, ticket, log, now);
         } else if !is_leased {
-            machine.await_round(cast.slot, ticket, true, now);
+            machine.join_round(cast.slot, ticket, true, now);
         }
     });
     if is_leased {
