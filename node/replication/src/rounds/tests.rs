@@ -115,7 +115,7 @@ impl Rig {
                     cores: 1,
                     has_rounds,
                 },
-            )
+            );
         });
         let majorities = majorities
             .iter()
@@ -162,7 +162,7 @@ impl Rig {
         let mut ended = Vec::new();
         self.rounds
             .handle_answer(PeerId(peer), answer, self.now, |slot| {
-                ended.push(slot.number())
+                ended.push(slot.number());
             });
         ended
     }
