@@ -74,6 +74,8 @@ pub struct Log {
     stamp: u64,
     live_bytes: u64,
     demands: Demands,
+    /// The bytes that are still to come of a group which a full disk has admitted.
+    admitted_bytes: usize,
     round: Round,
     seal: Seal,
     is_closing: bool,
@@ -233,6 +235,7 @@ impl Log {
             stamp: start.stamp,
             live_bytes: 0,
             demands: Demands::default(),
+            admitted_bytes: 0,
             round: Round::default(),
             seal,
             is_closing: false,
@@ -291,7 +294,8 @@ impl Log {
                 bytes,
                 segment_bytes,
             };
-            let refusal = self.refusal_of(entry.is_delete() && self.leaves_reserve(bytes));
+            let is_admitted = entry.is_delete() && self.admit_delete(bytes);
+            let refusal = self.refusal_of(is_admitted);
             if let Some(error) = refusal.or(is_too_long.then_some(too_long)) {
                 return Err(error);
             }

@@ -393,6 +393,38 @@ fn what_arrived_before_a_failed_write_is_acknowledged() {
 }
 
 #[test]
+fn a_full_disk_takes_all_deletes_of_a_group_or_none() {
+    let mut rig = Rig::new(SyncPolicy::Always);
+    rig.put(1, 1, 100).unwrap();
+    rig.run();
+    (rig.room, rig.log.demands.live_bytes) = (0, 1);
+    for key in 2..100 {
+        if rig.log.is_full() {
+            break;
+        }
+        rig.put(key, 1, 4_000).unwrap();
+        rig.run();
+    }
+    assert!(rig.log.is_full());
+    let tombstone = Record::tombstone(Key::from_bytes([1; 32]), version(2), 1 << 40);
+    let bytes = 2 * Entry::Record(tombstone).padded_bytes();
+    let refused = (2..1_000).find(|&stamp| {
+        if rig.log.begin_group(bytes, true).is_err() {
+            return true;
+        }
+        for key in [1, 2] {
+            rig.delete(key, stamp).expect("the group has its room");
+        }
+        false
+    });
+    assert!(
+        refused > Some(2),
+        "groups fill the segment up to its reserve: {refused:?}"
+    );
+    assert!(matches!(rig.delete(3, 2), Err(AppendError::Full { .. })));
+}
+
+#[test]
 fn a_full_disk_refuses_puts_takes_deletes_and_goes_on_when_there_is_room() {
     let mut rig = Rig::new(SyncPolicy::Always);
     rig.room = 0;

@@ -74,6 +74,7 @@ impl Log {
         let open = self.open.as_mut().expect("a batch was opened");
         open.buffer
             .extend(&group_head(inner_bytes, open.last.next()));
+        self.admitted_bytes = if self.is_full() { inner_bytes } else { 0 };
         Ok(())
     }
 
@@ -258,8 +259,16 @@ impl Log {
         has_room && fits_any && !self.is_poisoned() && self.stall.is_none()
     }
 
+    /// Whether a full disk takes a delete of `bytes`. A group was judged as a whole, and must not end halfway.
+    #[cold]
+    pub(super) fn admit_delete(&mut self, bytes: usize) -> bool {
+        let left = self.admitted_bytes.checked_sub(bytes);
+        self.admitted_bytes = left.unwrap_or(0);
+        left.is_some() || self.leaves_reserve(bytes)
+    }
+
     /// Whether a delete of `bytes` on a full disk leaves the room that is reserved for standings.
-    pub(super) fn leaves_reserve(&self, bytes: usize) -> bool {
+    fn leaves_reserve(&self, bytes: usize) -> bool {
         let segment_bytes = u64::from(self.config.segment_bytes);
         let reserve = RESERVE_BYTES_MIN.max(segment_bytes / RESERVE_PART);
         self.demands.live_bytes == 0
