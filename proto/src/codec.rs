@@ -31,12 +31,18 @@ mod ranked;
 mod report;
 #[doc(hidden)]
 pub mod round;
+#[doc(hidden)]
+pub mod run;
 mod scan;
 mod slots;
 mod stream;
 
 pub use compat::encode_rank_level;
 pub use decode::decode;
+#[doc(hidden)]
+pub use decode::decode_success;
+#[doc(hidden)]
+pub use encode::encode_answer;
 pub use encode::{encode, encode_flagged};
 pub use error::DecodeError;
 pub use kind::allowed;

@@ -4,10 +4,15 @@
 //!
 //! A request with the flag [`FOLLOWS`] depends on the earlier requests of its slot in the batch. The
 //! owner refuses it unless it has carried out all of these.
+//!
+//! The flags in the header of a batch of requests tell the room for its long answers: 0 for no limit,
+//! and otherwise one more than the number of whole 4 KiB.
+//!
+//! A node that takes runs gets its requests in that shorter form, and answers them in batches.
 
 use super::encode::{begin_frame, end_frame};
 use super::{DecodeError, kind};
-use crate::frame::Frame;
+use crate::frame::{Frame, Header};
 use crate::message::RequestId;
 
 /// The bit of `Hello::features` of a node that takes batches.
@@ -26,6 +31,10 @@ pub const REQUESTS_MAX: usize = 128;
 
 /// A batch takes no further frame once it has this length, and no frame with a longer value.
 pub const BYTES_FULL: usize = 256 * 1024;
+
+/// No batch is longer.
+#[doc(hidden)]
+pub const BYTES_MAX: usize = 3 * BYTES_FULL;
 
 /// Appends an empty batch to `out`, and returns its place.
 #[inline]
@@ -62,7 +71,23 @@ pub const fn malformed(body: &[u8]) -> DecodeError {
     DecodeError::malformed(kind::BATCH, body)
 }
 
-const _: () = assert!(3 * BYTES_FULL < super::TUNNEL_BYTES_MAX);
+/// The room for the long answers to a batch.
+#[doc(hidden)]
+#[must_use]
+pub fn room_of(header: &Header) -> Option<usize> {
+    usize::from(header.flags.checked_sub(1)?).checked_mul(ROOM_UNIT_BYTES)
+}
+
+/// Sets the room of the batch at the start of `frame`.
+#[doc(hidden)]
+pub fn set_room(frame: &mut [u8], room: usize) {
+    let units = u16::try_from(room / ROOM_UNIT_BYTES).unwrap_or(u16::MAX);
+    let flags = frame.get_mut(16..18).expect("the batch has its header");
+    flags.copy_from_slice(&units.saturating_add(1).to_le_bytes());
+}
+
+const ROOM_UNIT_BYTES: usize = 4 * 1024;
+const _: () = assert!(BYTES_MAX < super::TUNNEL_BYTES_MAX);
 
 #[cfg(test)]
 mod tests {

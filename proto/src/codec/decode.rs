@@ -49,7 +49,9 @@ pub fn decode<'a>(
     match kind {
         kind::GET => body.get(),
         kind::PUT => body.put(),
-        kind::VALUE => body.value(),
+        kind::VALUE | kind::STORED | kind::ABSENT | kind::CHANGED => {
+            answer(decode_success(params, kind, body.body))
+        }
         kind::PUSH => Ok(Message::Push(&body.root::<wire::ArchivedPush<'_>>()?.bytes)),
         kind::EVICT => body.fixed().map(|it: &wire::ArchivedEvict| {
             Message::Evict(Evict {
@@ -58,11 +60,8 @@ pub fn decode<'a>(
                 is_urgent: it.is_urgent,
             })
         }),
-        kind::STORED => body.stored(),
-        kind::ABSENT => answer(body.fixed().map(|absent| Answer::Absent(route(absent)))),
         kind::DELETE => body.delete(),
         kind::CHANGE => body.change(),
-        kind::CHANGED => body.changed(),
         kind::NOT_OWNER => body.empty(Message::NotOwner),
         kind::LATE => {
             let at_ms = body.fixed::<wire::ArchivedLate>()?.at_ms.to_native();
@@ -123,6 +122,18 @@ pub fn decode<'a>(
     }
 }
 
+/// Like [`decode`], for the kinds that tell the success of a request on a key.
+pub fn decode_success<'a>(params: &RingParams, kind: u8, body: &'a [u8]) -> Success<'a> {
+    let body = Body { params, kind, body };
+    match kind {
+        kind::VALUE => body.value(),
+        kind::STORED => body.stored(),
+        kind::ABSENT => body.fixed().map(|absent| Answer::Absent(route(absent))),
+        kind::CHANGED => body.changed(),
+        _ => Err(DecodeError::UnknownKind { kind }),
+    }
+}
+
 /// The body of a frame, and the facts that are needed to check it.
 #[derive(Clone, Copy)]
 struct Body<'p, 'a> {
@@ -131,6 +142,7 @@ struct Body<'p, 'a> {
     body: &'a [u8],
 }
 
+type Success<'a> = Result<Answer<&'a [u8]>, DecodeError>;
 type Decoded<'a> = Result<Message<'a>, DecodeError>;
 
 impl<'a> Body<'_, 'a> {
@@ -213,10 +225,10 @@ impl<'a> Body<'_, 'a> {
         Ok(request(change.key, action))
     }
 
-    fn changed(&self) -> Decoded<'a> {
+    fn changed(&self) -> Success<'a> {
         let changed = self.root::<wire::ArchivedChanged<'_>>()?;
         let value = bounded_program(&changed.value)?;
-        answer(Ok(Answer::Changed(Changed {
+        Ok(Answer::Changed(Changed {
             is_applied: changed.is_applied != 0,
             version: version(changed.stamp.to_native(), changed.source.to_native()),
             expiry_ms: changed.expiry_ms.to_native(),
@@ -224,28 +236,28 @@ impl<'a> Body<'_, 'a> {
             hosts: changed.hosts,
             route: route(&changed.route),
             value: (changed.has_value != 0).then_some(value),
-        })))
+        }))
     }
 
     #[inline]
-    fn value(&self) -> Decoded<'a> {
+    fn value(&self) -> Success<'a> {
         let value = self.root::<wire::ArchivedValue<'_>>()?;
-        answer(Ok(Answer::Value(Value {
+        Ok(Answer::Value(Value {
             version: version(value.stamp.to_native(), value.source.to_native()),
             expiry_ms: value.expiry_ms.to_native(),
             route: route(&value.route),
             value: bounded_value(&value.value)?,
-        })))
+        }))
     }
 
     #[inline]
-    fn stored(&self) -> Decoded<'a> {
+    fn stored(&self) -> Success<'a> {
         let stored = self.fixed::<wire::ArchivedStored>()?;
-        answer(Ok(Answer::Stored(Stored {
+        Ok(Answer::Stored(Stored {
             version: version(stored.stamp.to_native(), stored.source.to_native()),
             hosts: stored.hosts,
             route: route(&stored.route),
-        })))
+        }))
     }
 
     fn copies_ask(&self) -> Decoded<'a> {

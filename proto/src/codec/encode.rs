@@ -44,6 +44,13 @@ pub fn encode_flagged(out: &mut Vec<u8>, flags: u16, request: RequestId, message
     end_frame(out, start);
 }
 
+/// Like [`encode`], for an answer that stays in its place.
+pub fn encode_answer(out: &mut Vec<u8>, request: RequestId, answer: &Answer<&[u8]>) {
+    let start = begin_frame(out, kind::of_answer(answer), 0, request);
+    append_answer(out, answer);
+    end_frame(out, start);
+}
+
 /// A whole frame without flags, whose `body` appends about `bytes`.
 pub(super) fn frame(
     kind: u8,
@@ -275,6 +282,7 @@ fn append_changed(out: &mut Vec<u8>, changed: &Changed<&[u8]>) {
     append(out, &changed);
 }
 
+#[inline(always)]
 fn append_answer(out: &mut Vec<u8>, answer: &Answer<&[u8]>) {
     match answer {
         Answer::Value(value) => append_value(out, value),

@@ -39,6 +39,9 @@
 //! Only for peers that take batches:
 //! 116  Batch
 //!
+//! Only for peers that take runs:
+//! 123  Run
+//!
 //! Only for peers that know format 5:
 //! 117  DeltaLevel     118  Chunk
 //!
@@ -199,6 +202,9 @@ pub const ROUND_PROBE: u8 = 120;
 /// [`crate::message::round::RoundAnswer`].
 #[doc(hidden)]
 pub const ROUND_ANSWER: u8 = 121;
+/// Requests on keys, which [`super::run::entries`] reads.
+#[doc(hidden)]
+pub const RUN: u8 = 123;
 
 /// The kind of a message.
 #[inline]
@@ -248,15 +254,7 @@ pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
             Action::Delete { .. } => DELETE,
             Action::Change(_) => CHANGE,
         },
-        Message::Answer(answer) => match answer {
-            Answer::Stored(_) => STORED,
-            Answer::Changed(_) => CHANGED,
-            Answer::Value(_) => VALUE,
-
-            Answer::Absent(_) => ABSENT,
-            Answer::Owner(_) => LOOKUP_ANSWER,
-            Answer::Failed(_) => FAILED,
-        },
+        Message::Answer(answer) => of_answer(answer),
         Message::NotOwner => NOT_OWNER,
         Message::Late { .. } => LATE,
         Message::Lookup(_) => LOOKUP,
@@ -283,6 +281,19 @@ pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
         Message::Nodes(_) => NODES,
         Message::Push(_) => PUSH,
         Message::Evict(_) => EVICT,
+    }
+}
+
+#[inline]
+pub(super) const fn of_answer(answer: &Answer<&[u8]>) -> u8 {
+    match answer {
+        Answer::Stored(_) => STORED,
+        Answer::Changed(_) => CHANGED,
+        Answer::Value(_) => VALUE,
+
+        Answer::Absent(_) => ABSENT,
+        Answer::Owner(_) => LOOKUP_ANSWER,
+        Answer::Failed(_) => FAILED,
     }
 }
 
@@ -333,6 +344,7 @@ pub const fn name(kind: u8) -> &'static str {
         DELTA_LEVEL => "DeltaLevel",
         CHUNK => "Chunk",
         BATCH => "Batch",
+        RUN => "Run",
         SCAN => "Scan",
         PAGE => "Page",
         GET_CLOCK => "GetClock",
@@ -398,7 +410,7 @@ pub const fn needs_ranks(kind: u8) -> bool {
 /// Whether the receiver of such a request has to know that the ring is upgraded.
 #[must_use]
 pub const fn needs_upgrade(kind: u8) -> bool {
-    is_labelled(kind) || matches!(kind, ASK_IN_TERM | GROUP_ASK | BATCH) || needs_ranks(kind)
+    is_labelled(kind) || matches!(kind, ASK_IN_TERM | GROUP_ASK | BATCH | RUN) || needs_ranks(kind)
 }
 
 /// Whether a peer without format 3 would close its link at a message of this kind.

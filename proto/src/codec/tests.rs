@@ -510,7 +510,9 @@ fn kinds_are_distinct() {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(
             known,
-            kinds.contains(&kind) || (kind::REPORT..=kind::ROUND_ANSWER).contains(&kind),
+            kinds.contains(&kind)
+                || (kind::REPORT..=kind::ROUND_ANSWER).contains(&kind)
+                || kind == kind::RUN,
             "kind {kind}"
         );
         let unknown = Err(DecodeError::UnknownKind { kind });

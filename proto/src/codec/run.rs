@@ -1,0 +1,283 @@
+//! A *run* is a row of requests for one core, which share their sender and their time. It has the same
+//! bytes between the cores of a node as in a frame of the kind [`kind::RUN`]. Such a frame has the
+//! header, the limits and the answers of a [`batch`].
+//!
+//! ```text
+//! bytes  field of an entry, little-endian
+//!     8  request id, or the ticket of a server
+//!     2  slot
+//!     1  kind: Get, Put, Delete or Change
+//!     1  flags, as in a batch
+//!     4  length of the fields after the key
+//!    32  key; a Get ends here
+//!     8  write id
+//! 4 + n  label with the name, see `label`
+//!     4  Put: lifetime in seconds
+//!    28  Change: condition, edit, returned value, kind of expiry; its time, stamp, source
+//!     …  value
+//! ```
+
+use super::code::Code;
+use super::encode::begin_frame;
+use super::{DecodeError, batch, kind, labelled};
+use crate::frame::Frame;
+use crate::key::{KEY_BYTES, Key};
+use crate::label;
+use crate::message::{Action, Change, Expiry, Message, Request, RequestId};
+use crate::peer::RingParams;
+use crate::slot::Slot;
+use crate::version::{Version, WriteId};
+
+/// The bit of `Hello::features` of a node that takes runs.
+pub const FEATURE_RUNS: u64 = 1 << 27;
+
+/// The length of the shortest entry.
+pub const HEAD_BYTES: usize = 16 + KEY_BYTES;
+
+/// A request in a run, which is read in place.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry<'a> {
+    pub id: RequestId,
+    /// The slot that the sender claims: see [`is_consistent`].
+    pub slot: Slot,
+    pub kind: u8,
+    pub flags: u16,
+    pub key: Key,
+    rest: &'a [u8],
+}
+
+impl<'a> Entry<'a> {
+    /// Takes an entry from the start of `bytes`, unless it is cut off.
+    #[inline(always)]
+    pub fn take(bytes: &mut &'a [u8]) -> Option<Self> {
+        let (head, rest) = bytes.split_first_chunk::<HEAD_BYTES>()?;
+        let head = &mut &head[..];
+        let (id, [low, high, kind, flags]) = (RequestId(number(head)?), take(head)?);
+        let (rest, next) = rest.split_at_checked(u32::from_le_bytes(take(head)?) as usize)?;
+        *bytes = next;
+        Some(Self {
+            id,
+            slot: Slot::new(u16::from_le_bytes([low, high])),
+            kind,
+            flags: flags.into(),
+            key: Key::from_bytes(take(head)?),
+            rest,
+        })
+    }
+
+    /// The request, unless it is malformed.
+    #[inline(always)]
+    #[must_use]
+    pub fn request(&self) -> Option<Request<&'a [u8]>> {
+        let (mut rest, key, slot) = (self.rest, self.key, Some(self.slot));
+        let (write, name) = match self.kind {
+            kind::GET => (WriteId(0), None),
+            _ => (WriteId(number(&mut rest)?), label::take(&mut rest)?.1),
+        };
+        let action = match self.kind {
+            kind::GET => Action::Get,
+            kind::PUT => Action::Put {
+                write,
+                ttl_s: u32::from_le_bytes(take(&mut rest)?),
+                value: rest,
+            },
+            kind::DELETE => Action::Delete { write },
+            kind::CHANGE => Action::Change(read_change(write, rest)?),
+            _ => return None,
+        };
+        Some(Request {
+            key,
+            slot,
+            action,
+            name,
+        })
+    }
+}
+
+/// The entries of a run, up to the first one that is cut off.
+pub fn entries(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
+    std::iter::from_fn(move || Entry::take(&mut bytes))
+}
+
+/// Whether the slot and the name in a peer's request are those of its key.
+#[inline]
+#[must_use]
+pub fn is_consistent(request: &Request<&[u8]>) -> bool {
+    let is_name = |name| labelled::checked(name, &request.key).is_some();
+    request.slot == Some(request.key.slot()) && request.name.is_none_or(is_name)
+}
+
+/// Appends the header of a run, which [`batch::close`] completes.
+pub fn begin(out: &mut Vec<u8>, id: RequestId) {
+    begin_frame(out, kind::RUN, 0, id);
+}
+
+/// Appends an entry.
+#[inline(always)]
+pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[u8]>) {
+    let slot = request.slot.unwrap_or_else(|| request.key.slot());
+    let mut head = [0; HEAD_BYTES + 12];
+    head[..8].copy_from_slice(&id.0.to_le_bytes());
+    head[8..10].copy_from_slice(&slot.number().to_le_bytes());
+    (head[10], head[11]) = (kind::GET, flags as u8);
+    head[16..48].copy_from_slice(request.key.as_bytes());
+    let (kind, write, fixed_bytes, value) = match &request.action {
+        Action::Get => return out.extend_from_slice(&head[..48]),
+        Action::Delete { write } => (kind::DELETE, write, 12, &[][..]),
+        Action::Put { write, value, .. } => (kind::PUT, write, 16, *value),
+        Action::Change(it) => (kind::CHANGE, &it.write, 40, it.operand),
+    };
+    let name = request.name.unwrap_or_default();
+    let len = name
+        .len()
+        .wrapping_add(value.len())
+        .wrapping_add(fixed_bytes);
+    head[10] = kind;
+    head[12..16].copy_from_slice(&(len as u32).to_le_bytes());
+    head[48..56].copy_from_slice(&write.0.to_le_bytes());
+    head[58..].copy_from_slice(&(name.len() as u16).to_le_bytes());
+    out.extend_from_slice(&head);
+    if !name.is_empty() {
+        out.extend_from_slice(name);
+    }
+    match &request.action {
+        Action::Put { ttl_s, .. } => out.extend_from_slice(&ttl_s.to_le_bytes()),
+        Action::Change(change) => append_change(out, change),
+        Action::Get | Action::Delete { .. } => {}
+    }
+    out.extend_from_slice(value);
+}
+
+/// The run with the requests in the body of a batch.
+pub fn from_batch(params: &RingParams, body: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    let mut run = Vec::with_capacity(body.len());
+    for frame in batch::frames(body) {
+        let (header, part) = frame.map(|it| (it.header, it.body))?;
+        match super::decode(params, header.kind, part)? {
+            Message::Request(request) => append(&mut run, header.request, header.flags, &request),
+            _ => return Err(batch::malformed(body)),
+        }
+    }
+    Ok(run)
+}
+
+/// Appends a whole frame of a run as a batch, with other ids.
+pub fn append_as_batch(out: &mut Vec<u8>, frame: &[u8], id: impl Fn(RequestId) -> RequestId) {
+    let Ok(Some(Frame { header, body, .. })) = Frame::split(frame) else {
+        unreachable!("the caller has encoded a run");
+    };
+    let start = begin_frame(out, kind::BATCH, header.flags, header.request);
+    for entry in entries(body) {
+        let request = entry.request().expect("the caller has encoded it");
+        super::encode_flagged(out, entry.flags, id(entry.id), &Message::Request(request));
+    }
+    batch::close(out, start);
+}
+
+/// The error for a run with this body.
+#[must_use]
+pub const fn malformed(body: &[u8]) -> DecodeError {
+    DecodeError::malformed(kind::RUN, body)
+}
+
+fn append_change(out: &mut Vec<u8>, it: &Change<&[u8]>) {
+    let (expiry, ms) = match it.expiry {
+        Expiry::Keep => (0, 0),
+        Expiry::Never => (1, 0),
+        Expiry::After(ms) => (2, ms),
+        Expiry::At(ms) => (3, ms),
+    };
+    let (condition, edit) = (it.condition.to_byte(), it.edit.to_byte());
+    out.extend_from_slice(&[condition, edit, it.returned.to_byte(), expiry]);
+    let numbers = [ms, it.version.stamp, it.version.source].map(u64::to_le_bytes);
+    out.extend_from_slice(numbers.as_flattened());
+}
+
+fn read_change(write: WriteId, mut rest: &[u8]) -> Option<Change<&[u8]>> {
+    let [condition, edit, returned, expiry] = take(&mut rest)?;
+    let (ms, stamp, source) = (number(&mut rest)?, number(&mut rest)?, number(&mut rest)?);
+    Some(Change {
+        write,
+        condition: Code::from_byte(condition)?,
+        version: Version { stamp, source },
+        edit: Code::from_byte(edit)?,
+        expiry: match expiry {
+            0 => Expiry::Keep,
+            1 => Expiry::Never,
+            2 => Expiry::After(ms),
+            3 => Expiry::At(ms),
+            _ => return None,
+        },
+        returned: Code::from_byte(returned)?,
+        operand: rest,
+    })
+}
+
+#[inline]
+fn number(bytes: &mut &[u8]) -> Option<u64> {
+    take(bytes).map(u64::from_le_bytes)
+}
+
+#[inline]
+fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    bytes.split_off(..N)?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::{Condition, Edit, Returned};
+
+    fn requests() -> Vec<Request<&'static [u8]>> {
+        let (name, value) = (&[b'n'; 300][..], &b"value"[..]);
+        let key = Key::from_name(name);
+        let change = |expiry| Change {
+            version: Version {
+                stamp: 3,
+                source: 4,
+            },
+            edit: Edit::Append,
+            returned: Returned::New,
+            ..Change::put(Condition::HasNoExpiry, expiry, value)
+        };
+        let expiries = [Expiry::Keep, Expiry::Never, Expiry::After(5), Expiry::At(6)];
+        let mut requests = vec![
+            Request::get(key),
+            Request::delete(key),
+            Request::put(key, 9, value),
+        ];
+        requests.extend(expiries.map(|it| Request::new(key, Action::Change(change(it)))));
+        for request in &mut requests {
+            request.slot();
+            request.set_write_id(WriteId(u64::MAX - 1));
+        }
+        requests
+            .into_iter()
+            .flat_map(|it| [it, it.named(name)])
+            .collect()
+    }
+
+    #[test]
+    fn an_entry_is_read_as_it_was_written_and_never_in_part() {
+        for request in requests() {
+            let mut run = Vec::new();
+            append(&mut run, RequestId(77), batch::FOLLOWS, &request);
+            assert!((0..run.len()).all(|len| entries(&run[..len]).next().is_none()));
+            run.extend_from_within(..);
+            let read = Vec::from_iter(entries(&run).map(|it| (it.id, it.flags, it.request())));
+            assert_eq!(read, [(RequestId(77), batch::FOLLOWS, Some(request)); 2]);
+            assert!(is_consistent(&request));
+        }
+    }
+
+    #[test]
+    fn a_put_has_the_documented_bytes() {
+        let (key, mut run) = (Key::from_name("foo"), Vec::new());
+        let mut put = Request::put(key, 9, &b"v"[..]);
+        put.set_write_id(WriteId(5));
+        append(&mut run, RequestId(7), batch::FOLLOWS, &put);
+        let head = b"\x07\0\0\0\0\0\0\0\x96\x2f\x20\x02\x11\0\0\0";
+        let rest = b"\x05\0\0\0\0\0\0\0\0\0\0\0\x09\0\0\0v";
+        assert_eq!(run, [&head[..], key.as_bytes(), rest].concat());
+    }
+}
