@@ -7,7 +7,6 @@
 //! Calls may be batched: draining once after several keeps frames for one peer together.
 
 mod admission;
-mod batches;
 mod builder;
 mod compat;
 mod copies;
@@ -27,6 +26,7 @@ mod outbox;
 mod paths;
 #[doc(hidden)]
 pub mod room;
+mod runs;
 #[cfg(test)]
 mod tests;
 mod time;

@@ -3,13 +3,12 @@
 //! The owner comes from the arc cache or from a lookup. If it does not own the key any more, or
 //! does not answer, the gateway looks again. Every request is answered by its deadline, unless it
 //! waits for room: see [`demands`].
-//! Requests travel in batches, and keep the order of their connection: see [`pipeline`].
+//! Requests travel in runs, and keep the order of their connection: see [`pipeline`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
-//! After any call that takes `&mut self`, call [`Gateway::poll_output`] and `Batches::poll_unsent`
-//! until they return `None`, then [`Gateway::poll_timeout`].
+//! After any call that takes `&mut self`, call [`Gateway::poll_output`] until it returns `None`,
+//! then [`Gateway::send_runs`] and [`Gateway::poll_timeout`].
 
-pub(crate) mod batches;
 mod clocks;
 pub(crate) mod demands;
 mod fallback;
@@ -20,6 +19,7 @@ mod outcome;
 mod output;
 mod pipeline;
 mod retries;
+mod runs;
 mod slot_map;
 #[cfg(test)]
 mod tests;
@@ -35,18 +35,17 @@ use proto::message::{
     Action, Answer, Edit, Failed, FailureCode, LookupAnswer, LookupFailure, LookupMode, Message,
     Request, RequestId, Route,
 };
-use proto::peer::{NodeName, Peer, RingParams};
-use proto::slot::Slot;
+use proto::peer::{NodeName, Peer};
 use proto::time::Now;
 use proto::version::WriteId;
 
-use self::batches::Batches;
 use self::clocks::Clocks;
 use self::demands::Demand;
 use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Length, Operation, Operations, Stage, Task};
-use self::order::{Access, Order};
+use self::order::{Access, Line, Order};
+use self::runs::Runs;
 
 pub(super) use self::output::GatewayOutput;
 use self::slot_map::SlotMap;
@@ -55,23 +54,24 @@ use super::request::{Asker, Terms, failure};
 use super::sweep::Sweep;
 use crate::cluster::formats::Capabilities;
 use crate::config::CoreConfig;
-use crate::ids::{TAG_MEMBER, TAG_OPERATION};
+use crate::ids::{self, TAG_OPERATION};
 
 /// The requests of one core to other nodes.
 pub(super) struct Gateway {
+    core: u8,
     name: NodeName,
-    params: RingParams,
+    value_max: u32,
     /// The deadline of the operations that begin from now on.
     pub(super) request_deadline: Duration,
     operations_max: usize,
     bytes_max: usize,
     operations: Operations,
-    pub(super) batches: Batches,
+    pub(super) runs: Runs,
     /// Whether requests keep their names in this ring, so that they can be encoded when they arrive.
     may_batch: bool,
     order: Order,
     pub(crate) fences: Fences,
-    slot_map: SlotMap,
+    pub(super) slot_map: SlotMap,
     /// Until when there may be operations on keys that this node serves.
     own_until: Duration,
     outputs: VecDeque<GatewayOutput>,
@@ -97,12 +97,13 @@ impl Gateway {
     pub(super) fn new(config: &CoreConfig) -> Self {
         Self {
             name: config.name.clone(),
-            params: config.params.clone(),
+            core: config.core,
+            value_max: config.params.value_max,
             request_deadline: config.request_deadline,
             operations_max: config.operations_max,
             bytes_max: config.operations_bytes_max,
             operations: Operations::new(config.core, TAG_OPERATION),
-            batches: Batches::new(config.core),
+            runs: Runs::default(),
             may_batch: false,
             order: Order::new(config.shard.seed),
             fences: Fences::new(),
@@ -138,7 +139,7 @@ impl Gateway {
         request: &mut Request<&[u8]>,
     ) -> Result<(), Failed> {
         self.accept_from(asker)?;
-        let (bytes, value_max) = (request.value_bytes(), self.params.value_max);
+        let (bytes, value_max) = (request.value_bytes(), self.value_max);
         if bytes > value_max as usize && !request.is_call() {
             self.counters.failed_requests += 1;
             return Err(proto::cause::value_too_long(value_max as usize, bytes));
@@ -150,17 +151,16 @@ impl Gateway {
         Ok(())
     }
 
-    #[inline]
     pub(super) fn handle_request(
         &mut self,
-        asker: Asker,
+        asker: &Asker,
         request: &mut Request<&[u8]>,
         router: &mut Router,
         now: Now,
     ) {
         self.counters.gateway_requests += 1;
-        if !self.add_member(asker, request, router, now) {
-            let (terms, relay_at) = self.terms(asker, request.write_id(), now);
+        if self.add_member(asker, request, router, now).is_none() {
+            let (terms, relay_at) = self.terms(*asker, request.write_id(), now);
             if let Some(number) = self.admit_request(&terms, request, relay_at, router, now) {
                 self.begin(number, router, now);
             }
@@ -171,18 +171,18 @@ impl Gateway {
         self.may_batch = capabilities.sends_names;
     }
 
-    /// Begins to load the owner of a slot into the processor's cache.
+    /// Whether a line may have requests in progress.
     #[inline]
-    pub(super) fn prefetch(&self, slot: Slot) {
-        self.slot_map.prefetch(slot);
+    fn holds_line(&self, line: Line) -> bool {
+        self.runs.is_marked(line) || self.order.holds(line)
     }
 
     /// Whether a request on a key of this node has to wait here, because an earlier one of its connection
     /// and slot may be in progress. If so, the later ones are checked for as long as it may wait.
-    #[inline(always)]
-    pub(super) fn must_wait(&mut self, terms: &Terms, key: &Key, now: Now) -> bool {
-        let line = || self.order.line_of(&terms.asker, key, key.slot());
-        let must_wait = self.may_hold_own(now) && line().is_some_and(|line| self.holds_line(line));
+    #[inline(never)]
+    pub(super) fn must_wait(&mut self, terms: &Terms, key: &Key) -> bool {
+        let line = self.order.line_of(&terms.asker, key, key.slot());
+        let must_wait = line.is_some_and(|line| self.holds_line(line));
         if must_wait {
             self.own_until = self.own_until.max(terms.deadline);
         }
@@ -190,8 +190,9 @@ impl Gateway {
     }
 
     /// Whether this gateway may have operations on keys that this node serves.
+    #[inline]
     pub(super) fn may_hold_own(&self, now: Now) -> bool {
-        (now.mono < self.own_until || self.operations.long > 0) && self.len() > 0
+        self.len() > 0 && (now.mono < self.own_until || self.operations.long > 0)
     }
 
     /// The keys that this node serves may be others from now on.
@@ -267,34 +268,15 @@ impl Gateway {
     }
 
     /// Handles the answer of a peer. Returns the answer for the client if it ends the request.
-    #[inline(always)]
     pub(super) fn handle_answer<'a>(
         &mut self,
         id: RequestId,
-        from: &NodeName,
-        mut message: Message<'a>,
-        router: &mut Router,
-        now: Now,
-    ) -> Option<End<'a>> {
-        if let (TAG_MEMBER, Message::Answer(answer)) = (id.tag(), &mut message)
-            && let Some(asker) = self.end_member(id, from, answer, now)
-            && let Message::Answer(answer) = message
-        {
-            return Some((asker, answer));
-        }
-        let number = self.operation_of(id, router)?;
-        self.take_answer(number, from, &message, router, now)
-    }
-
-    #[inline(never)]
-    fn take_answer<'a>(
-        &mut self,
-        number: RequestId,
         from: &NodeName,
         message: &Message<'a>,
         router: &mut Router,
         now: Now,
     ) -> Option<End<'a>> {
+        let number = self.operation_of(id, router)?;
         let operation = self.operations.get_mut(number)?;
         let is_awaited = operation.peer() == Some(from);
         // A late refusal still tells the length, and saves a read from further attempts.
@@ -348,6 +330,16 @@ impl Gateway {
                     self.disowned(number, router, now);
                     return None;
                 }
+                // The peer needs permission to pass the write on to the serving host.
+                FailureCode::NoRoute if operation.is_write() && !operation.may_be_passed_on => {
+                    (operation.may_be_passed_on, operation.stage) = (true, Stage::Lookup);
+                    operation.failures = operation.failures.max(1);
+                    match operation.is_chained {
+                        true => self.requeue(number),
+                        false => self.begin(number, router, now),
+                    }
+                    return None;
+                }
                 // Another host may have taken over, and may have the write.
                 FailureCode::Unknown if operation.is_write() => {
                     self.missed(number, router, now);
@@ -377,11 +369,10 @@ impl Gateway {
 
     /// Whether a request waits for the answer of this peer.
     pub(super) fn is_waiting_for(&mut self, id: RequestId, peer: &NodeName) -> bool {
-        let number = match id.tag() {
-            TAG_MEMBER if self.batches.member(id).is_some() => return true,
-            TAG_MEMBER => self.operations.formerly(id),
-            _ => Some(id),
-        };
+        if self.runs.member(id).is_some() {
+            return true;
+        }
+        let number = self.operations.sent_as(id);
         let operation = number.and_then(|it| self.operations.get_mut(it));
         operation.is_some_and(|operation| operation.peer() == Some(peer))
     }
@@ -436,7 +427,11 @@ impl Gateway {
         self.sweep.next
     }
 
-    /// The next effect. The batches leave after all of these.
+    pub(super) fn has_outputs(&self) -> bool {
+        !self.outputs.is_empty() || self.runs.has_unsent()
+    }
+
+    /// The next effect. The runs leave after all of these.
     pub(super) fn poll_output(&mut self) -> Option<GatewayOutput> {
         loop {
             match self.outputs.pop_front()? {
@@ -467,19 +462,19 @@ impl Gateway {
     /// The same for so many requests.
     #[inline]
     pub(super) fn has_room_for(&self, requests: usize, bytes: usize) -> bool {
-        let held_bytes = self.operations.held_bytes + self.batches.held_bytes;
+        let held_bytes = self.operations.held_bytes + self.runs.held_bytes;
         self.len() + requests <= self.operations_max && held_bytes + bytes <= self.bytes_max
     }
 
     pub(super) fn len(&self) -> usize {
-        self.operations.len() + self.batches.members
+        self.operations.len() + self.runs.members
     }
 
     /// The number of operations in progress: those of this node's clients, and all.
     pub(super) fn operations_len(&self) -> (usize, usize) {
         let is_client = |operation: &Operation| operation.terms.asker.is_client();
         let clients = self.operations.select(is_client).len();
-        (clients + self.batches.members, self.len())
+        (clients + self.runs.members, self.len())
     }
 }
 
@@ -519,7 +514,7 @@ impl Gateway {
         let Some(line) = line else {
             return Some(number);
         };
-        if let Some(member) = self.batches.marking(line) {
+        if let Some(member) = self.runs.marking(line) {
             self.promote(member, router);
         }
         if self
@@ -622,6 +617,9 @@ impl Gateway {
         let Some((number, operation)) = self.operations.next_attempt(number) else {
             return;
         };
+        if operation.is_write() && operation.terms.asker.is_direct() {
+            return self.end(number, Answer::Failed(failure(FailureCode::NoRoute)), now);
+        }
         operation.expect_owner(
             name,
             router.rtt().timeout(name),
@@ -631,17 +629,17 @@ impl Gateway {
         self.sweep.expect(operation.due());
         let line = operation.line.filter(|_| operation.failures == 0);
         let tag = operation.passed_tag().filter(|_| operation.is_diverted);
-        if self.add_operation(number, name, now) {
+        operation.may_be_passed_on |= tag.is_some();
+        let tag = operation.tag(tag.unwrap_or(TAG_OPERATION));
+        if self.add_operation(number, name, now).is_some() {
             // After a refusal the request tries alone.
             return line
                 .into_iter()
                 .for_each(|it| self.add_followers(it, router, now));
         }
-        let with_tag =
-            |tag| RequestId::of(number.core(), tag, number.instance(), number.sequence());
         self.outputs.push_back(GatewayOutput::Ask {
             to: name.clone(),
-            number: tag.map_or(number, with_tag),
+            number: ids::with_tag(number, tag),
             is_relayed: false,
         });
     }
@@ -696,7 +694,8 @@ impl Gateway {
         let Operation { terms, task, .. } = operation;
         // The gateway of another node tries again after this refusal, so no client sees it.
         let is_repeated = !terms.asker.is_client()
-            && matches!(&answer, Answer::Failed(it) if it.code == FailureCode::NotMember);
+            && matches!(&answer, Answer::Failed(it) if it.code == FailureCode::NotMember
+                || it.code == FailureCode::NoRoute && terms.asker.is_direct());
         let (counters, is_failed) = (&mut self.counters, answer.is_failed() && !is_repeated);
         if let Task::Request(request) = task {
             if !matches!(request.action, Action::Change(ref it) if it.edit == Edit::Broker) {

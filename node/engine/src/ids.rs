@@ -24,22 +24,34 @@ pub(crate) const TAG_COPIES: u8 = 10;
 pub(crate) const TAG_PEERS: u8 = 11;
 /// A tunnel that this core carries as a witness.
 pub(crate) const TAG_CARRIED: u8 = 12;
-/// A request in a batch that has no operation. The instance is its index, and the sequence number is
-/// the number of the batch.
+/// A request in a run that has no operation. The instance is its index, and the sequence number is
+/// the number of the run.
 pub(crate) const TAG_MEMBER: u8 = 13;
-/// An operation of the gateway that travels in a batch.
+/// An operation of the gateway that travels in a run.
 pub(crate) const TAG_BATCHED: u8 = 14;
 /// Requests that were forwarded once, twice and so on.
 pub(crate) const PASSED_TAGS: RangeInclusive<u8> = 16..=19;
+/// A bit in the tags of the gateway. A host that takes runs does not pass such a write on, but refuses it
+/// with `NoRoute`. So the write cannot be on its way any more once that host is dead.
+pub(crate) const DIRECT: u8 = 32;
+
+/// The id without [`DIRECT`], which earlier releases do not know.
+pub(crate) fn released(id: RequestId) -> RequestId {
+    with_tag(id, id.tag() & !DIRECT)
+}
+
+pub(crate) fn with_tag(id: RequestId, tag: u8) -> RequestId {
+    RequestId::of(id.core(), tag, id.instance(), id.sequence())
+}
 
 #[inline]
 pub(crate) const fn is_batched(id: RequestId) -> bool {
-    matches!(id.tag(), TAG_MEMBER | TAG_BATCHED)
+    matches!(id.tag() & !DIRECT, TAG_MEMBER | TAG_BATCHED)
 }
 
 #[inline]
 pub(crate) fn is_of_gateway(id: RequestId) -> bool {
-    id.tag() == TAG_OPERATION || is_batched(id) || PASSED_TAGS.contains(&id.tag())
+    id.tag() & !DIRECT == TAG_OPERATION || is_batched(id) || PASSED_TAGS.contains(&id.tag())
 }
 
 /// The way on which a request has come. A `ReplyTo` has it as the number of a link. The shell gives no

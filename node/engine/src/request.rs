@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::cause::Cause;
-use proto::message::{Answer, Failed, FailureCode, ReplyTo};
+use proto::message::{Answer, Failed, FailureCode, ReplyTo, RequestId};
 use proto::planted::{self, Bug};
 use storage::store::Probe;
 
@@ -100,10 +100,31 @@ impl Asker {
         !matches!(self, Self::Gateway(_))
     }
 
-    /// Whether the request came in a batch. Its answer then joins a batch on the core that gives it.
+    /// Whether the request came in a run. Its answer then joins a batch on the core that gives it.
     #[inline]
     pub(super) const fn is_batched(&self) -> bool {
         matches!(self, Self::Gateway(it) if ids::is_batched(it.request))
+    }
+
+    /// Whether another gateway forbids that its write is passed on.
+    pub(super) const fn is_direct(&self) -> bool {
+        matches!(self, Self::Gateway(it) if it.request.tag() & ids::DIRECT != 0)
+    }
+
+    /// The part that differs between the requests of a run.
+    pub(super) const fn id(&self) -> RequestId {
+        match self {
+            Self::Front { ticket, .. } => RequestId(ticket.0),
+            Self::Client(reply) | Self::Gateway(reply) => reply.request,
+        }
+    }
+
+    pub(super) const fn with_id(mut self, id: RequestId) -> Self {
+        match &mut self {
+            Self::Front { ticket, .. } => ticket.0 = id.0,
+            Self::Client(reply) | Self::Gateway(reply) => reply.request = id,
+        }
+        self
     }
 
     /// The connection of this node's client.
@@ -117,6 +138,12 @@ impl Asker {
 }
 
 impl Terms {
+    /// The terms of another request in the same run.
+    pub(super) const fn with_id(&self, id: RequestId) -> Self {
+        let asker = self.asker.with_id(id);
+        Self { asker, ..*self }
+    }
+
     /// The answer to send. If an earlier owner may have applied the write, a refusal becomes
     /// [`FailureCode::Unknown`], and the route of any other answer shows a timeout.
     #[inline]

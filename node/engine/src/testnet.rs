@@ -57,6 +57,7 @@ enum Event {
 
 /// Nodes and what travels between them.
 pub(super) struct TestNet {
+    slots: Vec<Slot>,
     nodes: Vec<Option<Vec<Core>>>,
     cores: u8,
     pub(super) now_ms: u64,
@@ -83,6 +84,9 @@ pub(super) struct TestNet {
     pub(super) are_mailboxes_full: bool,
     /// No node receives the answers of its peers.
     pub(super) are_answers_lost: bool,
+    /// Whether a frame of this node and kind does not arrive. If it has requests on keys, it may later.
+    pub(super) delays: fn(usize, u8) -> bool,
+    pub(super) delayed_requests: Vec<(Place, u64, Vec<u8>)>,
 }
 
 impl TestNet {
@@ -93,7 +97,18 @@ impl TestNet {
 
     /// [`TestNet::new`] with a log for every core.
     pub(super) fn with_logs(nodes: usize, cores: u8, sync: Option<SyncPolicy>) -> Self {
+        Self::with_slots(nodes, cores, sync, Slot::all().collect())
+    }
+
+    /// The same with only some slots, which move much faster.
+    pub(super) fn with_slots(
+        nodes: usize,
+        cores: u8,
+        sync: Option<SyncPolicy>,
+        slots: Vec<Slot>,
+    ) -> Self {
         let mut net = Self {
+            slots,
             nodes: Vec::new(),
             cores,
             now_ms: 1_000_000,
@@ -112,6 +127,8 @@ impl TestNet {
             held_mail: None,
             are_mailboxes_full: false,
             are_answers_lost: false,
+            delays: |_, _| false,
+            delayed_requests: Vec::new(),
         };
         net.nodes = (0..nodes).map(|_| None).collect();
         (0..nodes).for_each(|node| net.start(node));
@@ -141,6 +158,7 @@ impl TestNet {
         (0..self.cores)
             .map(|core| {
                 let mut config = config(node, core, self.cores, &bootstrap);
+                config.slots.clone_from(&self.slots);
                 config.log = self.sync.map(|sync| log(node, core, sync));
                 Core::new(config)
             })
@@ -163,6 +181,12 @@ impl TestNet {
     pub(super) fn free_mail(&mut self) {
         self.events
             .extend(self.held_mail.take().into_iter().flatten());
+    }
+
+    pub(super) fn free_requests(&mut self) {
+        for (to, link, frame) in std::mem::take(&mut self.delayed_requests) {
+            self.deliver_frames(to, link, &frame);
+        }
     }
 
     /// Lets everything arrive and `ms` milliseconds pass.
@@ -413,9 +437,14 @@ impl TestNet {
         }
         let speaker = name(from.0);
         for frame in whole(frames) {
-            self.on(to, |core, now| {
-                core.handle_frames(link, &speaker, Role::Node, [frame], now);
-            });
+            let kind = frame.header.kind;
+            if !(self.delays)(from.0, kind) {
+                self.on(to, |core, now| {
+                    core.handle_frames(link, &speaker, Role::Node, [frame], now);
+                });
+            } else if codec::kind::is_on_key(kind) || kind == codec::kind::RUN {
+                self.delayed_requests.push((to, link, frame.bytes.to_vec()));
+            }
         }
     }
 }

@@ -1,16 +1,14 @@
 //! Values and answers that travel together. The values lie one after another in one buffer: a
 //! buffer for each value would cost more than the copy.
 
-use std::iter;
-
-use proto::message::{Answer, Changed, Route, Stored, Value};
+use proto::message::{Answer, Route};
 use storage::store::prefetch_start;
 
 use super::request::Ticket;
 
 /// Several values, one after another.
 #[derive(Debug, Default)]
-pub struct Values(Vec<u8>);
+pub struct Values(pub(crate) Vec<u8>);
 
 /// The place of a value in [`Values`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,21 +21,10 @@ pub struct Span {
 /// that travels to another core costs time.
 #[derive(Debug, Default)]
 pub struct Answers {
-    items: Vec<(Ticket, Item)>,
+    /// Each has the length of its value in place of the value.
+    items: Vec<(Ticket, Answer<u32>)>,
     /// The values of the items, in their order.
     values: Values,
-    /// The answers of the items that are [`Item::Other`], in their order.
-    others: Vec<Answer<u32>>,
-}
-
-/// An answer, with the length of its value in place of the value.
-#[derive(Clone, Copy, Debug)]
-enum Item {
-    Value(Value<u32>),
-    Absent(Route),
-    Stored(Stored),
-    Changed(Changed<u32>),
-    Other,
 }
 
 /// The usual length of a list, so that a new one gets enough room at once.
@@ -46,7 +33,7 @@ pub(super) struct Usual(usize);
 
 impl Values {
     /// Adds a copy of a value.
-    #[inline(always)]
+    #[inline]
     pub(super) fn add(&mut self, value: &[u8]) -> Span {
         let start = self.0.len();
         self.0.extend_from_slice(value);
@@ -63,10 +50,6 @@ impl Values {
         &self.0[span.start..span.start + span.len]
     }
 
-    pub(super) fn give_room(&mut self, usual: Usual) {
-        usual.give_room(&mut self.0);
-    }
-
     pub(super) const fn bytes(&self) -> usize {
         self.0.len()
     }
@@ -77,44 +60,23 @@ impl Answers {
     pub(super) fn give_room(&mut self, [items, bytes]: [Usual; 2]) {
         if self.items.capacity() == 0 {
             items.give_room(&mut self.items);
-            self.values.give_room(bytes);
+            bytes.give_room(&mut self.values.0);
         }
     }
 
     #[inline(always)]
-    pub(super) fn add(&mut self, ticket: Ticket, answer: Answer<&[u8]>) {
-        let item = match answer {
-            Answer::Value(found) => {
-                let len = self.keep(found.value);
-                // Unlike `push`, this builds the item in its place, which avoids a stall.
-                let item = iter::once_with(|| (ticket, Item::Value(found.with(len))));
-                return self.items.extend(item);
-            }
-            Answer::Absent(route) => Item::Absent(route),
-            Answer::Stored(stored) => {
-                return self
-                    .items
-                    .extend(iter::once_with(|| (ticket, Item::Stored(stored))));
-            }
-            Answer::Changed(changed) => {
-                let len = changed.value.map(|it| self.keep(it));
-                return self.items.extend(iter::once_with(|| {
-                    (ticket, Item::Changed(changed.with(len)))
-                }));
-            }
-            other => {
-                let other = other.map(|value| self.keep(value));
-                self.others.push(other);
-                Item::Other
-            }
-        };
-        self.items.push((ticket, item));
-    }
-
-    /// Adds a copy of a value, and returns its length.
-    #[inline(always)]
-    fn keep(&mut self, value: &[u8]) -> u32 {
-        u32::try_from(self.values.add(value).len).expect("a value is below 4 GiB")
+    pub(super) fn add(&mut self, ticket: Ticket, answer: &Answer<&[u8]>) {
+        let keep = |value| u32::try_from(self.values.add(value).len).expect("it is below 4 GiB");
+        // The item is built in its place, because the processor stalls when it copies what it has just stored.
+        self.items.push((ticket, Answer::Absent(Route::default())));
+        if let Some((_, item)) = self.items.last_mut() {
+            convert(
+                answer,
+                keep,
+                #[inline(always)]
+                |it| std::mem::forget(std::mem::replace(item, it)),
+            );
+        }
     }
 
     /// The number of answers, and the bytes of their values.
@@ -131,31 +93,33 @@ impl Answers {
     /// Passes each answer to `hand`.
     #[inline(always)]
     pub fn each(&self, mut hand: impl FnMut(Ticket, Answer<&[u8]>)) {
-        let (mut values, mut others) = (&self.values.0[..], self.others.iter());
-        let mut take = |len: u32| {
-            values
-                .split_off(..len as usize)
-                .expect("each value was added")
-        };
+        let mut values = &self.values.0[..];
         for (ticket, item) in &self.items {
-            // A call for each kind lets the compiler leave out what concerns the other kinds.
-            match *item {
-                Item::Value(found) => {
-                    let found = found.with(take(found.value));
-                    hand(*ticket, Answer::Value(found));
-                }
-                Item::Stored(stored) => hand(*ticket, Answer::Stored(stored)),
-                Item::Changed(changed) => hand(
-                    *ticket,
-                    Answer::Changed(changed.with(changed.value.map(&mut take))),
-                ),
-                Item::Absent(route) => hand(*ticket, Answer::Absent(route)),
-                Item::Other => {
-                    let other = others.next().expect("each answer was added");
-                    hand(*ticket, other.clone().map(&mut take));
-                }
-            }
+            let take = |len| values.split_off(..len as usize).expect("it was added");
+            convert(
+                item,
+                take,
+                #[inline(always)]
+                |answer| hand(*ticket, answer),
+            );
         }
+    }
+}
+
+/// Passes an answer to `hand` with its value in another form. A call for each kind lets the compiler leave
+/// out what concerns the other kinds.
+#[inline(always)]
+fn convert<V: Copy, W>(
+    answer: &Answer<V>,
+    form: impl FnOnce(V) -> W,
+    hand: impl FnOnce(Answer<W>),
+) {
+    match answer {
+        Answer::Value(it) => hand(Answer::Value(it.with(form(it.value)))),
+        Answer::Stored(it) => hand(Answer::Stored(*it)),
+        Answer::Changed(it) => hand(Answer::Changed(it.with(it.value.map(form)))),
+        Answer::Absent(route) => hand(Answer::Absent(*route)),
+        Answer::Owner(_) | Answer::Failed(_) => hand(answer.clone().map(form)),
     }
 }
 
@@ -165,7 +129,7 @@ impl Usual {
     #[inline]
     pub(super) fn give_room<T>(self, list: &mut Vec<T>) {
         if list.capacity() == 0 && self.0 > 0 {
-            list.reserve_exact(self.0.next_power_of_two());
+            *list = Vec::with_capacity(self.0.next_power_of_two());
         }
     }
 
@@ -177,7 +141,7 @@ impl Usual {
 
 #[cfg(test)]
 mod tests {
-    use proto::message::{Changed, FailureCode};
+    use proto::message::{Changed, FailureCode, Stored, Value};
     use proto::version::Version;
 
     use super::*;
@@ -217,7 +181,7 @@ mod tests {
         ];
         let mut answers = Answers::default();
         let numbered = || (0..).map(Ticket).zip(all.clone());
-        numbered().for_each(|(ticket, answer)| answers.add(ticket, answer));
+        numbered().for_each(|(ticket, answer)| answers.add(ticket, &answer));
         let mut expected = numbered();
         answers.each(|ticket, answer| assert_eq!(Some((ticket, answer)), expected.next()));
         assert_eq!(expected.next(), None);

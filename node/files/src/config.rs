@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use proto::chord::FoundingRule;
 use proto::codec::batch::FEATURE_BATCHES;
+use proto::codec::run::FEATURE_RUNS;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::doubt::DoubtRules;
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
@@ -362,6 +363,7 @@ impl Config {
             | FEATURE_PEERS
             | FEATURE_ROUNDS
             | FEATURE_BATCHES
+            | FEATURE_RUNS
             | majority
             | routing
             | self.eviction.features()

@@ -11,7 +11,7 @@ use storage::store::{Probe, to_warm};
 use super::Core;
 use crate::cluster::formats::Support;
 use crate::owner::admission::{Refusal, Source, Way};
-use crate::owner::{LocalRead, Located, Owner, Prepared};
+use crate::owner::{LocalRead, Located, Prepared};
 use crate::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket, failure};
 
 type OnAnswer<'a> = &'a mut dyn FnMut(&Answer<&[u8]>);
@@ -24,25 +24,15 @@ impl Core {
         &mut self,
         requests: &mut [T],
         key: impl Fn(&T) -> &Key,
-        serve: impl FnMut(&mut Self, &mut T, &Located) -> Result<(), E>,
-    ) -> Result<(), E> {
-        self.locate_and_serve(requests, |owner, it| owner.locate(key(it)), serve)
-    }
-
-    #[inline(always)]
-    pub(super) fn locate_and_serve<T, E>(
-        &mut self,
-        requests: &mut [T],
-        locate: impl Fn(&Owner, &T) -> Located,
         mut serve: impl FnMut(&mut Self, &mut T, &Located) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut places = smallvec::SmallVec::<[_; AHEAD_MAX]>::new();
         for requests in requests.chunks_mut(AHEAD_MAX) {
             places.clear();
             for request in &*requests {
-                let located = locate(&self.owner, request);
+                let located = self.owner.locate(key(request));
                 if let Prepared::Elsewhere(slot) = located.prepared {
-                    self.gateway.prefetch(slot);
+                    self.gateway.slot_map.prefetch(slot);
                 }
                 places.push(located);
             }
@@ -157,7 +147,7 @@ impl Core {
 
     pub(super) fn take_lookup(&mut self, asker: Asker, target: Id, mode: LookupMode) {
         if let Err(failed) = self.gateway.accept_from(asker) {
-            return self.outbox.answer(asker, Answer::Failed(failed));
+            return self.outbox.answer(asker, &Answer::Failed(failed));
         }
         let (router, now) = (&mut self.router, self.now);
         self.gateway.handle_lookup(asker, target, mode, router, now);
@@ -174,12 +164,12 @@ impl Core {
         at_once: Option<OnAnswer<'_>>,
     ) -> Taker {
         if matches!(source, Source::Client)
-            && let Err(failed) = self
-                .gateway
-                .accept(terms.asker, request)
-                .and_then(|()| self.capabilities.admit(request))
+            && let Err(failed) = self.gateway.accept(terms.asker, request).and_then(
+                #[inline(always)]
+                |()| self.capabilities.admit(request),
+            )
         {
-            self.outbox.answer(terms.asker, Answer::Failed(failed));
+            self.outbox.answer(terms.asker, &Answer::Failed(failed));
             return Taker::Elsewhere;
         }
         // Only the question about a write or a program can begin evictions.
@@ -192,7 +182,11 @@ impl Core {
             request,
             probe,
             #[inline(always)]
-            |it| self.gateway.must_wait(terms, &it.key, self.now),
+            |it| {
+                terms.asker.is_client()
+                    && self.gateway.may_hold_own(self.now)
+                    && self.gateway.must_wait(terms, &it.key)
+            },
             self.now,
         );
         self.follow(way, terms, request, at_once)
@@ -254,10 +248,10 @@ impl Core {
         match way {
             Way::Serve(_) if request.is_call() => self.serve_call(terms, request),
             Way::Serve(probe) => self.serve(terms, request, probe, at_once),
-            Way::Mail(core) => self.mail_to_core(core, *terms, *request),
+            Way::Mail(core) => self.mail_to_core(core, terms, request),
             Way::Forward => {
                 self.gateway
-                    .handle_request(terms.asker, request, &mut self.router, self.now);
+                    .handle_request(&terms.asker, request, &mut self.router, self.now);
                 Taker::Elsewhere
             }
             Way::Hold(host) => self.hold_request(host, terms, request),
@@ -287,7 +281,7 @@ impl Core {
                 return Taker::Answered;
             }
             (Some(answer), None) => {
-                self.outbox.answer(terms.asker, answer.clone());
+                self.outbox.answer(terms.asker, answer);
                 if matches!(answer, Answer::Failed(it) if it.code == FailureCode::Overloaded) {
                     return Taker::Elsewhere;
                 }
@@ -324,7 +318,7 @@ impl Core {
             .owner
             .handle_call(terms, request, is_ring_new, self.now)
         {
-            Ok(Some(answer)) => self.outbox.answer(terms.asker, answer),
+            Ok(Some(answer)) => self.outbox.answer(terms.asker, &answer),
             Ok(None) => self.tell_later(terms.asker, request),
             Err(_) => {
                 if let Some(bytes) = self.owner.room.lacked {
@@ -369,7 +363,7 @@ impl Core {
                     return self.put_off(terms, request, bytes);
                 }
                 self.outbox
-                    .answer(terms.asker, terms.settle(Answer::Failed(failure(code))));
+                    .answer(terms.asker, &terms.settle(Answer::Failed(failure(code))));
             }
         }
         Taker::Elsewhere

@@ -7,7 +7,7 @@ use proto::kademlia::KademliaConfig;
 use proto::key::Key;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
-use proto::message::{Message, ReplyTo, RequestId, Role};
+use proto::message::{Message, ReplyTo, Request, RequestId, Role};
 use proto::slot::Slot;
 use proto::time::Now;
 use redis_commands::lua::Stopwatch;
@@ -22,6 +22,8 @@ use crate::compat::mail as released;
 use crate::compat::output::Output;
 use crate::gateway::fences::Fence;
 use crate::owner::{LocalRead, Located, Prepared};
+use crate::request::Asker;
+use crate::values::Values;
 
 impl Core {
     /// The first pass over the keys that a turn reads or writes: see [`crate::owner::Owner::prepare`].
@@ -129,7 +131,8 @@ impl Core {
 
     /// Handles the mail of another core's turn.
     pub fn handle_mail(&mut self, parcel: released::Parcel, now: Now) {
-        self.handle_parcel(self.to_parcel(parcel), now);
+        let parcel = self.to_parcel(parcel, now);
+        self.handle_parcel(parcel, now);
     }
 
     /// Handles mail that another core's mailbox had no room for. Refuses requests, and drops
@@ -140,7 +143,8 @@ impl Core {
         parcel: released::Parcel,
         now: Now,
     ) -> Option<released::Parcel> {
-        let kept = self.handle_returned_parcel(self.to_parcel(parcel), now)?;
+        let parcel = self.to_parcel(parcel, now);
+        let kept = self.handle_returned_parcel(parcel, now)?;
         Some(self.to_released_parcel(kept))
     }
 
@@ -164,31 +168,44 @@ impl Core {
     }
 
     fn to_released_parcel(&self, parcel: Parcel) -> released::Parcel {
-        released::Parcel {
-            from: parcel.from,
-            mail: parcel
-                .mail
-                .into_iter()
-                .map(|it| self.to_released_mail(it))
-                .collect(),
-            values: parcel.values,
-            reads: parcel.reads,
+        let mut old = released::Parcel {
+            from: self.config.core,
+            values: Values(parcel.values.0.clone()),
             answers: parcel.answers,
+            ..released::Parcel::default()
+        };
+        for mail in parcel.mail {
+            let Mail::Run(run) = mail else {
+                old.mail.push(self.to_released_mail(mail));
+                continue;
+            };
+            for entry in run.entries(&parcel.values) {
+                let request = entry.request().expect("this core has encoded it");
+                old.mail.push(released::Mail::Request {
+                    terms: run.terms.with_id(entry.id),
+                    request: request.map_all(|it| old.values.add(it)),
+                });
+            }
         }
+        old
     }
 
-    fn to_parcel(&self, parcel: released::Parcel) -> Parcel {
-        Parcel {
-            from: parcel.from,
-            mail: parcel
-                .mail
-                .into_iter()
-                .filter_map(|it| self.to_mail(it))
-                .collect(),
-            values: parcel.values,
-            reads: parcel.reads,
-            answers: parcel.answers,
+    fn to_parcel(&mut self, old: released::Parcel, now: Now) -> Parcel {
+        self.now = now;
+        let (core, mut parcel) = (old.from, Parcel::default());
+        (parcel.values.0, parcel.answers) = (old.values.0.clone(), old.answers);
+        for mail in old.mail {
+            if let released::Mail::Request { terms, request } = mail {
+                parcel.add_request(&terms, &request.map_all(|it| old.values.get(it)));
+            } else {
+                parcel.mail.extend(self.to_mail(mail));
+            }
         }
+        for (ticket, key, _) in old.reads {
+            let terms = self.terms(Asker::Front { core, ticket });
+            parcel.add_request(&terms, &Request::get(key));
+        }
+        parcel
     }
 
     #[rustfmt::skip]
@@ -198,7 +215,7 @@ impl Core {
         match mail {
             Mail::Frame { reply, from, role, header, body } => return Old::Frame { reply, from, role, header, body },
             Mail::Reply { link, frames } => return Old::Reply { link, frames },
-            Mail::Request { terms, request } => return Old::Request { terms, request },
+            Mail::Run(_) => unreachable!("the parcel has its entries"),
             Mail::Answer { asker, answer } => return Old::Answer { asker, answer },
             Mail::Later(ticket) => return Old::Later(ticket),
             Mail::Push(push) => return Old::Push(push),
@@ -234,7 +251,7 @@ impl Core {
             Old::Frame { reply, header, body, .. } if reply.link == NO_LINK => self.own_frame(&header, &body)?,
             Old::Frame { reply, from, role, header, body } => Mail::Frame { reply, from, role, header, body },
             Old::Reply { link, frames } => Mail::Reply { link, frames },
-            Old::Request { terms, request } => Mail::Request { terms, request },
+            Old::Request { .. } => unreachable!("the parcel has its value"),
             Old::Answer { asker, answer } => Mail::Answer { asker, answer },
             Old::Later(ticket) => Mail::Later(ticket),
             Old::Push(push) => Mail::Push(push),

@@ -54,3 +54,5 @@ pub enum Effect {
 }
 
 const _: () = assert!(size_of::<ReplyTo>() <= 24);
+// The compiler calls `memcpy` to move anything longer.
+const _: () = assert!(size_of::<Effect>() <= 128);

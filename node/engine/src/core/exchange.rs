@@ -68,7 +68,7 @@ impl Core {
             while let Some(()) = self.owner.pass_answer(
                 now,
                 #[inline(always)]
-                |asker, answer| self.outbox.answer(asker, answer),
+                |asker, answer| self.outbox.answer(asker, &answer),
             ) {}
             if let Some((terms, key)) = self.owner.poll_displaced() {
                 self.turn_away(&terms, key);
@@ -99,7 +99,7 @@ impl Core {
     }
 
     /// Passes on another core's answer to a request of this one.
-    pub(super) fn pass_answer(&mut self, asker: Asker, answer: Answer<&[u8]>) {
+    pub(super) fn pass_answer(&mut self, asker: Asker, answer: &Answer<&[u8]>) {
         self.handed_over.0 -= usize::from(asker.is_client());
         self.handed_over.1 -= usize::from(!asker.is_batched());
         self.outbox.answer(asker, answer);
@@ -273,9 +273,16 @@ impl Core {
     }
 
     fn drain_gateway(&mut self) -> bool {
-        let mut has_moved = false;
+        let has_outputs = self.gateway.has_outputs();
+        if has_outputs {
+            self.pass_gateway_outputs();
+        }
+        has_outputs
+    }
+
+    #[inline(never)]
+    fn pass_gateway_outputs(&mut self) {
         while let Some(output) = self.gateway.poll_output() {
-            has_moved = true;
             match output {
                 GatewayOutput::Lookup {
                     number,
@@ -313,16 +320,11 @@ impl Core {
                 GatewayOutput::Serve(number) if self.must_await_room(number) => {}
                 GatewayOutput::Serve(number) => self.readmit(number),
                 GatewayOutput::Answer(asker, answer) => {
-                    self.outbox.answer(asker, answer.borrowed());
+                    self.outbox.answer(asker, &answer.borrowed());
                 }
             }
         }
-        let requests = self.gateway.len();
-        while let Some((to, frame)) = self.gateway.batches.poll_unsent(requests) {
-            has_moved = true;
-            self.outbox.send_short(to, frame);
-        }
-        has_moved
+        self.send_runs();
     }
 
     fn drain_scans(&mut self) -> bool {

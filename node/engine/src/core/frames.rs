@@ -36,7 +36,7 @@ use crate::ids::{
 use crate::operators::AdminAnswer;
 use crate::operators::inquiries::Inquiry;
 use crate::owner::admission::{Source, is_late};
-use crate::request::{AHEAD_MAX, Asker, Taker, Ticket, failure};
+use crate::request::{AHEAD_MAX, Asker, Ticket, failure};
 
 /// A message that its sender may not send (the peer's fault).
 #[derive(Debug, Error)]
@@ -127,15 +127,11 @@ impl Core {
                 is_level_told = true;
                 kept.extend(self.level_frames(peer));
             }
-            self.keep_wanted(&frame, peer, &mut kept);
+            if self.is_wanted(&frame, peer) {
+                kept.extend_from_slice(frame.bytes);
+            }
         }
         *frames = kept;
-    }
-
-    /// Whether a frame may still be sent: it is no request that the gateway has given up.
-    pub(super) fn is_wanted(&mut self, header: &Header, peer: &NodeName) -> bool {
-        let is_request = header.kind != kind::PING && codec::allowed(Role::Client, header.kind);
-        !is_request || self.gateway.is_waiting_for(header.request, peer)
     }
 
     /// Handles frames from a link that this core accepted, and returns their number. `from` and
@@ -258,9 +254,9 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         let (id, kind, now) = (header.request, header.kind, self.now);
         match Inbound::decode(&self.config.params, kind, body)? {
-            Inbound::Batch(frames) => self.take_batch_of_answers(from, frames)?,
+            Inbound::Batch(frames) => self.take_answers(from, frames)?,
             Inbound::Message(message) if ids::is_of_gateway(id) => {
-                self.take_gateway_answer(id, from, message);
+                self.take_gateway_answer(id, from, &message);
             }
             // Replication counts on the order of the answers, which two paths do not keep.
             Inbound::Message(_) if id.tag() == TAG_COPIES && !is_path => {}
@@ -301,7 +297,7 @@ impl Core {
                 self.drain_peers();
             }
             Inbound::Tunnel(tunnel) => self.take_tunnel_answer(id, from, &tunnel),
-            Inbound::Ranked(..) | Inbound::Probes(_) | Inbound::RoundProbe(_) => {
+            Inbound::Ranked(..) | Inbound::Run(_) | Inbound::Probes(_) | Inbound::RoundProbe(_) => {
                 return Err(DecodeError::UnknownKind { kind }.into());
             }
         }
@@ -403,7 +399,11 @@ impl Core {
             Inbound::Ranked(rank, Message::CopiesAsk(ask)) => {
                 self.admit_ask(sender, ask, Some(rank), body.len());
             }
-            Inbound::Batch(frames) => self.take_batch(sender, header, frames)?,
+            Inbound::Run(run) => self.take_run(sender, header, run)?,
+            Inbound::Batch(frames) => {
+                let run = codec::run::from_batch(&self.config.params, frames)?;
+                self.take_run(sender, header, &run)?;
+            }
             Inbound::Slots(requests) => {
                 for (header, body) in requests {
                     let mut sender = *sender;
@@ -459,7 +459,7 @@ impl Core {
                 let reason = "a Lookup is a client's request; nodes send FindSuccessor".to_owned();
                 let code = FailureCode::Forbidden;
                 let failed = Answer::Failed(Failed { code, reason });
-                self.outbox.answer(Asker::Gateway(reply), failed);
+                self.outbox.answer(Asker::Gateway(reply), &failed);
             }
             Message::FindSuccessor(find) => {
                 self.counters.lookups_relayed += 1;
@@ -623,17 +623,16 @@ impl Core {
 
     /// Handles a request on a key from a native client or from the gateway of another node.
     #[inline(never)]
-    pub(super) fn take_sent(
+    fn take_sent(
         &mut self,
         sender: &Sender<'_>,
         header: &Header,
         request: &mut Request<&[u8]>,
         probe: Option<Probe>,
-    ) -> Taker {
+    ) {
         let reply = sender.reply;
         if let Some(refusal) = self.check_sender(sender, request) {
-            self.outbox.reply(reply, &refusal);
-            return Taker::Elsewhere;
+            return self.outbox.reply(reply, &refusal);
         }
         let (source, asker) = match sender.role {
             Role::Client => (Source::Client, Asker::Client(reply)),
@@ -643,12 +642,12 @@ impl Core {
                 (Source::Peer(sender.name, reply), Asker::Gateway(reply))
             }
         };
-        self.admit(source, &self.terms(asker), request, probe, None)
+        self.admit(source, &self.terms(asker), request, probe, None);
     }
 
     /// The refusal of a request that its sender may not make, or no longer.
     #[inline(always)]
-    fn check_sender(
+    pub(super) fn check_sender(
         &self,
         sender: &Sender<'_>,
         request: &Request<&[u8]>,

@@ -19,6 +19,7 @@ pub(super) enum Inbound<'a> {
     Ranked(Rank, Message<'a>),
     /// The frames of requests on keys, or of their answers.
     Batch(&'a [u8]),
+    Run(&'a [u8]),
     /// Messages about the copies of many slots.
     Slots(Vec<(Header, &'a [u8])>),
     RoundProbe(RoundProbe),
@@ -41,6 +42,7 @@ impl<'a> Inbound<'a> {
     ) -> Result<Self, DecodeError> {
         Ok(match kind {
             kind::BATCH => Self::Batch(body),
+            kind::RUN => Self::Run(body),
             kind::RANKED_ASK | kind::RANKED_REPLY => {
                 let (rank, message) = codec::decode_ranked(params, kind, body)?;
                 Self::Ranked(rank, message)
@@ -105,8 +107,8 @@ pub(super) enum Fate {
     Refused,
     /// The core refuses the records of a stream, in their place among the acknowledgements.
     StreamRefused,
-    /// Each request in the batch is refused.
-    BatchRefused,
+    /// Each request in the run is refused.
+    RunRefused,
 }
 
 #[inline]
@@ -126,7 +128,7 @@ pub(super) const fn rules(kind: u8) -> Rules {
         LABELLED_ASK | ASK_IN_TERM             => (Home::Slot,   FORMAT_3, Fate::Refused),
         GROUP_ASK | RANKED_ASK                 => (Home::Slot,   FORMAT_3, Fate::Refused),
         SCAN | EVICT                           => (Home::Slot,   FORMAT_3, Fate::Lost),
-        BATCH                                  => (Home::Named,  FORMAT_3, Fate::BatchRefused),
+        RUN | BATCH                            => (Home::Named,  FORMAT_3, Fate::RunRefused),
         GET_DOUBT | ACCEPT_LOSS | PUSH         => (Home::Named,  FORMAT_3, Fate::Lost),
         // One table of contacts hears all senders, so that its answers are complete.
         REPORT | FIND_NODE                     => (Home::Ring,   FORMAT_3, Fate::Lost),

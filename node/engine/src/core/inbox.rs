@@ -1,11 +1,9 @@
 //! Sends requests to the cores that have their keys, and handles the mail of other cores.
 
-use std::convert::Infallible;
-
 use proto::codec;
 use proto::frame::Header;
 use proto::message::copies::Reply;
-use proto::message::{Action, Answer, FailureCode, Message, ReplyTo, Request};
+use proto::message::{Answer, FailureCode, Message, ReplyTo, Request};
 use proto::time::Now;
 
 use super::Core;
@@ -14,38 +12,28 @@ use super::frames::Sender;
 use super::inbound::{self, Fate};
 use super::mail::{Mail, Parcel};
 use crate::cluster::formats::Format;
-use crate::owner::Located;
-use crate::owner::admission::{Refusal, Source};
-use crate::request::{Asker, Taker, Terms, failure};
+use crate::owner::admission::Refusal;
+use crate::request::{Taker, Terms, failure};
 use crate::values::Values;
 
 impl Core {
     /// Handles the mail of another core's turn.
     #[doc(hidden)]
-    pub fn handle_parcel(&mut self, mut parcel: Parcel, now: Now) {
+    pub fn handle_parcel(&mut self, parcel: Parcel, now: Now) {
         self.now = now;
-        let has_requests = matches!(parcel.mail.first(), Some(Mail::Request { .. }));
-        let mut requests = Vec::with_capacity(if has_requests { parcel.mail.len() } else { 0 });
-        for mail in parcel.mail {
-            if let Mail::Request { terms, request } = mail {
-                requests.push((terms, request.map_all(|span| parcel.values.get(span))));
-            } else {
-                self.serve_all_mailed(&mut requests);
-                self.take_mail(mail, &parcel.values);
+        let mut mail = parcel.mail.into_iter();
+        while let rest @ [first, ..] = mail.as_slice() {
+            // Runs in a row are served together, so that the cache misses of several connections overlap.
+            let runs = rest.iter().take_while(|it| it.as_run().is_some()).count();
+            if let Mail::Run(first) = first {
+                let mut entries = &parcel.values.0[first.start..];
+                let served = self.serve_runs(None, &rest[..runs], &mut entries);
+                served.expect("another core has encoded the runs");
+            }
+            if let Some(other) = mail.nth(runs) {
+                self.take_mail(other, &parcel.values);
             }
         }
-        self.serve_all_mailed(&mut requests);
-        let Ok(()) = self.locate_and_serve(
-            &mut parcel.reads,
-            |owner, (_, key, slot)| owner.locate_in(Some(*slot), key),
-            |core, &mut (ticket, key, _), located| {
-                let asker = Asker::Front {
-                    core: parcel.from,
-                    ticket,
-                };
-                core.serve_mailed(&core.terms(asker), &mut Request::get(key), located)
-            },
-        );
         let [ended, _] = parcel.answers.lengths();
         if ended > 0 {
             self.handed_over.0 -= ended;
@@ -58,52 +46,22 @@ impl Core {
     pub(super) fn mail_to_core(
         &mut self,
         core: u8,
-        terms: Terms,
-        mut request: Request<&[u8]>,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
     ) -> Taker {
         if self.handed_over.1 >= self.config.operations_max {
-            return self.refuse(Refusal::Failed(FailureCode::Overloaded), &terms, &request);
+            return self.refuse(Refusal::Failed(FailureCode::Overloaded), terms, request);
         }
         self.counters.mailbox_hops += 1;
         if terms.asker.is_client() {
             self.gateway.fences.note_mailed(request.slot());
         }
         self.handed_over.0 += usize::from(terms.asker.is_client());
-        // The answer to a request of a batch does not come back as an answer.
+        // The answer to a request of a peer's run does not come back as an answer.
         self.handed_over.1 += usize::from(!terms.asker.is_batched());
-        // A read that has waited already keeps its deadline, so its terms travel with it.
-        let is_new = terms.since == self.now.mono;
-        match (terms.asker, &request.action) {
-            (Asker::Front { ticket, .. }, Action::Get) if is_new => {
-                self.outbox
-                    .mail_read(core, ticket, request.key, request.slot());
-            }
-            _ => self.outbox.mail_request(core, terms, request),
-        }
+        let parcel = self.outbox.parcel_for_mail(core);
+        parcel.add_request(terms, request);
         Taker::Core
-    }
-
-    fn serve_all_mailed(&mut self, requests: &mut Vec<(Terms, Request<&[u8]>)>) {
-        let Ok(()) = self.locate_and_serve(
-            requests,
-            |owner, (_, it)| {
-                owner.locate_in(Some(it.slot.unwrap_or_else(|| it.key.slot())), &it.key)
-            },
-            |core, (terms, request), located| core.serve_mailed(terms, request, located),
-        );
-        requests.clear();
-    }
-
-    #[inline(always)]
-    fn serve_mailed(
-        &mut self,
-        terms: &Terms,
-        request: &mut Request<&[u8]>,
-        located: &Located,
-    ) -> Result<(), Infallible> {
-        request.slot = located.slot;
-        self.admit(Source::Mail, terms, request, located.probe(), None);
-        Ok(())
     }
 
     fn take_mail(&mut self, mail: Mail, values: &Values) {
@@ -142,11 +100,11 @@ impl Core {
                 if first.is_some_and(|it| !inbound::ends_waits(it.header.kind)) {
                     self.outbox.note_slot();
                 }
-                self.outbox.relay(link, &frames);
+                self.outbox.relay(link, frames);
             }
-            Mail::Request { .. } => unreachable!("requests are served in batches"),
+            Mail::Run(_) => unreachable!("runs are served together"),
             Mail::Answer { asker, answer } => {
-                self.pass_answer(asker, answer.map(|span| values.get(span)));
+                self.pass_answer(asker, &answer.map(|span| values.get(span)));
             }
             Mail::Later(ticket) => drop(self.outbox.push(Effect::Later(ticket))),
             Mail::Room(event) => self.pass_room_event(event),
@@ -179,11 +137,13 @@ impl Core {
     #[doc(hidden)]
     pub fn handle_returned_parcel(&mut self, mut parcel: Parcel, now: Now) -> Option<Parcel> {
         self.now = now;
-        let Parcel { mail, reads, .. } = &mut parcel;
-        mail.retain_mut(|mail| match mail {
-            Mail::Request { terms, .. } => {
-                let answer = Answer::Failed(failure(FailureCode::Overloaded));
-                self.pass_answer(terms.asker, terms.settle(answer));
+        parcel.mail.retain_mut(|mail| match mail {
+            Mail::Run(run) => {
+                let terms = run.terms;
+                let answer = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
+                for entry in run.entries(&parcel.values) {
+                    self.pass_answer(terms.asker.with_id(entry.id), &answer);
+                }
                 false
             }
             Mail::Frame {
@@ -217,10 +177,6 @@ impl Core {
             | Mail::View(_)
             | Mail::Close { .. } => true,
         });
-        for (ticket, ..) in reads.drain(..) {
-            let answer = Answer::Failed(failure(FailureCode::Overloaded));
-            self.pass_answer(self.front(ticket), answer);
-        }
         (!parcel.is_empty()).then_some(parcel)
     }
 
@@ -228,7 +184,7 @@ impl Core {
     fn refuse_frame(&mut self, reply: ReplyTo, header: &Header, body: &[u8]) -> Option<Mail> {
         match inbound::rules(header.kind).when_full {
             Fate::Lost | Fate::Waits => {}
-            Fate::BatchRefused => self.refuse_batch(reply, body),
+            Fate::RunRefused => self.refuse_run(reply, header.kind, body),
             Fate::Refused => self
                 .outbox
                 .reply(reply, &Message::CopiesReply(Reply::Failed)),

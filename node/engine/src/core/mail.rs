@@ -1,8 +1,8 @@
 //! Messages between the cores of one node. They are moved, never shared. The shell delivers all
 //! mail that a turn has for a core at once.
 
+use proto::codec::run;
 use proto::frame::Header;
-use proto::key::Key;
 use proto::message::level::Level;
 use proto::message::peers::Rumour;
 use proto::message::scan::{Page, Scan};
@@ -22,28 +22,51 @@ use crate::values::{Answers, Span, Values};
 /// All that a core has for another one at the end of a turn.
 #[derive(Debug, Default)]
 pub struct Parcel {
-    pub(super) from: u8,
     /// Mail of all kinds, in its order.
     pub(super) mail: Vec<Mail>,
+    /// The entries of the runs in `mail`, and the values of its answers.
     pub(super) values: Values,
-    /// GETs of the sending core's own servers, which come after the mail. They need less room here
-    /// than as a `Mail::Request`: with many cores, most GETs travel this way.
-    pub(super) reads: Vec<(Ticket, Key, Slot)>,
     /// Answers to requests of the receiving core's own servers.
     pub(super) answers: Answers,
 }
 
+/// The header of some entries.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Run {
+    /// The terms of the first request. The others differ only in their ids.
+    pub(super) terms: Terms,
+    /// The place of the first entry, and the number of entries.
+    pub(super) start: usize,
+    pub(super) len: usize,
+}
+
 impl Parcel {
-    /// Begins to load the reads and answers from the cache of the sending core.
+    /// Adds a request to the last run, or begins one.
+    #[inline(always)]
+    pub(super) fn add_request(&mut self, terms: &Terms, request: &Request<&[u8]>) {
+        let (id, start, len) = (terms.asker.id(), self.values.bytes(), 1);
+        match self.mail.last_mut() {
+            Some(Mail::Run(run)) if run.terms.with_id(id) == *terms => run.len += 1,
+            _ => self.mail.push(Mail::Run(Run {
+                terms: *terms,
+                start,
+                len,
+            })),
+        }
+        run::append(&mut self.values.0, id, 0, request);
+    }
+
+    /// Begins to load the requests and answers from the cache of the sending core.
     pub fn prefetch(&self) {
-        prefetch_start(&self.reads);
+        prefetch_start(&self.values.0);
         self.answers.prefetch();
     }
 
-    /// The number of mails, reads and answers.
+    /// The number of mails, requests and answers.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.mail.len() + self.reads.len() + self.answers.lengths()[0]
+        let len = |mail: &Mail| mail.as_run().map_or(1, |it| it.len);
+        self.mail.iter().map(len).sum::<usize>() + self.answers.lengths()[0]
     }
 
     #[must_use]
@@ -66,17 +89,13 @@ pub(super) enum Mail {
     },
     /// Frames for a link that the receiving core holds.
     Reply { link: u64, frames: Vec<u8> },
-    /// A request on a key of the receiving core.
-    Request {
-        /// Where the answer goes, and until when.
-        terms: Terms,
-        request: Request<Span>,
-    },
-    /// The answer to a `Request` that came over a link, which the receiving core sends on.
+    /// Requests on keys of the receiving core.
+    Run(Run),
+    /// The answer to a request that came over a link, which the receiving core sends on.
     Answer { asker: Asker, answer: Answer<Span> },
-    /// The answer to a `Request` comes later, because it has to wait for the disk.
+    /// The answer to a request comes later, because it has to wait for the disk.
     Later(Ticket),
-    /// The answer to a `Request` waits for room, or returns it.
+    /// The answer to a request waits for room, or returns it.
     Room(RoomEvent),
     /// The end of that wait, and whether the client still wants the answer.
     Grant(Demand, bool),
@@ -110,4 +129,19 @@ pub(super) enum Mail {
         /// Why, for the log and the peer.
         reason: String,
     },
+}
+
+impl Run {
+    pub(super) fn entries<'a>(&self, values: &'a Values) -> impl Iterator<Item = run::Entry<'a>> {
+        run::entries(&values.0[self.start..]).take(self.len)
+    }
+}
+
+impl Mail {
+    pub(super) const fn as_run(&self) -> Option<&Run> {
+        match self {
+            Self::Run(run) => Some(run),
+            _ => None,
+        }
+    }
 }

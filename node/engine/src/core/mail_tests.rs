@@ -9,7 +9,7 @@ use storage::wal::settings::SyncPolicy;
 
 use super::Core;
 use super::effect::Effect;
-use super::mail::Mail;
+use super::mail::{Mail, Run};
 use crate::request::{AtOnce, Taker, Ticket};
 use crate::testnet::{TestNet, config, name};
 
@@ -126,7 +126,7 @@ fn a_doubtful_write_whose_mail_finds_no_room_has_an_unknown_end() {
         let Some(Effect::Mail { to: 1, mut parcel }) = core.poll_effect() else {
             panic!("the key lies on core 1")
         };
-        let Some(Mail::Request { terms, .. }) = parcel.mail.first_mut() else {
+        let Some(Mail::Run(Run { terms, .. })) = parcel.mail.first_mut() else {
             panic!("the request is mailed")
         };
         terms.is_doubtful = true;
@@ -299,4 +299,40 @@ fn a_request_for_another_node_waits_for_those_that_were_mailed() {
         panic!("the key has a value")
     };
     assert_eq!(found.value, b"second");
+}
+
+#[test]
+fn the_requests_of_a_turn_are_one_run_and_survive_the_released_form() {
+    let mut net = TestNet::new(1, 2);
+    net.run(1_000);
+    let (key, mut mailed) = (keys_of(1, 2, 1)[0], None);
+    net.on((0, 0), |core, now| {
+        let ask = |core: &mut Core| {
+            for (ticket, request) in [(1, put(key)), (2, Request::get(key))] {
+                core.handle_request(Ticket(ticket), request, now);
+            }
+        };
+        ask(core);
+        let Some(Effect::Mail { parcel, .. }) = core.poll_effect() else {
+            panic!("the key lies on core 1")
+        };
+        assert!(matches!(parcel.mail[..], [Mail::Run(Run { len: 2, .. })]));
+        ask(core);
+        mailed = core.poll_output();
+    });
+    let Some(crate::output::Output::Mail { mut parcel, .. }) = mailed else {
+        panic!("the requests are mailed")
+    };
+    parcel.reads.push((Ticket(3), key, key.slot()));
+    net.on((0, 1), |core, now| {
+        core.handle_mail(parcel, now);
+        let Some(Effect::Mail { to: 0, parcel }) = core.poll_effect() else {
+            panic!("core 0 is answered")
+        };
+        let mut found = Vec::new();
+        parcel
+            .answers
+            .each(|ticket, it| found.push((ticket.0, it.into_found().is_some())));
+        assert_eq!(found, [(1, false), (2, true), (3, true)]);
+    });
 }

@@ -1,24 +1,23 @@
 //! Collects the effects of a turn. All frames for one link, and all mail for one core, become one
 //! output, so that a turn encrypts and sends only once for each connection.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::iter;
 
+use hashbrown::HashTable;
 use proto::codec;
 use proto::codec::batch;
 
-use proto::key::Key;
 use proto::message::level::Level;
-use proto::message::{Answer, Message, ReplyTo, Request, RequestId};
+use proto::message::{Answer, Message, ReplyTo, RequestId};
 use proto::peer::NodeName;
-use proto::slot::Slot;
 use redis_commands::outcome::invalid;
 use redis_commands::reply::WRONG_TYPE;
 
 use super::effect::Effect;
 use super::mail::{Mail, Parcel};
 use crate::gateway::demands::RoomEvent;
-use crate::request::{Asker, Terms, Ticket};
+use crate::request::Asker;
 use crate::values::{Answers, Usual};
 
 /// The outputs of one turn in the order in which their destinations were first named.
@@ -34,25 +33,35 @@ pub(crate) struct Outbox {
     pub(crate) room_events: VecDeque<RoomEvent>,
     /// The number of messages about single slots since the queue was last empty.
     slot_messages: usize,
-    /// The number of outputs taken out so far. The indices in the maps below count these as well.
+    /// The number of outputs taken out so far. The indices below count these as well.
     popped: usize,
-    links: BTreeMap<u64, usize>,
-    peers: BTreeMap<NodeName, usize>,
+    links: HashTable<(u64, usize)>,
+    /// The indices of the outputs for peers.
+    sends: VecDeque<usize>,
     /// The index of the output with the mail for each core.
     mails: [Option<usize>; 256],
     /// The index of the output with the answers for this core's own servers.
     answers: Option<usize>,
-    /// By core and link: the answers to requests that came in batches, and the place of the last batch.
-    batches: BTreeMap<(u8, u64), (Vec<u8>, usize)>,
+    batches: Vec<Batch>,
     usual: UsualLengths,
+}
+
+/// Answers to the runs that came on one link.
+#[derive(Debug)]
+struct Batch {
+    to: ReplyTo,
+    frames: Vec<u8>,
+    /// The place of the last answer.
+    last_at: usize,
 }
 
 /// The usual lengths of the lists in the outputs. A list gets its room with its first item. An
 /// unused list allocates nothing, because it is slow to free memory on another core.
 #[derive(Debug, Default)]
 struct UsualLengths {
-    frames: Usual,
-    reads: Usual,
+    sends: Usual,
+    replies: Usual,
+    batches: Usual,
     /// Items, and bytes of their values.
     mail: [Usual; 2],
     answers: [Usual; 2],
@@ -68,11 +77,11 @@ impl Outbox {
             room_events: VecDeque::new(),
             slot_messages: 0,
             popped: 0,
-            links: BTreeMap::new(),
-            peers: BTreeMap::new(),
+            links: HashTable::new(),
+            sends: VecDeque::new(),
             mails: [None; 256],
             answers: None,
-            batches: BTreeMap::new(),
+            batches: Vec::new(),
             usual: UsualLengths::default(),
         }
     }
@@ -89,68 +98,69 @@ impl Outbox {
 
     /// The same for whole frames, which are not copied.
     pub(crate) fn send_frame(&mut self, to: NodeName, frames: Vec<u8>) {
-        let index = self.push(Effect::Send {
-            to: to.clone(),
-            frames,
-        });
-        self.peers.insert(to, index);
+        let index = self.push(Effect::Send { to, frames });
+        self.sends.push_back(index);
     }
 
     /// Answers a client or another node's gateway. If the request came to another core, the answer
     /// goes through that core's mailbox.
     #[inline(always)]
-    pub(crate) fn answer(&mut self, asker: Asker, answer: Answer<&[u8]>) {
+    pub(crate) fn answer(&mut self, asker: Asker, answer: &Answer<&[u8]>) {
         match asker {
             Asker::Front { core, ticket } => self.answers_for(core).add(ticket, answer),
+            Asker::Gateway(reply) if asker.is_batched() => self.answer_in_batch(reply, answer),
             Asker::Client(reply) | Asker::Gateway(reply) => self.answer_link(asker, reply, answer),
         }
     }
 
-    fn answer_link(&mut self, asker: Asker, reply: ReplyTo, mut answer: Answer<&[u8]>) {
+    fn answer_link(&mut self, asker: Asker, reply: ReplyTo, answer: &Answer<&[u8]>) {
         if asker.is_client() && answer.is_hash() {
-            answer = Answer::Failed(invalid(WRONG_TYPE.into()));
-        }
-        if asker.is_batched() {
-            return self.answer_in_batch(reply, answer);
+            return self.answer_link(asker, reply, &Answer::Failed(invalid(WRONG_TYPE.into())));
         }
         if reply.core == self.core {
-            return self.reply(reply, &Message::Answer(answer));
+            return codec::encode_answer(self.frames_on(reply.link), reply.request, answer);
         }
         let parcel = self.parcel_for_mail(reply.core);
-        let answer = answer.map(|value| parcel.values.add(value));
+        let answer = answer.clone().map(|value| parcel.values.add(value));
         parcel.mail.push(Mail::Answer { asker, answer });
     }
 
     /// Adds an answer to the batch for its link. If another core holds the link, that one only copies
     /// the batch.
-    fn answer_in_batch(&mut self, reply: ReplyTo, answer: Answer<&[u8]>) {
-        let (frames, start) = self
-            .batches
-            .entry((reply.core, reply.link))
-            .or_insert_with(|| (self.usual.new_frames(), 0));
-        if frames.is_empty() || frames.len() - *start >= batch::BYTES_FULL {
-            *start = batch::begin(frames, RequestId::default());
+    fn answer_in_batch(&mut self, reply: ReplyTo, answer: &Answer<&[u8]>) {
+        if !self.batches.last().is_some_and(|it| it.takes(&reply)) {
+            self.open_batch(reply);
         }
-        let before = frames.len();
-        codec::encode(frames, reply.request, &Message::Answer(answer));
-        // A long answer stays outside, behind the batch.
-        if frames.len() - before <= batch::BYTES_FULL {
-            batch::close(frames, *start);
-        }
+        let batch = self.batches.last_mut().expect("a batch is open");
+        batch.last_at = batch.frames.len();
+        codec::encode_answer(&mut batch.frames, reply.request, answer);
     }
 
-    /// Turns the batches of answers into outputs.
+    /// Makes a batch for a link the last one.
+    #[inline(never)]
+    fn open_batch(&mut self, to: ReplyTo) {
+        if let Some(at) = self.batches.iter().position(|it| it.takes(&to)) {
+            return self.batches[at..].rotate_left(1);
+        }
+        let mut frames = new_frames(self.usual.batches);
+        let last_at = batch::begin(&mut frames, RequestId::default());
+        self.batches.push(Batch {
+            to,
+            frames,
+            last_at,
+        });
+    }
+
+    #[inline(never)]
     fn close_batches(&mut self) {
-        while let Some(((core, link), (frames, _))) = self.batches.pop_first() {
-            self.usual.learn_frames(&frames);
-            if core != self.core {
-                self.mail(core, Mail::Reply { link, frames });
-            } else if self.links.contains_key(&link) {
-                self.relay(link, &frames);
-            } else {
-                let index = self.push(Effect::Reply { link, frames });
-                self.links.insert(link, index);
-            }
+        self.batches.reverse();
+        while let Some(mut it) = self.batches.pop() {
+            // A long answer stays outside, behind the batch.
+            let is_long = it.frames.len() - it.last_at > batch::BYTES_FULL;
+            let end = if is_long { it.last_at } else { it.frames.len() };
+            batch::close(&mut it.frames[..end], 0);
+            learn_frames(&mut self.usual.batches, &it.frames);
+            self.reply_frame(it.to, it.frames);
         }
     }
 
@@ -172,15 +182,18 @@ impl Outbox {
     /// The same for a whole frame.
     pub(crate) fn reply_frame(&mut self, ReplyTo { core, link, .. }: ReplyTo, frames: Vec<u8>) {
         if core == self.core {
-            self.relay(link, &frames);
+            self.relay(link, frames);
         } else {
             self.mail(core, Mail::Reply { link, frames });
         }
     }
 
     /// Passes on frames that another core encoded for one of this core's links.
-    pub(crate) fn relay(&mut self, link: u64, frames: &[u8]) {
-        self.frames_on(link).extend_from_slice(frames);
+    pub(crate) fn relay(&mut self, link: u64, frames: Vec<u8>) {
+        match self.reply_on(link) {
+            Some(index) => self.frames(index).extend_from_slice(&frames),
+            None => drop(self.begin_reply(link, frames)),
+        }
     }
 
     /// Closes the link from which a request came.
@@ -196,24 +209,20 @@ impl Outbox {
         self.parcel(to).mail.push(mail);
     }
 
-    pub(crate) fn mail_request(&mut self, to: u8, terms: Terms, request: Request<&[u8]>) {
-        let parcel = self.parcel_for_mail(to);
-        let request = request.map_all(|value| parcel.values.add(value));
-        parcel.mail.push(Mail::Request { terms, request });
-    }
-
-    /// Sends a GET of one of this core's own servers to the core that has its key.
+    /// The parcel for a core, with room for as many requests and answers as usual.
     #[inline]
-    pub(crate) fn mail_read(&mut self, to: u8, ticket: Ticket, key: Key, slot: Slot) {
-        let usual = self.usual.reads;
-        let reads = &mut self.parcel(to).reads;
-        usual.give_room(reads);
-        reads.push((ticket, key, slot));
+    pub(super) fn parcel_for_mail(&mut self, to: u8) -> &mut Parcel {
+        let ([items, bytes], parcel) = (self.usual.mail, self.parcel(to));
+        if parcel.mail.is_empty() {
+            items.give_room(&mut parcel.mail);
+            bytes.give_room(&mut parcel.values.0);
+        }
+        parcel
     }
 
     /// The answers of this turn for the servers of a core.
     #[inline(always)]
-    pub(crate) fn answers_for(&mut self, core: u8) -> &mut Answers {
+    fn answers_for(&mut self, core: u8) -> &mut Answers {
         if core == self.core {
             return self.answers();
         }
@@ -253,24 +262,30 @@ impl Outbox {
 
     /// Takes out the next output of the queue.
     pub(crate) fn pop(&mut self) -> Option<Effect> {
-        self.close_batches();
+        if !self.batches.is_empty() {
+            self.close_batches();
+        }
         let Some(output) = self.queue.pop_front() else {
             self.slot_messages = 0;
             return None;
         };
         self.popped += 1;
         match &output {
-            Effect::Send { to, frames } => {
-                self.peers.remove(to);
-                self.usual.learn_frames(frames);
+            Effect::Send { frames, .. } => {
+                self.sends.pop_front();
+                learn_frames(&mut self.usual.sends, frames);
             }
             Effect::Reply { link, frames } => {
-                self.links.remove(link);
-                self.usual.learn_frames(frames);
+                if let Ok(entry) = self.links.find_entry(hash(*link), |it| it.0 == *link) {
+                    entry.remove();
+                }
+                learn_frames(&mut self.usual.replies, frames);
             }
             Effect::Mail { to, parcel } => {
                 self.mails[usize::from(*to)] = None;
-                self.usual.learn_parcel(parcel);
+                let lengths = [parcel.mail.len(), parcel.values.bytes()];
+                learn(&mut self.usual.mail, lengths);
+                learn(&mut self.usual.answers, parcel.answers.lengths());
             }
             Effect::Answers(answers) => {
                 self.answers = None;
@@ -282,41 +297,38 @@ impl Outbox {
     }
 
     pub(crate) fn has_frames_to(&self, to: &NodeName) -> bool {
-        self.peers.contains_key(to)
+        self.send_to(to).is_some()
     }
 
     /// The frames of this turn for a peer.
     pub(crate) fn frames_to(&mut self, to: &NodeName) -> &mut Vec<u8> {
-        if let Some(&index) = self.peers.get(to) {
-            return self.frames(index);
-        }
-        let index = self.push(Effect::Send {
-            to: to.clone(),
-            frames: self.usual.new_frames(),
+        let index = self.send_to(to).unwrap_or_else(|| {
+            self.send_frame(to.clone(), new_frames(self.usual.sends));
+            self.popped + self.queue.len() - 1
         });
-        self.peers.insert(to.clone(), index);
         self.frames(index)
+    }
+
+    fn send_to(&self, peer: &NodeName) -> Option<usize> {
+        let is_it = |it: &Effect| matches!(it, Effect::Send { to, .. } if to == peer);
+        let mut sends = self.sends.iter().copied();
+        sends.rfind(|index| is_it(&self.queue[index - self.popped]))
     }
 
     fn frames_on(&mut self, link: u64) -> &mut Vec<u8> {
-        if let Some(&index) = self.links.get(&link) {
-            return self.frames(index);
-        }
-        let index = self.push(Effect::Reply {
-            link,
-            frames: self.usual.new_frames(),
-        });
-        self.links.insert(link, index);
+        let index = self.reply_on(link);
+        let index = index.unwrap_or_else(|| self.begin_reply(link, new_frames(self.usual.replies)));
         self.frames(index)
     }
 
-    #[inline(always)]
-    fn parcel_for_mail(&mut self, to: u8) -> &mut Parcel {
-        let [items, bytes] = self.usual.mail;
-        let parcel = self.parcel(to);
-        items.give_room(&mut parcel.mail);
-        parcel.values.give_room(bytes);
-        parcel
+    fn reply_on(&self, link: u64) -> Option<usize> {
+        Some(self.links.find(hash(link), |it| it.0 == link)?.1)
+    }
+
+    fn begin_reply(&mut self, link: u64, frames: Vec<u8>) -> usize {
+        let entry = (link, self.push(Effect::Reply { link, frames }));
+        self.links.insert_unique(hash(link), entry, |it| hash(it.0));
+        entry.1
     }
 
     /// The mail of this turn for another core.
@@ -331,10 +343,7 @@ impl Outbox {
 
     #[cold]
     fn begin_parcel(&mut self, to: u8) -> usize {
-        let parcel = Parcel {
-            from: self.core,
-            ..Parcel::default()
-        };
+        let parcel = Parcel::default();
         let index = self.push(Effect::Mail { to, parcel });
         self.mails[usize::from(to)] = Some(index);
         index
@@ -365,24 +374,24 @@ impl Outbox {
     }
 }
 
-impl UsualLengths {
-    fn new_frames(&self) -> Vec<u8> {
-        let mut frames = Vec::new();
-        self.frames.give_room(&mut frames);
-        frames
+impl Batch {
+    const fn takes(&self, ReplyTo { core, link, .. }: &ReplyTo) -> bool {
+        self.to.link == *link && self.to.core == *core && self.frames.len() < batch::BYTES_FULL
     }
+}
 
-    fn learn_frames(&mut self, frames: &[u8]) {
-        self.frames.learn(frames.len().min(FRAMES_ROOM_BYTES_MAX));
-    }
+fn new_frames(usual: Usual) -> Vec<u8> {
+    let mut frames = Vec::new();
+    usual.give_room(&mut frames);
+    frames
+}
 
-    fn learn_parcel(&mut self, parcel: &Parcel) {
-        if !parcel.reads.is_empty() {
-            self.reads.learn(parcel.reads.len());
-        }
-        learn(&mut self.mail, [parcel.mail.len(), parcel.values.bytes()]);
-        learn(&mut self.answers, parcel.answers.lengths());
-    }
+fn learn_frames(usual: &mut Usual, frames: &[u8]) {
+    usual.learn(frames.len().min(FRAMES_ROOM_BYTES_MAX));
+}
+
+const fn hash(link: u64) -> u64 {
+    (link ^ link >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 /// Learns a number of items and the bytes of their values, unless there were no items.
@@ -462,12 +471,12 @@ mod tests {
             ticket: Ticket(5),
         };
         let mut outbox = Outbox::new(0);
-        outbox.answer(front(1), answer());
+        outbox.answer(front(1), &answer());
         let Some(Effect::Mail { to: 1, parcel }) = outbox.pop() else {
             panic!("core 1 was asked")
         };
         assert_eq!(tickets(&parcel.answers), [Ticket(5)]);
-        outbox.answer(front(0), answer());
+        outbox.answer(front(0), &answer());
         let Some(Effect::Answers(own)) = outbox.pop() else {
             panic!("core 0 was asked")
         };

@@ -45,7 +45,9 @@ impl Core {
             Path::Tunnel(via) => {
                 let mut wanted = Vec::with_capacity(frames.len());
                 for frame in codec::frames(&frames).map_while(Result::ok) {
-                    self.keep_wanted(&frame, &to, &mut wanted);
+                    if self.is_wanted(&frame, &to) {
+                        wanted.extend_from_slice(frame.bytes);
+                    }
                 }
                 match wrap(
                     self.tunnel_id(&via),
@@ -290,7 +292,7 @@ impl Core {
 
     /// A path to a host with these features is up.
     pub(super) fn take_features(&mut self, host: &NodeName, features: u64) {
-        self.gateway.batches.set_features(host, features);
+        self.gateway.slot_map.set_features(host, features);
         let cores = streams_of(features);
         self.owner
             .replica

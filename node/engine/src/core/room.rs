@@ -24,7 +24,7 @@ impl Core {
     /// limit, and so no demand.
     pub const fn offer_room(&mut self, bytes: usize) {
         self.owner.without_effects().offer_room(bytes);
-        self.gateway.batches.room = Some(bytes);
+        self.gateway.runs.room = Some(bytes);
     }
 
     /// The next event for a client of this core. Each demand needs a call of [`Core::handle_grant`].
@@ -104,7 +104,7 @@ impl Core {
                 .take_long(terms, *request, bytes, &self.router, self.now);
         } else {
             let refusal = Answer::Failed(cause::lacks_room(bytes));
-            self.outbox.answer(terms.asker, refusal);
+            self.outbox.answer(terms.asker, &refusal);
         }
         Taker::Elsewhere
     }

@@ -18,7 +18,6 @@ use crate::request::{Asker, Terms};
 impl Gateway {
     /// The terms of a new operation, and when it is relayed. If another node relayed the request to this
     /// one, it is not relayed again, and it ends before the other node gives it up.
-    #[inline(always)]
     pub(super) fn terms(
         &self,
         asker: Asker,
@@ -81,6 +80,7 @@ impl Gateway {
         self.outputs.extend(operation.note_silence(now));
         let until = now.mono + self.request_deadline / 2;
         operation.limit_write(until, self.clocks.ahead_ms(&name, now), now);
+        operation.may_be_passed_on = true;
         operation.stage = Stage::Relay {
             name: name.clone(),
             since: now.mono,

@@ -15,7 +15,7 @@ use proto::version::WriteId;
 use super::order::Line;
 use super::outcome::LostWrite;
 use super::output::GatewayOutput;
-use crate::ids::PASSED_TAGS;
+use crate::ids::{self, DIRECT, PASSED_TAGS, TAG_MEMBER};
 use crate::request::{Asker, Terms};
 
 /// The request of an operation, owned for as long as the operation lasts.
@@ -106,6 +106,8 @@ pub(super) struct Operation {
     pub(super) failures: u16,
     /// Whether it was sent to a host that the ring does not name for the key.
     pub(super) is_diverted: bool,
+    /// Whether its peer may send it to another host, where it can arrive after the death of that peer.
+    pub(super) may_be_passed_on: bool,
     /// Whether it came back from a shard of this node, which did not serve its slot.
     pub(super) is_taken_back: bool,
     /// Whether the path on which it was last sent has ended, so that no answer comes.
@@ -116,16 +118,15 @@ pub(super) struct Operation {
     pub(super) is_sent_once: bool,
     /// The write whose outcome this read asks for.
     pub(super) lost_write: Option<LostWrite>,
-    /// Whether its present attempt is in one batch with others of its line.
+    /// Whether its present attempt is in one run with others of its line.
     pub(super) is_chained: bool,
     /// Whether a later request of its line may have taken effect, so that it must not be sent again.
     pub(super) is_overtaken: bool,
-    /// The id with which it was sent, if it began as the member of a batch.
+    /// The id with which it was sent, if it began as the member of a run.
     pub(super) former_id: Option<RequestId>,
 }
 
 impl Operation {
-    #[inline(always)]
     pub(super) fn new(terms: Terms, task: Task, position: Id, relay_at: Duration) -> Self {
         Self {
             terms,
@@ -141,6 +142,7 @@ impl Operation {
             asked: 0,
             failures: 0,
             is_diverted: false,
+            may_be_passed_on: false,
             is_taken_back: false,
             is_stranded: false,
             was_late: false,
@@ -181,6 +183,14 @@ impl Operation {
     /// repeats it if this node fails.
     pub(super) fn is_passed_on(&self, router: &Router) -> bool {
         !self.terms.asker.is_client() && (self.is_diverted || router.owns(&self.position))
+    }
+
+    /// The tag of an attempt, which tells whether it may be passed on.
+    pub(super) const fn tag(&self, tag: u8) -> u8 {
+        match self.may_be_passed_on {
+            true => tag,
+            false => tag | DIRECT,
+        }
     }
 
     /// The tag with which this node passes on the request of another gateway. It counts the hosts
@@ -234,7 +244,7 @@ impl Operation {
             && let Some(id) = request.write_id()
         {
             let left = until.min(self.terms.deadline).saturating_sub(now.mono);
-            request.set_write_id(limited(id, left, ahead_ms, now));
+            request.set_write_id(id.valid_until(limit_ms(left, ahead_ms, now)));
         }
     }
 
@@ -368,12 +378,10 @@ impl Operation {
     }
 }
 
-/// The id of a write that a peer may apply for the time that is `left`. The clock of the peer is ahead
-/// by `ahead_ms`.
-#[inline]
-pub(super) fn limited(id: WriteId, left: Duration, ahead_ms: u64, now: Now) -> WriteId {
+/// The end of the time that is `left`, on the clock of a peer that is ahead by `ahead_ms`.
+pub(super) fn limit_ms(left: Duration, ahead_ms: u64, now: Now) -> u64 {
     let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-    id.valid_until(now.wall_ms.saturating_add(ahead_ms).saturating_add(left_ms))
+    now.wall_ms.saturating_add(ahead_ms).saturating_add(left_ms)
 }
 
 #[derive(Debug, Default)]
@@ -387,7 +395,7 @@ pub(super) struct Operations {
     pub(super) held_bytes: usize,
     /// The number of operations whose answers are known to be long.
     pub(super) long: usize,
-    /// The first number of each operation that began as the member of a batch.
+    /// The first number of each operation that began as the member of a run.
     by_former_id: BTreeMap<RequestId, RequestId>,
 }
 
@@ -444,9 +452,12 @@ impl Operations {
         operation.expect("the operation is in progress")
     }
 
-    /// The number of the attempt that was sent as the member of a batch with this id.
-    pub(super) fn formerly(&self, id: RequestId) -> Option<RequestId> {
-        self.by_former_id.get(&id).copied()
+    /// The number of the attempt that was sent with this id.
+    pub(super) fn sent_as(&self, id: RequestId) -> Option<RequestId> {
+        match ids::released(id) {
+            id if id.tag() == TAG_MEMBER => self.by_former_id.get(&id).copied(),
+            id => Some(id),
+        }
     }
 
     /// The operation with this number, unless it has ended.

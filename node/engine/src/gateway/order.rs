@@ -2,7 +2,7 @@
 //! repeated.
 //!
 //! An owner may refuse a request and accept the next one. So the requests of a line are under way
-//! together only if they are all reads, or if they travel in one batch. The others wait.
+//! together only if they are all reads, or if they travel in one run. The others wait.
 
 use std::collections::VecDeque;
 
@@ -54,8 +54,8 @@ pub(super) enum Access {
 enum State {
     Waiting,
     UnderWay,
-    /// Under way, and last sent in the batch with this number.
-    InBatch(u32),
+    /// Under way, and last sent in the run with this number.
+    InRun(u32),
 }
 
 impl Access {
@@ -111,27 +111,27 @@ impl Order {
         may_begin
     }
 
-    /// An operation is under way in a batch.
-    pub(super) fn note_batch(&mut self, line: Line, operation: u16, batch: u32) {
+    /// An operation is under way in a run.
+    pub(super) fn note_run(&mut self, line: Line, operation: u16, run: u32) {
         if let Some(queue) = self.queue_mut(line)
             && let Some(at) = queue.find(operation)
         {
             queue.under_way += usize::from(!queue.places[at].is_under_way());
-            queue.places[at].state = State::InBatch(batch);
+            queue.places[at].state = State::InRun(run);
         }
     }
 
-    /// The next operation that waits, if it may travel in the batch that has all earlier ones. Returns
-    /// the number of that batch too.
+    /// The next operation that waits, if it may travel in the run that has all earlier ones. Returns
+    /// the number of that run too.
     pub(super) fn follower(&self, line: Line) -> Option<(u16, u32)> {
         let queue = self.queue(line)?;
         let (next, first) = (queue.places.get(queue.under_way)?, queue.places.front()?);
-        let State::InBatch(batch) = first.state else {
+        let State::InRun(run) = first.state else {
             return None;
         };
         let may_lead = |it: &Place| it.state == first.state && it.access != Access::Get;
         let mut earlier = queue.places.range(..queue.under_way);
-        earlier.all(may_lead).then_some((next.operation, batch))
+        earlier.all(may_lead).then_some((next.operation, run))
     }
 
     /// The operations of a line, in their order.

@@ -1,113 +1,36 @@
-//! Sends a client's requests in batches, without waiting for the answers to earlier ones.
+//! Sends a client's requests in runs, without waiting for the answers to earlier ones.
 //!
-//! Requests of one line that travel in one batch form a *chain*. The owner carries them out in their
+//! Requests of one line that travel in one run form a *chain*. The owner carries them out in their
 //! order, and refuses all behind one that it does not carry out. If an attempt fails, its request waits
 //! until the whole chain has settled, and the rest is sent again in order. A request is not sent again
 //! once a later one may have taken effect: it is *overtaken*, and fails. Only plain writes with
 //! `minority = serve` are all repeated.
 
 use proto::chord::Router;
-use proto::codec::{self, batch};
-use proto::message::{
-    Action, Answer, Edit, Failed, FailureCode, Message, Request, RequestId, Route,
-};
+use proto::codec::batch;
+use proto::message::{Answer, Failed, FailureCode, RequestId, Route};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
 
 use super::Gateway;
-use super::batches::Batch;
-use super::operation::{
-    Length, Operation, READ_TIMEOUT_MIN, Stage, Task, WRITE_TIMEOUT_MIN, limited,
-};
+use super::operation::{Length, Operation, READ_TIMEOUT_MIN, Stage, Task};
 use super::order::{Access, Line};
 use super::output::GatewayOutput;
-use crate::ids::{TAG_BATCHED, TAG_MEMBER};
-use crate::request::Asker;
+use super::runs::Run;
+use crate::ids::{self, TAG_BATCHED};
 
 impl Gateway {
-    /// Makes a new request a member of a batch. Returns false if it needs an operation.
-    #[inline(always)]
-    pub(super) fn add_member(
-        &mut self,
-        asker: Asker,
-        request: &mut Request<&[u8]>,
-        router: &Router,
-        now: Now,
-    ) -> bool {
-        let (slot, bytes) = (request.slot(), request.held_bytes());
-        let Some(line) = self.order.line_of(&asker, &request.key, slot) else {
-            return false;
-        };
-        let is_for_broker = matches!(request.action, Action::Change(it) if it.edit == Edit::Broker);
-        let must_wait = self.holds_line(line) || self.fences.is_needed(slot);
-        if is_for_broker || !self.may_batch || must_wait || !self.has_room(bytes) {
-            return false;
-        }
-        // These are the time limits that an operation gives its first attempt.
-        let relay_delay = self.relay_delay();
-        let timeout = match request.is_repeatable() && !self.sends_once {
-            true => relay_delay,
-            false => WRITE_TIMEOUT_MIN.min(self.request_deadline),
-        };
-        let host = self.slot_map.host(slot, router);
-        let Some(host) = host.filter(|it| !self.avoided.contains(it)) else {
-            return false;
-        };
-        let Some(batch) = self.batches.open(host, slot, bytes, now) else {
-            return false;
-        };
-        if let Some(id) = request.write_id() {
-            let (ahead_ms, since) = (self.clocks.ahead_ms(host, now), self.batches.since(batch));
-            request.set_write_id(limited(id, timeout, ahead_ms, since));
-        }
-        self.batches.add_member(batch, asker, line, request);
-        self.sweep
-            .expect(now.mono + READ_TIMEOUT_MIN.min(relay_delay));
-        true
-    }
-
-    /// Whether a line may have requests in progress.
-    #[inline(always)]
-    pub(super) fn holds_line(&self, line: Line) -> bool {
-        self.batches.is_marked(line) || self.order.holds(line)
-    }
-
-    /// Ends a member with the answer of its owner. Returns its client.
-    #[inline(always)]
-    pub(super) fn end_member(
-        &mut self,
-        id: RequestId,
-        from: &NodeName,
-        answer: &mut Answer<&[u8]>,
-        now: Now,
-    ) -> Option<Asker> {
-        let (batch, member) = self.batches.member(id)?;
-        if answer.is_failed() || batch.host != *from {
-            return None;
-        }
-        let latency = now.mono.saturating_sub(batch.since.mono);
-        self.counters.count_latency(member.is_write, latency);
-        self.batches.remove(id);
-        if let Some(route) = answer.route_mut() {
-            // The peer may have passed the request on.
-            (route.rpcs, route.cached) = (route.rpcs.saturating_add(1), true);
-        }
-        Some(member.asker)
-    }
-
     /// The number of the operation that an answer with this id concerns.
-    pub(super) fn operation_of(&mut self, id: RequestId, router: &Router) -> Option<RequestId> {
-        if id.tag() != TAG_MEMBER {
-            return Some(id);
-        }
+    pub(crate) fn operation_of(&mut self, id: RequestId, router: &Router) -> Option<RequestId> {
         self.promote(id, router);
-        self.operations.formerly(id)
+        self.operations.sent_as(id)
     }
 
-    /// Turns the members of some batches into operations.
-    pub(super) fn promote_all(&mut self, router: &Router, is_meant: impl Fn(&Batch) -> bool) {
-        for id in self.batches.select(is_meant) {
+    /// Turns the members of some runs into operations.
+    pub(super) fn promote_all(&mut self, router: &Router, is_meant: impl Fn(&Run) -> bool) {
+        let meant = self.runs.awaited().filter(|it| is_meant(it));
+        for id in Vec::from_iter(meant.flat_map(Run::ids)) {
             self.promote(id, router);
         }
     }
@@ -116,29 +39,24 @@ impl Gateway {
     pub(super) fn promote_late(&mut self, router: &Router, now: Now) {
         let timeout = READ_TIMEOUT_MIN.min(self.relay_delay());
         self.promote_all(router, |it| it.since.mono + timeout <= now.mono);
-        if let Some(oldest) = self.batches.awaited().next() {
+        if let Some(oldest) = self.runs.awaited().next() {
             self.sweep.expect(oldest.since.mono + timeout);
         }
     }
 
     /// Turns a member into the operation that it would be if it had been one from the start.
-    #[cold]
     pub(super) fn promote(&mut self, id: RequestId, router: &Router) {
-        let Some((batch, member)) = self.batches.member(id) else {
+        let Some((run, &member)) = self.runs.member(id) else {
             return;
         };
-        let (frame, since) = (batch.frame_of(&member), batch.since);
-        let decoded = codec::decode(&self.params, frame.header.kind, frame.body);
-        let Ok(Message::Request(mut request)) = decoded else {
-            unreachable!("this core has encoded a request");
-        };
+        let (mut request, since) = (run.request_of(&member), run.since);
         let (position, access) = (request.slot().position(), Access::of(&request));
         let (terms, relay_at) = self.terms(member.asker, None, since);
         let mut operation = Operation {
             line: Some(member.line),
-            former_id: Some(id),
+            former_id: Some(ids::released(id)),
             asked: 1,
-            is_sent_once: self.sends_once && member.is_write,
+            is_sent_once: self.sends_once && request.is_write(),
             route: FIRST_ROUTE,
             ..Operation::new(
                 terms,
@@ -147,56 +65,53 @@ impl Gateway {
                 relay_at,
             )
         };
-        operation.expect_owner(&batch.host, router.rtt().timeout(&batch.host), 0, since);
+        operation.expect_owner(&run.host, router.rtt().timeout(&run.host), 0, since);
 
         self.sweep.expect(operation.due());
         let number = self.operations.insert(operation);
-        self.batches.remove(id);
+        self.runs.remove(id);
         self.order.join(member.line, number.instance(), access);
         self.order
-            .note_batch(member.line, number.instance(), id.sequence());
+            .note_run(member.line, number.instance(), id.sequence());
     }
 
-    /// Puts the present attempt of an operation into a batch. Returns false if it has to travel alone.
-    pub(super) fn add_operation(&mut self, number: RequestId, host: &NodeName, now: Now) -> bool {
-        let Some(operation) = self.operations.get_mut(number) else {
-            return false;
-        };
-        let (Some(line), Some(request)) = (operation.line, operation.task.request()) else {
-            return false;
-        };
-        let (slot, bytes) = (request.borrowed().slot(), operation.held_bytes());
-        let batch = (self.may_batch && operation.length == Length::Unknown)
-            .then(|| self.batches.open(host, slot, bytes, now));
-        let Some(batch) = batch.flatten() else {
-            return false;
-        };
-        self.batches.add_operation(
-            batch,
-            (in_batch(number), operation.terms.asker),
-            0,
-            &operation.message(),
-        );
-        self.order.note_batch(line, number.instance(), batch);
-        true
+    /// Puts the present attempt of an operation into a run. Returns `None` if it has to travel alone.
+    pub(super) fn add_operation(
+        &mut self,
+        number: RequestId,
+        host: &NodeName,
+        now: Now,
+    ) -> Option<()> {
+        let run = self.run_of(number.instance(), self.slot_map.place(host)?, Some(now))?;
+        self.join_run(number, run, 0)
     }
 
-    /// Sends the operations that wait in a line, as far as they can join the batch of the earlier ones.
+    /// The run that an operation may join: see [`Gateway::run_for`].
+    fn run_of(&mut self, index: u16, place: usize, opens_at: Option<Now>) -> Option<u64> {
+        let it = Some(self.operations.at(index)).filter(|it| it.length == Length::Unknown)?;
+        let (slot, bytes) = (it.slot_of_client()?, it.held_bytes());
+        self.run_for(place, slot, bytes, opens_at)
+    }
+
+    fn join_run(&mut self, number: RequestId, run: u64, flags: u16) -> Option<()> {
+        let it = self.operations.get_mut(number)?;
+        let (line, request) = (it.line?, it.task.request()?.borrowed());
+        let sender = (ids::with_tag(number, it.tag(TAG_BATCHED)), &it.terms.asker);
+        self.runs.add_operation(run, sender, flags, &request);
+        self.order.note_run(line, number.instance(), run as u32);
+        Some(())
+    }
+
+    /// Sends the operations that wait in a line, as far as they can join the run of the earlier ones.
     pub(super) fn add_followers(&mut self, line: Line, router: &Router, now: Now) {
-        while let Some((index, batch)) = self.order.follower(line) {
+        while let Some((index, last)) = self.order.follower(line)
+            && !self.operations.at(index).is_overtaken
+            && let Some(host) = self.runs.get(last).map(|it| it.host.clone())
+            && let Some(place) = self.slot_map.place(&host)
+            && let Some(run) = self.run_of(index, place, None)
+            && run as u32 == last
+        {
             let number = self.operations.number_of(index);
-            let is_fenced = |it: &Operation| {
-                it.slot_of_client()
-                    .is_some_and(|it| self.fences.is_needed(it))
-            };
-            let operation = self
-                .operations
-                .get_mut(number)
-                .filter(|it| !it.is_overtaken && it.length == Length::Unknown && !is_fenced(it));
-            let room = operation.and_then(|it| self.batches.with_room(batch, it.held_bytes()));
-            let Some(host) = room.map(|it| it.host.clone()) else {
-                return;
-            };
             let (number, operation) = self.operations.next_attempt(number).expect("it waits");
             operation.end_queue(now);
             let (rto, ahead_ms) = (
@@ -207,14 +122,7 @@ impl Gateway {
             operation.expect_owner(&host, rto, ahead_ms, now);
             operation.chain();
             self.sweep.expect(operation.due());
-            let message = operation.message();
-            self.batches.add_operation(
-                batch,
-                (in_batch(number), operation.terms.asker),
-                batch::FOLLOWS,
-                &message,
-            );
-            self.order.note_batch(line, index, batch);
+            self.join_run(number, run, batch::FOLLOWS);
             for earlier in self.order.earlier(line, index) {
                 if !self.operations.at(earlier).chain() {
                     break;
@@ -285,15 +193,6 @@ pub(super) fn overtaken() -> Failed {
                  may have run: nothing was changed, try again"
                 .into(),
     }
-}
-
-fn in_batch(number: RequestId) -> RequestId {
-    RequestId::of(
-        number.core(),
-        TAG_BATCHED,
-        number.instance(),
-        number.sequence(),
-    )
 }
 
 /// The route of a request that has gone straight to the owner in the slot map.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::chord::Router;
+use proto::codec::kind;
 use proto::message::{Answer, FailureCode, Message, ReplyTo, Request, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -22,13 +23,16 @@ impl Gateway {
     /// The path to a peer has ended. If it `was_up`, the peer may still apply the writes on it, so they
     /// wait for their time limits. Otherwise it could apply one after the client's next write.
     pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, router: &Router, now: Now) {
-        self.batches.end_open(host);
+        self.close_runs(host);
+        // An earlier release passes writes on without permission.
+        let is_old = self.slot_map.kind(host) != Some(kind::RUN);
         self.promote_all(router, |it| it.host == *host);
         for number in self.operations.select(|it| it.peer() == Some(host)) {
             let Some(operation) = self.operations.get_mut(number) else {
                 continue;
             };
             operation.is_stranded |= was_up && operation.is_write();
+            operation.may_be_passed_on |= was_up && is_old;
             if !operation.is_stranded {
                 operation.route.timeouts = operation.route.timeouts.saturating_add(1);
                 operation.silent = Some(host.clone());
@@ -37,7 +41,8 @@ impl Gateway {
         }
     }
 
-    /// A peer is down. If it `is_dead`, the writes that it has received need not wait any longer.
+    /// A peer is down. If it `is_dead`, the writes that it has received need not wait any longer, unless
+    /// it may have passed them on.
     pub(crate) fn handle_down(
         &mut self,
         host: &NodeName,
@@ -45,13 +50,13 @@ impl Gateway {
         router: &Router,
         now: Now,
     ) {
-        self.batches.set_features(host, 0);
+        self.slot_map.set_features(host, 0);
         self.sending.remove(host);
         self.promote_all(router, |it| it.host == *host);
-        for number in self
-            .operations
-            .select(|it| is_dead && it.peer() == Some(host))
-        {
+        let has_died = |it: &Operation| {
+            is_dead && it.peer() == Some(host) && !(it.is_write() && it.may_be_passed_on)
+        };
+        for number in self.operations.select(has_died) {
             if let Some(Stage::Owner { until, .. } | Stage::Relay { until, .. }) =
                 self.operations.get_mut(number).map(|it| &mut it.stage)
             {
@@ -59,7 +64,7 @@ impl Gateway {
                 self.sweep.expect(now.mono);
             }
         }
-        // A held write may have come through that peer, and its gateway now waits no longer.
+        // A held write may have come through that peer, and an old gateway now waits no longer.
         for number in self.operations.select(|it| it.is_held() && it.is_write()) {
             self.send_back(number, now);
         }
@@ -70,6 +75,7 @@ impl Gateway {
     pub(crate) fn set_avoided(&mut self, host: &NodeName, is_avoided: bool) {
         if is_avoided {
             self.avoided.insert(host.clone());
+            self.close_runs(host);
         } else if self.avoided.remove(host) {
             self.wake(|_| true);
         }
@@ -78,7 +84,7 @@ impl Gateway {
     /// The peers whose answers operations wait for.
     pub(crate) fn awaited(&self) -> Vec<NodeName> {
         let mut hosts = BTreeSet::from_iter(self.operations.iter().filter_map(Operation::peer));
-        hosts.extend(self.batches.awaited().map(|it| &it.host));
+        hosts.extend(self.runs.awaited().map(|it| &it.host));
         let peers = hosts.into_iter().filter(|it| **it != self.name);
         peers.cloned().collect()
     }

@@ -1,66 +1,83 @@
-//! The hosts to which the gateway has last sent the requests of each slot. It spares a request the
-//! searches in the routing view and the arc cache.
+//! The hosts that take runs, and the host to which the gateway has last sent the requests of each slot.
+//! It spares a request the searches in the routing view and the arc cache.
 
 use proto::chord::Router;
+use proto::codec::{batch, kind, run};
+use proto::message::stream::streams_of;
 use proto::peer::NodeName;
 use proto::slot::{SLOTS, Slot};
 use storage::store::prefetch;
 
 #[derive(Default)]
-pub(super) struct SlotMap {
+pub(crate) struct SlotMap {
     /// For each slot the place of its host, and the epoch of the router in which that holds.
     places: Vec<(u16, u16)>,
-    hosts: Vec<NodeName>,
+    pub(super) hosts: Vec<Host>,
     epoch: u64,
 }
 
+pub(super) struct Host {
+    pub(super) name: NodeName,
+    kind: u8,
+    /// The number of the last run for each of its cores.
+    pub(super) runs: Vec<Option<u64>>,
+}
+
 impl SlotMap {
-    #[inline]
-    pub(super) fn prefetch(&self, slot: Slot) {
-        self.places
-            .get(usize::from(slot.number()))
-            .into_iter()
-            .for_each(prefetch);
+    /// A path to a host with these features is up. Without any, the host is forgotten.
+    pub(crate) fn set_features(&mut self, name: &NodeName, features: u64) {
+        if let Some(place) = self.place(name) {
+            self.hosts.swap_remove(place);
+            self.places.clear();
+        }
+        let (name, runs) = (name.clone(), vec![None; streams_of(features).into()]);
+        if features & batch::FEATURE_BATCHES != 0 && !runs.is_empty() {
+            let is_old = features & run::FEATURE_RUNS == 0;
+            let kind = if is_old { kind::BATCH } else { kind::RUN };
+            self.hosts.push(Host { name, kind, runs });
+        }
     }
 
-    /// The other host that has a slot according to the arc cache.
+    pub(super) fn place(&self, name: &NodeName) -> Option<usize> {
+        self.hosts.iter().position(|it| it.name == *name)
+    }
+
+    /// The kind of the frames in which a host takes runs.
+    pub(crate) fn kind(&self, name: &NodeName) -> Option<u8> {
+        Some(self.hosts[self.place(name)?].kind)
+    }
+
     #[inline]
-    pub(super) fn host(&mut self, slot: Slot, router: &Router) -> Option<&NodeName> {
+    pub(crate) fn prefetch(&self, slot: Slot) {
+        if let Some(place) = self.places.get(usize::from(slot.number())) {
+            prefetch(place);
+        }
+    }
+
+    /// The place of the other host that has a slot according to the arc cache.
+    pub(super) fn owner(&mut self, slot: Slot, router: &Router) -> Option<usize> {
         let epoch = router.epoch();
-        let place = match self.places.get(usize::from(slot.number())) {
+        match self.places.get(usize::from(slot.number())) {
             Some(&(place, since))
                 if epoch == self.epoch && since == epoch as u16 && place != NONE =>
             {
-                place
+                Some(place.into())
             }
-            _ => self.find(slot, router)?,
-        };
-        Some(&self.hosts[usize::from(place)])
+            _ => self.find(slot, router),
+        }
     }
 
-    fn find(&mut self, slot: Slot, router: &Router) -> Option<u16> {
-        let epoch = router.epoch();
+    #[cold]
+    fn find(&mut self, slot: Slot, router: &Router) -> Option<usize> {
+        let (epoch, position) = (router.epoch(), slot.position());
+        // The arc cache may be older than this node's own arcs.
+        let owner = router.cached(&position).filter(|_| !router.owns(&position));
+        let place = self.place(owner?.name())?;
         if self.places.is_empty() || epoch >> u16::BITS != self.epoch >> u16::BITS {
             self.places = vec![(NONE, 0); SLOTS.into()];
         }
-        if std::mem::replace(&mut self.epoch, epoch) != epoch {
-            self.hosts.clear();
-        }
-        // The arc cache may be older than this node's own arcs.
-        let position = slot.position();
-        let name = router
-            .cached(&position)
-            .filter(|_| !router.owns(&position))?
-            .name();
-        let place = self
-            .hosts
-            .iter()
-            .position(|it| it == name)
-            .unwrap_or_else(|| {
-                self.hosts.push(name.clone());
-                self.hosts.len() - 1
-            }) as u16;
-        self.places[usize::from(slot.number())] = (place, epoch as u16);
+        self.epoch = epoch;
+        self.places[usize::from(slot.number())] = (place.try_into().ok()?, epoch as u16);
         Some(place)
     }
 }

@@ -1,8 +1,10 @@
 //! Tests of writes whose answers are lost, in rings of whole nodes.
 
+mod crashes;
 mod pipelines;
 
 use proto::codec::batch::FEATURE_BATCHES;
+use proto::codec::run::FEATURE_RUNS;
 use proto::doubt::DoubtRules;
 use proto::key::Key;
 use proto::message::level::FEATURE_FORMAT_3;
@@ -10,14 +12,23 @@ use proto::message::stream::feature_streams;
 use proto::message::{
     Action, Answer, Change, Condition, Edit, Expiry, FailureCode, LookupMode, Request, Returned,
 };
+use proto::slot::SlotSet;
 
 use crate::operators::AdminRequest;
 use crate::request::Ticket;
 use crate::testnet::{TestNet, name};
 
+/// Nodes that keep only the slots of some keys.
+fn net_with_keys(nodes: usize, cores: u8) -> (TestNet, Vec<Key>) {
+    let keys = Vec::from_iter((0..200).map(|number| Key::from_name(format!("key {number}"))));
+    let slots = SlotSet::from_iter(keys.iter().map(Key::slot));
+    let net = TestNet::with_slots(nodes, cores, None, slots.iter().collect());
+    (net, keys)
+}
+
 /// Two nodes of two cores, and a key of the second node.
 fn ring(needs_majority: bool, nth_key: usize) -> (TestNet, Key) {
-    let mut net = TestNet::new(2, 2);
+    let (mut net, keys) = net_with_keys(2, 2);
     net.run(20_000);
     let rules = DoubtRules {
         needs_majority,
@@ -25,16 +36,14 @@ fn ring(needs_majority: bool, nth_key: usize) -> (TestNet, Key) {
     };
     net.on(GATEWAY, |core, _| {
         core.set_doubt_rules(rules);
-        let features = FEATURE_FORMAT_3 | FEATURE_BATCHES | feature_streams(2);
-        core.handle_hello(&name(OWNER.0), features, true)
+        core.handle_hello(&name(OWNER.0), FEATURES, true)
             .expect("the same version");
     });
-    let keys = (0..).map(|number| Key::from_name(format!("key {number}")));
-    let mut remote = keys.filter(|key| {
+    let mut remote = keys.into_iter().filter(|key| {
         let found = net.find(GATEWAY, key.position(), LookupMode::Cached, 1_000);
         found.owner.name() == &name(OWNER.0)
     });
-    let key = remote.nth(nth_key).expect("the keys have no end");
+    let key = remote.nth(nth_key).expect("there are enough keys");
     (net, key)
 }
 
@@ -164,3 +173,7 @@ fn a_refused_write_is_still_repeated() {
 
 const GATEWAY: (usize, u8) = (0, 0);
 const OWNER: (usize, u8) = (1, 0);
+
+/// The features of a peer of an earlier release, and of this one.
+const OLD_FEATURES: u64 = FEATURE_FORMAT_3 | FEATURE_BATCHES | feature_streams(2);
+const FEATURES: u64 = OLD_FEATURES | FEATURE_RUNS;

@@ -34,12 +34,7 @@ impl Owner {
             Prepared::Elsewhere(slot) => return LocalRead::Elsewhere(slot),
         };
         let needs_lease = self.must_confirm(false);
-        if needs_lease
-            && !self
-                .replica
-                .use_lease(located.slot.unwrap_or_else(|| key.slot()), now)
-            || self.pending(probe, key, located.slot).is_some()
-        {
+        if self.must_await(probe, key, located.slot, now) {
             return LocalRead::Pending;
         }
         let found = self.shard.read(probe, key, now);
@@ -52,6 +47,38 @@ impl Owner {
         self.counters.count_get(found.is_some());
         self.counters.latencies.reads.record_at_once();
         found.map_or(LocalRead::Absent, LocalRead::Value)
+    }
+
+    /// The same for a read of another core or node, if its answer needs no room.
+    #[inline]
+    pub(crate) fn read_short(
+        &mut self,
+        terms: &Terms,
+        located: &Located,
+        key: &Key,
+        now: Now,
+    ) -> Option<Answer<&[u8]>> {
+        let probe = located.probe()?;
+        if self.must_await(probe, key, located.slot, now) {
+            return None;
+        }
+        let found = self.shard.read(probe, key, now);
+        if found.is_some_and(|it| it.value.len() > self.room.short_bytes) {
+            return None;
+        }
+        self.evictor.recency.touch(probe, now);
+        self.read_counts.leased += u64::from(self.must_confirm(false));
+        self.counters.count_get(found.is_some());
+        self.counters.count_answer(terms, false, false, now);
+        Some(super::answers::show(found))
+    }
+
+    /// Whether a read has to wait for a round or for a write.
+    #[inline(always)]
+    fn must_await(&mut self, probe: Probe, key: &Key, slot: Option<Slot>, now: Now) -> bool {
+        let of_key = || slot.unwrap_or_else(|| key.slot());
+        self.must_confirm(false) && !self.replica.use_lease(of_key(), now)
+            || self.pending(probe, key, slot).is_some()
     }
 
     /// Returns the answer to a read, unless that has to wait or has no room.

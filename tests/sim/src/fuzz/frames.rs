@@ -36,6 +36,12 @@ fn round_trip(kind: u8, body: &[u8]) -> bool {
         codec::kind::RUMOUR => return codec::decode_rumour(body).is_ok(),
         codec::kind::TUNNEL => return codec::decode_tunnel(body).is_ok(),
         codec::kind::SLOTS => return codec::split_slots(body).is_ok_and(|it| !it.is_empty()),
+        codec::kind::RUN => {
+            return codec::run::entries(body)
+                .filter_map(entry_round_trip)
+                .count()
+                > 0;
+        }
         codec::kind::BATCH => {
             let is_message = |frame: Frame<'_>| round_trip(frame.header.kind, frame.body);
             return codec::batch::frames(body).all(|it| it.is_ok_and(is_message));
@@ -53,6 +59,14 @@ fn round_trip(kind: u8, body: &[u8]) -> bool {
     let again = codec::decode(&params, frame.header.kind, frame.body);
     assert_eq!(again.expect("a valid message"), message);
     true
+}
+
+fn entry_round_trip(entry: codec::run::Entry<'_>) -> Option<()> {
+    let (request, mut bytes) = (entry.request()?, Vec::new());
+    codec::run::append(&mut bytes, entry.id, entry.flags, &request);
+    let again = codec::run::entries(&bytes).map(|it| it.request());
+    assert_eq!(Vec::from_iter(again), [Some(request)]);
+    Some(())
 }
 
 /// The ring of `proto/src/codec/golden.txt`. The ids of peers depend on its name.

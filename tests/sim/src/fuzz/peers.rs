@@ -13,10 +13,13 @@ use engine::request::Ticket;
 use engine::scan::ScanRequest;
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::codec;
+use proto::codec::batch::FEATURE_BATCHES;
+use proto::codec::run::FEATURE_RUNS;
 use proto::copy_rules::Zone;
 use proto::frame::{Frame, Header};
 use proto::key::Key;
 use proto::message::level::FEATURE_FORMAT_3;
+use proto::message::stream::feature_streams;
 use proto::message::{Action, Answer, Change, Condition, Expiry, LookupMode, Request, Role};
 use proto::peer::NodeName;
 use proto::time::Now;
@@ -92,7 +95,8 @@ impl Net {
                 core.recover(&[], now);
                 core.start(now);
                 let next = name((node + 1) % NODES);
-                core.handle_hello(&next, FEATURE_FORMAT_3, true)
+                let runs = FEATURE_BATCHES | FEATURE_RUNS | feature_streams(1);
+                core.handle_hello(&next, FEATURE_FORMAT_3 | runs, true)
                     .expect("the same version");
             });
         }

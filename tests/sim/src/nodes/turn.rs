@@ -10,6 +10,7 @@ use engine::core::mail::Parcel;
 use engine::core::{Core, CoreRenewal};
 use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::frames;
+use proto::codec::run::FEATURE_RUNS;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
 use proto::message::peers::FEATURE_PEERS;
@@ -232,13 +233,16 @@ impl World {
         let is_dialled = peer == Side::Acceptor;
         let peer = self.names[self.net.link(link).node(peer)].clone();
         let zone = self.setup.zone_of(&peer);
-        // Some links lack rounds, batches or streams, as those to earlier releases. Every
+        // Some links lack runs, rounds, batches or streams, as those to earlier releases. Every
         // program that can be in a ring with ranks has streams.
         let (cores, features) = match (self.dice.below(8), self.work.is_charged) {
             (0, false) if !self.setup.doubt.needs_majority => (0, 0),
             (0 | 1, false) => (self.setup.cores, 0),
             (2, false) => (self.setup.cores, FEATURE_BATCHES),
-            _ => (self.setup.cores, FEATURE_BATCHES | FEATURE_ROUNDS),
+            _ => (
+                self.setup.cores,
+                FEATURE_BATCHES | FEATURE_RUNS | FEATURE_ROUNDS,
+            ),
         };
         if let Some(seat) = self.seat(to) {
             seat.core.note_time(now);

@@ -121,6 +121,8 @@ fn show(
             other => write!(f, "Tunnel {other:?}"),
         },
         kind::BATCH => write!(f, "Batch [{}]", Spoken(params, body)),
+        kind::RUN => codec::run::entries(body)
+            .try_for_each(|it| write!(f, "Run #{:x} {:?}; ", it.id.0, it.request())),
         kind::SLOTS => {
             f.write_str("Slots")?;
             let messages = codec::split_slots(body).unwrap_or_default();

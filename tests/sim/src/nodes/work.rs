@@ -1,6 +1,7 @@
 //! Counts the work of the cores, and turns it into the time that a turn takes.
 
-use proto::codec::{frames, kind};
+use proto::codec::{frames, kind, run};
+use proto::frame::Frame;
 
 #[derive(Default)]
 pub(super) struct Work {
@@ -27,13 +28,13 @@ impl Work {
 
     pub(super) fn count_received(&mut self, bytes: &[u8]) {
         if self.is_charged {
-            // Each frame in a batch is read like one outside.
-            let batches = frames(bytes)
-                .flatten()
-                .filter(|it| it.header.kind == kind::BATCH);
-            let count = frames(bytes)
-                .chain(batches.flat_map(|it| frames(it.body)))
-                .count();
+            // Each message in a batch or a run counts like a frame.
+            let inner = |frame: Frame<'_>| match frame.header.kind {
+                kind::BATCH => frames(frame.body).count(),
+                kind::RUN => run::entries(frame.body).count(),
+                _ => 0,
+            };
+            let count: usize = frames(bytes).map(|it| 1 + it.map_or(0, inner)).sum();
             self.turn_ns += count as u64 * FRAME_NS + bytes.len() as u64 * BYTE_NS;
         }
     }

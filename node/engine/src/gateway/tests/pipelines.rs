@@ -1,14 +1,15 @@
-//! Tests of requests that travel in batches.
+//! Tests of requests that travel in runs and batches.
 
-use proto::codec::{self, batch};
+use proto::codec::{self, batch, kind, run};
 use proto::key::Key;
 use proto::message::{
     Action, Answer, Change, Condition, Edit, Expiry, FailureCode, Message, Request, RequestId, Role,
 };
 use proto::version::WriteId;
 
-use super::{GATEWAY, OWNER, is_unknown, outcome, ring, value};
-use crate::ids::TAG_BATCHED;
+use super::{GATEWAY, OLD_FEATURES, OWNER, is_unknown, outcome, ring, value};
+use crate::core::effect::Effect;
+use crate::ids::{TAG_BATCHED, TAG_MEMBER};
 use crate::request::Ticket;
 use crate::testnet::{TestNet, name, params};
 
@@ -58,7 +59,7 @@ fn dependent_writes_travel_together_and_keep_their_order() {
 }
 
 #[test]
-fn a_batch_that_finds_a_full_mailbox_is_refused_and_repeated() {
+fn a_run_that_finds_a_full_mailbox_is_refused_and_repeated() {
     for nth_key in 0..4 {
         let (mut net, key) = ring(true, nth_key);
         net.are_mailboxes_full = true;
@@ -140,7 +141,7 @@ fn an_owner_refuses_the_requests_that_follow_a_refused_one() {
     let replies = net.take_replies();
     let answers = codec::frames(&replies)
         .flatten()
-        .find(|it| it.header.kind == codec::kind::BATCH);
+        .find(|it| it.header.kind == kind::BATCH);
     let first = batch::frames(answers.unwrap().body)
         .next()
         .unwrap()
@@ -166,4 +167,73 @@ fn a_batch_with_another_message_or_too_many_requests_closes_the_link() {
         net.inject(OWNER, &name(GATEWAY.0), Role::Node, &frame);
         assert_eq!(net.closed().len(), closed);
     }
+}
+
+#[test]
+fn an_invalid_run_closes_the_link_and_changes_nothing() {
+    let (mut net, key) = ring(true, 0);
+    let (put, other) = (Request::put(key, 0, &b"value"[..]), Key::from_name("other"));
+    let (slot, name_of_key, long) = (
+        Some(other.slot()),
+        Some(&b"name"[..]),
+        vec![0; batch::BYTES_MAX],
+    );
+    // Each run is cut short by so many bytes.
+    let runs = [
+        (vec![Request { slot, ..put }], 0),
+        (
+            vec![Request {
+                name: name_of_key,
+                ..put
+            }],
+            0,
+        ),
+        (vec![Request::put(key, 0, &long[..])], 0),
+        (vec![Request::get(key); batch::REQUESTS_MAX + 1], 0),
+        (vec![put], 1),
+    ];
+    for (closed, (requests, cut)) in (1..).zip(runs) {
+        let mut frame = Vec::new();
+        run::begin(&mut frame, RequestId::default());
+        for request in &requests {
+            run::append(&mut frame, RequestId::default(), 0, request);
+        }
+        frame.truncate(frame.len() - cut);
+        batch::close(&mut frame, 0);
+        net.inject(OWNER, &name(GATEWAY.0), Role::Node, &frame);
+        assert_eq!((net.closed().len(), value(&mut net, key)), (closed, None));
+    }
+}
+
+#[test]
+fn a_run_that_has_waited_for_a_peer_of_an_earlier_release_is_sent_anew_as_a_batch() {
+    let (mut net, key) = ring(true, 0);
+    net.delays = |_, kind| kind == kind::RUN;
+    let tickets = net.begin_all(GATEWAY, &[append(key, b"a"), append(key, b"b")]);
+    net.run(1);
+    let (.., mut frames) = net.delayed_requests.pop().unwrap();
+    net.on(GATEWAY, |core, _| {
+        core.handle_hello(&name(OWNER.0), OLD_FEATURES, true)
+            .unwrap();
+        core.remove_given_up(&name(OWNER.0), &mut frames);
+    });
+    assert!(codec::frames(&frames).all(|it| it.unwrap().header.kind != kind::RUN));
+    net.run(50);
+    for ticket in tickets {
+        assert!(matches!(net.answer(ticket), Some(Answer::Changed(_))));
+    }
+    assert_eq!(value(&mut net, key).as_deref(), Some(&b"ab"[..]));
+
+    net.on(GATEWAY, |core, now| {
+        for ticket in [1_000, 1_001] {
+            core.handle_request(Ticket(ticket), append(key, b"c"), now);
+        }
+        let Some(Effect::Send { frames, .. }) = core.poll_effect() else {
+            panic!("the owner is asked")
+        };
+        let frame = codec::frames(&frames).next().unwrap().unwrap();
+        let headers = batch::frames(frame.body).map(|it| it.unwrap().header);
+        let sent = Vec::from_iter(headers.map(|it| (it.request.tag(), it.flags)));
+        assert_eq!(sent, [(TAG_MEMBER, 0), (TAG_BATCHED, batch::FOLLOWS)]);
+    });
 }
