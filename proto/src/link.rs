@@ -25,14 +25,14 @@ mod error;
 mod hello;
 mod inbox;
 mod intake;
-mod pieces;
+mod records;
 
 use std::fmt;
-use std::io::Write;
 use std::sync::Arc;
 
+use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, Connection, ServerConnection};
+use rustls::server::UnbufferedServerConnection;
 
 pub use config::LinkConfig;
 pub use error::LinkError;
@@ -47,12 +47,15 @@ use crate::message::{Hello, Message, Refuse, RequestId, Role};
 use crate::peer::NodeName;
 pub use crate::tls::{Expiry, LinkPems};
 use inbox::Inbox;
+use records::{Connection, RECORD_BYTES, Records};
 
 /// One connection. The first lines of this module explain how to drive it.
 pub struct Link {
     config: Arc<LinkConfig>,
-    tls: Connection,
+    tls: Records,
     side: Side,
+    /// The core that dials, if the Hello names it.
+    core: Option<u8>,
     stage: Stage,
     /// The identity in the peer's certificate; set at the end of the handshake.
     certified: Option<CertIdentity>,
@@ -64,11 +67,8 @@ pub struct Link {
     assembly: chunks::Assembly,
     /// Plaintext frames. `transmit` encrypts them in as few TLS records as possible.
     outbox: Vec<u8>,
-    /// Bytes to send without TLS: the answer to a peer that speaks plaintext.
-    bare: &'static [u8],
     /// Bytes of ciphertext received before the link was ready.
     handshake_bytes: usize,
-    peer_closed: bool,
     we_closed: bool,
 }
 
@@ -80,7 +80,7 @@ impl Link {
             // TLS never sends an IP address as server name, so any address will do.
             None => ServerName::from(std::net::IpAddr::from([0; 4])),
         };
-        let tls = ClientConnection::new(config.tls.client.clone(), host)?;
+        let tls = UnbufferedClientConnection::new(config.tls.client.clone(), host)?;
         let side = Side::Dialled(to.cloned());
         Ok(Self::new(config, Connection::Client(tls), side))
     }
@@ -88,7 +88,7 @@ impl Link {
     /// Starts the accepting side of a link.
     #[must_use]
     pub fn accept(config: &Arc<LinkConfig>) -> Self {
-        let tls = ServerConnection::new(config.tls.server.clone());
+        let tls = UnbufferedServerConnection::new(config.tls.server.clone());
         // This fails only for an invalid fragment size, and none is configured.
         let tls = tls.expect("the server configuration is valid");
         Self::new(config, Connection::Server(tls), Side::Accepted)
@@ -100,13 +100,22 @@ impl Link {
         Self { lifetimes, ..self }
     }
 
-    fn new(config: &Arc<LinkConfig>, mut tls: Connection, side: Side) -> Self {
-        // The caller of `write_frames` limits the queue.
-        tls.set_buffer_limit(None);
+    /// Names the dialling core in the Hello.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_core(self, core: u8) -> Self {
+        Self {
+            core: Some(core),
+            ..self
+        }
+    }
+
+    fn new(config: &Arc<LinkConfig>, tls: Connection, side: Side) -> Self {
         Self {
             config: config.clone(),
-            tls,
+            tls: Records::new(tls),
             side,
+            core: None,
             stage: Stage::Handshake,
             certified: None,
             peer: None,
@@ -115,9 +124,7 @@ impl Link {
             inbox: Inbox::default(),
             assembly: chunks::Assembly::default(),
             outbox: Vec::new(),
-            bare: &[],
             handshake_bytes: 0,
-            peer_closed: false,
             we_closed: false,
         }
     }
@@ -125,11 +132,21 @@ impl Link {
     /// Takes bytes from the socket. After an error, frames that arrived before it can still be
     /// polled, but the link sends nothing except the reason.
     pub fn receive(&mut self, ciphertext: &[u8]) -> Result<(), LinkError> {
-        if let Stage::Failed(error) = &self.stage {
-            return Err(error.clone());
+        self.begin_intake(ciphertext)?;
+        // Short pieces keep the copy short, and the inbox while frames are translated in it.
+        ciphertext
+            .chunks(RECORD_BYTES)
+            .try_for_each(|piece| self.take_in(|tls, inbox| tls.open_copy(piece, inbox)))
+    }
+
+    /// Like `receive`, but overwrites the bytes, which saves a copy.
+    #[doc(hidden)]
+    pub fn receive_in_place(&mut self, ciphertext: &mut [u8]) -> Result<(), LinkError> {
+        if self.is_protocol_1 {
+            return self.receive(ciphertext);
         }
-        let taken = self.take_in(ciphertext);
-        taken.inspect_err(|error| self.fail(error.clone()))
+        self.begin_intake(ciphertext)?;
+        self.take_in(|tls, inbox| tls.open(ciphertext, inbox))
     }
 
     /// The socket has reached its end. This is an error unless the peer has closed the link before.
@@ -138,7 +155,7 @@ impl Link {
             Stage::Failed(error) => error.clone(),
             Stage::Handshake | Stage::AwaitHello => LinkError::ClosedEarly,
             Stage::Ready
-                if self.peer_closed
+                if self.tls.has_peer_closed
                     && self.inbox.is_between_frames()
                     && self.assembly.is_empty() =>
             {
@@ -199,16 +216,21 @@ impl Link {
 
     /// Encrypts the queued frames and appends all bytes for the peer to `out`.
     pub fn transmit(&mut self, out: &mut Vec<u8>) {
-        out.extend_from_slice(std::mem::take(&mut self.bare));
+        self.transmit_frames(&[], out);
+    }
+
+    /// Like `seal_frames` and `transmit`, but encrypts straight into `out`.
+    #[doc(hidden)]
+    pub fn transmit_frames(&mut self, frames: &[u8], out: &mut Vec<u8>) {
+        out.append(&mut self.tls.sealed);
+        self.tls.sealed = std::mem::take(out);
         if self.has_frames() {
             self.seal_outbox();
         }
-        while self.tls.wants_write() {
-            // Writing to memory cannot fail.
-            if self.tls.write_tls(&mut pieces::Appender(out)).is_err() {
-                break;
-            }
+        if !frames.is_empty() {
+            self.seal_frames(frames);
         }
+        *out = std::mem::take(&mut self.tls.sealed);
     }
 
     /// The identity of the peer; set as soon as the link is ready.
@@ -258,7 +280,7 @@ impl Link {
     /// Whether the peer has announced that it sends no more.
     #[must_use]
     pub const fn peer_has_closed(&self) -> bool {
-        self.peer_closed
+        self.tls.has_peer_closed
     }
 
     /// Whether a part of a long frame has arrived.
@@ -282,7 +304,7 @@ impl Link {
             self.seal_outbox();
         }
         self.we_closed = true;
-        self.tls.send_close_notify();
+        self.tls.close();
     }
 
     /// Whether there are queued frames that may be sent now.
@@ -302,13 +324,13 @@ impl Link {
         self.outbox = Vec::new();
         if let LinkError::Plaintext { .. } = error {
             if let Side::Accepted = self.side {
-                self.bare = PLAINTEXT_ANSWER;
+                self.tls.sealed.extend_from_slice(PLAINTEXT_ANSWER);
             }
         } else if !self.tls.is_handshaking() && !self.we_closed {
             if let Some(reason) = error.refusal() {
                 self.send_control(&Message::Refuse(Refuse { reason }));
             }
-            self.tls.send_close_notify();
+            self.tls.close();
         }
         self.stage = Stage::Failed(error);
     }
@@ -323,15 +345,14 @@ impl Link {
     }
 
     fn seal(&mut self, frames: &[u8]) {
-        let mut writer = self.tls.writer();
-        // Without a buffer limit writing to memory cannot fail.
-        let _ = if self.is_protocol_1 {
-            writer.write_all(&protocol_1::downgrade(&self.config.hello.params, frames))
+        if self.is_protocol_1 {
+            self.tls
+                .seal(&protocol_1::downgrade(&self.config.hello.params, frames));
         } else if chunks::is_long(frames.len()) {
-            write_chunked(&mut writer, frames)
+            seal_chunked(&mut self.tls, frames);
         } else {
-            pieces::write_all(&mut writer, frames)
-        };
+            self.tls.seal(frames);
+        }
     }
 
     fn seal_outbox(&mut self) {
@@ -377,19 +398,19 @@ enum Stage {
     Failed(LinkError),
 }
 
-/// Writes each long frame in chunks, and all other bytes as they are.
+/// Encrypts each long frame in chunks, and all other bytes as they are.
 #[cold]
-fn write_chunked(writer: &mut impl Write, mut frames: &[u8]) -> std::io::Result<()> {
+fn seal_chunked(tls: &mut Records, mut frames: &[u8]) {
     while let Ok(Some(Frame { mut bytes, .. })) = Frame::split(frames) {
         frames = frames.get(bytes.len()..).unwrap_or_default();
         if chunks::is_long(bytes.len()) {
             while let Some(chunk) = chunks::take(&mut bytes) {
-                pieces::write_all(writer, &chunk)?;
+                tls.seal(&chunk);
             }
         }
-        pieces::write_all(writer, bytes)?;
+        tls.seal(bytes);
     }
-    pieces::write_all(writer, frames)
+    tls.seal(frames);
 }
 
 fn server_name(name: &NodeName) -> Result<ServerName<'static>, LinkError> {

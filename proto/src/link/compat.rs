@@ -6,7 +6,7 @@ impl Link {
     /// Whether `transmit` has bytes to send.
     #[must_use]
     pub fn wants_transmit(&self) -> bool {
-        self.has_frames() || !self.bare.is_empty() || self.tls.wants_write()
+        self.has_frames() || !self.tls.sealed.is_empty()
     }
 
     /// Bytes of plaintext received but not yet polled. Above its own limit the caller stops

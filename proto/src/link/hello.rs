@@ -1,6 +1,6 @@
 //! Checks the identity of the peer, by its verified certificate and its Hello.
 
-use rustls::Connection;
+use rustls::CommonState;
 
 use super::error::role_name;
 use super::{LinkError, Side, server_name};
@@ -13,7 +13,7 @@ use crate::tls::{ALPN, is_for_host};
 /// Reads the identity from the peer's verified certificate. It must be of our ring. If we dialled,
 /// it must be a node's, and that of the node we dialled.
 pub(super) fn certified(
-    tls: &Connection,
+    tls: &CommonState,
     side: &Side,
     ours: &Hello,
     difficulty: Option<u8>,

@@ -2,42 +2,49 @@
 //! Hellos, and checks whether the peer may send each message. The header of a frame decides, before
 //! its body has arrived.
 
-use std::io::BufRead;
-
-use super::{Link, LinkError, PeerIdentity, Side, Stage, hello};
+use super::{Inbox, Link, LinkError, PeerIdentity, Records, Side, Stage, hello};
 use crate::codec::{self, kind, protocol_1};
 use crate::frame::{FrameError, Header};
 use crate::limits::{
     FRAME_BODY_BYTES_MAX, HANDSHAKE_BYTES_MAX, HELLO_BYTES_MAX, frame_body_bytes_max,
 };
+use crate::message::stream::feature_core;
 use crate::message::{Hello, Message, Refuse, Role};
 
 impl Link {
-    /// Decrypts `ciphertext` and checks the frames in it.
-    pub(super) fn take_in(&mut self, mut ciphertext: &[u8]) -> Result<(), LinkError> {
+    /// Call this once for the bytes of each receive.
+    pub(super) fn begin_intake(&mut self, ciphertext: &[u8]) -> Result<(), LinkError> {
         self.inbox.compact();
-        if !self.is_ready() {
-            self.check_start(ciphertext)?;
+        match &self.stage {
+            Stage::Ready => Ok(()),
+            Stage::Failed(error) => Err(error.clone()),
+            Stage::Handshake | Stage::AwaitHello => self
+                .check_start(ciphertext)
+                .inspect_err(|error| self.fail(error.clone())),
         }
-        while !ciphertext.is_empty() && !self.peer_closed {
-            let read = self.tls.read_tls(&mut ciphertext);
-            let read = read.map_err(|error| LinkError::Tls {
-                why: error.to_string(),
-            })?;
-            if read == 0 {
-                break;
-            }
-            let processed = self.tls.process_new_packets();
-            // Read the plaintext before reporting an error of TLS: it may hold a Refuse with the
-            // reason.
-            self.take_plaintext();
-            if matches!(self.stage, Stage::Handshake) && !self.tls.is_handshaking() {
-                self.handshake_done()?;
-            }
-            self.take_frames()?;
-            self.peer_closed |= processed?.peer_has_closed();
+    }
+
+    /// Lets `open` decrypt records, and checks the frames in them.
+    pub(super) fn take_in(
+        &mut self,
+        open: impl FnOnce(&mut Records, &mut Inbox) -> Result<(), rustls::Error>,
+    ) -> Result<(), LinkError> {
+        if self.tls.has_peer_closed {
+            return Ok(());
         }
-        if self.peer_closed && !self.is_ready() {
+        let opened = open(&mut self.tls, &mut self.inbox);
+        self.take_plaintext(opened)
+            .inspect_err(|error| self.fail(error.clone()))
+    }
+
+    /// Reads the plaintext before it reports an error of TLS, because a Refuse may have the reason.
+    fn take_plaintext(&mut self, opened: Result<(), rustls::Error>) -> Result<(), LinkError> {
+        if matches!(self.stage, Stage::Handshake) && !self.tls.is_handshaking() {
+            self.handshake_done()?;
+        }
+        self.take_frames()?;
+        opened?;
+        if self.tls.has_peer_closed && !self.is_ready() {
             return Err(LinkError::ClosedEarly);
         }
         Ok(())
@@ -61,15 +68,6 @@ impl Link {
         Ok(())
     }
 
-    fn take_plaintext(&mut self) {
-        let mut reader = self.tls.reader();
-        while let Ok(chunk @ [_, ..]) = reader.fill_buf() {
-            let len = chunk.len();
-            self.inbox.extend(chunk);
-            reader.consume(len);
-        }
-    }
-
     /// TLS has verified the peer's certificate: checks the identity in it. A dialler then sends its
     /// Hello, because it speaks first.
     fn handshake_done(&mut self) -> Result<(), LinkError> {
@@ -82,8 +80,9 @@ impl Link {
         self.certified = Some(certified);
         self.stage = Stage::AwaitHello;
         if let Side::Dialled(_) = self.side {
-            let hello = Message::Hello(self.config.hello.clone());
-            self.send_control(&hello);
+            let mut hello = self.config.hello.clone();
+            hello.features |= self.core.map_or(0, feature_core);
+            self.send_control(&Message::Hello(hello));
         }
         Ok(())
     }

@@ -74,6 +74,14 @@ impl Pair {
         }
     }
 
+    /// Finishes the dialler's handshake, and sends `frame` in place of its Hello.
+    fn begin_with(&mut self, frame: &[u8]) {
+        carry(&mut self.dialler, &mut self.acceptor, 5000, &mut None);
+        self.dialler.stage = Stage::AwaitHello;
+        carry(&mut self.acceptor, &mut self.dialler, 5000, &mut None);
+        self.dialler.tls.seal(frame);
+    }
+
     /// Runs the pair; both sides must become ready.
     fn ready(mut self, chunk: usize) -> Self {
         assert_eq!(self.run(chunk), (None, None));
@@ -85,8 +93,12 @@ impl Pair {
 fn carry(from: &mut Link, to: &mut Link, chunk: usize, error: &mut Option<LinkError>) -> bool {
     let mut bytes = Vec::new();
     from.transmit(&mut bytes);
-    for piece in bytes.chunks(chunk) {
-        if let Err(now) = to.receive(piece) {
+    for (piece, number) in bytes.chunks_mut(chunk).zip(chunk..) {
+        let received = match number % 3 {
+            0 => to.receive(piece),
+            _ => to.receive_in_place(piece),
+        };
+        if let Err(now) = received {
             error.get_or_insert(now);
         }
     }

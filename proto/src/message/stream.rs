@@ -19,6 +19,18 @@ pub const fn streams_of(features: u64) -> u8 {
     (features >> CORES_SHIFT) as u8
 }
 
+/// The bits of `Hello::features` that name the core which dials.
+pub(crate) const fn feature_core(core: u8) -> u64 {
+    (core.wrapping_add(1) as u64) << DIALLER_SHIFT
+}
+
+/// The core that has dialled with these features, if they name it.
+#[doc(hidden)]
+#[must_use]
+pub const fn dialling_core(features: u64) -> Option<u8> {
+    ((features >> DIALLER_SHIFT) as u8).checked_sub(1)
+}
+
 /// Consecutive records of a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Span {
@@ -108,3 +120,4 @@ impl Ack {
 }
 
 const CORES_SHIFT: u32 = 32;
+const DIALLER_SHIFT: u32 = 56;

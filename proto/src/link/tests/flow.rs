@@ -256,3 +256,34 @@ fn an_identity_ends_with_the_first_certificate_that_it_needs() {
     let links = LinkConfig::new(&pems, hello(A, Role::Node)).unwrap();
     assert_eq!(links.check_own(), Ok(()));
 }
+
+#[test]
+fn only_the_dialler_names_its_core() {
+    let node = config(&Authority::new(), A, Role::Node);
+    let core =
+        |link: &Link| crate::message::stream::dialling_core(link.peer_hello().unwrap().features);
+    for number in [0, 1, 254] {
+        let mut pair = Pair::new(&node, &node, A);
+        pair.dialler = pair.dialler.with_core(number);
+        let pair = pair.ready(5000);
+        assert_eq!(
+            (core(&pair.acceptor), core(&pair.dialler)),
+            (Some(number), None)
+        );
+    }
+}
+
+#[test]
+fn a_link_sends_while_a_record_has_arrived_in_part() {
+    let node = config(&Authority::new(), A, Role::Node);
+    let mut pair = Pair::new(&node, &node, A).ready(5000);
+    let (ping, mut bytes) = (frame(1, &Message::Ping), Vec::new());
+    pair.dialler.transmit_frames(&ping, &mut bytes);
+    for byte in bytes {
+        pair.acceptor.receive_in_place(&mut [byte]).unwrap();
+        pair.acceptor.seal_frames(&ping);
+        assert_eq!(pair.run(5000), (None, None));
+        assert_eq!(polled(&mut pair.dialler).concat(), ping);
+    }
+    assert_eq!(polled(&mut pair.acceptor), [ping]);
+}

@@ -1,7 +1,9 @@
 //! Tests of peers that dial in protocol 1. `protocol_1.txt` has frames that e02e9f1 encoded.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 use std::time::Duration;
+
+use rustls::ClientConnection;
 
 use super::*;
 use crate::frame::HEADER_BYTES;
@@ -125,9 +127,20 @@ fn invalid_frames_end_the_link() {
     }
 }
 
+#[test]
+fn a_link_goes_on_after_the_peer_has_renewed_its_keys() {
+    let (mut peer, _) = OldPeer::dial(Role::Client);
+    for _ in 0..3 {
+        peer.tls.refresh_traffic_keys().unwrap();
+        peer.node.write_frames(&frame(1, &Message::Pong));
+        assert_eq!(peer.exchange(&old("Get"))[3], kind::PONG);
+        assert_eq!(polled(&mut peer.node).len(), 1);
+    }
+}
+
 /// A bare TLS client, and the link that has accepted it.
 struct OldPeer {
-    tls: Connection,
+    tls: ClientConnection,
     node: Link,
 }
 
@@ -145,7 +158,8 @@ impl OldPeer {
         };
         let [default, min, max] = [100, 10, 5_000].map(Duration::from_secs);
         let mut peer = Self {
-            tls: Link::dial(&config(role), None).unwrap().tls,
+            tls: ClientConnection::new(config(role).tls.client.clone(), "node".try_into().unwrap())
+                .unwrap(),
             node: Link::accept(&config(Role::Node))
                 .with_lifetimes(Lifetimes::new(default, min, max)),
         };

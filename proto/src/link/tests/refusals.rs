@@ -296,7 +296,7 @@ fn another_ring_in_the_certificate_or_in_the_hello() {
     let b = config(&authority, B, Role::Node);
     let mut pair = Pair::new(&b, &a, A);
     let hello = frame(0, &Message::Hello(theirs));
-    pair.dialler.tls.writer().write_all(&hello).unwrap();
+    pair.begin_with(&hello);
     let (dialler, acceptor) = pair.run(5000);
     assert_eq!(acceptor.unwrap().to_string(), found);
     let told = "the peer refused us: you belong to ring `other`, this is ring `test`";
@@ -503,7 +503,7 @@ fn messages_where_they_may_not_be() {
     // The dialler sends a message before its Hello.
     let mut pair = Pair::new(&a, &b, B);
     let ping = frame(0, &Message::Ping);
-    pair.dialler.tls.writer().write_all(&ping).unwrap();
+    pair.begin_with(&ping);
     let (dialler, acceptor) = pair.run(5000);
     let kind = kind::PING;
     assert_eq!(acceptor, Some(LinkError::Unexpected { kind }));
