@@ -15,6 +15,7 @@ use proto::link::{Link, LinkConfig};
 use proto::peer::NodeName;
 
 use self::delay::Delays;
+use self::home::Homes;
 use self::session::{PeerLink, Side};
 use self::spare::Spare;
 use super::count::bump;
@@ -36,6 +37,7 @@ mod delay;
 mod dial;
 mod dial_back;
 mod end;
+pub(crate) mod home;
 mod partitions;
 mod send_queue;
 mod sent_bytes;
@@ -57,6 +59,7 @@ pub(crate) struct Links {
     filled: RefCell<Vec<Rc<PeerLink>>>,
     /// Notified when an accepted link has ended.
     gone: Notify,
+    homes: Homes,
     delays: Delays,
     /// `None` if no link is closed for being idle.
     spare: Option<Spare>,
@@ -92,8 +95,14 @@ pub(crate) enum Drain {
 }
 
 impl Links {
-    pub(crate) fn new(shell: Rc<Shell>, config: Arc<LinkConfig>, settings: &Config) -> Self {
+    pub(crate) fn new(
+        shell: Rc<Shell>,
+        config: Arc<LinkConfig>,
+        settings: &Config,
+        homes: Homes,
+    ) -> Self {
         Self {
+            homes,
             lifetimes: Cell::new(settings.lifetimes()),
             delays: Delays::of(settings),
             spare: Spare::of(settings, shell.connections_max.dialled),
@@ -157,7 +166,7 @@ impl Links {
             return self.unreachable.borrow_mut().push(to);
         }
         let machine = match Link::dial(&self.config.borrow(), Some(&to)) {
-            Ok(machine) => machine,
+            Ok(machine) => machine.with_core(shell.number),
             Err(error) => {
                 tracing::warn!(peer = %to, %error, "cannot dial");
                 return self.unreachable.borrow_mut().push(to);
@@ -239,6 +248,54 @@ impl Links {
         if let Some(link) = self.accepted.borrow().get(number) {
             link.refuse(reason);
         }
+    }
+
+    fn start_accepted(self: &Rc<Self>, stream: TcpStream, from: SocketAddr, machine: Link) {
+        let (shell, has_moved) = (&self.shell, machine.is_ready());
+        if self.accepted.borrow().len() >= shell.connections_max.accepted
+            && !(has_moved && self.displace_stranger())
+        {
+            return shell.warn("links full", |left_out| {
+                tracing::warn!(%from, left_out, "too many links: closing this one");
+            });
+        }
+        let (reader, writer, closer) = match socket::open(stream, Purpose::Link, &shell.first_sends)
+        {
+            Ok(parts) => parts,
+            Err(error) => {
+                return shell.warn("link open", |left_out| {
+                    tracing::warn!(%from, %error, left_out, "cannot set up a link");
+                });
+            }
+        };
+        let side = |number| Side::Accepted { number, from };
+        let make = |number| Rc::new(PeerLink::new(shell, side(number), machine));
+        let number = self.accepted.borrow_mut().insert(make);
+        let Some(link) = self.accepted.borrow().get(number).map(Rc::clone) else {
+            return;
+        };
+        let now = shell.now().mono;
+        self.strangers.borrow_mut().push_back((number, now));
+        bump(&self.counts.accepted, u64::from(!has_moved));
+        let watchdog = Watchdog::new(closer);
+        shell.deadlines.arm(&watchdog, now + HANDSHAKE_DEADLINE);
+        link.watch(watchdog);
+        let links = Rc::clone(self);
+        shell.spawn(async move {
+            let end = session::live(&links, &link, reader, writer).await;
+            links.remove_accepted(number);
+            end::report(&links, &link, &end);
+        });
+    }
+
+    /// Makes room for the link of a known node. Returns whether there was a stranger.
+    fn displace_stranger(&self) -> bool {
+        let oldest = self.oldest_stranger();
+        let accepted = self.accepted.borrow();
+        oldest
+            .and_then(|(number, _)| accepted.get(number))
+            .inspect(|link| link.displace())
+            .is_some()
     }
 
     fn oldest_stranger(&self) -> Option<(u64, Duration)> {
@@ -351,39 +408,7 @@ impl Acceptor for Links {
     }
 
     fn take(self: &Rc<Self>, stream: TcpStream, from: SocketAddr) {
-        let (links, shell) = (self, &self.shell);
-        if links.accepted.borrow().len() >= shell.connections_max.accepted {
-            return shell.warn("links full", |left_out| {
-                tracing::warn!(%from, left_out, "too many links: closing this one");
-            });
-        }
-        let (reader, writer, closer) = match socket::open(stream, Purpose::Link, &shell.first_sends)
-        {
-            Ok(parts) => parts,
-            Err(error) => {
-                return shell.warn("link open", |left_out| {
-                    tracing::warn!(%from, %error, left_out, "cannot set up a link");
-                });
-            }
-        };
-        let machine = Link::accept(&links.config.borrow()).with_lifetimes(links.lifetimes.get());
-        let side = |number| Side::Accepted { number, from };
-        let make = |number| Rc::new(PeerLink::new(shell, side(number), machine));
-        let number = links.accepted.borrow_mut().insert(make);
-        let Some(link) = links.accepted.borrow().get(number).map(Rc::clone) else {
-            return;
-        };
-        let now = shell.now().mono;
-        links.strangers.borrow_mut().push_back((number, now));
-        bump(&links.counts.accepted, 1);
-        let watchdog = Watchdog::new(closer);
-        shell.deadlines.arm(&watchdog, now + HANDSHAKE_DEADLINE);
-        link.watch(watchdog);
-        let links = Rc::clone(links);
-        shell.spawn(async move {
-            let end = session::live(&links, &link, reader, writer).await;
-            links.remove_accepted(number);
-            end::report(&links, &link, &end);
-        });
+        let machine = Link::accept(&self.config.borrow()).with_lifetimes(self.lifetimes.get());
+        self.start_accepted(stream, from, machine);
     }
 }

@@ -36,6 +36,7 @@ use super::driver::{DriverChoice, DriverError};
 use super::error::ServeError;
 use super::front::resp::question::Question;
 use super::limits::{ADMIN_DEADLINE, CONTROL_QUEUE, OPERATIONS_BYTES_MAX};
+use super::link::home::Homes;
 use super::mailbox::Mailboxes;
 use super::rate_limits::{RateLimits, Service};
 use super::shell::Ports;
@@ -156,7 +157,7 @@ impl Node {
         let (recovered_sender, recovered) = flume::unbounded();
         let mails = Mailboxes::new(config.shards);
         let rate_limits = RateLimits::new(config);
-        let claims = Claims::default();
+        let (claims, homes) = (Claims::default(), Homes::new(config.shards));
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
         for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(prepared.listeners) {
             let (calls, call_queue) = flume::bounded(CONTROL_QUEUE);
@@ -169,6 +170,7 @@ impl Node {
                     rate_limits: Arc::clone(&rate_limits),
                     connections_max: prepared.connections_max,
                 },
+                homes: homes.clone(),
                 core: plan.core,
                 choice: prepared.choice.clone(),
                 cpu: plan.cpu,

@@ -20,6 +20,10 @@ impl ReceiveBuffer {
         self.bytes.get(self.consumed..).unwrap_or_default()
     }
 
+    pub(crate) fn unread_mut(&mut self) -> &mut [u8] {
+        self.bytes.get_mut(self.consumed..).unwrap_or_default()
+    }
+
     /// Memory of the buffer in bytes.
     pub(crate) fn capacity(&self) -> usize {
         self.bytes.capacity()

@@ -82,6 +82,13 @@ pub(crate) fn open(
     Ok((Reader(reader), writer, closer))
 }
 
+/// Takes a socket off this thread's event loop, and leaves its connection open.
+pub(crate) fn detach(reader: Reader, writer: Writer) -> io::Result<StdStream> {
+    // The writing half alone would shut the connection down when it is dropped.
+    drop(reader.0.reunite(writer.half));
+    writer.socket.0.try_clone()
+}
+
 impl FirstSends {
     /// Call this when a turn begins.
     pub(crate) fn allow(&self) {

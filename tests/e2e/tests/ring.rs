@@ -4,6 +4,7 @@ mod founding;
 mod kademlia;
 mod known;
 mod linearizable;
+mod link_homes;
 mod papers;
 mod proximity;
 mod ring_copies;

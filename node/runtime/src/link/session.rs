@@ -38,7 +38,7 @@ use crate::rate_limits::{Client, Refused, Service};
 use crate::ready_queue::Want;
 use crate::receive_buffer::ReceiveBuffer;
 use crate::shell::Shell;
-use crate::socket::{Reader, Writer};
+use crate::socket::{self, Reader, Writer};
 
 /// One link, shared by its reader, its writer and the tasks that send frames.
 pub(crate) struct PeerLink {
@@ -74,6 +74,8 @@ pub(crate) struct PeerLink {
     heard_at: Cell<Duration>,
     /// Whether it is never closed for being idle. Copies and tunnels would have to learn of its end.
     is_pinned: Cell<bool>,
+    /// The other core to which it moves.
+    home: Cell<Option<u8>>,
 }
 
 pub(crate) enum Side {
@@ -107,6 +109,7 @@ impl PeerLink {
             progress: Cell::default(),
             heard_at: Cell::default(),
             is_pinned: Cell::default(),
+            home: Cell::default(),
         }
     }
 
@@ -220,9 +223,9 @@ impl PeerLink {
     }
 
     /// Decrypts received bytes, and notes who the peer is as soon as the handshake tells.
-    fn receive(&self, received: &[u8]) -> Result<(), LinkError> {
+    fn receive(&self, received: &mut [u8]) -> Result<(), LinkError> {
         let mut machine = self.machine.borrow_mut();
-        let outcome = machine.receive(received);
+        let outcome = machine.receive_in_place(received);
         if self.peer.get().is_none() {
             if let Some(peer) = machine.peer() {
                 let _ = self.peer.set((peer.name.clone(), peer.role));
@@ -283,6 +286,19 @@ impl PeerLink {
             .inspect_err(|broken: &String| self.refuse(broken))
             .is_ok()
             && has_more
+    }
+
+    /// Returns whether the link belongs to another core. Call this before [`PeerLink::meet`].
+    fn begin_move(&self, links: &Links) -> bool {
+        let may_move = matches!(self.side, Side::Accepted { .. }) && !self.is_ending();
+        let home = self
+            .machine
+            .borrow()
+            .peer_hello()
+            .and_then(|it| links.homes.of(it));
+        self.home
+            .set(home.filter(|it| may_move && *it != links.shell.number));
+        self.home.get().is_some()
     }
 
     /// Notes who the peer is. Call this when the handshake has shown it.
@@ -406,23 +422,30 @@ impl PeerLink {
 pub(super) async fn live(
     links: &Rc<Links>,
     link: &Rc<PeerLink>,
-    reader: Reader,
-    writer: Writer,
+    mut reader: Reader,
+    mut writer: Writer,
 ) -> LinkEnd {
-    let written = Rc::new(Notify::default());
-    let write = write_frames(
-        Rc::clone(links),
-        Rc::clone(link),
-        writer,
-        Rc::clone(&written),
-    );
-    links.shell.spawn(write);
-    let mut reader = reader;
+    let written = monoio::spawn({
+        let (links, link) = (Rc::clone(links), Rc::clone(link));
+        async move {
+            write_frames(&links, &link, &mut writer).await;
+            writer
+        }
+    });
     let mut buffer = ReceiveBuffer::default();
     let end = read_frames(links, link, &mut reader, &mut buffer).await;
     link.set_end(end);
     link.writer.notify();
-    written.notified().await;
+    let writer = written.await;
+    if let (Some(core), Side::Accepted { from, .. }) = (link.home.get(), &link.side) {
+        link.watchdog.take();
+        let machine = link.machine.replace(Link::accept(&links.config.borrow()));
+        match socket::detach(reader, writer) {
+            Ok(stream) => links.send_home(core, (stream, *from, machine)).await,
+            Err(error) => return LinkEnd::Broken(error.to_string()),
+        }
+        return LinkEnd::Closed;
+    }
     let end = link.ending.borrow().clone().unwrap_or(LinkEnd::Closed);
     linger(&mut reader, &mut buffer).await;
     if let Some(watchdog) = link.watchdog.take() {
@@ -442,7 +465,14 @@ async fn read_frames(
     loop {
         link.unflooded().await;
         link.await_memory(shell).await;
-        match reader.receive(buffer).await {
+        // A link that has moved here has received its Hello already.
+        let has_arrived = !link.is_up() && link.machine.borrow().is_ready();
+        let received = match has_arrived {
+            true => Ok(0),
+            false => reader.receive(buffer).await,
+        };
+        match received {
+            Ok(0) if has_arrived => {}
             Ok(0) if link.has_stalled() => return LinkEnd::Stalled,
             Ok(0) => {
                 return link
@@ -464,7 +494,7 @@ async fn read_frames(
         let handshake_work = if link.is_stranger() { WORK_PER_LOOK } else { 0 };
         shell.spend(handshake_work + buffer.unread().len() / BYTES_PER_WORK);
         let was_up = link.is_up();
-        let outcome = link.receive(buffer.unread());
+        let outcome = link.receive(buffer.unread_mut());
         if let Err(error) = &outcome {
             // Set the reason at once. Otherwise a link with too many unread answers would wait for
             // a peer that is no longer served.
@@ -472,9 +502,10 @@ async fn read_frames(
             link.writer.notify();
         }
         buffer.consume(buffer.unread().len());
-        // Small requests can have large answers: send them between batches, and stop reading if the
-        // peer does not read them.
         if !was_up && link.is_up() {
+            if link.begin_move(links) {
+                return LinkEnd::Closed;
+            }
             if let (Side::Accepted { .. }, Some((name, Role::Node))) = (&link.side, link.peer.get())
                 && links.config.borrow().difficulty().is_some()
             {
@@ -485,6 +516,8 @@ async fn read_frames(
             }
             link.meet(links);
         }
+        // Small requests can have large answers: send them between batches, and stop reading if the
+        // peer does not read them.
         loop {
             let has_more = link.hand_over(shell, called);
             link.pay().await;

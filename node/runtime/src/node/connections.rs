@@ -20,6 +20,7 @@ use crate::front::connections::ApiConnections;
 use crate::front::resp::question::Question;
 use crate::front::ticket::Front;
 use crate::link::Links;
+use crate::link::home::Homes;
 use crate::long_answers::{LongAnswers, Recipient};
 use crate::shell::{Shell, Transport};
 
@@ -42,8 +43,9 @@ impl Connections {
         Current { config, identity }: &Current,
         cluster: Arc<Cluster>,
         questions: flume::Sender<Question>,
+        homes: Homes,
     ) -> Rc<Self> {
-        let links = Links::new(Rc::clone(shell), Arc::clone(&identity.links), config);
+        let links = Links::new(Rc::clone(shell), Arc::clone(&identity.links), config, homes);
         let tls = client_tls(identity);
         let api = ApiConnections::new(Rc::clone(shell), config, tls, cluster, questions);
         let connections = Rc::new(Self {

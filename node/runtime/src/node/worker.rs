@@ -31,6 +31,7 @@ use crate::front::resp::question::Question;
 use crate::front::session::{Clients, Door};
 use crate::front::ticket::Front;
 use crate::limits::FINISH_DEADLINE;
+use crate::link::home::Homes;
 use crate::listen::Acceptor;
 use crate::notify::{First, race};
 use crate::shell::{Ports, Shell};
@@ -47,6 +48,7 @@ pub(crate) struct Worker {
     pub(crate) listeners: Listeners,
     pub(crate) current: Arc<Current>,
     pub(crate) ports: Ports,
+    pub(crate) homes: Homes,
     pub(crate) cluster: Arc<Cluster>,
     /// Where questions of clients about the whole node go.
     pub(crate) questions: flume::Sender<Question>,
@@ -136,7 +138,13 @@ impl Worker {
         .build();
         let (clock, key) = (Clock::new(), go.encryption.as_ref().map(|it| it.key));
         let shell = Shell::new(core, clock, self.ports, disk, key, &self.current.config);
-        let connections = Connections::of(&shell, &self.current, self.cluster, self.questions);
+        let connections = Connections::of(
+            &shell,
+            &self.current,
+            self.cluster,
+            self.questions,
+            self.homes,
+        );
         shell.spawn_loop(Rc::clone(&shell).run_turns());
         shell.spawn_loop(Rc::clone(&shell).run_alarm());
         shell.spawn_loop(Rc::clone(&shell).run_mail());
@@ -178,6 +186,7 @@ impl Listeners {
         shell.spawn(accept(door(Clients::Redis), self.resp, redis));
         shell.spawn(accept(door(Clients::RedisCluster), self.cluster, redis));
         shell.spawn(accept(Rc::clone(links), self.p2p, "links"));
+        shell.spawn(Rc::clone(links).run_arrivals());
         Ok(())
     }
 }

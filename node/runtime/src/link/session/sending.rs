@@ -17,7 +17,6 @@ use crate::limits::{LINGER_DEADLINE, LINK_OUTPUT_BYTES_MAX, LINK_USER_TIMEOUT};
 use crate::link::Links;
 use crate::link::end::LinkEnd;
 use crate::long_answers::Recipient as _;
-use crate::notify::Notify;
 use crate::shell::Shell;
 use crate::socket::Writer;
 
@@ -109,7 +108,7 @@ impl PeerLink {
         if self.is_up()
             && let Some(chunk) = queue.pop()
         {
-            machine.seal_frames(&chunk);
+            machine.transmit_frames(&chunk, &mut out);
             if links.is_congested.get() {
                 // The broker learns of the room at the end of a turn.
                 links.shell.turn.notify();
@@ -181,16 +180,14 @@ fn without_long_values(frames: &[u8], params: &RingParams) -> Vec<u8> {
     out
 }
 
-/// The writer task of a link. It notifies `written` at its end.
-pub(super) async fn write_frames(
-    links: Rc<Links>,
-    link: Rc<PeerLink>,
-    mut writer: Writer,
-    written: Rc<Notify>,
-) {
+/// The writer task of a link.
+pub(super) async fn write_frames(links: &Links, link: &PeerLink, writer: &mut Writer) {
     let shell = &links.shell;
     loop {
-        let out = link.seal(&links);
+        if link.home.get().is_some() {
+            return;
+        }
+        let out = link.seal(links);
         if out.is_empty() {
             link.sealed.set(out);
             if link.is_ending() {
@@ -210,8 +207,7 @@ pub(super) async fn write_frames(
         }
         link.progress.set(shell.read_clock());
     }
-    finish(shell, &link);
-    written.notify();
+    finish(shell, link);
 }
 
 /// Closes the sending side, and gives the peer a moment to read the reason.

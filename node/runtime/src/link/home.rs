@@ -1,0 +1,62 @@
+//! Moves an accepted link to the core that needs its frames. The kernel gives a connection to any
+//! core, but the records of a peer's core all belong to one core here. Without the move, each of
+//! their frames would be mailed there, and each acknowledgement back.
+//!
+//! A link moves after the peer's Hello is verified, and before the engine learns of the link.
+
+use std::net::{SocketAddr, TcpStream};
+use std::rc::Rc;
+
+use monoio::time;
+use proto::link::Link;
+use proto::message::stream::{dialling_core, streams_of};
+use proto::message::{Hello, Role};
+
+use super::Links;
+use crate::limits::HANDSHAKE_DEADLINE;
+use crate::notify::{First, race};
+
+/// The channels through which the cores of a node pass links to each other. They hold nothing: a link
+/// counts towards the limit of its old core until the new one takes it.
+#[derive(Clone)]
+pub(crate) struct Homes(Vec<(flume::Sender<Moving>, flume::Receiver<Moving>)>);
+
+type Moving = (TcpStream, SocketAddr, Link);
+
+impl Homes {
+    pub(crate) fn new(cores: u8) -> Self {
+        Self((0..cores).map(|_| flume::bounded(0)).collect())
+    }
+
+    /// The core that has all slots of the core which has sent this Hello, if there is one.
+    pub(super) fn of(&self, hello: &Hello) -> Option<u8> {
+        let cores = self.0.len() as u8;
+        let fits = hello.role == Role::Node && streams_of(hello.features).is_multiple_of(cores);
+        fits.then_some(dialling_core(hello.features)? % cores)
+    }
+}
+
+impl Links {
+    /// Closes the link if that core is stuck, or if the node stops.
+    pub(super) async fn send_home(&self, core: u8, link: Moving) {
+        let taken = self.homes.0[usize::from(core)].0.send_async(link);
+        race(
+            time::timeout(HANDSHAKE_DEADLINE, taken),
+            self.closing.opened(),
+        )
+        .await;
+    }
+
+    /// Takes links from other cores, until the node stops.
+    pub(crate) async fn run_arrivals(self: Rc<Self>) {
+        let arrivals = &self.homes.0[usize::from(self.shell.number)].1;
+        while let First::Right(Ok((stream, from, machine))) =
+            race(self.closing.opened(), arrivals.recv_async()).await
+        {
+            // A reload may have missed the link on its way.
+            if machine.is_trusted_by(&self.config.borrow()) {
+                self.start_accepted(stream, from, machine);
+            }
+        }
+    }
+}
