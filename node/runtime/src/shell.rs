@@ -4,6 +4,7 @@
 //! the turn after the others, and there the outputs are carried out. So all frames for one peer
 //! leave in one send. The clock is read for each input.
 
+mod gather;
 mod persistence;
 pub(crate) mod slices;
 mod turns;
@@ -14,6 +15,7 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use engine::core::effect::Effect;
@@ -24,11 +26,13 @@ use engine::latency::Histogram;
 use files::config::Config;
 use proto::peer::NodeName;
 use proto::time::Now;
+use smallvec::SmallVec;
 use storage::wal::cipher::MasterKey;
 use storage::wal::log::AppendError;
 
+use self::gather::{Gather, YIELD_MIN};
 use self::slices::Slices;
-use self::turns::{Cause, LONG_TURN, LONG_WAIT, LongTurn, REQUESTS, Turns};
+use self::turns::{Cause, LONG_TURN, LONG_WAIT, LongTurn, MAIL, REQUESTS, Turns};
 use super::buffer_pool::{BufferPool, Claims};
 use super::clock::{self, Clock};
 use super::deadlines::Deadlines;
@@ -83,6 +87,7 @@ pub(crate) struct Shell {
     turned: Notify,
     turns: Cell<u64>,
     timing: RefCell<Turns>,
+    gather: RefCell<Gather>,
     /// The format that the diagnostic log has named last.
     logged_format: Cell<u8>,
     /// The disk of the core's log; `None` without a log.
@@ -176,6 +181,7 @@ impl Shell {
             turned: Notify::default(),
             turns: Cell::default(),
             timing: RefCell::default(),
+            gather: RefCell::default(),
             logged_format: Cell::new(0),
             log_limit: RefCell::default(),
             transport: OnceCell::new(),
@@ -310,12 +316,46 @@ impl Shell {
 
     /// Ends turns until the worker ends.
     pub(crate) async fn run_turns(self: Rc<Self>) {
+        let mut waker = LoopWaker::new();
         loop {
             self.turn.notified().await;
+            if self.gather.borrow_mut().is_due(self.last_turn()) && !self.ready.is_turn_over() {
+                self.gather_input(&mut waker).await;
+            }
             if self.ending.is_open() {
                 return;
             }
+            self.take_ready_mail();
             self.end_turn();
+        }
+    }
+
+    /// Lets other threads run, and handles the input that arrives meanwhile.
+    async fn gather_input(&self, waker: &mut LoopWaker) {
+        let start = self.read_clock();
+        thread::yield_now();
+        let time = self.read_clock().saturating_sub(start);
+        let mut has_input = false;
+        if time >= YIELD_MIN {
+            // The new input counts as a turn of its own, so that a pause is noticed before it.
+            self.stop_clock(start);
+            waker.wake().await;
+            // This task goes on after those that the sockets have woken.
+            monoio::spawn(async {}).await;
+            self.take_ready_mail();
+            has_input = self.clock.is_read();
+            self.now();
+            self.turn.notified().await;
+        }
+        self.gather
+            .borrow_mut()
+            .note_yield(time, has_input, start + time);
+    }
+
+    /// Lets the mail that has arrived share the write and the sends of this turn.
+    fn take_ready_mail(&self) {
+        if let Some(first) = self.mail.try_recv() {
+            self.timed(MAIL, || self.take_mail(first));
         }
     }
 
@@ -348,26 +388,26 @@ impl Shell {
     /// Passes mail of other cores to this one until the worker ends. A turn handles a limited
     /// number of mails. The rest waits until all other tasks have had their turn.
     pub(crate) async fn run_mail(self: Rc<Self>) {
-        let (mut parcels, mut slices) = (Vec::new(), Slices::default());
-        loop {
-            let First::Left(first) = race(self.mail.recv(), self.ending.opened()).await else {
-                return;
-            };
-            let (mut next, mut budget) = (Some(first), MAILS_PER_TURN);
-            // All parcels are prefetched first, so that their cache misses overlap.
-            while let Some(parcel) = next {
-                parcel.prefetch();
-                budget = budget.saturating_sub(parcel.len());
-                parcels.push(parcel);
-                next = (budget > 0).then(|| self.mail.try_recv()).flatten();
-            }
-            slices.run(&self, "mail of other shards", || {
-                for parcel in parcels.drain(..) {
-                    self.input(|core, now| core.handle_parcel(parcel, now));
-                }
-            });
+        let mut slices = Slices::default();
+        while let First::Left(first) = race(self.mail.recv(), self.ending.opened()).await {
+            slices.run(&self, MAIL, || self.take_mail(first));
             self.turned.notified().await;
             slices.pause(&self).await;
+        }
+    }
+
+    fn take_mail(&self, first: Parcel) {
+        let (mut next, mut budget) = (Some(first), MAILS_PER_TURN);
+        let mut parcels = SmallVec::<[_; 4]>::new();
+        // All parcels are prefetched first, so that their cache misses overlap.
+        while let Some(parcel) = next {
+            parcel.prefetch();
+            budget = budget.saturating_sub(parcel.len());
+            parcels.push(parcel);
+            next = (budget > 0).then(|| self.mail.try_recv()).flatten();
+        }
+        for parcel in parcels {
+            self.input(|core, now| core.handle_parcel(parcel, now));
         }
     }
 
@@ -491,12 +531,7 @@ impl Shell {
         transport.iter().for_each(|transport| transport.flush());
         self.disk.iter().for_each(Disk::end_turn);
         self.set_alarm();
-        let long = self
-            .timing
-            .borrow_mut()
-            .end(self.read_clock(), clock::thread_time);
-        long.inspect(|it| self.tell_long_turn(it));
-        self.clock.end_turn();
+        self.stop_clock(self.read_clock());
         self.mail.may_sleep();
         self.buffers.balance();
         // All cores offer the same memory, each to its shard and to other nodes.
@@ -511,6 +546,13 @@ impl Shell {
         self.turns.set(self.turns.get() + 1);
         self.busy.notify();
         self.turned.notify();
+    }
+
+    /// Measures the turn up to its `end`. The next input begins another one.
+    fn stop_clock(&self, end: Duration) {
+        let long = self.timing.borrow_mut().end(end, clock::thread_time);
+        long.inspect(|it| self.tell_long_turn(it));
+        self.clock.end_turn();
     }
 
     #[cold]

@@ -62,6 +62,7 @@ impl Turns {
 
 /// The cause of all work that names no other.
 pub(super) const REQUESTS: Cause = "requests of clients";
+pub(super) const MAIL: Cause = "mail of other shards";
 /// A turn is logged from this processor time on, or from this length if it has mostly waited.
 pub(super) const LONG_TURN: Duration = Duration::from_millis(50);
 pub(super) const LONG_WAIT: Duration = Duration::from_millis(250);
