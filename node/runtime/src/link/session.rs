@@ -12,7 +12,7 @@ use std::{fmt, iter};
 
 use engine::request::AHEAD_MAX;
 use monoio::time;
-use proto::codec::{batch, kind};
+use proto::codec::{batch, kind, run};
 use proto::frame::{Frame, HEADER_BYTES};
 use proto::key::KEY_BYTES;
 use proto::link::{Link, LinkConfig, LinkError};
@@ -569,6 +569,7 @@ fn requests_in(frame: &Frame<'_>) -> usize {
         kind::BATCH => {
             (frame.body.len() / (HEADER_BYTES + KEY_BYTES)).clamp(1, batch::REQUESTS_MAX)
         }
+        kind::RUN => (frame.body.len() / run::HEAD_BYTES).clamp(1, batch::REQUESTS_MAX),
         _ => 1,
     }
 }
