@@ -203,7 +203,8 @@ mod tests {
     /// Replaces the helper by one that hangs, and returns its queue.
     fn hang(cache: &mut PageCache) -> flume::Receiver<Write> {
         let (writes, queue) = flume::unbounded();
-        cache.writes = writes;
+        // The real helper would end without its sender.
+        std::mem::forget(std::mem::replace(&mut cache.writes, writes));
         queue
     }
 
