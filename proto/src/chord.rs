@@ -28,6 +28,7 @@ mod merge;
 mod misbehaviour;
 mod overlay;
 mod rectify;
+mod rest;
 mod ring;
 mod router;
 mod rtt;

@@ -82,6 +82,7 @@ impl Chord {
         if was_head || was_listed {
             self.changed();
             self.round_by(now);
+            self.alert(now);
         }
         if self.fingers.distinct().any(|finger| finger == leaver) {
             self.drop_fingers(leaver.name(), now);

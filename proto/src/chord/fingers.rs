@@ -382,9 +382,12 @@ impl Chord {
             choices.check_successors(others);
         }
         let interval = self.config.stabilize_interval;
+        let is_resting = self.is_resting(now);
         let refresh = &mut self.fingers.refresh;
         refresh.pause = if std::mem::take(&mut refresh.changed) {
             interval
+        } else if is_resting {
+            interval * FINGER_INTERVALS_MAX
         } else {
             (refresh.pause * 2).min(interval * FINGER_INTERVALS_MAX)
         };

@@ -25,9 +25,9 @@ impl Chord {
     ) -> Result<(), Misbehaviour> {
         match message {
             Message::GetNeighbours(_) => {
-                self.hear(from, now.mono);
                 // Crawls have another tag in their request ids, and get the plain list.
                 let successors = if reply.request.tag() == self.asks.next_id().tag() {
+                    self.hear(from, reply.request, now.mono);
                     self.successors.for_neighbour()
                 } else {
                     self.successors.peers().to_vec()

@@ -18,6 +18,7 @@ use super::fingers::FingerTable;
 use super::join::Joining;
 use super::merge::Merging;
 use super::rectify::Check;
+use super::rest::Rest;
 use super::siblings::News;
 use super::stabilise::Stabilising;
 use super::successors::SuccessorList;
@@ -41,6 +42,7 @@ pub struct Chord {
     pub(super) joining: Joining,
     pub(super) stabilising: Stabilising,
     pub(super) check: Check,
+    pub(super) rest: Rest,
     pub(super) merging: Merging,
     pub(super) leave_by: Duration,
     pub(super) lookups: [Option<Errand>; 3],
@@ -114,6 +116,7 @@ impl Chord {
             joining: Joining::default(),
             stabilising: Stabilising::default(),
             check: Check::default(),
+            rest: Rest::default(),
             merging: Merging::default(),
             leave_by: Duration::ZERO,
             lookups: [const { None }; 3],
@@ -302,6 +305,7 @@ impl Chord {
         self.phase = Phase::Member;
         self.changed();
         self.round_by(now);
+        self.alert(now);
         self.first_finger(now);
         self.first_self_lookup(now);
     }

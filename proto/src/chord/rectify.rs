@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crate::id::Id;
+use crate::message::RequestId;
 use crate::peer::{NodeName, Peer};
 use crate::planted::{self, Bug};
 
@@ -38,7 +39,12 @@ impl Chord {
             return;
         }
         let is_closer = candidate.id().is_between(&old.id(), &self.me.id());
-        if is_closer || self.check.gone == Some(old.id()) {
+        let is_gone = self.check.gone == Some(old.id());
+        if is_closer && !is_gone && self.may_predecessor_rest() {
+            // This prompts the old predecessor, which has a new successor.
+            self.ask_neighbours(old.clone(), Purpose::Predecessor, now);
+        }
+        if is_closer || is_gone {
             return self.take_predecessor(candidate, now);
         }
         if planted::is(Bug::DeadPredecessor) {
@@ -61,9 +67,9 @@ impl Chord {
         let interval = self.config.stabilize_interval;
         let is_watched = self.config.pace == Pace::Adaptive && !interval.is_zero();
         let is_watched = is_watched && !planted::is(Bug::DeadPredecessor);
-        let is_open = self.predecessor.is_some() && self.check.gone.is_none();
-        let waits = is_watched && is_open && !self.asks.has(Purpose::Predecessor);
-        waits.then_some(self.check.heard + interval * 5 / 4)
+        let old = self.predecessor.as_ref()?;
+        let waits = is_watched && self.check.gone.is_none() && !self.asks.has(Purpose::Predecessor);
+        waits.then(|| self.watch_after_rest(self.check.heard + interval * 5 / 4, old))
     }
 
     pub(super) fn watch_timeout(&mut self, now: Duration) {
@@ -73,8 +79,9 @@ impl Chord {
         }
     }
 
-    /// The node `from` has sent a request. If the predecessor belongs to that node, it is alive.
-    pub(super) fn hear(&mut self, from: &NodeName, now: Duration) {
+    /// The ring of `from` has asked for the neighbours. If the predecessor belongs to that node, it is alive.
+    pub(super) fn hear(&mut self, from: &NodeName, request: RequestId, now: Duration) {
+        self.news.is_prompted |= self.is_prompt(from, request);
         if self
             .predecessor
             .as_ref()

@@ -284,7 +284,7 @@ impl Ring {
             }
             (Message::GetNeighbours(_), Some(&copies)) if is_of_ring => {
                 let successors = member.successors.for_old_neighbour(from, copies.into());
-                member.hear(from, now.mono);
+                member.hear(from, reply.request, now.mono);
                 member.answer_neighbours(reply, successors);
                 Ok(())
             }

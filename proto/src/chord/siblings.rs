@@ -16,6 +16,8 @@ pub(super) struct News {
     /// A host of another ring.
     pub(super) stranger: Option<NodeName>,
     pub(super) has_changed: bool,
+    /// A neighbour has seen a change.
+    pub(super) is_prompted: bool,
 }
 
 /// Makes a ring of these members alone.
@@ -53,6 +55,9 @@ pub(super) fn share(members: &mut [Chord], now: Duration) -> bool {
     let mut has_shared = false;
     for index in 0..members.len() {
         let news = std::mem::take(&mut members[index].news);
+        if news.is_prompted {
+            members.iter_mut().for_each(|it| it.prompt(now));
+        }
         if members.len() > 1 && (news.has_changed || news.gone.is_some() || news.stranger.is_some())
         {
             has_shared = true;

@@ -53,19 +53,24 @@ impl Default for Stabilising {
 impl Chord {
     pub(super) fn round_due(&self) -> Option<Duration> {
         let idle = self.stabilising.round.is_none();
-        (idle && self.stabilising.next != Duration::MAX).then_some(self.stabilising.next)
+        (idle && self.stabilising.next != Duration::MAX)
+            .then(|| self.round_after_rest(self.stabilising.next))
     }
 
     pub(super) fn round_timeout(&mut self, now: Duration) {
         if self.round_due().is_some_and(|due| due <= now) {
-            self.stabilising.next = Duration::MAX;
-            self.stabilising.round = Some(Round::default());
-            self.stabilising.graves.retain(|(_, until)| *until > now);
-            self.stabilising
-                .host_graves
-                .retain(|(_, until)| *until > now);
-            self.ask_head(now);
+            self.begin_round(now);
         }
+    }
+
+    fn begin_round(&mut self, now: Duration) {
+        self.stabilising.next = Duration::MAX;
+        self.stabilising.round = Some(Round::default());
+        self.stabilising.graves.retain(|(_, until)| *until > now);
+        self.stabilising
+            .host_graves
+            .retain(|(_, until)| *until > now);
+        self.ask_head(now);
     }
 
     /// Starts the next round at this time at the latest, with every pace. The first round of a new
@@ -80,15 +85,17 @@ impl Chord {
     pub(super) fn hasten_round(&mut self, now: Duration, pause: Duration) {
         if self.config.pace == Pace::Adaptive {
             self.round_by(now + pause);
+            self.alert(now);
         }
     }
 
-    /// Makes the next round due now if half of its pause is over. Siblings that stabilise together
+    /// Begins the next round now if half of its pause is over. Siblings that stabilise together
     /// share their packets and wake their hosts less often.
     pub(super) fn advance_round(&mut self, now: Duration) {
         let is_near = |due| due <= now + self.stabilising.pause / 2;
-        if self.config.pace == Pace::Adaptive && self.round_due().is_some_and(is_near) {
-            self.stabilising.next = now;
+        let may_begin = self.phase == Phase::Member && self.config.pace == Pace::Adaptive;
+        if may_begin && self.round_due().is_some_and(is_near) {
+            self.begin_round(now);
         }
     }
 
@@ -301,6 +308,9 @@ impl Chord {
         if self.config.pace == Pace::Papers {
             self.stabilising.next = now + self.dice.papers_pause(interval);
             return;
+        }
+        if round.changed || !self.stabilising.is_agreed {
+            self.alert(now);
         }
         if round.changed {
             self.stabilising.quiet = 0;

@@ -489,7 +489,7 @@ pub const KEYS: &[Key] = &[
         duration(Duration::from_millis(10), seconds(600), |c, v| {
             c.stabilize_interval = v;
         }),
-        "Time between two rounds of stabilisation",
+        "Time between two rounds of stabilisation. In a quiet ring most virtual nodes rest",
     ),
     live(dht(
         "request_deadline",

@@ -1,0 +1,100 @@
+//! The traffic of a ring at rest, and its repair after a change that no client notices.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::chord::Ring;
+use proto::chord::invariant::is_ideal;
+use proto::slot::Slot;
+
+use super::{Setup, World, seconds, settle};
+
+/// So many hosts with the ring of `chordite init` but few slots, and one more that has not started.
+fn at_rest(hosts: usize, virtual_nodes: u16, compares_clocks: bool) -> World {
+    let mut setup = Setup::new(1, hosts + 1);
+    (setup.cores, setup.virtual_nodes) = (1, virtual_nodes);
+    (setup.params.successors, setup.params.virtual_nodes_max) = (16, 64);
+    (setup.compares_clocks, setup.doubt.needs_majority) = (compares_clocks, true);
+    setup.slots = Slot::all().step_by(1_024).collect();
+    let mut world = World::new(setup);
+    (world.work.is_charged, world.compare_interval) = (true, seconds(60));
+    world.start(0, &[]);
+    for node in 1..hosts {
+        world.start(node, &[0]);
+        world.run_for(Duration::from_millis(100));
+    }
+    settle(&mut world, hosts * usize::from(virtual_nodes));
+    world.run_for(seconds(30));
+    world
+}
+
+/// The frames that one host receives in a second.
+fn idle_frames(world: &mut World, hosts: usize) -> f64 {
+    let before = world.work.frames;
+    world.run_for(seconds(60));
+    (world.work.frames - before) as f64 / 60.0 / hosts as f64
+}
+
+/// Checks that so many hosts form an ideal ring within a time, and lets them come to rest.
+#[track_caller]
+fn await_repair(world: &mut World, hosts: usize, within_ms: u64) {
+    let deadline = world.now() + Duration::from_millis(within_ms);
+    while !is_repaired(world, hosts) {
+        assert!(world.now() < deadline, "no ideal ring of {hosts} hosts");
+        world.run_for(Duration::from_millis(100));
+    }
+    world.run_for(seconds(15));
+}
+
+fn is_repaired(world: &World, hosts: usize) -> bool {
+    let running = (0..world.setup.nodes).filter(|it| !world.is_paused(*it));
+    let rings = running.filter_map(|it| world.core(it, 0)?.ring());
+    let ids = BTreeSet::from_iter(rings.flat_map(Ring::members).map(|it| it.me().id()));
+    let mut states = world.member_states();
+    states.retain(|it| it.live && ids.contains(&it.id));
+    states.len() == hosts * usize::from(world.setup.virtual_nodes) && is_ideal(&states, 16)
+}
+
+fn rests_and_wakes(hosts: usize, frames_max: f64) {
+    let world = &mut at_rest(hosts, 32, true);
+    let frames = idle_frames(world, hosts);
+    assert!(frames <= frames_max, "{frames}");
+    world.start(hosts, &[0]);
+    await_repair(world, hosts + 1, 3_000);
+    world.leave(1);
+    await_repair(world, hosts, 1_000);
+    world.kill(2);
+    await_repair(world, hosts - 1, 1_000);
+    world.pause(3);
+    await_repair(world, hosts - 2, 2_500);
+    world.resume(3);
+    await_repair(world, hosts - 1, 2_500);
+}
+
+#[test]
+fn a_ring_of_six_rests_and_wakes() {
+    rests_and_wakes(6, 16.0);
+}
+
+#[test]
+#[ignore = "long: 30 hosts"]
+fn a_ring_of_thirty_rests_and_wakes() {
+    rests_and_wakes(30, 28.0);
+}
+
+#[test]
+fn sentries_find_each_silent_host_without_other_traffic() {
+    let world = &mut at_rest(4, 3, false);
+    for node in 0..4 {
+        world.pause(node);
+        await_repair(world, 3, 3_000);
+        world.resume(node);
+        await_repair(world, 4, 3_000);
+    }
+}
+
+#[test]
+fn hosts_with_one_virtual_node_ask_and_answer_in_each_interval() {
+    let frames = idle_frames(&mut at_rest(4, 1, false), 4);
+    assert!((2.0..3.0).contains(&frames), "{frames}");
+}
