@@ -79,7 +79,7 @@ impl Context<'_> {
         let cycle = self.now.mono.as_nanos() / interval.as_nanos().max(1);
         let cycle = u32::try_from(cycle).unwrap_or(u32::MAX - cycles);
         interval * (cycle + cycles)
-            + interval / PORTIONS * (u32::from(self.slot.number()) % PORTIONS)
+            + interval / PORTIONS * (u32::from(self.slot.number()) / RUN_SLOTS % PORTIONS)
     }
 
     /// Whether this host's disk allows it to serve in place of another one.
@@ -226,3 +226,6 @@ impl Context<'_> {
 
 /// The number of times within an interval at which slots are compared.
 const PORTIONS: u32 = 12;
+
+/// So many consecutive slots are compared together. They mostly have the same replicas, and share frames.
+const RUN_SLOTS: u32 = 128;
