@@ -26,7 +26,7 @@ pub(super) struct Round {
 
 impl Log {
     /// Starts to compact the oldest segments when the size of the sealed segments is more than
-    /// halfway between that of the live records and the bound.
+    /// halfway between that of the live records and the bound, or later in a small store.
     /// `records` is the number of records in the store.
     pub(super) fn begin_compaction(&mut self, records: u64) {
         if self.compaction.is_active() || self.is_last_named() {
@@ -35,7 +35,7 @@ impl Log {
         let percent = u64::from(self.config.space_percent.max(SPACE_PERCENT_MIN));
         let begin_percent = 100 + (percent - 100) / 2;
         let warranted = self.live_bytes.saturating_mul(begin_percent) / 100;
-        if self.sealed_bytes <= warranted || self.is_futile() {
+        if self.sealed_bytes <= warranted || self.may_wait(percent) || self.is_futile() {
             return;
         }
         let oldest = self.sealed.iter().skip(self.oldest());
@@ -56,6 +56,18 @@ impl Log {
                 ..Round::default()
             };
         }
+    }
+
+    /// Whether all live records still fit into the segments that the bound allows, apart from a spare.
+    /// A small store uses that room: the later the pass, the more of its records are replaced by then.
+    /// A disk that was full may be too small for the bound.
+    fn may_wait(&self, percent: u64) -> bool {
+        let segment_bytes = u64::from(self.config.segment_bytes);
+        let segments = self.live_bytes.saturating_mul(percent) / 100 / segment_bytes + 2;
+        // A smaller or a larger store would gain too little for the space.
+        (segment_bytes / 4..segment_bytes * 2).contains(&self.live_bytes)
+            && self.freed_since_full.is_none()
+            && self.sealed_bytes + self.tail.offset + self.live_bytes < segments * segment_bytes
     }
 
     /// The number of segments that are compacted together. A pass looks at all records, so a long

@@ -485,6 +485,60 @@ fn overwrites_keep_to_the_bound_and_lose_nothing() {
     );
 }
 
+/// Fills a log with so many `keys`, of which 250 take a segment, and overwrites the first `hot` ones
+/// at random. Returns the bytes written for each byte of the overwrites, and the refused writes.
+fn overwrite_small_store(keys: u64, hot: u64, files_max: usize) -> (f64, usize) {
+    let segment_bytes = 4 * SEGMENT_BYTES_MIN;
+    let mut rig = Rig::with(SyncPolicy::Never, segment_bytes);
+    rig.files_max = files_max;
+    rig.run();
+    let mut refused = 0;
+    for stamp in 0..5_000_u64 {
+        let random = u64::from(Key::from_name(stamp.to_string()).slot().number());
+        let number = if stamp < keys { stamp } else { random % hot };
+        let key = Key::from_name(number.to_string());
+        let appended = rig.append(&Record::new(key, version(stamp + 1), 0, &[1; 930]));
+        refused += usize::from(appended.is_err());
+        if stamp % 8 == 0 {
+            rig.run();
+            rig.committed();
+            rig.now_ms += u64::from(appended.is_err());
+            let report = rig.log.report();
+            let bound = 2 * report.live_bytes + 3 * u64::from(segment_bytes);
+            assert!(report.bytes <= bound, "{hot} of {keys} keys: {report:?}");
+        }
+    }
+    let LogReport {
+        batch_bytes,
+        moved_bytes,
+        ..
+    } = rig.log.report();
+    (
+        batch_bytes as f64 / (batch_bytes - moved_bytes) as f64,
+        refused,
+    )
+}
+
+#[test]
+fn a_small_store_is_compacted_late_but_within_the_bound() {
+    for (keys, written_max) in [(80, 1.1), (120, 1.25), (160, 1.1), (320, 1.3), (480, 1.7)] {
+        let (written, refused) = overwrite_small_store(keys, keys, usize::MAX);
+        assert!(
+            written < written_max && refused == 0,
+            "{keys} keys: {written}"
+        );
+        // Here each pass has to move nearly all records.
+        assert_eq!(overwrite_small_store(keys, 1, usize::MAX).1, 0);
+    }
+}
+
+#[test]
+fn a_disk_below_the_bound_is_full_only_once() {
+    assert_eq!(overwrite_small_store(50, 50, 2).1, 0);
+    let (_, refused) = overwrite_small_store(160, 160, 3);
+    assert!((1..100).contains(&refused), "{refused}");
+}
+
 /// Long records have batches of their own, which are longer than a step of compaction.
 #[test]
 fn long_records_are_moved_like_others() {
