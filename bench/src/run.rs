@@ -167,6 +167,9 @@ fn plan(
     if let Some(build) = &options.beside {
         scenario.put_beside(build);
     }
+    for Cell { subject, .. } in scenario.absent_twins() {
+        rounds.skip(subject, format!("{subject} needs --beside"));
+    }
     for subject in &mut scenario.subject {
         subject.build = subject.build.take().or_else(|| options.build.clone());
     }

@@ -73,7 +73,8 @@
 //! rate_times = 0.5               # times this; `half_of = "get-d16"` is short for both lines
 //! distribution = "uniform"       # or `zipf`, `hot-cold`
 //! warmup = 0.0                   # seconds of the same load before the turn. With a warm-up, the
-//!                                # client is always the load generator
+//!                                # client is always the load generator. An idle load with one takes
+//!                                # its rounds after all other loads, and warms up once
 //! flood = "pipelines"            # hostile clients attack the same nodes during this load (see
 //!                                # `bench flood --help`); errors are counted and do not end it
 //! flood_connections = 2000       # left out: the default of the flood
@@ -86,8 +87,10 @@
 //! name = "GET over the floor, depth 1"
 //! measure = "cpu_per_request"    # see `measure.rs`
 //! of = "node/get-d1"             # subject/load; `node/*`: a goal for each load of the subject;
-//!                                # `node/mix:get`: percentiles of its `get`, `put` or `lookup` alone
-//! over = "echo/get-d1"           # left out: the figure itself is judged, not a ratio
+//!                                # `node/mix:get`: percentiles of its `get`, `put` or `lookup` alone;
+//!                                # `node/idle:frames`: with `costs`, the `rate` of frames to one node
+//! over = "echo/get-d1"           # left out: the figure itself is judged, not a ratio;
+//!                                # `node-beside/get-d1`: the twin of a ring, with `--beside`
 //! at_most = 1.15                 # or `at_least`; left out: the figure is only shown
 //! ```
 
@@ -241,9 +244,15 @@ impl Cell {
             subject: self.subject.clone(),
             load: load.to_owned(),
         };
-        ["get", "put", "lookup"]
+        ["get", "put", "lookup", FRAMES]
             .contains(&kind)
             .then_some((whole, kind))
+    }
+
+    /// This cell without a kind of request.
+    fn whole(&self) -> Self {
+        self.split_kind()
+            .map_or_else(|| self.clone(), |(whole, _)| whole)
     }
 
     /// The name of the folder with the files of its turn in a round.
@@ -353,7 +362,7 @@ impl Scenario {
             for cell in std::iter::once(&goal.of).chain(&goal.over) {
                 let whole = cell.split_kind().filter(|_| !loads.contains(&cell.load));
                 let cell = whole.as_ref().map_or(cell, |(whole, _)| whole);
-                known("subject", &cell.subject, &subjects)?;
+                known("subject", &self.original(&cell.subject), &subjects)?;
                 known("load", &cell.load, &loads)?;
             }
             if goal.at_most.is_some() && goal.at_least.is_some() {
@@ -455,6 +464,9 @@ fn known(
 
 /// In the cell of a goal: every load that the subject takes.
 const ALL_LOADS: &str = "*";
+
+/// In place of a kind of request: the frames that one node of an idle ring receives.
+pub(crate) const FRAMES: &str = "frames";
 
 fn five() -> u32 {
     5

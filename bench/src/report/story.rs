@@ -1,9 +1,8 @@
-//! Writes `results/README.md`, which sums up all stored results: a table with one row for each
-//! goal, missed goals first, and a plot of how far each goal is from its bound.
+//! Writes `results/README.md`, which sums up all stored results: the comparison with Valkey, a table
+//! with one row for each bound, missed ones first, and a plot of how far each is from its figure.
 //!
 //! The latest figure of each goal is compared with the bound that its scenario has today.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
@@ -13,6 +12,7 @@ use crate::report::goal_bars;
 use crate::report::result::{GoalOutcome, ResultFile};
 use crate::report::table::{Table, figure, shown};
 use crate::run;
+use crate::scenario::Goal;
 use crate::verdict::{Bound, Verdict};
 
 /// A goal and its latest figure.
@@ -33,33 +33,22 @@ struct Told {
 
 /// Writes the page and its plot into `results`, the folder of all results.
 pub fn write(results: &Path) -> Result<()> {
-    let mut tales = read(results)?;
+    let runs = read(results)?;
+    let tales = tales(&runs)?;
     ensure!(!tales.is_empty(), "no result in {}", results.display());
-    tales.sort_by(|a, b| b.distance().total_cmp(&a.distance()));
     let bars = tales
         .iter()
         .map(|tale| (tale.name.as_str(), tale.distance()));
     fs::write(results.join(PLOT), goal_bars::draw(bars))?;
-    fs::write(results.join("README.md"), page(&tales))?;
+    fs::write(
+        results.join("README.md"),
+        page(&beside_valkey(&runs)?, &tales),
+    )?;
     Ok(())
 }
 
-/// The goals that scenarios have today, with their latest figures.
-fn read(results: &Path) -> Result<Vec<Tale>> {
-    let mut goals = BTreeMap::new();
-    let mut scenarios = vec![(run::failover::NAME.to_owned(), run::failover::goals()?)];
-    for name in run::stored()? {
-        let goals = run::load_scenario(&name)?.0.goal;
-        scenarios.push((name, goals));
-    }
-    for (name, of_scenario) in scenarios {
-        for goal in of_scenario {
-            if let Some(bound) = goal.bound() {
-                let cell = String::from(goal.of.clone());
-                goals.insert((name.clone(), goal.name, cell), (bound, None));
-            }
-        }
-    }
+/// The stored runs with the names of their folders, oldest first.
+fn read(results: &Path) -> Result<Vec<(String, ResultFile)>> {
     let mut folders: Vec<_> = fs::read_dir(results)
         .with_context(|| results.display().to_string())?
         .filter_map(|entry| Some(entry.ok()?.path()))
@@ -72,39 +61,79 @@ fn read(results: &Path) -> Result<Vec<Tale>> {
     });
     let mut runs: Vec<_> = runs.collect();
     runs.sort_by(|(_, a), (_, b)| a.started.cmp(&b.started));
-    for (folder, result) in runs {
-        let build = result.build.unwrap_or_else(|| "plain".into());
-        for GoalOutcome {
-            name,
-            measure,
-            of,
-            value,
-            unit,
-            ..
-        } in result.goals
+    Ok(runs)
+}
+
+/// The goals that have bounds today, with their latest figures. The largest miss comes first.
+fn tales(runs: &[(String, ResultFile)]) -> Result<Vec<Tale>> {
+    let mut scenarios = vec![
+        (run::failover::NAME.to_owned(), run::failover::goals()?),
+        (run::etcd::NAME.to_owned(), run::etcd::goals()?),
+    ];
+    for name in run::stored()? {
+        let goals = run::load_scenario(&name)?.0.goal;
+        scenarios.push((name, goals));
+    }
+    let mut tales = Vec::new();
+    for (scenario, goals) in scenarios {
+        tales.extend(goals.into_iter().filter_map(|goal| {
+            Some(Tale {
+                scenario: scenario.clone(),
+                bound: goal.bound()?,
+                latest: latest(runs, &scenario, &goal)?,
+                name: goal.name,
+            })
+        }));
+    }
+    tales.sort_by(|a, b| b.distance().total_cmp(&a.distance()));
+    Ok(tales)
+}
+
+fn latest(runs: &[(String, ResultFile)], scenario: &str, goal: &Goal) -> Option<Told> {
+    let is_same =
+        |it: &&GoalOutcome| (it.measure, &it.of, &it.over) == (goal.measure, &goal.of, &goal.over);
+    let mut runs = runs.iter().rev().filter(|(_, it)| it.name == scenario);
+    runs.find_map(|(folder, result)| {
+        let outcome = result.goals.iter().find(is_same)?;
+        let build = result.build.as_deref().unwrap_or(Path::new("plain"));
+        Some(Told {
+            value: super::result::judged(goal.measure, outcome.value?),
+            unit: outcome.unit.clone(),
+            folder: folder.clone(),
+            build: build.display().to_string(),
+        })
+    })
+}
+
+/// The section with the ratios to Valkey, which have no bounds, in the order of their scenario.
+fn beside_valkey(runs: &[(String, ResultFile)]) -> Result<String> {
+    let (scenario, _) = run::load_scenario(VALKEY)?;
+    let mut table = Table::new(&["load", "Chordite over Valkey", "build", "run"]);
+    for goal in scenario.goal {
+        if goal
+            .over
+            .as_ref()
+            .is_some_and(|it| it.subject.starts_with(VALKEY))
+            && let Some(told) = latest(runs, VALKEY, &goal)
         {
-            let key = (result.name.clone(), name, String::from(of));
-            if let (Some((_, latest)), Some(value)) = (goals.get_mut(&key), value) {
-                *latest = Some(Told {
-                    value: super::result::judged(measure, value),
-                    unit,
-                    folder: folder.clone(),
-                    build: build.display().to_string(),
-                });
-            }
+            table.row([
+                goal.name,
+                figure(told.value),
+                told.build.clone(),
+                told.link(),
+            ]);
         }
     }
-    let tales = goals
-        .into_iter()
-        .filter_map(|((scenario, name, _), (bound, latest))| {
-            Some(Tale {
-                scenario,
-                name,
-                bound,
-                latest: latest?,
-            })
-        });
-    Ok(tales.collect())
+    Ok(match table.is_empty() {
+        true => String::new(),
+        false => format!("## Beside Valkey\n\n{}\n\n{table}\n", scenario.about),
+    })
+}
+
+impl Told {
+    fn link(&self) -> String {
+        format!("[{0}]({0}/README.md)", self.folder)
+    }
 }
 
 impl Tale {
@@ -118,7 +147,7 @@ impl Tale {
     }
 }
 
-fn page(tales: &[Tale]) -> String {
+fn page(opening: &str, tales: &[Tale]) -> String {
     let mut table = Table::new(&[
         "goal", "scenario", "wanted", "latest", "verdict", "build", "run",
     ]);
@@ -131,7 +160,7 @@ fn page(tales: &[Tale]) -> String {
             format!("{} {}", figure(latest.value), shown(&latest.unit)),
             tale.verdict().to_string(),
             latest.build.clone(),
-            format!("[{0}]({0}/README.md)", latest.folder),
+            latest.link(),
         ]);
     }
     let missed: Vec<_> = tales
@@ -147,11 +176,12 @@ fn page(tales: &[Tale]) -> String {
     );
     let (met, all) = (tales.len() - missed.len(), tales.len());
     format!(
-        "# Results\n\n{table}\n![How far each goal is from its bound]({PLOT})\n\n\
+        "# Results\n\n{opening}## Bounds\n\n{table}\n![How far each goal is from its bound]({PLOT})\n\n\
          {met} of {all} goals are met. {worst}\n\n{GUIDE}",
     )
 }
 
+const VALKEY: &str = "valkey";
 const PLOT: &str = "goals.svg";
 
 /// The end of the page, which does not depend on the results.
@@ -184,7 +214,7 @@ mod tests {
         assert!((missed.distance() - 1.5).abs() < 1e-9);
         let met = tale(Bound::AtLeast(3.0), 6.0);
         assert!((met.distance() - 0.5).abs() < 1e-9);
-        let text = page(&[missed, met]);
+        let text = page("", &[missed, met]);
         assert!(
             text.contains("1 of 2 goals are met. The largest miss is 1.50 times"),
             "{text}"
@@ -195,9 +225,9 @@ mod tests {
     #[test]
     fn the_stored_page_tells_of_the_stored_results() {
         let results = workspace_dir().join("results");
-        let mut tales = read(&results).unwrap();
-        tales.sort_by(|a, b| b.distance().total_cmp(&a.distance()));
+        let runs = read(&results).unwrap();
+        let (opening, tales) = (beside_valkey(&runs).unwrap(), tales(&runs).unwrap());
         let stored = fs::read_to_string(results.join("README.md")).unwrap();
-        assert!(stored == page(&tales), "run `just report`");
+        assert!(stored == page(&opening, &tales), "run `just report`");
     }
 }

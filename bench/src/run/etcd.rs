@@ -23,7 +23,7 @@ use crate::scenario::{Cell, Goal};
 use crate::subjects::etcd::{self, Etcd};
 use crate::subjects::ring::{Ring, RingOptions};
 
-pub(super) const NAME: &str = "etcd";
+pub(crate) const NAME: &str = "etcd";
 
 /// Returns the result and the folder that holds it.
 pub(super) fn run(options: &RunOptions) -> Result<(ResultFile, PathBuf)> {
@@ -62,7 +62,7 @@ pub(super) fn run(options: &RunOptions) -> Result<(ResultFile, PathBuf)> {
         build: options.build.clone(),
         machine: Machine::here(),
         measurements: rounds.measurements(),
-        goals: ratios()?.iter().map(|it| rounds.judge(it)).collect(),
+        goals: goals()?.iter().map(|it| rounds.judge(it)).collect(),
         notes: Vec::new(),
         subjects: rounds.subjects().to_vec(),
         skipped: Vec::new(),
@@ -179,24 +179,34 @@ fn figures(
     figures
 }
 
-/// Our figures over those of etcd, as goals without bounds.
-fn ratios() -> Result<Vec<Goal>> {
+/// Our figures over those of etcd. Only the rates have bounds.
+pub(crate) fn goals() -> Result<Vec<Goal>> {
     let mut goals = Vec::new();
-    for (load, ..) in loads() {
-        for measure in ["rate", "cpu_per_request", "p50", "p99"] {
+    for ((load, ..), rate_min) in loads().zip(RATES_MIN.as_flattened()) {
+        let of_rate = format!("at_least = {rate_min}");
+        for (measure, bound) in [
+            ("rate", &*of_rate),
+            ("cpu_per_request", ""),
+            ("p50", ""),
+            ("p99", ""),
+        ] {
             goals.push(toml::from_str(&format!(
                 "name = '{load}: {measure}, over etcd'\nmeasure = '{measure}'\n\
-                 of = '{RING}/{load}'\nover = '{NAME}/{load}'"
+                 of = '{RING}/{load}'\nover = '{NAME}/{load}'\n{bound}"
             ))?);
         }
     }
     Ok(goals)
 }
 
+/// The least rates over those of etcd, in the order of [`loads`]. They are two thirds of the measured
+/// ones, because ratios to another program differ by a third between machines.
+const RATES_MIN: [[f64; 3]; 3] = [[1.5, 3.3, 9.0], [1.8, 4.9, 24.0], [1.8, 6.3, 34.0]];
+
 const RING: &str = "chordite";
 const SERVER_CORE: usize = 0;
 const ROUNDS: u32 = 5;
-const TURN: Duration = Duration::from_millis(1500);
+const TURN: Duration = Duration::from_secs(1);
 
 const ABOUT: &str = "A ring of three with the settings of `chordite init`, beside three members of \
     etcd through gRPC. Both sync each write on a majority. All servers share one core, and only the \

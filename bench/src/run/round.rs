@@ -19,10 +19,10 @@ use super::steps::Steps;
 use super::turn::{Findings, Given, Turns};
 use crate::binaries::Binaries;
 use crate::measure::{self, Figures, Measure};
-use crate::report::costs::{Costs, Threads};
+use crate::report::costs::{Cost, Costs, Threads};
 use crate::report::result::Rounds;
 use crate::scenario::extras::Extras;
-use crate::scenario::{Cell, Load, LoadKind, Protocol, Scenario, Subject};
+use crate::scenario::{Cell, FRAMES, Load, LoadKind, Protocol, Scenario, Subject};
 use crate::subjects::subject::{self, Running};
 
 /// A scenario with all that the command line has decided.
@@ -103,8 +103,19 @@ impl<'a> Round<'a> {
             self.prepare(subject, &running)?;
             self.running.insert(&subject.name, running);
         }
+        // A ring takes some seconds to come to rest after a load.
+        let (calm, others): (Vec<_>, _) = scenario
+            .load
+            .iter()
+            .partition(|it| it.kind == LoadKind::Idle && it.warmup > 0.0);
         for number in 1..=scenario.rounds {
-            self.one(number, &subjects, steps)?;
+            self.one(number, &others, &subjects, steps)?;
+        }
+        for load in calm {
+            std::thread::sleep(Duration::try_from_secs_f64(load.warmup)?);
+            for number in 1..=scenario.rounds {
+                self.one(number, &[load], &subjects, steps)?;
+            }
         }
         for (name, running) in std::mem::take(&mut self.running) {
             running.stop().with_context(|| format!("stop {name}"))?;
@@ -112,10 +123,16 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
-    fn one(&mut self, number: u32, group: &[&Subject], steps: &Steps) -> Result<()> {
+    fn one(
+        &mut self,
+        number: u32,
+        loads: &[&'a Load],
+        group: &[&Subject],
+        steps: &Steps,
+    ) -> Result<()> {
         let scenario = self.turns.scenario;
         let mut found_before: BTreeMap<Cell, Figures> = BTreeMap::new();
-        for load in &scenario.load {
+        for load in loads {
             let mut subjects: Vec<&'a Subject> = scenario.subjects_of(load).collect();
             subjects.retain(|subject| group.contains(subject));
             if number.is_multiple_of(2) {
@@ -217,6 +234,12 @@ impl<'a> Round<'a> {
                     found
                         .figures
                         .insert(Measure::RequestsPerCpuSecond, 1e6 / cpu);
+                } else if let Some(frames) = metered.costs.get(&Cost::Frames) {
+                    let mut part = cell(subject, load);
+                    part.load = format!("{}:{FRAMES}", load.name);
+                    let rate = frames / f64::from(subject.nodes);
+                    self.rounds
+                        .add(&part, &Figures::from([(Measure::Rate, rate)]));
                 }
                 let threads = self.threads(subject, running, load)?;
                 self.costs

@@ -30,11 +30,12 @@ impl Scenario {
             let mut loads = self.load.iter();
             loads.any(|it| {
                 (it.name == cell.load || Some(&it.name) == whole.as_ref())
-                    && it.subjects.contains(&cell.subject)
+                    && it.subjects.contains(&self.original(&cell.subject))
             })
         };
-        self.goal
-            .retain(|goal| std::iter::once(&goal.of).chain(&goal.over).all(is_measured));
+        let mut goals = self.goal.clone();
+        goals.retain(|goal| std::iter::once(&goal.of).chain(&goal.over).all(is_measured));
+        self.goal = goals;
         self.check()
     }
 }
