@@ -56,6 +56,8 @@ pub use report::decode_hang_report;
 pub use report::{decode_report, encode_report};
 pub use slots::{join_slots, split_slots};
 pub use stream::AppendFrame;
+#[doc(hidden)]
+pub use stream::{Appended, split_append};
 
 use crate::frame::{Frame, FrameError};
 

@@ -32,3 +32,23 @@ impl Now {
         }
     }
 }
+
+/// The earliest of some timeouts. Each turn asks for dozens of them, and an iterator would not be unrolled.
+#[inline(always)]
+#[doc(hidden)]
+pub const fn earliest<const N: usize>(times: [Option<Duration>; N]) -> Option<Duration> {
+    let (mut first, mut at) = (u128::MAX, 0);
+    while at < N {
+        if let Some(time) = times[at] {
+            let time = (time.as_secs() as u128) << 64 | time.subsec_nanos() as u128;
+            if time < first {
+                first = time;
+            }
+        }
+        at += 1;
+    }
+    match first as u32 {
+        nanos @ ..1_000_000_000 => Some(Duration::new((first >> 64) as u64, nanos)),
+        _ => None,
+    }
+}

@@ -44,7 +44,7 @@ use proto::message::{Request, RequestIds};
 use proto::peer::{NodeName, Peer};
 use proto::roster::Remembered;
 use proto::slot::Slot;
-use proto::time::Now;
+use proto::time::{Now, earliest};
 use replication::{CopiesReport, DoubtReport, Replica, ReplicaConfig, SharedView};
 use storage::shard::Shard;
 use storage::wal::cipher::Encryption;
@@ -436,7 +436,7 @@ impl Core {
             self.gateway.poll_timeout(),
             self.owner.timeout(Owner::poll_timeout),
         ];
-        parts.into_iter().flatten().min()
+        earliest(parts)
     }
 
     /// The work that [`Core::handle_timeout`] would do now, in words for the diagnostic log.
@@ -456,22 +456,21 @@ impl Core {
             if let Some(output) = self.poll_decided_effect() {
                 return Some(output);
             }
-            if self.replica().wants_round() {
+            if self.replica().wants_round() || self.owner.is_changed() {
                 continue;
             }
-            if !self.owner.is_changed() {
+            if self.owner.is_drained() {
                 return None;
             }
-            if let Some(job) = self.owner.poll_job(self.now) {
+            let owner = self.owner.without_effects();
+            if let Some(job) = owner.poll_job(self.now) {
                 return Some(Effect::Disk(job));
             }
-            // The log may have dropped records, and the answers to that may append others.
-            let logged = |core: &Self| (core.shard().appended(), core.replica().ticket());
-            let before = logged(self);
-            self.drain_owner();
-            if self.outbox.is_empty() && logged(self) == before {
+            if !owner.has_log_news() {
                 self.owner.note_drained(Owner::poll_timeout);
+                return None;
             }
+            self.drain_owner();
         }
     }
 

@@ -127,6 +127,14 @@ impl Operators {
         }
     }
 
+    /// Whether no request is in progress.
+    pub(super) fn is_idle(&self) -> bool {
+        self.crawl.is_none()
+            && self.leave_tickets.is_empty()
+            && self.traces.is_empty()
+            && self.answers.is_empty()
+    }
+
     pub(super) fn poll_output(&mut self, ring: Option<&Ring>, now: Now) -> Option<OperatorsOutput> {
         if let Some((request, member, message)) =
             self.crawl.as_mut().and_then(|it| it.poll_question(now))

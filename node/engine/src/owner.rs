@@ -40,7 +40,7 @@ use proto::message::copies::Copied;
 use proto::message::{Action, Answer, Failed, FailureCode, Request};
 use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
-use proto::time::Now;
+use proto::time::{Now, earliest};
 use proto::version::VersionClock;
 pub use redis_commands::outcome::whole_number;
 use replication::{Replica, SharedView};
@@ -430,10 +430,10 @@ impl Owner {
 
     /// The next job for the disk. Call this at the end of a turn until it returns `None`. All
     /// records that were appended since the last batch form the next one.
+    #[inline]
     pub fn poll_job(&mut self, now: Now) -> Option<DiskJob> {
         self.programs.indexes.recent.tend(&self.shard, now);
         let job = self.shard.poll_job(now);
-        self.take_dropped(now);
         if let Some(job) = &job {
             self.disk_watch.start(job, now.mono);
         }
@@ -506,7 +506,7 @@ impl Owner {
             self.disk_watch.poll_timeout(),
             self.evictor.poll_timeout(self.shard.store()),
         ];
-        due.into_iter().flatten().min()
+        earliest(due)
     }
 
     /// The background work that the next timeout has to do, in words for the diagnostic log.

@@ -242,6 +242,10 @@ impl Scans {
         self.steps.values().map(|step| step.retry_at).min()
     }
 
+    pub(crate) fn has_output(&self) -> bool {
+        !self.outputs.is_empty()
+    }
+
     pub(crate) fn poll_output(&mut self) -> Option<ScanOutput> {
         self.outputs.pop_front()
     }

@@ -85,6 +85,34 @@ impl Replica {
         self.handle_ranked_append(asker, span, (records, &[]), copies, now);
     }
 
+    /// The same with the rank that the sender expects before each record, if the ring keeps ranks.
+    pub fn handle_ranked_append(
+        &mut self,
+        asker: (&NodeName, ReplyTo),
+        span: Span,
+        (records, ranks): (&[Streamed<'_>], &[Option<Rank>]),
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        let span = Span {
+            count: records.len() as u32,
+            ..span
+        };
+        self.handle_stream(
+            asker,
+            span,
+            |at, _| (records[at], ranks.get(at).copied().flatten(), None),
+            copies,
+            now,
+        );
+    }
+
+    /// Whether the next write of a slot has to wait until a majority has confirmed earlier ones.
+    #[must_use]
+    pub fn lacks_stamps(&self, slot: Slot) -> bool {
+        self.holds_up_writes(slot)
+    }
+
     /// The next effect in a ring without ranks.
     pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
         self.poll_effect().map(|it| it.output)
@@ -94,7 +122,10 @@ impl Replica {
     /// [`Replica::poll_verdict`].
     #[inline]
     pub fn poll_effect(&mut self) -> Option<Effect> {
-        self.pop_output().map(Effect::of)
+        match self.pop_stored() {
+            Some((lsn, hosts)) => Some(ReplicaOutput::Stored { lsn, hosts }.into()),
+            None => self.pop_output().map(Effect::of),
+        }
     }
 
     /// This core's link to a host is up, and the host takes a stream for each of so many cores.
@@ -277,7 +308,6 @@ impl Effect {
             Output::Append { to, core, frame } => (ReplicaOutput::Append { to, core, frame }, None),
             Output::Ack { to, ack } => (ReplicaOutput::Ack { to, ack }, None),
             Output::Leaving { to } => (ReplicaOutput::Leaving { to }, None),
-            Output::Stored { lsn, hosts } => (ReplicaOutput::Stored { lsn, hosts }, None),
             Output::Unknown { lsn } => (ReplicaOutput::Unknown { lsn }, None),
             Output::SetAside { records } => (ReplicaOutput::SetAside { records }, None),
             Output::Drop { slot } => (ReplicaOutput::Drop { slot }, None),

@@ -9,7 +9,7 @@ use proto::time::Now;
 use storage::shard::{Shard, WriteError};
 use storage::slice::Slice;
 use storage::store::record::{Record, is_expired};
-use storage::store::{KeyRange, digest_of};
+use storage::store::{KeyRange, Probe, digest_of};
 use storage::wal::names::Lsn;
 
 /// The records of a core, as the copies see them. The provided methods walk the whole slot, and
@@ -17,6 +17,18 @@ use storage::wal::names::Lsn;
 pub trait Copies {
     /// Applies a record that has a version.
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError>;
+    /// The same with the probe of its key, if that is known. It may change the end of `record`.
+    #[doc(hidden)]
+    fn apply_probed(
+        &mut self,
+        record: &mut Record<'_>,
+        _: Option<Probe>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        self.apply(record, slot, now)
+    }
+
     /// Applies the records of a transaction. A shard does that in one step.
     fn apply_all(
         &mut self,
@@ -203,7 +215,18 @@ pub trait Copies {
 }
 
 impl Copies for Shard {
-    #[inline(always)]
+    #[inline]
+    fn apply_probed(
+        &mut self,
+        record: &mut Record<'_>,
+        probe: Option<Probe>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        let probe = probe.unwrap_or_else(|| self.store().probe(&record.key));
+        self.apply_probed_copy(probe, record, slot, now).map(|_| ())
+    }
+
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError> {
         self.apply_copy(record, slot, now).map(|_| ())
     }
@@ -336,10 +359,12 @@ impl Copies for Shard {
         self.is_storing(slot)
     }
 
+    #[inline]
     fn appended(&self) -> Lsn {
         self.appended()
     }
 
+    #[inline]
     fn committed(&self) -> Lsn {
         self.committed()
     }
@@ -348,6 +373,7 @@ impl Copies for Shard {
         self.stamp()
     }
 
+    #[inline]
     fn observe(&mut self, stamp: u64) {
         self.observe(stamp);
     }

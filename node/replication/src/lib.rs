@@ -88,7 +88,8 @@
 //! Copies::apply(shard, &record, slot, now).unwrap();
 //! let lsn = shard.appended();
 //! owner.write(slot, &record, lsn, shard, now);
-//! assert_eq!(deliver(&mut hosts), Some(Output::Stored { lsn, hosts: 2 }));
+//! assert_eq!(deliver(&mut hosts), None);
+//! assert_eq!(hosts[0].0.pop_stored(), Some((lsn, 2)));
 //! assert_eq!(hosts[1].1.store().record(&key), Some(record));
 //! ```
 

@@ -23,7 +23,7 @@ pub enum Output {
     },
     /// Answer a request, for `handle_response`.
     Response { to: ReplyTo, response: Response },
-    /// Send writes to a core of a host that has streams, for `handle_ranked_append`.
+    /// Send writes to a core of a host that has streams, for `handle_stream`.
     Append {
         to: NodeName,
         core: u8,
@@ -33,8 +33,6 @@ pub enum Output {
     Ack { to: ReplyTo, ack: Ack },
     /// Tell a host that this one leaves the ring, for `handle_leaving`.
     Leaving { to: NodeName },
-    /// Acknowledge a write, which so many hosts have on their disks.
-    Stored { lsn: Lsn, hosts: usize },
     /// Report the outcome of a write as unknown, because this host has stopped serving its slot.
     Unknown { lsn: Lsn },
     /// Save these records for the operator. The slot has gone on without them.

@@ -1,6 +1,7 @@
 //! The replica of a core: it passes each input to the slots that it concerns, and collects their
 //! outputs.
 
+mod appends;
 mod disk;
 mod leaving;
 mod queries;
@@ -18,7 +19,7 @@ use proto::peer::{NodeName, RingParams};
 use proto::planted::{self, Bug};
 use proto::rank::Rank;
 use proto::slot::Slot;
-use proto::time::Now;
+use proto::time::{Now, earliest};
 use storage::wal::names::Lsn;
 
 use crate::SharedView;
@@ -34,13 +35,14 @@ use crate::message::{Request, Response, Round};
 use crate::output::Output;
 use crate::slot::table::Slots;
 use crate::slot::{Loss, SlotState};
+use crate::stream::queue::Mark;
 use crate::stream::receipts::Receipts;
 use crate::unhashed::Unhashed;
 
 /// The copies of a core's slots.
 ///
-/// After any call that takes `&mut self`, call [`Replica::pop_output`] until it returns `None`, and then
-/// [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
+/// After any call that takes `&mut self`, call [`Replica::pop_output`] and [`Replica::pop_stored`] until they
+/// return `None`, and then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Replica {
     host: Host,
@@ -311,7 +313,9 @@ impl Replica {
             } => {
                 let peer = self.host.outbox.senders.id(from);
                 self.host.outbox.senders.end_single(peer, number);
-                self.confirm(slot, peer, number, copies.committed());
+                self.slots.mark(slot, peer, number, Mark::Stored);
+                self.slots
+                    .release_own(slot, &mut self.host, copies.committed());
                 self.after_answers(copies, now);
             }
             Response::Stored { write: None } if round.is_none() => {
@@ -463,9 +467,13 @@ impl Replica {
 
     /// Call this when the log has committed more records or standings, or is stuck.
     pub fn handle_committed(&mut self, copies: &mut impl Copies, now: Now) {
-        self.commit_writes(copies.committed());
-        for slot in std::mem::take(&mut self.slots.waiting) {
-            self.step(slot, copies, now, |_, _| {});
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
+        self.release_writes(copies.committed());
+        if !self.slots.waiting.is_empty() {
+            for slot in std::mem::take(&mut self.slots.waiting) {
+                self.step(slot, copies, now, |_, _| {});
+            }
         }
         self.after_answers(copies, now);
         if self.protocol().delegates_when_full()
@@ -477,6 +485,7 @@ impl Replica {
     }
 
     /// The version stamp of the next write of a slot, if the clock must not give it.
+    #[inline]
     pub fn next_stamp(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) -> Option<u64> {
         if !self.protocol().bounds_stamps()
             || !self.is_serving(slot)
@@ -500,13 +509,16 @@ impl Replica {
     }
 
     /// When the timers are due, in monotonic time.
+    #[inline]
     #[must_use]
     pub const fn poll_timeout(&self) -> Option<Duration> {
         let host = &self.host;
-        earlier(
-            earlier(self.timer_at, host.scheduler.sweep_at),
-            earlier(host.rounds.due, host.promises.due),
-        )
+        earliest([
+            self.timer_at,
+            host.scheduler.sweep_at,
+            host.rounds.due,
+            host.promises.due,
+        ])
     }
 
     /// A host has confirmed that it knows that this one leaves.
@@ -684,7 +696,7 @@ impl Replica {
     }
 
     fn wake_by(&mut self, due: Option<Duration>) {
-        self.timer_at = self.timer_at.into_iter().chain(due).min();
+        self.timer_at = earliest([self.timer_at, due]);
     }
 
     /// Goes on with the hand-overs and the departure that have waited for the answers to requests.
@@ -703,7 +715,10 @@ impl Replica {
 
     /// Goes on without a host that is out of reach or does not do its part.
     fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
-        self.host.outbox.senders.give_up(host);
+        self.host
+            .outbox
+            .senders
+            .give_up(host, self.host.outbox.number);
         let peer = self.host.outbox.senders.find(host);
         if let Some(peer) = peer {
             self.host.rounds.reset(peer, self.host.rounds.link(peer));
@@ -754,14 +769,6 @@ impl Replica {
                 }
             });
         }
-    }
-}
-
-const fn earlier(one: Option<Duration>, other: Option<Duration>) -> Option<Duration> {
-    match (one, other) {
-        (Some(one), Some(other)) if other.as_nanos() < one.as_nanos() => Some(other),
-        (None, other) => other,
-        (one, _) => one,
     }
 }
 

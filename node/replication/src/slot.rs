@@ -32,6 +32,7 @@ use crate::repair::Repair;
 use crate::repair::session::Sending;
 use crate::stream::Stream;
 use crate::stream::priming::Priming;
+use crate::stream::queue::Mark;
 use crate::unhashed::Unhashed;
 
 /// This host's part in one slot.
@@ -458,7 +459,10 @@ impl SlotState {
             let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
             let may_wait = |other: &NodeName, cx: &Context<'_>| {
                 // A write that began before the host was a replica waits for it.
-                let is_needed = cx.stream.has_missed(cx.host.outbox.senders.find(other))
+                let is_needed = cx
+                    .stream
+                    .queue()
+                    .is_some_and(|it| it.has_missed(cx.host.outbox.senders.find(other)))
                     || learners.contains(other)
                     || group.is_some_and(|it| it.involves(other));
                 group.is_some_and(|it| it.is_busy_with(other))
@@ -478,8 +482,7 @@ impl SlotState {
         if !cx.stream.is_empty() {
             // Other hosts may count by now.
             let quorum = self.renew_route(cx.slot, cx.stream, cx.host).read_quorum;
-            cx.stream
-                .answer(cx.slot, cx.copies.committed(), &mut cx.host.outbox);
+            cx.stream.answer(cx.copies.committed(), &mut cx.host.outbox);
             if cx.stream.reads > 0 {
                 cx.host.rounds.note_time(cx.now.mono);
                 cx.host.rounds.move_reads(cx.slot, Some(quorum));
@@ -492,9 +495,14 @@ impl SlotState {
         let mut has_ended = false;
         while let Some(session) = self.repair.poll_done(cx) {
             has_ended = true;
-            if session.pushes && !cx.stream.is_empty() {
-                cx.stream
-                    .confirm_all(cx.host.outbox.senders.id(&session.host), session.covers);
+            if session.pushes
+                && let Some(queue) = cx.stream.queue_mut()
+            {
+                queue.mark_all(
+                    cx.host.outbox.senders.id(&session.host),
+                    session.covers,
+                    Mark::Stored,
+                );
             }
         }
         has_ended
@@ -585,7 +593,13 @@ impl SlotState {
     pub(crate) fn lose(&mut self, host: &NodeName, loss: Loss, cx: &mut Context<'_>) {
         self.repair.distrust(host);
         let peer = cx.host.outbox.senders.find(host);
-        cx.stream.give_up(peer, cx.now.mono);
+        if let Some(queue) = cx.stream.queue_mut() {
+            if let Some(peer) = peer {
+                queue.mark_all(peer, Lsn(u64::MAX), Mark::Missed);
+            }
+            // The other hosts get their full time to answer again.
+            queue.extend_waits(Duration::MAX, cx.now.mono);
+        }
         self.priming
             .0
             .take_if(|it| !it.retain(|other| Some(*other) != peer));
@@ -687,21 +701,22 @@ impl SlotState {
     pub(crate) fn stalled(&self, cx: &mut Context<'_>) -> Vec<NodeName> {
         let (host, now) = (&*cx.host, cx.now.mono);
         let mut stalled = Vec::new();
-        if cx.stream.has_writes()
+        if let Some(queue) = cx.stream.queue_mut()
             && let Some(since) = now.checked_sub(host.urgent_timeout())
         {
             stalled = if host.protocol().writes_need_majority() {
                 self.targets(cx.slot, host)
             } else {
-                cx.replicas()
+                host.placement.replicas(cx.slot)
             }
             .to_vec();
+            let senders = &host.outbox.senders;
             stalled.retain(|it| {
                 !host.reach.is_away(cx.slot, it)
-                    && cx.stream.is_silent(host.outbox.senders.find(it), since)
+                    && queue.is_silent(senders.find(it), since, senders)
             });
             if stalled.is_empty() {
-                cx.stream.extend_waits(since, now);
+                queue.extend_waits(since, now);
             }
         }
         let lately = now.saturating_sub(host.urgent_timeout());

@@ -22,10 +22,12 @@ use std::time::Duration;
 
 use proto::key::Key;
 use proto::slot::Slot;
-use proto::time::Now;
+use proto::time::{Now, earliest};
 use thiserror::Error;
 
 use self::in_flight::InFlight;
+#[doc(hidden)]
+pub use self::pending::Found;
 use self::pending::Pending;
 pub use self::replay::{end_replay, restore};
 use self::standings::Standings;
@@ -282,6 +284,7 @@ impl Shard {
 
     /// The monotonic time at which [`Shard::handle_timeout`] may find something to do, which may
     /// have passed already. `None` if no record can expire and the log needs no call.
+    #[inline]
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let sweep = self.store.next_sweep_s().map(Duration::from_secs);
@@ -294,7 +297,7 @@ impl Shard {
             Backing::Open(log) => log.poll_timeout(),
             Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => None,
         };
-        sweep.into_iter().chain(log).min()
+        earliest([sweep, log])
     }
 
     /// Handles the end of a job.
@@ -321,6 +324,7 @@ impl Shard {
 
     /// The next job for the disk. Call this at the end of a turn until it returns `None`. All
     /// records that were appended since the last batch form the next one.
+    #[inline]
     pub fn poll_job(&mut self, now: Now) -> Option<DiskJob> {
         if let Backing::Recovering(reading) = &mut self.backing {
             let job = reading.recovery.poll_job();
@@ -329,10 +333,6 @@ impl Shard {
             }
             self.end_recovery(now);
         }
-        if !matches!(self.backing, Backing::Open(_)) {
-            return None;
-        }
-        self.settle_log(now);
         if !self.has_compacted {
             self.compact(now);
         }
@@ -359,6 +359,7 @@ impl Shard {
     }
 
     /// The lsn of the last record that was appended, committed or not.
+    #[inline]
     #[must_use]
     pub fn appended(&self) -> Lsn {
         self.in_flight.last_lsn().unwrap_or(self.committed)
@@ -366,6 +367,7 @@ impl Shard {
 
     /// The writes that the log has dropped. Call this before any further append, because the log
     /// may use their lsns again.
+    #[inline]
     pub fn poll_dropped(&mut self) -> Option<Dropped> {
         self.dropped.pop_front()
     }
@@ -378,6 +380,7 @@ impl Shard {
     }
 
     /// Notes a version stamp that was given elsewhere.
+    #[inline]
     #[doc(hidden)]
     pub fn observe(&mut self, stamp: u64) {
         self.stamp = self.stamp.max(stamp);

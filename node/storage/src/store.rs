@@ -666,12 +666,9 @@ impl Store {
     /// The second of the monotonic clock in which [`Store::advance`] may next find something to do.
     #[must_use]
     pub fn next_sweep_s(&self) -> Option<u64> {
-        let due = [
-            self.wheel.next_s(),
-            self.graves.next_s(),
-            self.pinned_graves().and_then(Wheel::next_s),
-        ];
-        due.into_iter().flatten().min()
+        let due = |wheel: &Wheel| wheel.next_s().unwrap_or(u64::MAX);
+        let first = due(&self.wheel).min(due(&self.graves));
+        Some(first.min(self.pinned_graves().map_or(first, due))).filter(|it| *it < u64::MAX)
     }
 
     /// The number of values, including expired ones that are not removed yet.

@@ -428,6 +428,13 @@ impl Router {
             .min()
     }
 
+    /// Whether [`Router::poll_output`] or [`Router::poll_converged`] may return anything.
+    #[inline]
+    #[doc(hidden)]
+    pub fn has_output(&self) -> bool {
+        !self.outputs.is_empty() || self.kademlia().is_some()
+    }
+
     /// The next action for the caller; call it until it returns `None`.
     pub fn poll_output(&mut self) -> Option<RouterOutput> {
         self.outputs.pop_front()

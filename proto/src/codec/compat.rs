@@ -1,11 +1,35 @@
 //! Released items that the product no longer uses.
 
-use super::{encode_level, kind};
+use super::{AppendFrame, encode_level, kind};
 use crate::message::RequestId;
 use crate::message::level::Level;
+use crate::message::stream::Streamed;
+use crate::rank::Rank;
 
 /// The whole frame that tells a rank level.
 #[must_use]
 pub fn encode_rank_level(request: RequestId, level: Level) -> Vec<u8> {
     encode_level(kind::RANK_LEVEL, request, level)
+}
+
+impl AppendFrame {
+    /// Adds a record, with the rank that the receiver's copy should have before it.
+    pub fn push_after(&mut self, before: Option<Rank>, head: &[u8], value: &[u8]) {
+        self.push_rank(before);
+        self.push(head, value);
+    }
+
+    /// Adds a record, with the result of [`Streamed::encode_head`].
+    pub fn push(&mut self, head: &[u8], value: &[u8]) {
+        self.span.count = self.span.count.saturating_add(1);
+        self.bytes.extend(head.iter().chain(value));
+    }
+}
+
+impl Streamed<'_> {
+    /// Appends all that comes before the value.
+    pub fn encode_head(&self, out: &mut Vec<u8>) {
+        out.extend(self.head());
+        self.encode_label(out);
+    }
 }

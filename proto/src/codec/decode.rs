@@ -105,7 +105,7 @@ pub fn decode<'a>(
         kind::DOUBT => body.doubt(),
         kind::APPEND | kind::RANKED_APPEND => {
             stream::read_append(body.body, kind == kind::RANKED_APPEND)
-                .map(Message::Append)
+                .map(|(append, _)| Message::Append(append))
                 .ok_or_else(|| body.malformed())
         }
         kind::ACK => {

@@ -11,14 +11,18 @@
 
 use std::iter;
 
-use rkyv::api::low::access;
+use rkyv::api::low::{access, to_bytes_in_with_alloc};
 use rkyv::rancor::Failure;
+use rkyv::ser::allocator::SubAllocator;
+use rkyv::ser::writer::Buffer;
 
 use super::copies::{TOMBSTONE, entry, read_entry};
 use super::encode::append;
 use super::group::{mandate, read_mandate};
-use super::{kind, labelled};
+use super::{DecodeError, kind, labelled};
 use crate::frame::{HEADER_BYTES, Header};
+use crate::key::Key;
+use crate::label::Kind;
 use crate::limits::{LONG_FRAME_BODY_BYTES_MAX, LONG_VALUE_BYTES_MAX};
 use crate::message::RequestId;
 use crate::message::stream::{Append, Span, Streamed};
@@ -29,8 +33,8 @@ use crate::{label, wire};
 /// The frame of an `Append` that is being filled.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct AppendFrame {
-    span: Span,
-    bytes: Vec<u8>,
+    pub(super) span: Span,
+    pub(super) bytes: Vec<u8>,
     is_ranked: bool,
 }
 
@@ -57,30 +61,37 @@ impl AppendFrame {
         Self { is_ranked, ..self }
     }
 
-    /// Adds a record, with the rank that the receiver's copy should have before it.
+    /// Adds a record with the result of [`Streamed::head`], and with the rank that the receiver's copy should
+    /// have before it.
     #[inline]
-    pub fn push_after(&mut self, before: Option<Rank>, head: &[u8], value: &[u8]) {
-        if self.is_ranked {
-            let (position, reliance) = before.map_or((0, 0), |it| {
-                (it.position, if it.is_whole() { 2 } else { 1 })
-            });
-            self.bytes.extend(position.to_le_bytes());
-            self.bytes.push(reliance);
-        }
-        self.push(head, value);
+    #[doc(hidden)]
+    pub fn push_record(
+        &mut self,
+        before: Option<Rank>,
+        head: &[u8; HEAD_BYTES],
+        record: &Streamed<'_>,
+    ) {
+        self.push_rank(before);
+        self.span.count = self.span.count.saturating_add(1);
+        self.bytes.extend_from_slice(head);
+        record.encode_label(&mut self.bytes);
+        let value = record.value.unwrap_or_default();
+        self.bytes.reserve(value.len().saturating_add(SPAN_BYTES));
+        self.bytes.extend_from_slice(value);
     }
 
-    /// Adds a record, with the result of [`Streamed::encode_head`].
     #[inline]
-    pub fn push(&mut self, head: &[u8], value: &[u8]) {
-        self.span.count = self.span.count.saturating_add(1);
-        self.bytes.reserve(
-            head.len()
-                .saturating_add(value.len())
-                .saturating_add(SPAN_BYTES),
-        );
-        self.bytes.extend_from_slice(head);
-        self.bytes.extend_from_slice(value);
+    pub(super) fn push_rank(&mut self, before: Option<Rank>) {
+        if self.is_ranked {
+            let mut bytes = [0; RANK_BYTES];
+            if let (Some(before), [position @ .., reliance]) = (before, &mut bytes) {
+                (*position, *reliance) = (
+                    before.position.to_le_bytes(),
+                    if before.is_whole() { 2 } else { 1 },
+                );
+            }
+            self.bytes.extend_from_slice(&bytes);
+        }
     }
 
     /// The length of the finished frame.
@@ -116,9 +127,10 @@ impl AppendFrame {
 }
 
 impl Streamed<'_> {
-    /// Appends all that comes before the value.
+    /// The encoded fields of fixed length.
     #[inline]
-    pub fn encode_head(&self, out: &mut Vec<u8>) {
+    #[doc(hidden)]
+    pub fn head(&self) -> [u8; HEAD_BYTES] {
         let head = wire::StreamedHead {
             slot: self.slot.number(),
             member: self.member,
@@ -131,8 +143,19 @@ impl Streamed<'_> {
                 value_bytes: self.value.map_or(TOMBSTONE, |value| value.len() as u32),
             },
         };
-        append(out, &head);
-        if head.has_label {
+        let mut bytes = [0; HEAD_BYTES];
+        let written = to_bytes_in_with_alloc::<_, _, Failure>(
+            &head,
+            Buffer::from(&mut bytes),
+            SubAllocator::empty(),
+        );
+        assert!(written.is_ok(), "a head has a fixed length");
+        bytes
+    }
+
+    #[inline]
+    pub(super) fn encode_label(&self, out: &mut Vec<u8>) {
+        if label::is_needed(self.kind, self.name.is_some()) {
             let name = self.name.unwrap_or_default();
             out.extend(label::head(self.kind, name));
             out.extend(name);
@@ -151,7 +174,7 @@ impl<'a> Append<'a> {
     #[inline]
     pub fn ranked_records(&self) -> impl Iterator<Item = (Streamed<'a>, Option<Rank>)> + use<'a> {
         let (mut rest, is_ranked) = (self.bytes, self.is_ranked);
-        iter::from_fn(move || read_ranked(&mut rest, is_ranked))
+        iter::from_fn(move || Some(Appended::split_off(&mut rest, is_ranked)?.read()))
     }
 }
 
@@ -177,74 +200,118 @@ pub(super) const fn read_span(span: &wire::ArchivedSpan) -> Span {
     }
 }
 
-pub(super) fn read_append(body: &[u8], is_ranked: bool) -> Option<Append<'_>> {
+/// Checks the body of an `Append` or a `RankedAppend`, and finds its records.
+#[doc(hidden)]
+pub fn split_append(kind: u8, body: &[u8]) -> Result<(Span, Vec<Appended<'_>>), DecodeError> {
+    let (append, records) = read_append(body, kind == kind::RANKED_APPEND)
+        .ok_or_else(|| DecodeError::malformed(kind, body))?;
+    Ok((append.span, records))
+}
+
+pub(super) fn read_append(body: &[u8], is_ranked: bool) -> Option<(Append<'_>, Vec<Appended<'_>>)> {
     let (bytes, span) = body.split_last_chunk::<SPAN_BYTES>()?;
     let span = read_span(access::<_, Failure>(span).ok()?);
-    span.first
-        .checked_add(span.count.into())
-        .filter(|_| span.count > 0)?;
-    let mut rest = bytes;
-    for _ in 0..span.count {
-        let (record, _) = read_ranked(&mut rest, is_ranked)?;
+    let count =
+        Some(span.count as usize).filter(|it| (1..=bytes.len() / HEAD_BYTES).contains(it))?;
+    span.first.checked_add(span.count.into())?;
+    let (mut rest, mut records) = (bytes, Vec::with_capacity(count));
+    for _ in 0..count {
+        let record = Appended::split_off(&mut rest, is_ranked)?;
         if let Some(name) = record.name {
-            record
-                .value
-                .and(labelled::checked(name, &record.entry.key))?;
+            record.value.and(labelled::checked(name, &record.key()))?;
         }
+        records.push(record);
     }
-    rest.is_empty().then_some(Append {
-        span,
-        bytes,
-        is_ranked,
-    })
+    rest.is_empty().then_some((
+        Append {
+            span,
+            bytes,
+            is_ranked,
+        },
+        records,
+    ))
 }
 
-#[inline(always)]
-fn read_ranked<'a>(rest: &mut &'a [u8], is_ranked: bool) -> Option<(Streamed<'a>, Option<Rank>)> {
-    let [position @ .., reliance]: [u8; 9] = match is_ranked {
-        true => rest.split_off(..9)?.try_into().ok()?,
-        false => [0; 9],
-    };
-    let record = read_record(rest)?;
-    let before = match reliance {
-        0 => None,
-        1 | 2 => Some(Rank::expected(
-            record.mandate?.term,
-            u64::from_le_bytes(position),
-            reliance == 2,
-        )),
-        _ => return None,
-    };
-    Some((record, before))
+/// A valid record in the frame of a stream.
+#[derive(Clone, Copy)]
+#[doc(hidden)]
+pub struct Appended<'a> {
+    rank: &'a [u8; RANK_BYTES],
+    head: &'a wire::ArchivedStreamedHead,
+    value: Option<&'a [u8]>,
+    name: Option<&'a [u8]>,
+    kind: Kind,
 }
 
-#[inline(always)]
-fn read_record<'a>(rest: &mut &'a [u8]) -> Option<Streamed<'a>> {
-    let head = rest.split_off(..size_of::<wire::ArchivedStreamedHead>())?;
-    let head = access::<wire::ArchivedStreamedHead, Failure>(head).ok()?;
-    let (kind, name) = if head.has_label {
-        label::take(rest)?
-    } else {
-        Default::default()
-    };
-    let value = match head.record.value_bytes.to_native() {
-        TOMBSTONE if !head.has_label => None,
-        bytes => Some(
-            rest.split_off(..bytes as usize)
-                .filter(|it| it.len() <= LONG_VALUE_BYTES_MAX)?,
-        ),
-    };
-    Some(Streamed {
-        slot: Slot::new(head.slot.to_native()),
-        member: head.member.to_native(),
-        mandate: head.mandate.as_ref().map(read_mandate),
-        entry: read_entry(&head.record.entry),
-        expiry_ms: head.record.expiry_ms.to_native(),
-        value,
-        name,
-        kind,
-        is_continued: head.is_continued,
-    })
+impl<'a> Appended<'a> {
+    #[inline]
+    pub const fn slot(&self) -> Slot {
+        Slot::new(self.head.slot.to_native())
+    }
+
+    #[inline]
+    pub fn key(&self) -> Key {
+        read_entry(&self.head.record.entry).key
+    }
+
+    /// The record, and the rank that the sender expects before it.
+    #[inline(always)]
+    pub fn read(&self) -> (Streamed<'a>, Option<Rank>) {
+        let Self {
+            rank: &[position @ .., reliance],
+            head,
+            value,
+            name,
+            kind,
+        } = *self;
+        let mandate = head.mandate.as_ref().map(read_mandate);
+        let record = Streamed {
+            slot: self.slot(),
+            member: head.member.to_native(),
+            mandate,
+            entry: read_entry(&head.record.entry),
+            expiry_ms: head.record.expiry_ms.to_native(),
+            value,
+            name,
+            kind,
+            is_continued: head.is_continued,
+        };
+        let before = mandate
+            .filter(|_| reliance > 0)
+            .map(|it| Rank::expected(it.term, u64::from_le_bytes(position), reliance == 2));
+        (record, before)
+    }
+
+    #[inline(always)]
+    fn split_off(rest: &mut &'a [u8], is_ranked: bool) -> Option<Self> {
+        let rank @ &[.., reliance] = match is_ranked {
+            true => rest.split_off(..RANK_BYTES)?.try_into().ok()?,
+            false => &[0; RANK_BYTES],
+        };
+        let head =
+            access::<wire::ArchivedStreamedHead, Failure>(rest.split_off(..HEAD_BYTES)?).ok()?;
+        let (kind, name) = if head.has_label {
+            label::take(rest)?
+        } else {
+            Default::default()
+        };
+        let value = match head.record.value_bytes.to_native() {
+            TOMBSTONE if !head.has_label => None,
+            bytes => Some(
+                rest.split_off(..bytes as usize)
+                    .filter(|it| it.len() <= LONG_VALUE_BYTES_MAX)?,
+            ),
+        };
+        (reliance == 0 || reliance <= 2 && head.mandate.is_some()).then_some(Self {
+            rank,
+            head,
+            value,
+            name,
+            kind,
+        })
+    }
 }
 
+const RANK_BYTES: usize = 9;
+const HEAD_BYTES: usize = size_of::<wire::ArchivedStreamedHead>();
 const SPAN_BYTES: usize = size_of::<wire::ArchivedSpan>();

@@ -438,17 +438,16 @@ impl Peers {
 
 impl Peers {
     fn entry(&mut self, host: &NodeName, now: Duration) -> &mut Peer {
-        if !self.table.contains_key(host) {
-            if self.table.len() >= PEERS_MAX {
-                let idle = self.table.iter().filter(|(_, it)| !it.is_watched());
-                let oldest = idle.min_by_key(|(_, it)| it.used_at);
-                oldest
-                    .map(|(it, _)| it.clone())
-                    .map(|it| self.table.remove(&it));
-            }
-            self.table.insert(host.clone(), Peer::new(now));
+        if self.table.len() >= PEERS_MAX && !self.table.contains_key(host) {
+            let idle = self.table.iter().filter(|(_, it)| !it.is_watched());
+            let oldest = idle.min_by_key(|(_, it)| it.used_at);
+            oldest
+                .map(|(it, _)| it.clone())
+                .map(|it| self.table.remove(&it));
         }
-        self.table.get_mut(host).expect("it was just inserted")
+        self.table
+            .entry(host.clone())
+            .or_insert_with(|| Peer::new(now))
     }
 
     /// A peer owes an answer.
@@ -475,7 +474,10 @@ impl Peers {
         let was_suspect = peer.end_silence(now);
         let (path, is_back) = peer.revive();
         let (host, features) = (host.clone(), peer.features.unwrap_or_default());
-        self.report_dropped(&host);
+        let has_askers = !peer.askers.is_empty();
+        if peer.has_dropped {
+            self.report_dropped(&host);
+        }
         if matches!(path, Path::Tunnel(_)) {
             // The copies take a new path for a broken link, and a slot must not lose two at once.
             self.reroute_at = now + self.reach_timeout;
@@ -485,7 +487,9 @@ impl Peers {
             self.outputs
                 .push_back(PeersOutput::Suspect(host.clone(), false));
         }
-        self.testify(&host);
+        if has_askers {
+            self.testify(&host);
+        }
         // A peer that was shut out has lost no link. So it does not notice that the rings merge, and
         // dials no other host, which would then try it again.
         if (was_absent || has_knocked) && self.is_linked(&host) {

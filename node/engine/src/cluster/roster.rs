@@ -309,6 +309,10 @@ impl Roster {
         self.round_at
     }
 
+    pub(crate) fn has_output(&self) -> bool {
+        !self.outputs.is_empty()
+    }
+
     pub(crate) fn poll_output(&mut self) -> Option<RosterOutput> {
         self.outputs.pop_front()
     }

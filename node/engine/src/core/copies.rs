@@ -119,10 +119,9 @@ impl Core {
                 .send_frame(to, frame.finish(id(core.into(), NO_ROUND))),
             Output::Ack { to, ack } => self.outbox.reply(to, &Message::Ack(ack)),
             Output::Leaving { to } => self.outbox.send(&to, id(0, 0), &Message::Leaving),
-            Output::Stored { .. }
-            | Output::Unknown { .. }
-            | Output::SetAside { .. }
-            | Output::Drop { .. } => unreachable!("the owner keeps these to itself"),
+            Output::Unknown { .. } | Output::SetAside { .. } | Output::Drop { .. } => {
+                unreachable!("the owner keeps these to itself")
+            }
         }
     }
 

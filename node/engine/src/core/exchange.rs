@@ -14,8 +14,9 @@ use replication::SharedView;
 
 use super::Core;
 use super::effect::Effect;
+use super::lazy::Lazy;
 use super::mail::Mail;
-use crate::cluster::roster::RosterOutput;
+use crate::cluster::roster::{Roster, RosterOutput};
 use crate::gateway::GatewayOutput;
 use crate::gateway::demands::RoomEvent;
 use crate::ids::{Seeker, TAG_COPIES, TAG_ROSTER};
@@ -26,12 +27,28 @@ use crate::scan::{ScanError, ScanOutput};
 impl Core {
     /// Passes the outputs of the state machines to each other until none of them has any left.
     pub(super) fn settle(&mut self) {
-        let now = self.now;
-        while self.drain_ring() | self.drain_router() | self.drain_gateway() | self.drain_scans() {}
+        while (self.has_upkeep() && self.drain_ring() | self.drain_router() | self.drain_scans())
+            | self.drain_gateway()
+        {}
         if self.owner.is_changed() {
             self.drain_owner();
         }
-        self.drain_roster();
+        if !self.operators.is_idle() || self.roster().is_some_and(Roster::has_output) {
+            self.drain_roster();
+            self.drain_operators();
+        }
+    }
+
+    /// Whether the machines that most requests do not concern may have outputs.
+    fn has_upkeep(&self) -> bool {
+        self.ring.as_ref().is_some_and(Lazy::is_changed)
+            || self.router.has_output()
+            || self.scans.has_output()
+    }
+
+    #[cold]
+    fn drain_operators(&mut self) {
+        let now = self.now;
         while let Some(output) = self.operators.poll_output(self.ring.as_deref(), now) {
             match output {
                 OperatorsOutput::Ask(to, request, message) => {
@@ -61,19 +78,21 @@ impl Core {
         if self.owner.without_effects().replica.take_opened() {
             let replica = self.owner.replica();
             self.gateway.wake_served(|slot| replica.is_serving(slot));
-            while self.drain_gateway() {}
-            return self.drain_owner();
+            return self.settle();
         }
+        self.owner.note_settled();
         loop {
-            while let Some(()) = self.owner.pass_answer(
+            while let Some(()) = self.owner.without_effects().pass_answer(
                 now,
                 #[inline(always)]
                 |asker, answer| self.outbox.answer(asker, &answer),
             ) {}
-            if let Some((terms, key)) = self.owner.poll_displaced() {
+            if let Some((terms, key)) = self.owner.without_effects().poll_displaced() {
                 self.turn_away(&terms, key);
                 self.drain_gateway();
-            } else if let Some((terms, key, bytes)) = self.owner.long_reads.pop_front() {
+            } else if let Some((terms, key, bytes)) =
+                self.owner.without_effects().long_reads.pop_front()
+            {
                 self.put_off(&terms, &Request::get(key), bytes);
                 self.drain_gateway();
             } else {
@@ -117,6 +136,7 @@ impl Core {
     }
 
     /// Passes on the ring's outputs, and the routing view that core 0 makes for all cores.
+    #[cold]
     fn drain_ring(&mut self) -> bool {
         let Some(ring) = self.ring.as_mut().filter(|ring| ring.is_changed()) else {
             return false;
@@ -189,6 +209,7 @@ impl Core {
             .set_neighbours(hosts.into_iter().cloned().collect());
     }
 
+    #[cold]
     fn drain_roster(&mut self) {
         while let Some(roster) = &mut self.roster
             && let Some(output) = roster.poll_output()
@@ -229,6 +250,7 @@ impl Core {
         }
     }
 
+    #[cold]
     fn drain_router(&mut self) -> bool {
         let (mut has_moved, now) = (false, self.now);
         while let Some((ticket, converged)) = self.router.poll_converged() {
@@ -327,6 +349,7 @@ impl Core {
         self.send_runs();
     }
 
+    #[cold]
     fn drain_scans(&mut self) -> bool {
         let Some(output) = self.scans.poll_output() else {
             return false;

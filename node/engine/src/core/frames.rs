@@ -297,7 +297,11 @@ impl Core {
                 self.drain_peers();
             }
             Inbound::Tunnel(tunnel) => self.take_tunnel_answer(id, from, &tunnel),
-            Inbound::Ranked(..) | Inbound::Run(_) | Inbound::Probes(_) | Inbound::RoundProbe(_) => {
+            Inbound::Ranked(..)
+            | Inbound::Run(_)
+            | Inbound::Append(..)
+            | Inbound::Probes(_)
+            | Inbound::RoundProbe(_) => {
                 return Err(DecodeError::UnknownKind { kind }.into());
             }
         }
@@ -411,6 +415,15 @@ impl Core {
                     self.route_frame(&sender, header, body);
                 }
             }
+            Inbound::Append(span, _) if self.clock.state() == ClockState::Comparing => {
+                let is_stored = false;
+                self.outbox
+                    .reply(reply, &Message::Ack(Ack { span, is_stored }));
+            }
+            Inbound::Append(span, records) => {
+                self.owner
+                    .handle_append(sender.name, reply, span, &records, self.now)
+            }
             Inbound::RoundProbe(probe) => self.answer_round(reply, &probe),
             Inbound::Probes(probes) => {
                 let confirmed = self.owner.handle_probes(reply, &probes);
@@ -484,16 +497,6 @@ impl Core {
             Message::CopiesAsk(ask) => {
                 self.admit_ask(sender, ask, None, header.body_len as usize);
             }
-            Message::Append(append) if self.clock.state() == ClockState::Comparing => {
-                self.outbox.reply(
-                    reply,
-                    &Message::Ack(Ack {
-                        span: append.span,
-                        is_stored: false,
-                    }),
-                );
-            }
-            Message::Append(append) => self.owner.handle_append(from, reply, &append, now),
             Message::Level(_) => {
                 self.outbox
                     .reply(reply, &Message::Level(self.levels().report()));
@@ -538,6 +541,7 @@ impl Core {
             | Message::CopiesReply(_)
             | Message::Summary(_)
             | Message::Page(_)
+            | Message::Append(_)
             | Message::Ack(_)
             | Message::Clock(_)
             | Message::Doubt(_)

@@ -1,6 +1,6 @@
 //! The kinds of frames that a core receives: their decoded form, and one table of their rules.
 
-use proto::codec::{self, DecodeError, kind};
+use proto::codec::{self, Appended, DecodeError, kind};
 use proto::frame::Header;
 use proto::message::Message;
 use proto::message::level::Level;
@@ -8,6 +8,7 @@ use proto::message::peers::{Rumour, Tunnel};
 use proto::message::probe::{Confirmed, Probes};
 use proto::message::report::Report;
 use proto::message::round::{RoundAnswer, RoundProbe};
+use proto::message::stream::Span;
 use proto::peer::RingParams;
 use proto::rank::Rank;
 
@@ -22,6 +23,7 @@ pub(super) enum Inbound<'a> {
     Run(&'a [u8]),
     /// Messages about the copies of many slots.
     Slots(Vec<(Header, &'a [u8])>),
+    Append(Span, Vec<Appended<'a>>),
     RoundProbe(RoundProbe),
     RoundAnswer(RoundAnswer),
     Probes(Probes),
@@ -46,6 +48,10 @@ impl<'a> Inbound<'a> {
             kind::RANKED_ASK | kind::RANKED_REPLY => {
                 let (rank, message) = codec::decode_ranked(params, kind, body)?;
                 Self::Ranked(rank, message)
+            }
+            kind::APPEND | kind::RANKED_APPEND => {
+                let (span, records) = codec::split_append(kind, body)?;
+                Self::Append(span, records)
             }
             kind::SLOTS => Self::Slots(codec::split_slots(body)?),
             kind::ROUND_PROBE => Self::RoundProbe(codec::round::decode_probe(body)?),

@@ -15,6 +15,8 @@ pub(super) struct Lazy<M> {
 #[derive(Clone, Copy)]
 enum State {
     Changed,
+    /// The machine has no outputs, apart from those that wait for the end of the turn.
+    Settled,
     /// The machine has no outputs, and this timeout.
     Drained(Option<Duration>),
 }
@@ -25,9 +27,18 @@ impl<M> Lazy<M> {
         Self { machine, state }
     }
 
-    /// Whether the machine has had an input since [`Lazy::note_drained`].
+    /// Whether the machine has had an input since its outputs were taken.
     pub(super) const fn is_changed(&self) -> bool {
         matches!(self.state, State::Changed)
+    }
+
+    pub(super) const fn is_drained(&self) -> bool {
+        matches!(self.state, State::Drained(_))
+    }
+
+    /// Notes that the caller takes all outputs that do not wait for the end of the turn.
+    pub(super) const fn note_settled(&mut self) {
+        self.state = State::Settled;
     }
 
     /// The machine, for a call that makes no output and does not change the timeout.
@@ -39,7 +50,7 @@ impl<M> Lazy<M> {
     /// The timeout of the machine. `poll` asks the machine itself.
     pub(super) fn timeout(&self, poll: impl FnOnce(&M) -> Option<Duration>) -> Option<Duration> {
         match self.state {
-            State::Changed => poll(&self.machine),
+            State::Changed | State::Settled => poll(&self.machine),
             State::Drained(timeout) => {
                 debug_assert_eq!(timeout, poll(&self.machine));
                 timeout

@@ -73,6 +73,10 @@ impl Traces {
             .and_modify(|it| it.result = Some(result));
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn poll_ended(&mut self) -> Option<(Ticket, Trace)> {
         let (&number, _) = self
             .0

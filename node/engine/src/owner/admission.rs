@@ -149,7 +149,7 @@ impl Owner {
             && request.is_write()
             && self
                 .replica
-                .lacks_stamps(request.slot.unwrap_or_else(|| key.slot()))
+                .holds_up_writes(request.slot.unwrap_or_else(|| key.slot()))
         {
             return false;
         }

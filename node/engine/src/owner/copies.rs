@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use proto::codec::Appended;
 use proto::copy_rules::Zone;
 
 use proto::key::Key;
@@ -12,21 +13,20 @@ use proto::message::copies::Copied;
 use proto::message::level::Level;
 use proto::message::probe::{Confirmed, Probes};
 use proto::message::round::{RoundAnswer, RoundProbe};
-use proto::message::stream::{Append, Span};
+use proto::message::stream::Span;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 use replication::message::{Request, Response, Round};
 use replication::{CopiesReport, Output, Replica, SharedView};
-use smallvec::SmallVec;
 use storage::shard::Shard;
-use storage::store::Probe;
+use storage::store::{Probe, to_warm};
 use storage::wal::names::Lsn;
 
 use super::replies::{Until, Wanted};
 use super::settling::Change;
 use super::{Owner, answers};
-use crate::request::{AHEAD_MAX, Terms};
+use crate::request::Terms;
 
 impl Owner {
     /// Takes over a new routing view. The copies follow when it has settled.
@@ -149,38 +149,29 @@ impl Owner {
         &mut self,
         from: &NodeName,
         to: ReplyTo,
-        append: &Append<'_>,
+        span: Span,
+        records: &[Appended<'_>],
         now: Now,
     ) {
         self.marking.begin(&mut self.replica, &mut self.shard, now);
-        let (mut span, mut records) = (append.span, append.ranked_records());
-        let mut batch = SmallVec::<[_; AHEAD_MAX]>::new();
-        let mut ranks = SmallVec::<[_; AHEAD_MAX]>::new();
-        while span.first < append.span.end() {
-            batch.clear();
-            ranks.clear();
-            for (record, rank) in records.by_ref() {
-                batch.push(record);
-                ranks.push(rank);
-                if batch.len() >= AHEAD_MAX && !record.is_continued {
-                    break;
+        let mut probes = Vec::from_iter(records.iter().map(|it| {
+            self.replica.prefetch(it.slot());
+            self.shard.prepare(&it.key())
+        }));
+        self.replica.handle_stream(
+            (from, to),
+            span,
+            #[inline(always)]
+            |at, shard: &Shard| {
+                for probe in to_warm(&mut probes, at) {
+                    shard.warm(probe);
                 }
-            }
-            let mut probes = SmallVec::<[_; AHEAD_MAX]>::new();
-            probes.extend(batch.iter().map(|it| {
-                self.replica.prefetch(it.slot);
-                self.shard.prepare(&it.entry.key)
-            }));
-            probes.iter_mut().for_each(|probe| self.shard.warm(probe));
-            self.replica.handle_ranked_append(
-                (from, to),
-                span,
-                (&batch, &ranks),
-                &mut self.shard,
-                now,
-            );
-            span.first += batch.len() as u64;
-        }
+                let (record, rank) = records[at].read();
+                (record, rank, Some(probes[at]))
+            },
+            &mut self.shard,
+            now,
+        );
         self.update_is_alone();
     }
 
@@ -300,14 +291,26 @@ impl Owner {
         self.displaced.pop()
     }
 
-    /// The next message to another host about copies.
-    pub(crate) fn poll_copy_output(&mut self, now: Now) -> Option<Output> {
+    /// Whether the state of the log has changed since the copies were told.
+    #[inline]
+    pub(crate) fn has_log_news(&self) -> bool {
+        self.committed != self.log_state()
+    }
+
+    #[inline]
+    fn log_state(&self) -> (Lsn, u64, [bool; 2]) {
         let is_stuck = self.replica.protocol().logs_marks() && self.shard.is_stuck();
-        let committed = (
+        (
             self.shard.committed(),
             self.shard.standings_synced(),
             [is_stuck, self.shard.is_full()],
-        );
+        )
+    }
+
+    /// The next message to another host about copies.
+    #[inline]
+    pub(crate) fn poll_copy_output(&mut self, now: Now) -> Option<Output> {
+        let committed = self.log_state();
         if std::mem::replace(&mut self.committed, committed) != committed {
             self.replica.handle_committed(&mut self.shard, now);
             self.update_is_alone();
@@ -316,10 +319,6 @@ impl Owner {
         loop {
             let output = self.replica.pop_output()?;
             match output {
-                Output::Stored { lsn, hosts } => {
-                    let hosts = u8::try_from(hosts).unwrap_or(u8::MAX);
-                    self.replies.confirm(lsn, hosts);
-                }
                 Output::Unknown { lsn } => {
                     while let Some(place) = self.replies.pop_unconfirmed(lsn) {
                         self.displace(place);

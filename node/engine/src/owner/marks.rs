@@ -6,7 +6,7 @@ use std::time::Duration;
 use proto::mark::Standing;
 use proto::message::level::Level;
 use proto::slot::Slot;
-use proto::time::Now;
+use proto::time::{Now, earliest};
 use proto::version::stamp_at;
 use replication::Replica;
 use storage::shard::Shard;
@@ -161,10 +161,7 @@ impl Marking {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
-        self.heartbeat_at
-            .into_iter()
-            .chain(self.distrust_check_at)
-            .min()
+        earliest([self.heartbeat_at, self.distrust_check_at])
     }
 
     fn heartbeat_pause(&self) -> Duration {

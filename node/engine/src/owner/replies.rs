@@ -2,7 +2,6 @@
 //! read or written: until that is committed, or until enough hosts have it.
 
 use std::collections::VecDeque;
-use std::iter;
 use std::time::Duration;
 
 use proto::key::Key;
@@ -14,27 +13,28 @@ use crate::request::Terms;
 
 #[derive(Debug, Default)]
 pub(super) struct Replies {
-    /// In the order of their lsns, then of their arrival. A reply is read in its place, and is a hole
-    /// from then on: to move it would cost as much as to store its write.
-    queue: VecDeque<Waiter>,
-    /// The writes whose replies may leave, each with the number of hosts that have it.
-    confirmed: VecDeque<(Lsn, u8)>,
-    /// No reply before this place waits only for the commit.
-    passed: usize,
-    /// No reply before this place waits for other hosts to have this record.
-    resume: (Lsn, usize),
-    /// Bytes of the values that holes may still have.
-    hole_bytes: usize,
+    /// A reply stays in its place, because to move it would cost as much as to store its write.
+    waiters: Vec<Waiter>,
+    free: Vec<usize>,
+    /// The places of the replies that wait for the commit, and of those that wait for other hosts.
+    for_commit: Line,
+    for_quorum: Line,
+    /// The write whose replies leave now, and the number of hosts that have it.
+    stored: Option<(Lsn, usize)>,
+    /// The place of the last reply that has left. It is read until the next one leaves.
+    left: Option<usize>,
     pub(super) len: usize,
     pub(super) held_bytes: usize,
 }
+
+/// In the order of the lsns, then of the arrival.
+type Line = VecDeque<(Lsn, usize)>;
 
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) until: Until,
     /// Its ticket, if the answer has to be confirmed too.
     pub(super) ticket: Option<u32>,
-    is_hole: bool,
     pub(super) terms: Terms,
     pub(super) wanted: Wanted,
     /// Bytes of its value, which the log keeps in memory, and of the value in the answer.
@@ -81,83 +81,64 @@ impl Replies {
     ) {
         self.len += 1;
         self.held_bytes += held_bytes;
-        let is_last = self
-            .queue
-            .back()
-            .is_none_or(|last| last.until.lsn() <= until.lsn());
-        // Unlike `push_back`, this builds the reply in its place.
-        self.queue.extend(iter::once_with(|| Waiter {
-            until,
-            ticket,
-            is_hole: false,
-            terms: *terms,
-            wanted: wanted(),
-            held_bytes: held_bytes as u32,
-        }));
-        if !is_last {
-            self.sort_in();
+        let place = self.free.pop().unwrap_or_else(|| self.grow(terms));
+        let waiter = &mut self.waiters[place];
+        (waiter.until, waiter.ticket, waiter.terms, waiter.held_bytes) =
+            (until, ticket, *terms, held_bytes as u32);
+        waiter.wanted = wanted();
+        let (line, lsn) = match until {
+            Until::Committed(lsn) => (&mut self.for_commit, lsn),
+            Until::Confirmed(lsn) => (&mut self.for_quorum, lsn),
+        };
+        match line.back() {
+            Some(last) if last.0 > lsn => {
+                line.insert(line.partition_point(|it| it.0 <= lsn), (lsn, place))
+            }
+            _ => line.push_back((lsn, place)),
         }
     }
 
-    /// So many hosts have the record with this lsn, which is enough.
-    pub(super) fn confirm(&mut self, lsn: Lsn, hosts: u8) {
-        self.confirmed.push_back((lsn, hosts));
-    }
-
-    /// Ends the next wait that is over. Returns its place, which holds until the next change, and the
-    /// number of hosts that have its write.
-    #[inline(always)]
-    pub(super) fn pop(&mut self, committed: Lsn) -> Option<(usize, u8)> {
-        self.trim();
-        while let Some(&(lsn, hosts)) = self.confirmed.front() {
+    /// Ends the next wait that is over. Returns its place, and the number of hosts that have its write.
+    /// `pop_stored` returns the next write that enough hosts have.
+    #[inline]
+    pub(super) fn pop(
+        &mut self,
+        committed: Lsn,
+        mut pop_stored: impl FnMut() -> Option<(Lsn, usize)>,
+    ) -> Option<(usize, u8)> {
+        while let Some((lsn, hosts)) = self.stored.take().or_else(&mut pop_stored) {
             if let Some(place) = self.pop_unconfirmed(lsn) {
-                if self
-                    .queue
-                    .get(place + 1)
-                    .is_none_or(|it| it.until.lsn() != lsn)
-                {
-                    self.confirmed.pop_front();
-                }
-                return Some((place, hosts));
-            }
-            self.confirmed.pop_front();
-        }
-        loop {
-            let next = self
-                .queue
-                .get(self.passed)
-                .filter(|it| it.until.lsn() <= committed)?;
-            self.passed += 1;
-            if !next.is_hole && matches!(next.until, Until::Committed(_)) {
-                return Some((self.end(self.passed - 1), 1));
+                self.stored = self
+                    .for_quorum
+                    .front()
+                    .is_some_and(|it| it.0 <= lsn)
+                    .then_some((lsn, hosts));
+                return Some((place, u8::try_from(hosts).unwrap_or(u8::MAX)));
             }
         }
+        self.vacate();
+        let &(_, place) = self.for_commit.front().filter(|it| it.0 <= committed)?;
+        self.for_commit.pop_front();
+        Some((self.end(place), 1))
     }
 
     /// Ends the first wait for other hosts to have the record with this lsn, and returns its place.
-    #[inline(always)]
+    #[inline]
     pub(super) fn pop_unconfirmed(&mut self, lsn: Lsn) -> Option<usize> {
-        let is_earlier = |it: &Waiter| it.until.lsn() < lsn;
-        let mut place = if self.resume.0 == lsn && self.resume.1 > 0 {
-            self.resume.1
-        } else if is_earlier(self.queue.front()?) {
-            self.queue.partition_point(is_earlier)
+        let line = &mut self.for_quorum;
+        let (_, place) = if line.front()?.0 == lsn {
+            line.pop_front()
         } else {
-            0
-        };
-        loop {
-            let next = self.queue.get(place).filter(|it| it.until.lsn() == lsn)?;
-            if !next.is_hole && next.until == Until::Confirmed(lsn) {
-                self.resume = (lsn, place);
-                return Some(self.end(place));
-            }
-            place += 1;
-        }
+            let at = line.partition_point(|it| it.0 < lsn);
+            line.get(at).filter(|it| it.0 == lsn)?;
+            line.remove(at)
+        }?;
+        Some(self.end(place))
     }
 
-    #[inline(always)]
+    #[inline]
     pub(super) fn get(&self, place: usize) -> &Waiter {
-        &self.queue[place]
+        &self.waiters[place]
     }
 
     pub(super) fn take_dropped(&mut self, from: Lsn) -> Vec<Waiter> {
@@ -169,66 +150,71 @@ impl Replies {
     }
 
     pub(super) fn terms(&self) -> impl Iterator<Item = &Terms> {
-        self.queue
+        self.for_commit
             .iter()
-            .filter(|it| !it.is_hole)
-            .map(|it| &it.terms)
+            .chain(&self.for_quorum)
+            .map(|it| &self.waiters[it.1].terms)
     }
 
-    /// Moves the last request to its place.
-    #[inline(never)]
-    fn sort_in(&mut self) {
-        let last = self.queue.pop_back().expect("it was just added");
-        let place = self
-            .queue
-            .partition_point(|it| it.until.lsn() <= last.until.lsn());
-        self.queue.insert(place, last);
-        self.passed = self.passed.min(place);
-        self.resume.1 = 0;
-    }
-
-    #[inline(always)]
-    fn end(&mut self, place: usize) -> usize {
-        let waiter = &mut self.queue[place];
-        waiter.is_hole = true;
-        self.len -= 1;
-        self.held_bytes -= waiter.held_bytes as usize;
-        self.hole_bytes += waiter.held_bytes as usize;
-        place
-    }
-
-    #[inline(always)]
-    fn trim(&mut self) {
-        while let Some(hole) = self.queue.front().filter(|it| it.is_hole) {
-            self.hole_bytes -= hole.held_bytes as usize;
-            (self.passed, self.resume.1) = (self.passed.saturating_sub(1), 0);
-            self.queue.drain(..1);
-        }
-        if self.queue.len() > 2 * self.len + HOLES_KEPT || self.hole_bytes > HOLE_BYTES_KEPT {
-            self.extract(|_| false);
-        }
-    }
-
-    /// Removes some requests, and all holes.
     #[cold]
+    fn grow(&mut self, terms: &Terms) -> usize {
+        self.waiters.push(Waiter {
+            until: Until::Committed(Lsn(0)),
+            ticket: None,
+            terms: *terms,
+            wanted: VACANT,
+            held_bytes: 0,
+        });
+        self.waiters.len() - 1
+    }
+
+    #[inline]
+    fn end(&mut self, place: usize) -> usize {
+        self.vacate();
+        self.len -= 1;
+        self.held_bytes -= self.waiters[place].held_bytes as usize;
+        *self.left.insert(place)
+    }
+
+    #[inline]
+    fn vacate(&mut self) {
+        if let Some(place) = self.left.take() {
+            let wanted = &mut self.waiters[place].wanted;
+            // Any other reply may hold a long value.
+            if !matches!(wanted, Wanted::Written(Answer::Stored(_))) {
+                *wanted = VACANT;
+            }
+            self.free.push(place);
+        }
+    }
+
+    /// Removes some replies, and returns them in the order of their lsns.
     fn extract(&mut self, is_meant: impl Fn(&Waiter) -> bool) -> Vec<Waiter> {
-        let mut all = Vec::from(std::mem::take(&mut self.queue));
-        let taken: Vec<_> = all
-            .extract_if(.., |it| it.is_hole || is_meant(it))
-            .filter(|it| !it.is_hole)
-            .collect();
-        self.held_bytes -= taken.iter().map(|it| it.held_bytes as usize).sum::<usize>();
-        (self.len, self.passed, self.queue) = (all.len(), 0, all.into());
-        (self.hole_bytes, self.resume.1) = (0, 0);
-        taken
+        let is_meant = |it: &(Lsn, usize)| is_meant(&self.waiters[it.1]);
+        let mut meant = Vec::new();
+        for line in [&mut self.for_quorum, &mut self.for_commit] {
+            meant.extend(line.iter().copied().filter(is_meant));
+            line.retain(|it| !is_meant(it));
+        }
+        meant.sort_by_key(|it| it.0);
+        let take = |(_, place)| {
+            self.end(place);
+            let waiter = &mut self.waiters[place];
+            Waiter {
+                wanted: std::mem::replace(&mut waiter.wanted, VACANT),
+                ..*waiter
+            }
+        };
+        meant.into_iter().map(take).collect()
     }
 }
 
-const HOLES_KEPT: usize = 1_024;
-const HOLE_BYTES_KEPT: usize = 4 * 1024 * 1024;
+const VACANT: Wanted = Wanted::Read(Key::from_bytes([0; _]));
 
 #[cfg(test)]
 mod tests {
+
+    use std::iter;
 
     use super::Until::{Committed, Confirmed};
     use super::*;
@@ -257,10 +243,10 @@ mod tests {
         replies
     }
 
-    fn ended(replies: &mut Replies, committed: u64) -> Vec<u32> {
+    fn ended(replies: &mut Replies, committed: u64, mut stored: Option<u64>) -> Vec<u32> {
         iter::from_fn(|| {
             replies
-                .pop(Lsn(committed))
+                .pop(Lsn(committed), || Some((Lsn(stored.take()?), 2)))
                 .map(|(place, _)| replies.get(place).held_bytes)
         })
         .collect()
@@ -280,14 +266,12 @@ mod tests {
     #[test]
     fn they_end_in_the_order_of_what_they_wait_for() {
         let mut replies = mixed();
-        assert_eq!(ended(&mut replies, 3), [1, 3]);
-        replies.confirm(Lsn(3), 2);
-        assert_eq!(ended(&mut replies, 3), [4]);
-        replies.confirm(Lsn(1), 2);
-        assert_eq!(ended(&mut replies, 4), [0, 5, 2]);
+        assert_eq!(ended(&mut replies, 3, None), [1, 3]);
+        assert_eq!(ended(&mut replies, 3, Some(3)), [4]);
+        assert_eq!(ended(&mut replies, 4, Some(1)), [0, 5, 2]);
         assert_eq!(
-            (replies.len, replies.held_bytes, replies.queue.len()),
-            (0, 0, 0)
+            (replies.len, replies.held_bytes, replies.free.len()),
+            (0, 0, 6)
         );
     }
 
@@ -305,11 +289,11 @@ mod tests {
     }
 
     #[test]
-    fn holes_behind_a_slow_reply_are_removed() {
+    fn a_slow_reply_keeps_only_its_own_place() {
         let mut replies = replies(
             iter::once(Confirmed(Lsn(0))).chain((1..=9_000).map(|lsn| Committed(Lsn(lsn)))),
         );
-        assert_eq!(ended(&mut replies, 9_000), Vec::from_iter(1..=9_000));
-        assert!(replies.queue.len() <= HOLES_KEPT + 2);
+        assert_eq!(ended(&mut replies, 9_000, None), Vec::from_iter(1..=9_000));
+        assert_eq!(replies.free.len(), 9_000);
     }
 }

@@ -2,7 +2,6 @@
 //! or pending, so that many changes of one key share a batch. A write gets its version here, and
 //! goes to the log and to the replicas.
 
-use proto::key::Key;
 use proto::label::Kind;
 use proto::message::{Action, Failed, FailureCode, Request};
 use proto::payload::Payload;
@@ -14,7 +13,7 @@ use redis_commands::view::Used;
 use smallvec::SmallVec;
 use storage::ShortValue;
 use storage::patched::PatchedRecord;
-use storage::shard::{Applied, WriteError};
+use storage::shard::{Applied, Found, WriteError};
 use storage::store::delta::{BASE_BYTES_MIN, Delta};
 use storage::store::record::Record;
 use storage::store::{Newest, Probe};
@@ -27,8 +26,8 @@ use crate::request::failure;
 pub(super) struct Txn<'a> {
     owner: &'a mut Owner,
     request: &'a Request<&'a [u8]>,
-    /// That of the request's key, or of the last key that a program has written.
-    probe: Probe,
+    /// The request's key, or the last key that a program has written. It is void after the commit.
+    found: Found,
     now: Now,
     /// If the command has written: the event that its record waits for, if any.
     written: Option<Option<Until>>,
@@ -45,16 +44,17 @@ pub(super) struct Trace {
 }
 
 impl<'a> Txn<'a> {
-    pub(super) const fn new(
+    #[inline(always)]
+    pub(super) fn new(
         owner: &'a mut Owner,
         request: &'a Request<&'a [u8]>,
         probe: Probe,
         now: Now,
     ) -> Self {
         Self {
+            found: owner.shard.pending().find(probe, &request.key),
             owner,
             request,
-            probe,
             now,
             written: None,
         }
@@ -78,16 +78,19 @@ impl<'a> Txn<'a> {
 
     pub(super) fn exists(&self) -> bool {
         let (shard, key) = (&self.owner.shard, &self.request.key);
-        shard.pending().last_write(self.probe, key).map_or_else(
-            || shard.read(self.probe, key, self.now).is_some(),
-            |last| !last.is_delete,
-        )
+        shard
+            .pending()
+            .last_write(self.found.probe, key)
+            .map_or_else(
+                || shard.read(self.found.probe, key, self.now).is_some(),
+                |last| !last.is_delete,
+            )
     }
 
     /// The shard computes how long the tombstone is needed, which depends on the record before it.
     pub(super) fn delete(&mut self) -> Result<Version, Failed> {
         let key = &self.request.key;
-        let version = self.next_version(key);
+        let version = self.next_version();
         let mut record = Record::tombstone(*key, version, 0);
         if self.is_flush() {
             record = self.hiding(&record, 0);
@@ -145,7 +148,7 @@ impl<'a> Txn<'a> {
             .request
             .write_id()
             .filter(|it| it.0 != 0 && !self.owner.is_alone)?;
-        Some(self.newest(&self.request.key)?.version).filter(|it| write.has_version(it))
+        Some(self.newest()?.version).filter(|it| write.has_version(it))
     }
 
     #[inline(always)]
@@ -166,8 +169,8 @@ impl<'a> Txn<'a> {
                 self.owner.watch(*probe, self.now);
             }
             let Some(write) = write else { continue };
-            self.probe = *probe;
-            let version = self.next_version(key);
+            self.found = self.owner.shard.pending().find(*probe, key);
+            let version = self.next_version();
             let mut record = match &write.value {
                 Some((kind, value)) => Record {
                     kind: *kind,
@@ -212,19 +215,23 @@ impl<'a> Txn<'a> {
     fn until(&self) -> Option<Until> {
         self.written.unwrap_or_else(|| {
             self.owner
-                .pending(self.probe, &self.request.key, self.request.slot)
+                .pending(self.found.probe, &self.request.key, self.request.slot)
         })
     }
 
     #[inline(always)]
     fn write(&mut self, record: &mut Record<'_>) -> Result<(), Failed> {
-        self.make_lasting(record);
+        // A value without an end hides the older records for good.
+        if record.value.is_none() || record.end_ms != 0 {
+            self.make_lasting(record);
+        }
         self.commit(std::slice::from_mut(record))
     }
 
     /// Writes records of different keys: all of them, or none.
     #[inline(always)]
     fn commit(&mut self, records: &mut [Record<'_>]) -> Result<(), Failed> {
+        debug_assert!(self.written.is_none(), "a transaction commits once");
         if !self.owner.replica.may_write(|| self.slot()) {
             return Err(failure(FailureCode::TooFewHosts));
         }
@@ -243,27 +250,27 @@ impl<'a> Txn<'a> {
     #[inline(always)]
     fn apply(&mut self, record: &mut Record<'_>) -> Result<Option<Until>, WriteError> {
         let owner = &mut *self.owner;
-        let applied = owner.shard.apply_prepared(
-            self.probe,
+        let applied = owner.shard.apply_found(
+            &self.found,
             record,
             self.request.slot,
             self.now,
             &mut owner.counters.expired,
         )?;
         if record.value.is_some() {
-            owner.evictor.recency.touch(self.probe, self.now);
+            owner.evictor.recency.touch(self.found.probe, self.now);
         }
         let mut until = None;
         if let Applied::At(lsn) = applied {
             if matches!(self.request.action, Action::Change(_))
-                || self.now.mono < owner.watched[usize::from(self.probe.hash() as u8)]
+                || self.now.mono < owner.watched[usize::from(self.found.probe.hash() as u8)]
             {
                 owner.shard.keep_value(record);
             }
             until = Some(Until::Committed(lsn));
         }
         if !owner.is_alone && applied != Applied::Stale {
-            until = self.replicate(record).or(until);
+            until = self.replicate(record, until);
         }
         Ok(until)
     }
@@ -286,24 +293,22 @@ impl<'a> Txn<'a> {
     }
 
     /// Sends a record that was just applied to the hosts that should have a copy, if there are any.
-    fn replicate(&mut self, record: &mut Record<'_>) -> Option<Until> {
+    /// `until` is the event that it waits for so far.
+    #[inline]
+    fn replicate(&mut self, record: &Record<'_>, until: Option<Until>) -> Option<Until> {
         let slot = self.slot();
         if !self.owner.replica.is_replicated(slot) {
-            return None;
+            return until;
         }
-        // The shard has computed how long the record is needed.
-        let age_ms = self.owner.config.shard.tombstone_age_ms;
-        record.end_ms = self
-            .newest(&record.key)
-            .map_or_else(|| record.replacing(0, age_ms).end_ms, |it| it.end_ms);
         let Owner { replica, shard, .. } = &mut *self.owner;
-        replica.write(slot, record, shard.appended(), shard, self.now);
-        Some(Until::Confirmed(shard.appended()))
+        let lsn = until.map_or(shard.committed(), Until::lsn);
+        replica.write(slot, record, lsn, shard, self.now);
+        Some(Until::Confirmed(lsn))
     }
 
-    /// A version above all versions that this core has seen.
-    #[inline(always)]
-    fn next_version(&mut self, key: &Key) -> Version {
+    /// A version above all that this core has seen, or else with a stamp that a majority has allowed.
+    #[inline]
+    fn next_version(&mut self) -> Version {
         let Owner {
             clock,
             shard,
@@ -311,52 +316,36 @@ impl<'a> Txn<'a> {
             ..
         } = &mut *self.owner;
         clock.observe(shard.stamp());
-        let version = clock.next(
+        let mut version = clock.next(
             self.now.wall_ms,
             self.request.write_id().unwrap_or(WriteId(0)),
         );
-        if replica.protocol().bounds_stamps() {
-            self.bounded(key, version)
-        } else {
-            version
+        if replica.protocol().bounds_stamps()
+            && let Some(stamp) =
+                self.owner
+                    .replica
+                    .next_stamp(self.slot(), &mut self.owner.shard, self.now)
+        {
+            version.stamp = stamp.max(
+                self.newest()
+                    .map_or(0, |it| it.version.stamp.saturating_add(1)),
+            );
         }
+        version
     }
 
-    /// The version with a stamp that a majority has allowed.
-    #[cold]
-    fn bounded(&mut self, key: &Key, version: Version) -> Version {
-        let (slot, least) = (
-            self.slot(),
-            self.newest(key)
-                .map_or(0, |it| it.version.stamp.saturating_add(1)),
-        );
-        let stamp = self
-            .owner
-            .replica
-            .next_stamp(slot, &mut self.owner.shard, self.now);
-        stamp.map_or(version, |stamp| Version {
-            stamp: stamp.max(least),
-            ..version
-        })
-    }
-
-    #[inline(always)]
+    /// Gives a record an end that hides the older ones for `tombstone_age` from now. In doubt these
+    /// are not known, and a bounded stamp may be old.
+    #[inline]
     fn make_lasting(&self, record: &mut Record<'_>) {
         let replica = &self.owner.replica;
-        if replica.protocol().bounds_stamps() || replica.is_in_doubt(|| self.slot()) {
-            *record = self.lasting(record);
-        }
-    }
-
-    /// The record with an end that hides the older ones for `tombstone_age` from now. In doubt these
-    /// are not known, and a bounded stamp may be old.
-    #[cold]
-    fn lasting<'r>(&self, record: &Record<'r>) -> Record<'r> {
-        let old_end_ms = match self.owner.replica.protocol().bounds_stamps() {
-            true => self.newest(&record.key).map(|it| it.end_ms),
-            false => Some(0),
+        let old_end_ms = match replica.protocol().bounds_stamps() {
+            true => self.newest().map(|it| it.end_ms),
+            false => replica.is_in_doubt(|| self.slot()).then_some(0),
         };
-        old_end_ms.map_or(*record, |end_ms| self.hiding(record, end_ms))
+        if let Some(end_ms) = old_end_ms {
+            *record = self.hiding(record, end_ms);
+        }
     }
 
     /// The same for older records that end at `old_end_ms`.
@@ -371,11 +360,12 @@ impl<'a> Txn<'a> {
         record.replacing(old_end_ms, age_ms)
     }
 
-    /// The key is that of `probe`.
-    fn newest(&self, key: &Key) -> Option<Newest> {
-        self.owner.shard.pending().newest(self.probe, key, self.now)
+    #[inline]
+    fn newest(&self) -> Option<Newest> {
+        self.owner.shard.pending().newest_of(&self.found, self.now)
     }
 
+    #[inline]
     fn slot(&self) -> Slot {
         self.request.slot.unwrap_or_else(|| self.request.key.slot())
     }
@@ -386,11 +376,11 @@ impl Target for Txn<'_> {
     /// See [`Owner::can_run`] for the error.
     #[inline]
     fn get(&self) -> Result<Option<PatchedRecord<'_>>, Failed> {
-        let found = self
-            .owner
-            .shard
-            .pending()
-            .read_newest(self.probe, &self.request.key, self.now);
+        let found =
+            self.owner
+                .shard
+                .pending()
+                .read_newest(self.found.probe, &self.request.key, self.now);
         found.ok_or_else(|| failure(FailureCode::Overloaded))
     }
 
@@ -409,7 +399,7 @@ impl Target for Txn<'_> {
                 .map(<[u8]>::to_vec);
             name = kept.as_deref();
         }
-        let version = self.next_version(&self.request.key);
+        let version = self.next_version();
         let mut record = Record {
             name,
             kind,

@@ -37,7 +37,9 @@ impl Owner {
                 self.reject(ticket);
                 continue;
             }
-            let (place, hosts) = self.replies.pop(self.shard.committed())?;
+            let (place, hosts) = self
+                .replies
+                .pop(self.shard.committed(), || self.replica.pop_stored())?;
             let waiter = self.replies.get(place);
             let (terms, ticket) = (waiter.terms, waiter.ticket);
             match (&waiter.wanted, ticket) {

@@ -36,6 +36,7 @@ impl Replica {
         self.was_empty = copies.committed() == copies.appended();
         for slot in self.slots.all() {
             self.was_empty &= !copies.has_records(slot);
+            self.slots.separate(slot);
             let (state, stream, _) = self.slots.parts(slot);
             state.leave(slot, stream, &mut self.host, copies, now.mono);
             self.reindex(slot, copies, now);

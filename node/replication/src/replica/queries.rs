@@ -163,13 +163,15 @@ impl Replica {
         if !self.slots.writing.contains(slot) {
             return None;
         }
-        self.slots.stream(slot)?.last_of(key, upto)
+        self.slots.last_write(slot, |it| {
+            (it.key == *key || it.key.flushes(key)) && it.lsn <= upto
+        })
     }
 
     /// The last write of a slot that not enough hosts have confirmed.
     #[doc(hidden)]
     pub fn last_unconfirmed(&self, slot: Slot) -> Option<Lsn> {
-        self.slots.stream(slot)?.last_lsn()
+        self.slots.last_write(slot, |_| true)
     }
 
     /// Whether enough hosts are in reach for a write.
@@ -212,8 +214,9 @@ impl Replica {
 
     /// Whether the next write of a slot has to wait until a majority has confirmed earlier ones: its
     /// stamps have run out, or it could leave a majority of the copies partial.
-    #[must_use]
-    pub fn lacks_stamps(&self, slot: Slot) -> bool {
+    #[inline]
+    #[doc(hidden)]
+    pub fn holds_up_writes(&self, slot: Slot) -> bool {
         let Some(stream) = self.slots.stream(slot).filter(|it| it.has_writes()) else {
             return false;
         };

@@ -71,6 +71,7 @@ impl Replica {
                 .slots
                 .routed(slot, &mut self.host)
                 .route()
+                .write_quorum
                 .is_majority(|_| true)
         {
             self.step_hurried(slot, copies, now);
@@ -137,7 +138,7 @@ impl Replica {
             epoch = probe.epoch;
         }
         let is_news = epoch.is_none() || epoch != probe.epoch;
-        let slots = is_news.then(|| copies.tied_slots(probe.tie, &self.slots.slots));
+        let slots = is_news.then(|| copies.tied_slots(probe.tie, &self.slots.places.slots));
         RoundAnswer {
             round: probe.round,
             tie: probe.tie,

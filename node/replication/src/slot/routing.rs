@@ -1,12 +1,14 @@
 //! Derives the route of a slot from its machines.
 
+use std::sync::Arc;
+
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
 use super::SlotState;
 use crate::host::Host;
 use crate::stream::Stream;
-use crate::stream::route::{Peers, Route};
+use crate::stream::route::{Peers, Route, WriteQuorum};
 
 impl SlotState {
     /// Gives the slot's row its present route.
@@ -73,32 +75,44 @@ impl SlotState {
         let checks_gaps = self.leadership.protocol.checks_gaps();
         let relied_on =
             checks_gaps.then(|| ids(&targets, &|host| group.is_some_and(|it| it.relies_on(host))));
-        let reached = ids(&replicas, &is_there);
+        let mut reached = ids(&replicas, &is_there);
         let has_majority =
             !needs_majority || group.is_some_and(|it| it.is_majority(&placement.name, is_there));
+        let targets = ids(&targets, &|it| {
+            is_there(it)
+                || self.repair.session(it).is_some()
+                || may_be_live(it)
+                || checks_gaps && self.repair.is_in_sync(it)
+        });
+        let mut streams = Vec::from_iter(
+            targets
+                .iter()
+                .map(|it| (*it, slot.core(outbox.senders.cores(*it)))),
+        );
+        streams.sort_unstable();
+        reached.sort_unstable();
         Route {
             epoch: reach.epoch.0,
             vnode: placement.vnode_number(slot),
             mandate: mandate.map(|it| (it.term, it.origin)),
-            targets: ids(&targets, &|it| {
-                is_there(it)
-                    || self.repair.session(it).is_some()
-                    || may_be_live(it)
-                    || checks_gaps && self.repair.is_in_sync(it)
-            }),
-            quorum: config.write_quorum.min(1 + reached.len()),
+            targets,
             has_hosts: has_majority && 1 + reached.len() >= config.write_quorum_min,
             may_pipeline: self.may_pipeline(&placement.name),
-            replicas: reached,
             read_quorum: rounds.quorum(slot, &majorities),
-            // With a rival, a write needs the whole `write_quorum`, however few hosts are in reach.
-            hosts_min: if self.gate.is_draining() {
-                config.write_quorum
-            } else {
-                config.write_quorum_min
-            },
+            write_quorum: Arc::new(WriteQuorum {
+                epoch: reach.epoch.0,
+                targets: streams,
+                needed: config.write_quorum.min(1 + reached.len()),
+                replicas: reached,
+                majorities,
+                // With a rival, a write needs the whole `write_quorum`, however few hosts are in reach.
+                hosts_min: if self.gate.is_draining() {
+                    config.write_quorum
+                } else {
+                    config.write_quorum_min
+                },
+            }),
             is_closed: self.gate.is_closed(),
-            majorities,
             relied_on,
             is_single: self.is_private() && !needs_majority && replicas.is_empty(),
             is_repairing: !self.repair.sessions.is_empty(),

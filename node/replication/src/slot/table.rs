@@ -1,6 +1,8 @@
 //! The table of a core's slots, and the indexes by which the replica finds those that have
 //! something to do. A request touches only the rows of its slot, and never the machines.
 
+mod writes;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -10,6 +12,7 @@ use proto::time::Now;
 use storage::store::prefetch_whole;
 use storage::wal::names::Lsn;
 
+use self::writes::SharedQueues;
 use super::SlotState;
 use crate::copies::Copies;
 use crate::host::Host;
@@ -22,10 +25,11 @@ use crate::unhashed::Unhashed;
 /// The slots of a core, in ascending order, with this host's part in each.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Slots {
-    pub(crate) slots: Vec<Slot>,
-    /// The slots that are at the place which follows from their numbers.
-    evenly_placed: SlotSet,
+    pub(crate) places: Places,
     streams: Vec<Stream>,
+    queues: SharedQueues,
+    /// The slots that may have a queue of their own.
+    separated: Unhashed<BTreeSet<Slot>>,
     inlets: Vec<Inlet>,
     states: Vec<SlotState>,
     /// The time of each slot in `plans`.
@@ -55,6 +59,14 @@ pub(crate) struct Slots {
     pub(crate) drained: Vec<Slot>,
     /// Whether a slot has become known since the owner last asked.
     pub(crate) has_opened: Unhashed<bool>,
+}
+
+/// The slot at each place of the table.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Places {
+    pub(crate) slots: Vec<Slot>,
+    /// The slots that are at the place which follows from their numbers, as those of a core are.
+    evenly_placed: SlotSet,
 }
 
 /// The row of a slot for the records that its owner sends.
@@ -90,17 +102,19 @@ impl Slots {
             shared: none(),
             in_sync: none(),
             active: slots.iter().copied().collect(),
-            evenly_placed: (0..)
-                .zip(&slots)
-                .filter(|(place, it)| even_place(**it, slots.len()) == *place)
-                .map(|(_, it)| *it)
-                .collect(),
             writing: none(),
             streams: vec![Stream::default(); slots.len()],
             inlets: vec![Inlet::default(); slots.len()],
             states: vec![SlotState::default(); slots.len()],
             planned: vec![None; slots.len()],
-            slots,
+            places: Places {
+                evenly_placed: (0..)
+                    .zip(&slots)
+                    .filter(|(place, it)| even_place(**it, slots.len()) == *place)
+                    .map(|(_, it)| *it)
+                    .collect(),
+                slots,
+            },
             ..Self::default()
         }
     }
@@ -113,7 +127,7 @@ impl Slots {
         committed: Lsn,
         now: Duration,
     ) -> Option<Duration> {
-        let place = self.place(slot)?;
+        let place = self.places.of(slot)?;
         let (state, stream) = (&self.states[place], &self.streams[place]);
         self.inlets[place].admitted.0 = None;
         let leadership = &state.leadership;
@@ -159,6 +173,7 @@ impl Slots {
         copies: &'a mut dyn Copies,
         now: Now,
     ) -> (&'a mut SlotState, Context<'a>) {
+        self.separate(slot);
         let (state, stream, tip) = self.parts(slot);
         (
             state,
@@ -175,7 +190,7 @@ impl Slots {
 
     /// The machines and the rows of a slot that the core must have.
     pub(crate) fn parts(&mut self, slot: Slot) -> (&mut SlotState, &mut Stream, &mut Tip) {
-        let place = self.place(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the core has the slot");
         (
             &mut self.states[place],
             &mut self.streams[place],
@@ -184,20 +199,29 @@ impl Slots {
     }
 
     /// The row of a slot that this host leads, with its present route.
-    #[inline(always)]
+    #[inline]
     pub(crate) fn routed(&mut self, slot: Slot, host: &mut Host) -> &mut Stream {
-        let place = self.place(slot).expect("the core has the slot");
-        let stream = &mut self.streams[place];
-        if stream.route_in(host.reach.epoch.0).is_none() {
-            self.states[place].renew_route(slot, stream, host);
+        let place = self.place_routed(slot, host);
+        &mut self.streams[place]
+    }
+
+    #[inline(always)]
+    fn place_routed(&mut self, slot: Slot, host: &mut Host) -> usize {
+        let place = self.places.of(slot).expect("the core has the slot");
+        if self.streams[place].route_in(host.reach.epoch.0).is_none() {
+            self.separate(slot);
+            self.states[place].renew_route(slot, &mut self.streams[place], host);
         }
-        debug_assert_eq!(*stream.route(), self.states[place].find_route(slot, host));
-        stream
+        debug_assert_eq!(
+            *self.streams[place].route(),
+            self.states[place].find_route(slot, host)
+        );
+        place
     }
 
     /// Makes the next request or record of a slot ask its machines.
     pub(crate) fn withdraw(&mut self, slot: Slot) {
-        let place = self.place(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the core has the slot");
         (self.streams[place].route.0, self.inlets[place].admitted.0) = (None, None);
     }
 
@@ -213,40 +237,34 @@ impl Slots {
 
     #[inline]
     pub(crate) fn stream(&self, slot: Slot) -> Option<&Stream> {
-        self.place(slot).map(|place| &self.streams[place])
+        self.places.of(slot).map(|place| &self.streams[place])
     }
 
     #[inline]
     pub(crate) fn stream_mut(&mut self, slot: Slot) -> &mut Stream {
-        let place = self.place(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the core has the slot");
         &mut self.streams[place]
     }
 
     /// `None` if the slot belongs to another core.
     #[inline]
     pub(crate) fn inlet(&mut self, slot: Slot) -> Option<&mut Inlet> {
-        self.place(slot).map(|place| &mut self.inlets[place])
+        self.places.of(slot).map(|place| &mut self.inlets[place])
     }
 
     /// Begins to load the row that a request on a slot needs into the processor's cache.
     #[inline]
     pub(crate) fn prefetch(&self, slot: Slot) {
-        match self.place(slot) {
+        match self.places.of(slot) {
             Some(place) if self.known.contains(slot) => prefetch_whole(&self.streams[place]),
             Some(place) => prefetch_whole(&self.inlets[place]),
             None => {}
         }
     }
 
-    /// The second pass after [`Slots::prefetch`], for a slot whose writes are about to be confirmed.
-    #[inline]
-    pub(crate) fn warm(&self, slot: Slot) {
-        self.stream(slot).into_iter().for_each(Stream::prefetch);
-    }
-
     /// Notes that a slot has something to do at this time.
     pub(crate) fn plan(&mut self, slot: Slot, at: Duration) {
-        let place = self.place(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the core has the slot");
         if self.planned[place].is_none_or(|before| at < before) {
             if let Some(before) = self.planned[place].replace(at) {
                 self.plans.remove(&(before, slot));
@@ -266,7 +284,7 @@ impl Slots {
             && let Some((_, slot)) = self.plans.first().copied().filter(|(at, _)| *at <= now)
         {
             self.plans.pop_first();
-            let place = self.place(slot).expect("the core has the slot");
+            let place = self.places.of(slot).expect("the core has the slot");
             self.planned[place] = None;
             due.push(slot);
         }
@@ -280,43 +298,23 @@ impl Slots {
         next.map(|(at, _)| at).min()
     }
 
-    /// For each slot with unanswered writes, when the oldest of them has waited too long.
-    fn write_timeouts(&self, timeout: Duration) -> impl Iterator<Item = (Duration, Slot)> {
-        let since = |slot: Slot| Some((self.stream(slot)?.waiting_since()?, slot));
-        self.writing
-            .iter()
-            .filter_map(since)
-            .map(move |(since, slot)| (since + timeout, slot))
-    }
-
-    /// The place of a slot in the table. If the slots are evenly spread, as those of a core are,
-    /// the first guess is right.
-    #[inline]
-    fn place(&self, slot: Slot) -> Option<usize> {
-        // The table of the slots does not stay in the processor's cache, but their set does.
-        if self.evenly_placed.contains(slot) {
-            return Some(even_place(slot, self.slots.len()));
-        }
-        self.slots.binary_search(&slot).ok()
-    }
-
     /// This host's part in a slot, unless the slot belongs to another core.
     pub(crate) fn get(&self, slot: Slot) -> Option<&SlotState> {
-        self.place(slot).map(|place| &self.states[place])
+        self.places.of(slot).map(|place| &self.states[place])
     }
 
     /// This host's part in a slot that the core must have.
     pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut SlotState {
-        let place = self.place(slot).expect("the core has the slot");
+        let place = self.places.of(slot).expect("the core has the slot");
         &mut self.states[place]
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &SlotState)> {
-        self.slots.iter().copied().zip(&self.states)
+        self.places.slots.iter().copied().zip(&self.states)
     }
 
     pub(crate) fn all(&self) -> Vec<Slot> {
-        self.slots.clone()
+        self.places.slots.clone()
     }
 
     pub(crate) fn iter_active(&self) -> impl Iterator<Item = (Slot, &SlotState)> {
@@ -332,7 +330,24 @@ impl Slots {
     }
 }
 
+impl Places {
+    #[inline]
+    fn of(&self, slot: Slot) -> Option<usize> {
+        // The list of the slots does not stay in the processor's cache, but their set does.
+        match self.evenly_placed.contains(slot) {
+            true => Some(even_place(slot, self.slots.len())),
+            false => self.search(slot),
+        }
+    }
+
+    #[cold]
+    fn search(&self, slot: Slot) -> Option<usize> {
+        self.slots.binary_search(&slot).ok()
+    }
+}
+
 /// The place of a slot among so many that are evenly spread.
+#[inline]
 fn even_place(slot: Slot, slots: usize) -> usize {
     usize::from(slot.number()) * slots / usize::from(SLOTS)
 }
@@ -352,6 +367,7 @@ impl Tally {
         self.slots.iter()
     }
 
+    #[inline]
     pub(crate) fn set(&mut self, slot: Slot, is_in: bool) {
         self.len = self.len + usize::from(is_in) - usize::from(self.contains(slot));
         self.slots.set(slot, is_in);

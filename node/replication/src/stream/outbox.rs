@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::message::ReplyTo;
-use proto::slot::Slot;
+use storage::wal::names::Lsn;
 
-use super::route::{Route, Unanswered};
+use super::route::{Route, WriteQuorum};
 use super::senders::Senders;
 use crate::message::Response;
 use crate::output::Output;
@@ -20,15 +20,11 @@ pub(crate) struct Outbox {
     pub(crate) number: u64,
     /// The value of `number` when the replicas last changed. A former replica has no later write.
     pub(crate) number_at_change: u64,
-    /// The slots whose next answer to a write waits only for this host's disk.
-    pub(crate) unsynced: Unhashed<Vec<Slot>>,
-    #[expect(
-        clippy::vec_box,
-        reason = "the boxes move into the rows of the slot table"
-    )]
-    pub(crate) spare_queues: Unhashed<Vec<Box<Unanswered>>>,
+    /// The writes that may be acknowledged, each with the number of hosts that have it.
+    pub(crate) stored: VecDeque<(Lsn, usize)>,
     /// The routes of recent writes. Most slots have the same route as many others.
     routes: Unhashed<BTreeSet<Arc<Route>>>,
+    quorums: Unhashed<BTreeSet<Arc<WriteQuorum>>>,
 }
 
 impl Outbox {
@@ -54,7 +50,8 @@ impl Outbox {
         self.senders.flush(&mut self.outputs);
     }
 
-    pub(crate) fn share_route(&mut self, route: Route) -> Arc<Route> {
+    pub(crate) fn share_route(&mut self, mut route: Route) -> Arc<Route> {
+        route.write_quorum = intern(&mut self.quorums.0, &route.write_quorum);
         intern(&mut self.routes.0, &Arc::new(route))
     }
 }

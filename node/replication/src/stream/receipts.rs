@@ -16,24 +16,20 @@ pub(crate) struct Receipts {
     /// In the order of their lsns. A refusal keeps its place, or the sender would see a gap.
     acks: VecDeque<(Lsn, ReplyTo, Ack)>,
     /// The slot of each of their records.
-    slots: VecDeque<Slot>,
+    pub(crate) slots: VecDeque<Slot>,
 }
 
 impl Receipts {
-    /// Adds the outcome of records of these slots. `appended` is the last lsn of the log: a record
+    /// Adds the outcome of the last records in `slots`. `appended` is the last lsn of the log: a record
     /// that changed nothing may have lost to one that is not durable yet.
-    pub(crate) fn push(
-        &mut self,
-        to: ReplyTo,
-        ack: Ack,
-        slots: impl Iterator<Item = Slot>,
-        appended: Lsn,
-    ) {
-        self.slots.extend(slots);
-        self.acks.push_back((appended, to, ack));
+    pub(crate) fn push(&mut self, to: ReplyTo, ack: Ack, appended: Lsn) {
+        if ack.span.count > 0 {
+            self.acks.push_back((appended, to, ack));
+        }
     }
 
     /// Sends one acknowledgement for the records of each stream that are committed now.
+    #[inline]
     pub(crate) fn flush(&mut self, committed: Lsn, outputs: &mut VecDeque<Output>) {
         while let Some(&(lsn, to, ack)) = self.acks.front()
             && (lsn <= committed || planted::is(Bug::StoredBeforeDisk))

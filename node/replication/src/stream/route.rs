@@ -1,15 +1,12 @@
 //! The route of a slot: the hosts that get its writes, and those that have to confirm its requests.
 //! It follows from the slot's other machines, and lasts until these take a step.
 
-use std::collections::VecDeque;
-use std::time::Duration;
+use std::sync::Arc;
 
-use proto::key::Key;
 use proto::mark::Term;
 use proto::planted::{self, Bug};
 use proto::rank::Rank;
 use smallvec::SmallVec;
-use storage::wal::names::Lsn;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Route {
@@ -19,14 +16,8 @@ pub(crate) struct Route {
     /// The term and the origin, if the ring keeps marks.
     pub(crate) mandate: Option<(Term, Option<u64>)>,
     pub(crate) targets: Peers,
-    /// The replicas in reach, and how many hosts must have a write, this one included.
-    pub(crate) replicas: Peers,
-    pub(crate) quorum: usize,
-    /// For each group whose majority must have a write: the others that count, and how many it takes.
-    pub(crate) majorities: Vec<(Peers, usize)>,
+    pub(crate) write_quorum: Arc<WriteQuorum>,
     pub(crate) read_quorum: QuorumId,
-    /// A write that fewer hosts have ends as unknown.
-    pub(crate) hosts_min: usize,
     /// If the slot has ranks: the hosts that were told that their copies are in sync.
     pub(crate) relied_on: Option<Peers>,
     /// Whether enough hosts are in reach for a write.
@@ -41,6 +32,21 @@ pub(crate) struct Route {
     pub(crate) is_closed: bool,
 }
 
+/// The part of a route that decides when a write is answered. Its lists are sorted, so that many routes share it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct WriteQuorum {
+    pub(crate) epoch: u64,
+    /// The hosts that get the writes, each with the core whose stream carries them.
+    pub(crate) targets: Vec<(PeerId, u8)>,
+    /// The replicas in reach, and how many hosts must have a write, this one included.
+    pub(crate) replicas: Peers,
+    pub(crate) needed: usize,
+    /// For each group whose majority must have a write: the others that count, and how many it takes.
+    pub(crate) majorities: Vec<(Peers, usize)>,
+    /// A write that fewer hosts have ends as unknown.
+    pub(crate) hosts_min: usize,
+}
+
 /// A core's number for another host. It is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(crate) struct PeerId(pub(crate) u32);
@@ -51,26 +57,26 @@ pub(crate) struct QuorumId(pub(crate) usize);
 
 pub(crate) type Peers = SmallVec<[PeerId; 4]>;
 
-impl Route {
-    /// The number of hosts that count for a write which these peers have, if that is enough.
+impl WriteQuorum {
+    /// The number of hosts that count for a write, if that is enough. `has` tells whether a peer has it.
     #[inline]
-    pub(crate) fn count(&self, confirmed: &[PeerId]) -> Option<usize> {
-        let count = |peers: &Peers| confirmed.iter().filter(|it| peers.contains(it)).count();
-        let hosts = 1 + if planted::is(Bug::SurplusCounted) {
-            confirmed.len()
-        } else {
-            count(&self.replicas)
+    pub(crate) fn count(&self, mut has: impl FnMut(&PeerId) -> bool) -> Option<usize> {
+        let hosts = 1 + match planted::is(Bug::SurplusCounted) {
+            true => self.targets.iter().filter(|it| has(&it.0)).count(),
+            false => self.replicas.iter().filter(|it| has(it)).count(),
         };
-        (hosts >= self.quorum && self.is_majority(|it| confirmed.contains(it))).then_some(hosts)
+        (hosts >= self.needed && self.is_majority(has)).then_some(hosts)
     }
 
     /// Whether this host and the peers for which `has` returns true are a majority of each group.
     #[inline]
-    pub(crate) fn is_majority(&self, has: impl Fn(&PeerId) -> bool) -> bool {
+    pub(crate) fn is_majority(&self, mut has: impl FnMut(&PeerId) -> bool) -> bool {
         let mut majorities = self.majorities.iter();
         majorities.all(|(peers, needed)| peers.iter().filter(|it| has(it)).count() >= *needed)
     }
+}
 
+impl Route {
     /// Whether each write names the position that precedes it.
     #[inline]
     pub(crate) const fn checks_gaps(&self) -> bool {
@@ -81,36 +87,10 @@ impl Route {
     #[inline]
     pub(crate) fn expected(&self, peer: PeerId, position: u64) -> Option<Rank> {
         let (relied_on, (term, _)) = self.relied_on.as_ref().zip(self.mandate)?;
-        Some(Rank::expected(term, position, relied_on.contains(&peer)))
-    }
-}
-
-/// The writes of a slot without an answer, in the order of their numbers and lsns.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct Unanswered(pub(crate) VecDeque<Write>);
-
-/// A write that is not answered yet.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Write {
-    /// Its number in messages. Lsns may be reused.
-    pub(crate) number: u64,
-    pub(crate) lsn: Lsn,
-    pub(crate) key: Key,
-    /// The bound of stamps that went with it.
-    pub(crate) bound: u64,
-    /// When the replicas were asked, or when one of them was last given up.
-    pub(crate) since: Duration,
-    /// The replicas that were asked to store it.
-    pub(crate) asked: Peers,
-    /// The replicas that have it on their disks, in ascending order.
-    pub(crate) confirmed: Peers,
-}
-
-impl Write {
-    #[inline]
-    pub(crate) fn confirm(&mut self, peer: PeerId) {
-        if let Err(place) = self.confirmed.binary_search(&peer) {
-            self.confirmed.insert(place, peer);
-        }
+        Some(Rank::expected(
+            term,
+            position,
+            relied_on.iter().any(|it| it.0 == peer.0),
+        ))
     }
 }

@@ -1,5 +1,5 @@
 //! The sending side of the streams of writes: numbers the peers, fills a frame for each core of
-//! each replica, and remembers the writes that are not acknowledged.
+//! each replica, and keeps the watermark up to which each stream is acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -24,8 +24,6 @@ pub(crate) struct Senders {
     /// The streams that have got a frame since the last flush.
     filled: Vec<(PeerId, u8)>,
     streams_opened: u64,
-    /// The encoded head of the last record.
-    head: Vec<u8>,
     /// Whether the next write is followed by another one of its transaction.
     pub(crate) is_continued: bool,
     /// Whether new frames have room for ranks.
@@ -37,44 +35,46 @@ struct Peer {
     name: NodeName,
     /// One for each of its cores, from the Hello of a link to its end.
     streams: Vec<Sender>,
+    /// Their number, which outlasts the link.
+    cores: u8,
     /// The records that went as a `Store` each: bases of deltas, and writes that found no stream.
-    singles: VecDeque<Sent>,
+    singles: VecDeque<Single>,
     acked_at: Duration,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Sender {
     stream: u64,
+    /// The stream says nothing about the writes up to this number.
+    since: u64,
     /// The position of the first write in `sent`.
     first: u64,
-    sent: VecDeque<Sent>,
-    /// The sum of their bytes.
-    sent_bytes: usize,
+    /// The writes without an outcome. A refusal needs their slots, even if they are answered by then.
+    sent: VecDeque<(u64, Slot)>,
+    /// The starts of their frames.
+    starts: VecDeque<Start>,
+    /// The bytes of all values so far.
+    bytes: u64,
     frame: Option<AppendFrame>,
     /// The length of the longest of the last few frames.
     usual_frame_bytes: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Sent {
-    pub(crate) number: u64,
-    pub(crate) slot: Slot,
+struct Start {
+    position: u64,
+    bytes: u64,
     at: Duration,
-    /// The length of its value.
-    bytes: u32,
-    is_base: bool,
 }
 
-impl Sent {
-    pub(crate) const fn new(number: u64, slot: Slot, bytes: usize, at: Duration) -> Self {
-        Self {
-            number,
-            slot,
-            at,
-            bytes: bytes as u32,
-            is_base: false,
-        }
-    }
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Single {
+    number: u64,
+    slot: Slot,
+    at: Duration,
+    /// The length of its value.
+    bytes: usize,
+    is_base: bool,
 }
 
 type Outputs = VecDeque<Output>;
@@ -87,6 +87,7 @@ impl Senders {
             self.peers.push(Peer {
                 name: name.clone(),
                 streams: Vec::new(),
+                cores: 0,
                 singles: VecDeque::new(),
                 acked_at: Duration::ZERO,
             });
@@ -98,24 +99,25 @@ impl Senders {
         &self.peers[id.0 as usize].name
     }
 
-    /// The number of a peer's cores, or 0 without a link to it.
+    /// The number of a peer's cores, or 0 before the first link to it.
     pub(crate) fn cores(&self, id: PeerId) -> u8 {
-        self.peers[id.0 as usize].streams.len() as u8
+        self.peers[id.0 as usize].cores
     }
 
     pub(crate) fn find(&self, name: &NodeName) -> Option<PeerId> {
         self.ids.get(name).copied()
     }
 
-    /// Opens a stream to each of a peer's cores, unless it has streams already.
-    pub(crate) fn open(&mut self, name: &NodeName, cores: u8) {
-        let id = self.id(name);
-        let streams = &mut self.peers[id.0 as usize].streams;
-        if streams.is_empty() {
-            streams.resize_with(cores.into(), || {
+    /// Opens a stream to each of a peer's cores for the writes after `since`, unless it has streams already.
+    pub(crate) fn open(&mut self, id: PeerId, cores: u8, since: u64) {
+        let peer = &mut self.peers[id.0 as usize];
+        if peer.streams.is_empty() {
+            peer.cores = cores;
+            peer.streams.resize_with(cores.into(), || {
                 self.streams_opened += 1;
                 Sender {
                     stream: self.streams_opened,
+                    since,
                     ..Sender::default()
                 }
             });
@@ -130,19 +132,21 @@ impl Senders {
         }
     }
 
-    /// Expects no acknowledgement of the writes so far.
-    pub(crate) fn give_up(&mut self, name: &NodeName) {
+    /// Expects no acknowledgement of the writes so far, the last of which has this number.
+    pub(crate) fn give_up(&mut self, name: &NodeName, number: u64) {
         let Some(id) = self.find(name) else { return };
         let peer = &mut self.peers[id.0 as usize];
         peer.singles = VecDeque::new();
         for sender in &mut peer.streams {
-            sender.first += std::mem::take(&mut sender.sent).len() as u64;
-            sender.sent_bytes = 0;
+            sender.pass(u64::MAX);
+            sender.sent.shrink_to_fit();
+            sender.since = number;
         }
     }
 
     /// Encodes a write once, and adds it to the frames for the targets of its route. `position` is that
     /// of the slot before it.
+    #[inline]
     pub(crate) fn send(
         &mut self,
         route: &Route,
@@ -151,34 +155,38 @@ impl Senders {
         at: Duration,
         outputs: &mut Outputs,
     ) {
-        let (slot, value) = (record.slot, record.value.unwrap_or_default());
-        let sent = Sent::new(number, slot, value.len(), at);
-        self.head.clear();
-        record.encode_head(&mut self.head);
+        let (slot, head, bytes) = (
+            record.slot,
+            record.head(),
+            record.value.map_or(0, <[u8]>::len),
+        );
         for id in &route.targets {
-            let before = route.expected(*id, position);
+            let before = || route.expected(*id, position);
             let peer = &mut self.peers[id.0 as usize];
-            let core = slot.core(peer.streams.len() as u8);
+            let core = slot.core(peer.cores);
             let Some(sender) = peer.streams.get_mut(usize::from(core)) else {
-                peer.send_single(sent, record, before, outputs);
+                peer.send_single(
+                    Single {
+                        number,
+                        slot,
+                        at,
+                        bytes,
+                        is_base: false,
+                    },
+                    *record,
+                    before(),
+                    outputs,
+                );
                 continue;
             };
-            let frame = sender.frame.get_or_insert_with(|| {
+            if sender.frame.is_none() || sender.sent.is_empty() {
                 self.filled.push((*id, core));
-                let first = sender.first + sender.sent.len() as u64;
-                AppendFrame::new(
-                    sender.stream,
-                    first,
-                    sender
-                        .usual_frame_bytes
-                        .next_power_of_two()
-                        .min(FRAME_BYTES * 2),
-                )
-                .ranked(self.sends_ranks)
-            });
-            frame.push_after(before, &self.head, value);
-            sender.sent.push_back(sent);
-            sender.sent_bytes += value.len();
+                sender.start(self.sends_ranks, at);
+            }
+            let frame = sender.frame.as_mut().expect("a frame has begun");
+            frame.push_record(before(), &head, record);
+            sender.sent.push_back((number, slot));
+            sender.bytes += bytes as u64;
             if frame.bytes() >= FRAME_BYTES && !record.is_continued {
                 peer.flush(core, outputs);
             }
@@ -193,48 +201,60 @@ impl Senders {
         }
     }
 
-    /// Removes the next write whose outcome follows from an acknowledgement, and tells whether it is
-    /// stored. A write in the gap before the acknowledgement is not: a full mailbox drops frames.
+    /// If the stream to a peer has passed a write of a slot: the number up to which it has passed all.
     #[inline]
-    pub(crate) fn pop_acked(&mut self, id: PeerId, ack: &Ack) -> Option<(Sent, bool)> {
-        let streams = &mut self.peers[id.0 as usize].streams;
+    pub(crate) fn watermark(&self, id: PeerId, slot: Slot, number: u64) -> Option<u64> {
+        let peer = &self.peers[id.0 as usize];
+        let sender = peer.streams.get(usize::from(slot.core(peer.cores)))?;
+        let watermark = sender.sent.front().map_or(u64::MAX, |it| it.0 - 1);
+        (sender.since < number && number <= watermark).then_some(watermark)
+    }
+
+    /// Moves a watermark to the end of an acknowledgement, or just past the next write that is not stored. It
+    /// returns that write, which the caller has to mark at once. A write in the gap before the acknowledgement is
+    /// not stored, because a full mailbox drops frames.
+    #[inline]
+    pub(crate) fn advance(&mut self, id: PeerId, ack: &Ack, now: Duration) -> Option<(u64, Slot)> {
+        let Peer {
+            streams, acked_at, ..
+        } = &mut self.peers[id.0 as usize];
+        *acked_at = now;
         let core = ack.span.stream.checked_sub(streams.first()?.stream)?;
         let sender = streams
             .get_mut(core as usize)
             .filter(|it| it.first < ack.span.end())?;
-        let sent = sender.pop()?;
-        Some((sent, ack.is_stored && sender.first > ack.span.first))
-    }
-
-    /// The writes that an acknowledgement concerns, if there is no gap.
-    pub(crate) fn acked(&self, id: PeerId, ack: &Ack) -> impl Iterator<Item = &Sent> {
-        let sender = self.peers[id.0 as usize]
-            .streams
-            .iter()
-            .find(|it| it.stream == ack.span.stream);
-        sender
-            .into_iter()
-            .flat_map(|it| &it.sent)
-            .take(ack.span.count as usize)
-    }
-
-    pub(crate) fn note_ack(&mut self, id: PeerId, now: Duration) {
-        self.peers[id.0 as usize].acked_at = now;
+        if !ack.is_stored || sender.first < ack.span.first {
+            return sender.pop();
+        }
+        sender.pass(ack.span.end() - sender.first);
+        None
     }
 
     /// Whether a peer has a backlog, unless it has made no progress on it `since`.
     pub(crate) fn is_backlogged(&self, id: PeerId, since: Duration) -> bool {
         let peer = &self.peers[id.0 as usize];
-        let singles = peer.singles.iter().map(|it| it.bytes as usize);
-        let streams = peer.streams.iter().map(|it| it.sent_bytes);
+        let singles = peer.singles.iter().map(|it| it.bytes);
+        let streams = peer
+            .streams
+            .iter()
+            .filter_map(|it| Some((it.bytes - it.starts.front()?.bytes) as usize));
         singles.chain(streams).sum::<usize>() >= BACKLOG_BYTES_MAX
-            && (peer.acked_at >= since || peer.oldest().all(|it| it.at >= since))
+            && (peer.acked_at >= since || peer.oldest().all(|(_, at)| at >= since))
     }
 
-    pub(crate) fn begin_base(&mut self, id: PeerId, sent: Sent) {
-        self.peers[id.0 as usize].singles.push_back(Sent {
+    pub(crate) fn begin_base(
+        &mut self,
+        id: PeerId,
+        (number, slot): (u64, Slot),
+        bytes: usize,
+        at: Duration,
+    ) {
+        self.peers[id.0 as usize].singles.push_back(Single {
+            number,
+            slot,
+            at,
+            bytes,
             is_base: true,
-            ..sent
         });
     }
 
@@ -263,15 +283,14 @@ impl Senders {
         }
     }
 
-    /// Removes a write that was sent to a host by this time.
-    pub(crate) fn pop_overdue(&mut self, id: PeerId, by: Duration) -> Option<Sent> {
+    /// Removes a write that was sent to a host by this time. The caller has to mark it at once.
+    pub(crate) fn pop_overdue(&mut self, id: PeerId, by: Duration) -> Option<(u64, Slot)> {
         let peer = &mut self.peers[id.0 as usize];
-        let is_overdue = |sent: &VecDeque<Sent>| sent.front().is_some_and(|it| it.at <= by);
-        if is_overdue(&peer.singles) {
-            return peer.singles.pop_front();
+        if peer.singles.front().is_some_and(|it| it.at <= by) {
+            return peer.singles.pop_front().map(|it| (it.number, it.slot));
         }
-        let sender = peer.streams.iter_mut().find(|it| is_overdue(&it.sent))?;
-        sender.pop()
+        let is_overdue = |it: &&mut Sender| it.starts.front().is_some_and(|it| it.at <= by);
+        peer.streams.iter_mut().find(is_overdue)?.pop()
     }
 
     /// Whether a host has not acknowledged a write whose number is at most `upto`.
@@ -279,7 +298,7 @@ impl Senders {
         self.find(name).is_some_and(|id| {
             self.peers[id.0 as usize]
                 .oldest()
-                .any(|it| it.number <= upto)
+                .any(|(number, _)| number <= upto)
         })
     }
 
@@ -287,17 +306,50 @@ impl Senders {
     pub(crate) fn waiting(&self) -> impl Iterator<Item = (&NodeName, Duration)> {
         self.peers
             .iter()
-            .flat_map(|peer| peer.oldest().map(|sent| (&peer.name, sent.at)))
+            .flat_map(|peer| peer.oldest().map(|(_, at)| (&peer.name, at)))
     }
 }
 
 impl Sender {
-    #[inline]
-    fn pop(&mut self) -> Option<Sent> {
-        let sent = self.sent.pop_front()?;
-        self.first += 1;
-        self.sent_bytes -= sent.bytes as usize;
-        Some(sent)
+    /// Begins a frame, or goes on with one whose earlier writes were given up.
+    #[cold]
+    fn start(&mut self, is_ranked: bool, at: Duration) {
+        let position = self.first + self.sent.len() as u64;
+        self.starts.push_back(Start {
+            position,
+            bytes: self.bytes,
+            at,
+        });
+        let room = self
+            .usual_frame_bytes
+            .next_power_of_two()
+            .min(FRAME_BYTES * 2);
+        self.frame
+            .get_or_insert_with(|| AppendFrame::new(self.stream, position, room).ranked(is_ranked));
+    }
+
+    fn pop(&mut self) -> Option<(u64, Slot)> {
+        let first = *self.sent.front()?;
+        self.pass(1);
+        Some(first)
+    }
+
+    /// Moves the watermark past so many writes.
+    fn pass(&mut self, count: u64) {
+        if count >= self.sent.len() as u64 {
+            self.first += self.sent.len() as u64;
+            self.sent.clear();
+            return self.starts.clear();
+        }
+        self.first += count;
+        self.sent.drain(..count as usize);
+        while self
+            .starts
+            .get(1)
+            .is_some_and(|it| it.position <= self.first)
+        {
+            self.starts.pop_front();
+        }
     }
 }
 
@@ -305,8 +357,8 @@ impl Peer {
     #[cold]
     fn send_single(
         &mut self,
-        sent: Sent,
-        record: &Streamed<'_>,
+        sent: Single,
+        record: Streamed<'_>,
         before: Option<Rank>,
         outputs: &mut Outputs,
     ) {
@@ -327,7 +379,7 @@ impl Peer {
                 expected,
             },
             write: Some(sent.number),
-            records: vec![copy_of(&unstreamed(record))],
+            records: vec![copy_of(&unstreamed(&record))],
         });
         outputs.push_back(Output::Request {
             to: self.name.clone(),
@@ -349,11 +401,12 @@ impl Peer {
         }
     }
 
-    fn oldest(&self) -> impl Iterator<Item = &Sent> {
+    /// The number and the time of the oldest write without an outcome, for each way to the peer.
+    fn oldest(&self) -> impl Iterator<Item = (u64, Duration)> {
         self.streams
             .iter()
-            .filter_map(|it| it.sent.front())
-            .chain(self.singles.front())
+            .filter_map(|it| Some((it.sent.front()?.0, it.starts.front()?.at)))
+            .chain(self.singles.front().map(|it| (it.number, it.at)))
     }
 }
 
@@ -366,8 +419,9 @@ impl Hash for Senders {
                 .streams
                 .iter()
                 .flat_map(|it| &it.sent)
-                .chain(&peer.singles);
-            sent.for_each(|it| (name, it.number).hash(hasher));
+                .map(|it| it.0)
+                .chain(peer.singles.iter().map(|it| it.number));
+            sent.for_each(|number| (name, number).hash(hasher));
         }
     }
 }

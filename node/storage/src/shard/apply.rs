@@ -7,14 +7,14 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::in_flight::{InFlight, Write};
+use super::in_flight::Write;
 use super::replay::{end_replay, restore, restore_keeping};
 use super::standings::Standings;
-use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended, pending};
+use super::{Applied, Backing, Found, Shard, ShardCounters, WriteError, extended, pending};
 use crate::store::delta::Delta;
 use crate::store::record::Record;
 use crate::store::{
-    Before, Newest, Origin, Place, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
+    Before, Newest, Origin, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
 };
 use crate::store::{flushes, replay};
 use crate::wal::disk::DiskDone;
@@ -50,24 +50,25 @@ impl Shard {
         slot: Option<Slot>,
         now: Now,
     ) -> Result<Applied, WriteError> {
-        self.apply_prepared(self.store.probe(&record.key), record, slot, now, &mut 0)
+        let found = self
+            .pending()
+            .find(self.store.probe(&record.key), &record.key);
+        self.apply_found(&found, &mut { *record }, slot, now, &mut 0)
     }
 
-    /// Like [`Shard::apply`], for a key that was hashed already. `expired` counts a value that the
-    /// record replaces between its expiry and the sweep.
+    /// Like [`Shard::apply`], for a key that was searched already. `record` gets the end with which it is
+    /// stored. `expired` counts a value that it replaces between its expiry and the sweep.
     #[inline(always)]
     #[doc(hidden)]
-    pub fn apply_prepared(
+    pub fn apply_found(
         &mut self,
-        probe: Probe,
-        record: &Record<'_>,
+        found: &Found,
+        record: &mut Record<'_>,
         slot: Option<Slot>,
         now: Now,
         expired: &mut u64,
     ) -> Result<Applied, WriteError> {
-        debug_assert_eq!(probe.hash(), self.store.probe(&record.key).hash());
-        let place = self.store.place(probe, &record.key);
-        let probe = self.store.probe_of(&place);
+        let Found { probe, place, .. } = *found;
         // Most writes renew a value, and need none of the other decisions.
         let applied = if !self.has_log()
             && self
@@ -79,14 +80,14 @@ impl Shard {
             Ok(Applied::Now)
         } else if self.has_log()
             && let Some(promise) = self.store.renewal(&place, record, now)
-            && !self.in_flight.contains(probe.hash(), &record.key)
+            && found.last.is_none()
             && !self.in_flight.has_marks()
             && !self.store.flushes.is_purging()
         {
             self.append(probe, record, slot, Some(promise))
         } else {
             let before = *expired;
-            self.take(place, record, slot, now, expired)
+            self.take(*found, record, slot, now, expired)
                 .inspect_err(|_| *expired = before)
         };
         if let Err(error) = &applied {
@@ -103,7 +104,22 @@ impl Shard {
         slot: Slot,
         now: Now,
     ) -> Result<Applied, WriteError> {
-        self.with_copies_cap(false, |it| it.apply(record, Some(slot), now))
+        self.apply_probed_copy(self.store.probe(&record.key), &mut { *record }, slot, now)
+    }
+
+    /// The same for a key that was hashed already. `record` gets the end with which it is stored.
+    #[doc(hidden)]
+    pub fn apply_probed_copy(
+        &mut self,
+        probe: Probe,
+        record: &mut Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        let found = self.pending().find(probe, &record.key);
+        self.with_copies_cap(false, |it| {
+            it.apply_found(&found, record, Some(slot), now, &mut 0)
+        })
     }
 
     /// Like [`Shard::apply_copy`], up to about twice the memory cap. The next start reads that much from a
@@ -254,12 +270,12 @@ impl Shard {
             && !self.in_flight.contains(probe.hash(), key)
     }
 
-    /// Applies any record. Its key is at `place`.
+    /// Applies any record.
     #[inline(never)]
     fn take(
         &mut self,
-        place: Place,
-        record: &Record<'_>,
+        Found { probe, place, last }: Found,
+        record: &mut Record<'_>,
         slot: Option<Slot>,
         now: Now,
         expired: &mut u64,
@@ -268,11 +284,9 @@ impl Shard {
             return Err(WriteError::NotOpen);
         }
         check_length(record)?;
-        let probe = self.store.probe_of(&place);
         if self.pending().is_flushed(record) {
             return Ok(Applied::Stale);
         }
-        let last = self.pending().last_write(probe, &record.key);
         let newest = match last {
             Some(last) => last.record(),
             None => {
@@ -284,25 +298,24 @@ impl Shard {
                 newest
             }
         };
-        let mut record = *record;
         if let Some(newest) = newest {
-            if is_stale(&record, newest) {
+            if is_stale(record, newest) {
                 return Ok(Applied::Stale);
             }
             if record.value.is_none() || !planted::is(Bug::ShortLifeForgotten) {
-                record = record.replacing(newest.end_ms, self.tombstone_age_ms);
+                *record = record.replacing(newest.end_ms, self.tombstone_age_ms);
             }
         }
-        if self.pending().lacks_base(probe, &record) {
+        if self.pending().lacks_base(probe, record) {
             return Err(WriteError::NotOpen);
         }
         if !self.has_log() {
             self.stamp = self.stamp.max(record.version.stamp);
             let origin = Origin::new(slot, 0);
             if record.value.is_none() {
-                self.store.bury(&record, origin, now);
+                self.store.bury(record, origin, now);
             } else {
-                self.store.put_newest(place, &record, origin, now)?;
+                self.store.put_newest(place, record, origin, now)?;
             }
             self.committed = self.committed.next();
             return Ok(Applied::Now);
@@ -311,11 +324,11 @@ impl Shard {
         if record.value.is_some() {
             let before = last.map_or(Before::Held, |last| last.before);
             let promised = self.store.with_room(&record.key, place, |store, place| {
-                store.promise_for(place, &record, before)
+                store.promise_for(place, record, before)
             });
             promise = Some(promised?);
         }
-        self.append(probe, &record, slot, promise)
+        self.append(probe, record, slot, promise)
     }
 
     /// Appends the newest record of a key to the log. `promise` is the memory for its value.
@@ -342,7 +355,7 @@ impl Shard {
                 }),
                 self.stamp,
             ),
-            true => log.append(&Entry::Record(*record), self.stamp),
+            true => append_labelled(log, record, self.stamp),
         };
         let lsn = match appended {
             Ok(lsn) => lsn,
@@ -384,12 +397,21 @@ impl Shard {
             return;
         };
         while let Some(batch) = log.poll_committed() {
-            (0..WARM_DISTANCE)
-                .for_each(|at| warm(&self.store, &self.standings, &self.in_flight, at));
+            // Two cursors run ahead of the write, for the two passes of prefetches.
+            let (mut writes, count) = (self.in_flight.iter(), batch.entries().len());
+            let (mut first_pass, mut second_pass) =
+                (writes.clone(), writes.clone().skip(WARM_DISTANCE / 2));
+            for write in first_pass.by_ref().take(WARM_DISTANCE) {
+                warm(&self.store, &self.standings, write);
+            }
             for placed in batch.entries() {
-                warm(&self.store, &self.standings, &self.in_flight, WARM_DISTANCE);
-                let write = self.in_flight.get(0);
-                let write = write.expect("a committed write was in flight");
+                if let Some(later) = second_pass.next() {
+                    self.store.warm_link(later.probe, later.slot);
+                    if let Some(later) = first_pass.next() {
+                        warm(&self.store, &self.standings, later);
+                    }
+                }
+                let write = writes.next().expect("a committed write was in flight");
                 assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
                 let origin = Origin::new(write.slot, batch.segment().0);
                 if let Entry::Record(record) = &placed.entry {
@@ -421,12 +443,13 @@ impl Shard {
                         self.store.bury(record, origin, now);
                     }
                     (Entry::DroppedSlot(_), None) => {}
-                    (entry, promise) => {
-                        unreachable!("a shard does not append {entry:?} ({promise:?})")
+                    _ => {
+                        unreachable!("a shard appends only records and dropped slots")
                     }
                 }
-                self.in_flight.pop();
             }
+            drop((writes, first_pass, second_pass));
+            self.in_flight.commit(count, batch.last());
             self.committed = batch.last();
             log.recycle(batch);
         }
@@ -448,6 +471,7 @@ impl Shard {
         let Backing::Open(log) = &mut self.backing else {
             return;
         };
+        self.standings.renew_demands(log);
         let wall_ms = if self.keeps_expired { 0 } else { now.wall_ms };
         let now = Now { wall_ms, ..now };
         let repeated = log.compact_with(&mut self.store, now, |store, record| {
@@ -536,9 +560,10 @@ impl Shard {
                     false => self.stamp.max(start.stamp),
                 };
                 self.committed = Lsn(start.next_lsn.0.saturating_sub(1));
-                Backing::Open(Box::new(
-                    Log::new(reading.config, start, now).with_encryption(reading.encryption.take()),
-                ))
+                let mut log =
+                    Log::new(reading.config, start, now).with_encryption(reading.encryption.take());
+                log.set_demands(self.standings.demands());
+                Backing::Open(Box::new(log))
             }
             Err(error) => Backing::Failed(error),
         };
@@ -551,19 +576,16 @@ fn is_stale(record: &Record<'_>, old: Newest) -> bool {
     old.outranks(&Newest::of(record)) || old.version == record.version && record.is_delta()
 }
 
-/// Prefetches for the write in flight at position `at`, and in a second pass for an earlier one.
+/// Prefetches all that the commit of a write changes.
 #[inline(always)]
-fn warm(store: &Store, standings: &Standings, in_flight: &InFlight, at: usize) {
-    if let Some(write) = in_flight.get(at) {
-        store.warm_again(write.probe, &write.key, write.slot);
-        standings.warm(write.slot);
-    }
-    if let Some(write) = at
-        .checked_sub(WARM_DISTANCE / 2)
-        .and_then(|at| in_flight.get(at))
-    {
-        store.warm_link(write.probe, write.slot);
-    }
+fn warm(store: &Store, standings: &Standings, write: &Write) {
+    store.warm_again(write.probe, &write.key, write.slot);
+    standings.warm(write.slot);
+}
+
+#[inline(never)]
+fn append_labelled(log: &mut Log, record: &Record<'_>, stamp: u64) -> Result<Lsn, AppendError> {
+    log.append(&Entry::Record(*record), stamp)
 }
 
 /// The reason why a record of the log does not fit into memory, for the operator.

@@ -103,14 +103,14 @@ impl InFlight {
         self.writes.len()
     }
 
+    #[inline]
     pub(super) fn last_lsn(&self) -> Option<Lsn> {
         self.writes.back().map(|(write, _)| write.lsn)
     }
 
-    /// The write at position `at`; the first one has 0.
-    #[inline(always)]
-    pub(super) fn get(&self, at: usize) -> Option<&Write> {
-        self.writes.get(at).map(|(write, _)| write)
+    #[inline]
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Write> + Clone {
+        self.writes.iter().map(|(write, _)| write)
     }
 
     /// Prefetches the bucket of a key that is about to be read or written.
@@ -141,7 +141,6 @@ impl InFlight {
     /// Adds a write that was appended. Its lsn must be higher than all others.
     #[inline(always)]
     pub(super) fn push(&mut self, write: Write) {
-        assert!(self.last_lsn() < Some(write.lsn), "lsns ascend");
         if self.writes.len() * BUCKETS_PER_WRITE >= self.buckets.len() {
             self.rebuild(self.buckets.len() * 2);
         }
@@ -267,25 +266,19 @@ impl InFlight {
         });
     }
 
-    /// Removes the first write, which the log has committed.
-    #[inline(always)]
-    pub(super) fn pop(&mut self) -> Option<Write> {
-        let (write, _) = pop_and_rewind(&mut self.writes)?;
-        self.first += 1;
-        pop_kept(&mut self.values, write.lsn);
-        if self.deltas.front().is_some_and(|it| it.0 == write.lsn) {
-            self.pop_delta();
-        }
-        pop_kept(&mut self.names, write.lsn);
-        if self.writes.is_empty() {
+    /// Removes the first writes, which the log has committed with all lsns up to `last`.
+    pub(super) fn commit(&mut self, count: usize, last: Lsn) {
+        self.first += count as u64;
+        if count < self.writes.len() {
+            self.writes.drain(..count);
+        } else {
+            // The next writes begin at the start of the memory again, which is in the cache.
+            self.writes.clear();
             self.buckets.truncate(BUCKETS_KEPT);
         }
-        Some(write)
-    }
-
-    #[inline(never)]
-    fn pop_delta(&mut self) {
-        if let Some((lsn, delta)) = pop_and_rewind(&mut self.deltas) {
+        while pop_kept(&mut self.values, last).is_some() {}
+        while pop_kept(&mut self.names, last).is_some() {}
+        while let Some((lsn, delta)) = pop_kept(&mut self.deltas, last) {
             self.drafts.commit(&record_of(&delta).key, lsn);
         }
     }
@@ -372,11 +365,10 @@ fn find_kept<T>(kept: &Kept<T>, lsn: Lsn) -> Option<&T> {
     Some(&kept[kept.binary_search_by_key(&lsn, |it| it.0).ok()?].1)
 }
 
-#[inline(always)]
-fn pop_kept<T>(kept: &mut Kept<T>, lsn: Lsn) {
-    if kept.front().is_some_and(|it| it.0 == lsn) {
-        pop_and_rewind(kept);
-    }
+#[inline]
+fn pop_kept<T>(kept: &mut Kept<T>, upto: Lsn) -> Option<(Lsn, T)> {
+    kept.front().filter(|it| it.0 <= upto)?;
+    pop_and_rewind(kept)
 }
 
 const BUCKETS_MIN: usize = 64;
@@ -403,7 +395,7 @@ mod tests {
             });
             in_flight.keep_value((lsn, Kind::Hash), b"value");
         }
-        in_flight.pop();
+        in_flight.commit(1, Lsn(1));
         in_flight.drop_from(Lsn(3), |_| {});
         assert_eq!(
             [1, 2, 3].map(|lsn| in_flight.value(Lsn(lsn))),
@@ -479,8 +471,11 @@ mod tests {
                     agrees(&in_flight, &model, tags);
                 }
                 1..=7 => {
-                    let popped = in_flight.pop().map(|write| write.lsn);
-                    assert_eq!(popped, model.pop_front().map(|write| write.lsn));
+                    let first = in_flight.iter().next().map(|write| write.lsn);
+                    assert_eq!(first, model.pop_front().map(|write| write.lsn));
+                    if let Some(lsn) = first {
+                        in_flight.commit(1, lsn);
+                    }
                 }
                 _ => {
                     lsn += 1 + roll / 16 % 3;
@@ -491,7 +486,7 @@ mod tests {
             }
         }
         agrees(&in_flight, &model, tags);
-        while in_flight.pop().is_some() {}
+        in_flight.commit(in_flight.len(), Lsn(lsn));
         agrees(&in_flight, &VecDeque::new(), tags);
     }
 

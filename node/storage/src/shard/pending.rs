@@ -10,7 +10,7 @@ use crate::patched::{Patched, PatchedRecord};
 use crate::store::copied::copy_of;
 use crate::store::delta::Delta;
 use crate::store::record::{Record, is_expired};
-use crate::store::{Newest, Probe, Store};
+use crate::store::{Newest, Place, Probe, Store};
 use crate::wal::log::{Fate, Log};
 
 /// A view of a shard that includes its writes in flight.
@@ -19,7 +19,30 @@ pub struct Pending<'a> {
     pub(super) shard: &'a Shard,
 }
 
+/// The result of the search for a key. It is valid until the shard changes.
+#[derive(Clone, Copy)]
+#[doc(hidden)]
+pub struct Found {
+    /// It finds the committed record again without a search.
+    pub probe: Probe,
+    pub(super) place: Place,
+    pub(super) last: Option<Last>,
+}
+
 impl<'a> Pending<'a> {
+    /// Searches the store and the writes in flight for a key.
+    #[inline(always)]
+    pub fn find(self, probe: Probe, key: &Key) -> Found {
+        let store = &self.shard.store;
+        debug_assert_eq!(probe.hash(), store.probe(key).hash());
+        let place = store.place(probe, key);
+        Found {
+            probe: store.probe_of(&place),
+            place,
+            last: self.last_write(probe, key),
+        }
+    }
+
     /// The last write of a key that waits for the disk, which may be a flush. A read has to wait for it.
     #[inline(always)]
     pub fn last_write(self, probe: Probe, key: &Key) -> Option<Last> {
@@ -56,15 +79,17 @@ impl<'a> Pending<'a> {
     }
 
     /// The version and the end of a key's newest record, committed or not.
-    #[inline(always)]
     pub fn newest(self, probe: Probe, key: &Key, now: Now) -> Option<Newest> {
-        let held = || {
-            self.shard
-                .store
-                .newest(&self.shard.store.place(probe, key), now)
-        };
-        self.last_write(probe, key)
-            .map_or_else(held, |last| last.record())
+        self.newest_of(&self.find(probe, key), now)
+    }
+
+    /// The same for a key that was searched already.
+    #[inline]
+    pub fn newest_of(self, found: &Found, now: Now) -> Option<Newest> {
+        match &found.last {
+            Some(last) => last.record(),
+            None => self.shard.store.newest(&found.place, now),
+        }
     }
 
     /// Whether `record` is a delta, and the newest record of its key is not the value that it changes.

@@ -110,13 +110,16 @@ impl Shard {
 
     /// Whether standings cannot be logged, because the disk has failed or has no room at all. The
     /// shard logs them by itself when there is room again.
+    #[inline]
     #[must_use]
     pub fn is_stuck(&self) -> bool {
         let next = self.standings.ready.front();
-        let bytes = next.map_or(0, |next| next.entry().padded_bytes());
+        let bytes = || next.map_or(0, |next| next.entry().padded_bytes());
         match &self.backing {
             Backing::Memory | Backing::Recovering(_) => false,
-            Backing::Open(log) => !log.takes_standing(bytes),
+            Backing::Open(log) => {
+                (next.is_some() || !log.is_healthy()) && !log.takes_standing(bytes())
+            }
             Backing::Failed(_) => true,
         }
     }
@@ -153,6 +156,7 @@ impl Standings {
     }
 
     /// Whether the log has taken all standings.
+    #[inline]
     pub(super) fn are_appended(&self) -> bool {
         self.changed.is_empty() && self.positions.are_logged() && self.ready.is_empty()
     }
@@ -177,6 +181,7 @@ impl Standings {
     }
 
     /// Notes a record that a recovery has read.
+    #[inline]
     pub(super) fn restore_record(
         &mut self,
         record: &Record<'_>,
@@ -210,9 +215,12 @@ impl Standings {
     }
 
     /// Appends as many entries as the log takes.
+    #[inline]
     pub(super) fn append(&mut self, log: &mut Log, stamp: u64) {
         if let Some(last) = log.held_up().filter(|_| self.moved <= self.synced) {
             log.note_moved(self.move_from(last));
+        } else if self.are_appended() {
+            return;
         }
         while !self.are_appended() {
             if self.ready.is_empty() {
@@ -229,6 +237,9 @@ impl Standings {
 
     /// Notes the entries that have become durable, and those that the log has dropped.
     pub(super) fn settle(&mut self, log: &mut Log) {
+        if self.unsynced.is_empty() {
+            return;
+        }
         let (durable, last) = (log.last_durable(), log.last_appended());
         while self.unsynced.front().is_some_and(|it| it.0 <= durable)
             && let Some((_, segment, ready)) = self.unsynced.pop_front()
@@ -244,7 +255,15 @@ impl Standings {
         log.set_demands(self.demands());
     }
 
-    fn demands(&self) -> Demands {
+    /// Tells the log about the standings that were set in this turn.
+    #[inline]
+    pub(super) fn renew_demands(&self, log: &mut Log) {
+        if !self.are_appended() {
+            log.set_demands(self.demands());
+        }
+    }
+
+    pub(super) fn demands(&self) -> Demands {
         let first = self.unsynced.front();
         let oldest = self.slots_in.keys().next().copied();
         Demands {

@@ -39,6 +39,9 @@ impl Wheel {
         if self.lists.first(PENDING).is_some() {
             return Some(self.now_s);
         }
+        if self.occupied.iter().fold(0, |all, it| all | it) == 0 {
+            return None;
+        }
         self.next_bucket().map(|(_, due_s)| due_s)
     }
 

@@ -118,7 +118,7 @@ impl<'a> Entry<'a> {
 
     /// Reads the entry at the start of `bytes`, which were checked before. Bytes that were not may
     /// give a wrong entry.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn decode_trusted(bytes: &'a [u8]) -> Option<Placed<'a>> {
         Self::decode_checked(bytes, length_at(bytes)?)

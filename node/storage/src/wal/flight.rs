@@ -57,6 +57,16 @@ impl Flight {
         });
     }
 
+    /// Whether a batch waits for a job.
+    #[inline]
+    pub(super) fn has_unwritten(&self) -> bool {
+        !self.items.is_empty()
+            && self
+                .items
+                .iter()
+                .any(|it| it.job.is_none() && !it.is_written)
+    }
+
     /// The next write, as job `id`.
     pub(super) fn poll_write(&mut self, id: JobId, is_durable: bool) -> Option<DiskOp> {
         let idle = |item: &&mut Item| item.job.is_none() && !item.is_written;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use proto::key::{KEY_BYTES, Key};
 use proto::slot::Slot;
-use proto::time::Now;
+use proto::time::{Now, earliest};
 
 use self::results::Round;
 pub(crate) use self::write::Demands;
@@ -266,7 +266,14 @@ impl Log {
         self.maker.is_settled() && self.syncs.is_settled()
     }
 
+    /// Whether the disk is neither full nor broken.
+    #[inline]
+    pub(crate) fn is_healthy(&self) -> bool {
+        matches!(self.state, State::Open) && self.stall.is_none()
+    }
+
     /// Whether the disk has no room for another segment, or for a batch.
+    #[inline]
     pub(crate) fn lacks_room(&self) -> bool {
         self.is_full() || self.stall.is_some()
     }
@@ -289,7 +296,7 @@ impl Log {
     pub fn append(&mut self, entry: &Entry<'_>, stamp: u64) -> Result<Lsn, AppendError> {
         let (bytes, segment_bytes) = (entry.padded_bytes(), self.config.segment_bytes);
         let is_too_long = self.batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes);
-        if is_too_long || !matches!(self.state, State::Open) || self.stall.is_some() {
+        if is_too_long || !self.is_healthy() {
             let too_long = AppendError::TooLong {
                 bytes,
                 segment_bytes,
@@ -395,7 +402,7 @@ impl Log {
             self.syncs.poll_timeout(),
             self.compaction.poll_timeout(),
         ];
-        parts.into_iter().flatten().min()
+        earliest(parts)
     }
 
     /// The next committed batch: with `fsync = always` it is durable, otherwise written.
@@ -542,6 +549,7 @@ impl Log {
         }
     }
 
+    #[inline]
     fn has_batches(&self) -> bool {
         self.open.is_some() || !self.closed.is_empty() || self.flight.len() > 0
     }

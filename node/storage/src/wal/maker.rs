@@ -147,7 +147,7 @@ impl Maker {
 
     /// Whether nothing is being prepared or removed.
     pub(super) fn is_at_rest(&self) -> bool {
-        self.step == Step::Rest
+        matches!(self.step, Step::Rest)
     }
 
     /// Removes a file that is not needed, if nothing else is in progress. Up to `kept` old segments

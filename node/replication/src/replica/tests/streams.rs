@@ -500,3 +500,82 @@ fn a_backlog_lasts_until_it_is_acknowledged_or_the_replica_is_stuck() {
     owner.ack(spans[1]);
     assert!(!is_backlogged(&mut owner));
 }
+
+/// An owner of two slots that share a route, and the second of them.
+fn owner_of_two(cores: u8) -> (TestHost, Slot) {
+    let mut host = owner(cores);
+    let (config, second) = (host.replica.host.config, Slot::new(host.slot.number() + 1));
+    host.replica = Replica::new(config, &params(), host.me.name(), vec![host.slot, second]);
+    host.see(host.peers.clone());
+    while let Some(ReplicaOutput::Ask {
+        to,
+        slot,
+        round,
+        ask,
+    }) = host.replica.poll_output()
+    {
+        let reply = match ask {
+            Ask::Claim { .. } => Reply::Held {
+                digest: 0,
+                clock: 0,
+            },
+            _ => Reply::Compared { is_same: true },
+        };
+        host.replica
+            .handle_reply(&to, slot, round, reply, &mut host.records, host.now);
+    }
+    host.replica.handle_streams(&host.others[0], cores);
+    assert!(host.replica.is_serving(second));
+    (host, second)
+}
+
+/// Writes to these slots in turn, and returns the span of each write.
+fn write_each<const N: usize>(owner: &mut TestHost, slots: [Slot; N]) -> [Span; N] {
+    slots.map(|slot| {
+        owner.slot = slot;
+        owner.write(owner.records.appended().0 + 1);
+        read(&owner.frame()).span
+    })
+}
+
+#[test]
+fn a_watermark_passes_over_a_gap_only_for_the_other_slots() {
+    let (mut owner, second) = owner_of_two(1);
+    let first = owner.slot;
+    let [_lost, span, ..] = write_each(&mut owner, [first, second, first, second]);
+    assert_eq!(
+        owner.ack(Span { count: 3, ..span }),
+        [(1, 1), (3, 1), (2, 2), (4, 2)]
+    );
+    assert!(owner.replica.is_quiet());
+}
+
+#[test]
+fn a_slow_stream_holds_up_no_other_one() {
+    let (mut owner, second) = owner_of_two(2);
+    let first = owner.slot;
+    let [slow, quick] = write_each(&mut owner, [first, second]);
+    assert_eq!(owner.ack(quick), [(2, 2)]);
+    assert_eq!(owner.ack(slow), [(1, 2)]);
+}
+
+#[test]
+fn a_read_finds_the_writes_of_its_own_slot_before_and_after_a_step() {
+    for takes_step in [false, true] {
+        let (mut owner, second) = owner_of_two(1);
+        let (first, key) = (owner.slot, record(1).key);
+        let [span, ..] = write_each(&mut owner, [first, second, first, second]);
+        if takes_step {
+            owner
+                .replica
+                .step(first, &mut owner.records, owner.now, |_, _| {});
+        }
+        let awaited = |it: &TestHost| {
+            [(first, 4), (first, 2), (second, 3), (second, 1)]
+                .map(|(slot, upto)| it.replica.unconfirmed(slot, &key, Lsn(upto)).map(|it| it.0))
+        };
+        assert_eq!(awaited(&owner), [Some(3), Some(1), Some(2), None]);
+        assert_eq!(owner.ack(span), [(1, 2)]);
+        assert_eq!(awaited(&owner), [Some(3), None, Some(2), None]);
+    }
+}

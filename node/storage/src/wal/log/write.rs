@@ -252,9 +252,11 @@ impl Log {
     /// up.
     pub(crate) fn takes_standing(&self, bytes: usize) -> bool {
         let segment_bytes = u64::from(self.config.segment_bytes);
-        let fits_tail = self.end_after(bytes) <= segment_bytes
-            || self.open.as_ref().is_some_and(|open| open.has_room(bytes));
-        let has_room = !self.is_full() || self.tail.is_made && (fits_tail || self.has_spare());
+        let fits_tail = || {
+            self.end_after(bytes) <= segment_bytes
+                || self.open.as_ref().is_some_and(|open| open.has_room(bytes))
+        };
+        let has_room = !self.is_full() || self.tail.is_made && (fits_tail() || self.has_spare());
         let fits_any = self.batch_bytes(bytes) + BLOCK_BYTES as u64 <= segment_bytes;
         has_room && fits_any && !self.is_poisoned() && self.stall.is_none()
     }
@@ -324,11 +326,19 @@ impl Log {
     /// The next write: a full batch, or the open one if there is a place in flight.
     pub(super) fn poll_write(&mut self, id: JobId) -> Option<DiskOp> {
         let waits = |stall: &Stall| !stall.has_dropped || stall.paused_until.is_some();
-        if !self.is_settled() || self.stall.as_ref().is_some_and(waits) {
+        let is_idle = self.open.is_none()
+            && self.closed.is_empty()
+            && self.seal != Seal::Due
+            && !self.flight.has_unwritten();
+        if is_idle || !self.is_settled() || self.stall.as_ref().is_some_and(waits) {
             return None;
         }
         let is_durable = self.config.sync == SyncPolicy::Always && !planted::is(Bug::AckBeforeSync);
-        let again = self.flight.poll_write(id, is_durable);
+        let again = self
+            .flight
+            .has_unwritten()
+            .then(|| self.flight.poll_write(id, is_durable))
+            .flatten();
         if again.is_some() || !self.flight.has_room() {
             return again;
         }
@@ -349,12 +359,9 @@ impl Log {
     }
 
     pub(super) fn poll_sync(&mut self, id: JobId) -> Option<DiskOp> {
-        let mut wanted = self
-            .compaction
-            .wanted()
-            .into_iter()
-            .chain(self.demands.awaited);
-        let is_wanted = wanted.any(|lsn| lsn > self.durable && lsn <= self.written);
+        let is_unsynced = |lsn| lsn > self.durable && lsn <= self.written;
+        let is_wanted = self.compaction.wanted().is_some_and(is_unsynced)
+            || self.demands.awaited.is_some_and(is_unsynced);
         let is_last = self.is_closing && !self.owes_batches() && self.written > self.durable;
         self.syncs
             .poll_op(id, self.written, is_wanted || is_last, self.now)
@@ -371,6 +378,9 @@ impl Log {
         }
         if self.maker.is_at_rest() {
             self.plan_making();
+        }
+        if self.maker.is_at_rest() {
+            return None;
         }
         let config = self.config;
         let (least_lsn, stamp_floor) = (self.durable.next(), self.stamp);

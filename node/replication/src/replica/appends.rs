@@ -1,0 +1,254 @@
+//! Stores the records that the owners of slots stream to this host. While nothing else happens to a slot,
+//! its machines take no step for that.
+
+use std::ops::Range;
+
+use proto::message::ReplyTo;
+use proto::message::stream::{Ack, Span, Streamed};
+use proto::peer::NodeName;
+use proto::rank::Rank;
+use proto::slot::Slot;
+use proto::time::Now;
+use storage::store::Probe;
+use storage::store::record::Record;
+use storage::wal::names::Lsn;
+
+use super::Replica;
+use crate::copies::Copies;
+use crate::message::Authority;
+use crate::slot::follower::Requester;
+use crate::stream::route::PeerId;
+use crate::wire::{self, unstreamed};
+
+/// A record of a stream, the rank that its sender expects before it, and the probe of its key.
+type Incoming<'a> = (Streamed<'a>, Option<Rank>, Option<Probe>);
+
+impl Replica {
+    /// Stores the records of a span. `read` returns the one with an index, which counts from 0.
+    #[doc(hidden)]
+    pub fn handle_stream<'a, C: Copies>(
+        &mut self,
+        (from, to): (&NodeName, ReplyTo),
+        span: Span,
+        mut read: impl FnMut(usize, &C) -> Incoming<'a>,
+        copies: &mut C,
+        now: Now,
+    ) {
+        let (peer, is_back) = (
+            self.host.outbox.senders.id(from),
+            self.host.reach.hear(from),
+        );
+        let (mut at, count) = (0, span.count as usize);
+        let mut ack = Ack {
+            span: Span { count: 0, ..span },
+            is_stored: true,
+        };
+        while at < count {
+            let first = read(at, copies);
+            let slot = first.0.slot;
+            let stored = if first.0.is_continued {
+                None
+            } else {
+                self.store_admitted(peer, first, &[], copies, now)
+            };
+            let (is_stored, len) = match stored {
+                Some(true) => (true, 1),
+                _ => self.store_group((from, to), (at..count, &mut read), stored, copies, now),
+            };
+            if is_stored != ack.is_stored {
+                self.receipts.push(to, ack, copies.appended());
+                ack = Ack {
+                    span: Span {
+                        first: ack.span.end(),
+                        count: 0,
+                        ..span
+                    },
+                    is_stored,
+                };
+            }
+            (0..len).for_each(|_| self.receipts.slots.push_back(slot));
+            ack.span.count += len as u32;
+            at += len;
+        }
+        self.receipts.push(to, ack, copies.appended());
+        if self.host.hang.is_aside() {
+            self.refuse_receipts(copies.committed(), copies);
+        }
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
+        if is_back {
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// Refuses records of a stream that this core has not got. `slots` has the slot of each.
+    #[doc(hidden)]
+    pub fn handle_missed(
+        &mut self,
+        to: ReplyTo,
+        span: Span,
+        slots: Vec<Slot>,
+        copies: &impl Copies,
+    ) {
+        slots.iter().for_each(|slot| self.lapse(*slot));
+        self.receipts.slots.extend(slots);
+        self.receipts.push(
+            to,
+            Ack {
+                span,
+                is_stored: false,
+            },
+            copies.appended(),
+        );
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
+    }
+
+    /// Refuses the records of streams whose acknowledgements wait for the log beyond `kept`.
+    #[cold]
+    pub(super) fn refuse_receipts(&mut self, kept: Lsn, copies: &impl Copies) {
+        for slot in self.receipts.handle_dropped(kept) {
+            self.lapse(slot);
+        }
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
+    }
+
+    /// Notes that the copy of a slot lacks a record, so that no answer calls it live.
+    pub(super) fn lapse(&mut self, slot: Slot) {
+        if self.slots.get(slot).is_some() {
+            let (state, _, tip) = self.slots.parts(slot);
+            state.follower.lapse(tip);
+            tip.lose();
+        }
+    }
+
+    /// Applies a record with the `others` of its transaction, and returns whether they are stored. Returns
+    /// `None` unless the slot has admitted their sender, and expects them next.
+    #[inline(always)]
+    fn store_admitted(
+        &mut self,
+        peer: PeerId,
+        first: Incoming<'_>,
+        others: &[Record<'_>],
+        copies: &mut impl Copies,
+        now: Now,
+    ) -> Option<bool> {
+        let first @ (streamed, expected, _) = self.checked(first);
+        let inlet = self.slots.inlet(streamed.slot)?;
+        let term = streamed.mandate.map(|it| it.term).unwrap_or_default();
+        if inlet.admitted.0 != Some((peer, term)) || expected.is_some_and(|it| !inlet.tip.is_at(it))
+        {
+            return None;
+        }
+        let position = apply(copies, first, others, now);
+        if let Some(position) = position.filter(|_| expected.is_some()) {
+            inlet.tip.note_write(position);
+        }
+        Some(position.is_some())
+    }
+
+    /// Stores the first record or transaction among `rest`, and asks the slot's machines if need be. `stored` is
+    /// the result of an earlier attempt. Returns whether the records are stored, and their number.
+    #[inline(never)]
+    fn store_group<'a, C: Copies>(
+        &mut self,
+        (from, to): Requester<'_>,
+        (rest, read): (Range<usize>, &mut impl FnMut(usize, &C) -> Incoming<'a>),
+        stored: Option<bool>,
+        copies: &mut C,
+        now: Now,
+    ) -> (bool, usize) {
+        let mut rest = rest.map(|at| read(at, copies));
+        let first @ (
+            Streamed {
+                slot,
+                member,
+                mandate,
+                mut is_continued,
+                ..
+            },
+            expected,
+            _,
+        ) = self.checked(rest.next().expect("a record is left"));
+        let mut others = Vec::new();
+        while is_continued && let Some((next, ..)) = rest.next().filter(|it| it.0.slot == slot) {
+            others.push(unstreamed(&next));
+            is_continued = next.is_continued;
+        }
+        let peer = self.host.outbox.senders.id(from);
+        let stored = stored.or_else(|| self.store_admitted(peer, first, &others, copies, now));
+        let (mut is_stored, len) = (stored == Some(true), 1 + others.len());
+        if is_stored || self.slots.get(slot).is_none() {
+            return (is_stored, len);
+        }
+        // The reason for a refusal goes to the sender's slot.
+        let requester = (from, wire::about_slot(to, slot));
+        self.step(slot, copies, now, |state, cx| {
+            if state.admit_stream(
+                requester,
+                Authority {
+                    vnode: member,
+                    mandate,
+                    expected,
+                },
+                cx,
+            ) {
+                let position = stored
+                    .is_none()
+                    .then(|| apply(cx.copies, first, &others, now))
+                    .flatten();
+                is_stored = position.is_some();
+                match position {
+                    Some(position) => cx.tip.note_write(position),
+                    None => state.refuse_record(requester, cx),
+                }
+            }
+        });
+        if is_stored
+            && self.slots.get_mut(slot).follower.is_settled(from)
+            && let Some(inlet) = self.slots.inlet(slot)
+        {
+            inlet.admitted.0 = Some((peer, mandate.map(|it| it.term).unwrap_or_default()));
+        }
+        (is_stored, len)
+    }
+
+    /// The record without its mandate, unless the ring checks terms.
+    #[inline(always)]
+    fn checked<'a>(&self, mut record: Incoming<'a>) -> Incoming<'a> {
+        record
+            .0
+            .mandate
+            .take_if(|_| !self.protocol().checks_terms());
+        record
+    }
+}
+
+/// Applies a record with the `others` of its transaction. Returns their greatest stamp, unless they are refused.
+#[inline(always)]
+fn apply(
+    copies: &mut (impl Copies + ?Sized),
+    (streamed, _, probe): Incoming<'_>,
+    others: &[Record<'_>],
+    now: Now,
+) -> Option<u64> {
+    let Streamed { slot, mandate, .. } = streamed;
+    let (mut first, stamp) = (unstreamed(&streamed), streamed.entry.version.stamp);
+    copies.observe(stamp.max(mandate.map_or(0, |it| it.clock)));
+    if others.is_empty() {
+        // A ring without marks may have hosts that know no names.
+        first.name = mandate.and(first.name);
+        copies.apply_probed(&mut first, probe, slot, now).ok()?;
+    } else {
+        copies
+            .apply_all([&[first], others].concat(), slot, now)
+            .ok()?;
+    }
+    Some(
+        others
+            .iter()
+            .map(|it| it.version.stamp)
+            .fold(stamp, u64::max),
+    )
+}
