@@ -129,7 +129,7 @@ impl Broker {
     }
 
     /// Tells the watchers of a key that it is being written.
-    #[inline(always)]
+    #[inline]
     pub(crate) fn handle_write(&mut self, key: &Key, now: Duration) {
         if !self.leases.is_empty() {
             self.tell_watchers(key, now);

@@ -33,7 +33,7 @@ pub struct Patched<'a> {
 pub struct Patches(BTreeMap<usize, (u64, SmallVec<[u8; 32]>)>);
 
 impl<'a> From<RecordRef<'a>> for PatchedRecord<'a> {
-    #[inline(always)]
+    #[inline]
     fn from(record: RecordRef<'a>) -> Self {
         Self {
             value: Patched::new(record.value),

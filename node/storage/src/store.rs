@@ -274,7 +274,7 @@ impl Store {
     }
 
     /// Whether a flush has deleted the version of a key with this stamp.
-    #[inline(always)]
+    #[inline]
     #[must_use]
     pub fn is_flushed(&self, key: &Key, stamp: u64) -> bool {
         self.flushes.is_flushed(key, stamp)
@@ -334,7 +334,7 @@ impl Store {
     }
 
     /// The second pass after [`Store::warm_again`], for a key that may be new.
-    #[inline(always)]
+    #[inline]
     pub(crate) fn warm_link(&self, probe: Probe, slot: Option<Slot>) {
         if let Some(slot) = slot.filter(|_| self.guessed(probe).is_none()) {
             self.warm_slot(slot);
@@ -350,7 +350,7 @@ impl Store {
     }
 
     /// Hashes a key without prefetching anything.
-    #[inline(always)]
+    #[inline]
     #[doc(hidden)]
     pub fn probe(&self, key: &Key) -> Probe {
         Probe::of(self.hash(key.as_bytes()))
@@ -732,7 +732,7 @@ impl Store {
     }
 
     /// The handle in a probe, unless a record has moved since the probe got it.
-    #[inline(always)]
+    #[inline]
     fn guessed(&self, probe: Probe) -> Option<Handle> {
         let is_valid = probe.guess != Probe::NO_GUESS && probe.moves == self.moves;
         is_valid.then_some(Handle(probe.guess))
@@ -744,7 +744,7 @@ impl Store {
         self.index.find(hash, is_it).map(Handle)
     }
 
-    #[inline(always)]
+    #[inline]
     fn hash(&self, key: &[u8; KEY_BYTES]) -> u64 {
         xxh3_64_with_seed(key, self.seed)
     }

@@ -430,7 +430,7 @@ pub struct Value<V> {
 
 impl<V> Value<V> {
     /// The same with the value in another form.
-    #[inline(always)]
+    #[inline]
     pub const fn with<W>(&self, value: W) -> Value<W> {
         Value {
             version: self.version,

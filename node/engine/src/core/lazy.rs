@@ -42,7 +42,7 @@ impl<M> Lazy<M> {
     }
 
     /// The machine, for a call that makes no output and does not change the timeout.
-    #[inline(always)]
+    #[inline]
     pub(super) const fn without_effects(&mut self) -> &mut M {
         &mut self.machine
     }
@@ -67,14 +67,14 @@ impl<M> Lazy<M> {
 impl<M> Deref for Lazy<M> {
     type Target = M;
 
-    #[inline(always)]
+    #[inline]
     fn deref(&self) -> &M {
         &self.machine
     }
 }
 
 impl<M> DerefMut for Lazy<M> {
-    #[inline(always)]
+    #[inline]
     fn deref_mut(&mut self) -> &mut M {
         self.state = State::Changed;
         &mut self.machine

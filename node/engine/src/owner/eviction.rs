@@ -45,7 +45,7 @@ pub(crate) struct Evictor {
 }
 
 impl Evictor {
-    #[inline(always)]
+    #[inline]
     pub(super) fn is_on(&self) -> bool {
         self.policy != Eviction::None
     }

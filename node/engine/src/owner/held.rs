@@ -117,7 +117,7 @@ impl HeldAnswers {
     }
 
     /// The next ticket that has both its answer and its verdict. Call [`HeldAnswers::end`] for it.
-    #[inline(always)]
+    #[inline]
     pub(super) fn poll(
         &mut self,
         mut poll_verdict: impl FnMut() -> Option<(u32, bool)>,

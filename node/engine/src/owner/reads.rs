@@ -132,7 +132,7 @@ impl Owner {
     }
 
     /// Whether the answer to a request has to be confirmed if nothing is written for it.
-    #[inline(always)]
+    #[inline]
     pub(crate) const fn must_confirm(&self, is_write: bool) -> bool {
         self.replica.protocol().confirms_reads() && (is_write || !self.reads_locally)
     }

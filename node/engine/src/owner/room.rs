@@ -48,7 +48,7 @@ impl Room {
     }
 
     /// Takes the room for an answer, or notes that it is lacking.
-    #[inline(always)]
+    #[inline]
     pub(super) fn take(&mut self, asker: &Asker, bytes: usize) -> bool {
         bytes <= self.short_bytes || self.take_long(asker, bytes)
     }
@@ -78,7 +78,7 @@ impl Room {
     }
 
     /// Takes the room for an answer that goes straight into a connection of this core.
-    #[inline(always)]
+    #[inline]
     pub(super) fn take_local(&mut self, bytes: usize) -> bool {
         bytes <= self.short_bytes || subtract(&mut self.of_turn, bytes)
     }

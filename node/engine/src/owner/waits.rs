@@ -248,7 +248,7 @@ impl Owner {
     }
 }
 
-#[inline(always)]
+#[inline]
 fn take(reply: &mut Answer<ShortValue>) -> Answer<ShortValue> {
     std::mem::replace(reply, Answer::Absent(Route::default()))
 }

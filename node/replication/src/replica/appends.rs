@@ -215,7 +215,7 @@ impl Replica {
     }
 
     /// The record without its mandate, unless the ring checks terms.
-    #[inline(always)]
+    #[inline]
     fn checked<'a>(&self, mut record: Incoming<'a>) -> Incoming<'a> {
         record
             .0

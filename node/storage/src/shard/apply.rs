@@ -571,7 +571,7 @@ impl Shard {
 }
 
 /// Whether a record changes nothing in a key whose newest one is `old`. A delta cannot be applied twice.
-#[inline(always)]
+#[inline]
 fn is_stale(record: &Record<'_>, old: Newest) -> bool {
     old.outranks(&Newest::of(record)) || old.version == record.version && record.is_delta()
 }

@@ -239,7 +239,7 @@ impl InFlight {
     }
 
     /// Whether a flush may be in flight.
-    #[inline(always)]
+    #[inline]
     pub(super) const fn has_marks(&self) -> bool {
         self.last_mark >= self.first
     }
@@ -352,7 +352,7 @@ impl Write {
         promise: None,
     };
 
-    #[inline(always)]
+    #[inline]
     fn is_of(&self, hash: u64, key: &Key) -> bool {
         self.probe.hash() == hash && self.key == *key
     }

@@ -70,7 +70,7 @@ impl<'a> Pending<'a> {
     }
 
     /// Whether a flush has deleted this record, or is about to.
-    #[inline(always)]
+    #[inline]
     pub fn is_flushed(self, record: &Record<'_>) -> bool {
         let (key, stamp) = (&record.key, record.version.stamp);
         self.shard.store.is_flushed(key, stamp)

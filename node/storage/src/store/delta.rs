@@ -32,7 +32,7 @@ pub struct Delta<'a> {
 
 impl<'a> Delta<'a> {
     /// The delta in a record, if it has a valid one.
-    #[inline(always)]
+    #[inline]
     pub fn of(record: &Record<'a>) -> Option<Self> {
         // The kind alone rules out a string, which keeps the path of SET short.
         Self::decode(

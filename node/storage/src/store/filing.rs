@@ -118,7 +118,7 @@ impl Store {
     }
 
     /// The probe of the key at a place, which finds its record again without a search.
-    #[inline(always)]
+    #[inline]
     pub(crate) fn probe_of(&self, place: &Place) -> Probe {
         Probe {
             hash: place.hash,

@@ -46,18 +46,18 @@ impl Flushes {
     }
 
     /// Whether a flush has deleted the version of a key with this stamp.
-    #[inline(always)]
+    #[inline]
     pub(super) fn is_flushed(&self, key: &Key, stamp: u64) -> bool {
         !self.stamps.is_empty() && self.hides(key, stamp)
     }
 
     /// The same for a record of the store.
-    #[inline(always)]
+    #[inline]
     pub(super) fn is_hidden(&self, key: &Key, stamp: u64) -> bool {
         self.is_purging() && self.hides(key, stamp)
     }
 
-    #[inline(always)]
+    #[inline]
     pub(super) fn shows(&self, record: &Record<'_>) -> bool {
         !self.is_hidden(&record.key, record.version.stamp)
     }
@@ -74,7 +74,7 @@ impl Flushes {
     }
 
     /// Whether hidden records are left.
-    #[inline(always)]
+    #[inline]
     pub fn is_purging(&self) -> bool {
         !self.purges.is_empty()
     }

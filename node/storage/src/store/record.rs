@@ -325,7 +325,7 @@ impl<'a> SlabSlot<'a> {
         )
     }
 
-    #[inline(always)]
+    #[inline]
     fn has_label(&self) -> bool {
         self.head[HEAD_BYTES - 1] & HAS_LABEL != 0
     }
@@ -456,7 +456,7 @@ pub(crate) fn renew_record(
     true
 }
 
-#[inline(always)]
+#[inline]
 pub(crate) fn write_segment(slot: &mut [u8], segment: u16) {
     let [low, high] = (segment & SEGMENT_MASK).to_le_bytes();
     slot[HEAD_BYTES - 1] = high | slot[HEAD_BYTES - 1] & HAS_LABEL;
@@ -466,7 +466,7 @@ pub(crate) fn write_segment(slot: &mut [u8], segment: u16) {
 /// Whether the timing wheel need not change when the expiry of a record does. A record that expires
 /// later stays in its bucket, and is moved on when that bucket is due. So overwriting a hot key
 /// costs the wheel nothing.
-#[inline(always)]
+#[inline]
 pub(super) const fn keeps_bucket(old_ms: u64, new_ms: u64) -> bool {
     match old_ms {
         0 => new_ms == 0,

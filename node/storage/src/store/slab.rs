@@ -302,7 +302,7 @@ impl Slab {
         None
     }
 
-    #[inline(always)]
+    #[inline]
     pub(super) fn slot_mut(&mut self, handle: Handle) -> &mut [u8] {
         let page = &mut self.pages[handle.page()];
         let offset = page.offset(handle);

@@ -102,7 +102,7 @@ impl Slots {
     }
 
     /// Whether any digest is kept. If not, [`Slots::replace`] need not be called.
-    #[inline(always)]
+    #[inline]
     pub(super) fn has_digests(&self) -> bool {
         !self.large.is_empty() || self.sums.get().is_some()
     }

@@ -215,7 +215,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Whether the entry removes values, and so makes room.
-    #[inline(always)]
+    #[inline]
     #[must_use]
     pub const fn is_delete(&self) -> bool {
         match self {
