@@ -239,6 +239,9 @@ impl Scans {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
+        if self.steps.is_empty() {
+            return None;
+        }
         self.steps.values().map(|step| step.retry_at).min()
     }
 

@@ -526,6 +526,13 @@ impl Replica {
         self.untold.remove(host);
     }
 
+    /// Whether [`Replica::pop_output`] may return anything.
+    #[inline]
+    #[doc(hidden)]
+    pub fn has_output(&self) -> bool {
+        !self.host.outbox.outputs.is_empty() || self.host.outbox.senders.has_frames()
+    }
+
     /// The next effect. A ring with ranks also has [`Replica::pop_question`] and
     /// [`Replica::poll_verdict`].
     #[inline]

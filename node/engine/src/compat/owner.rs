@@ -49,7 +49,8 @@ impl Owner {
 
     /// The next message to another host about copies.
     pub fn poll_message(&mut self, now: Now) -> Option<ReplicaOutput> {
-        self.poll_copy_output(now).map(|it| Effect::of(it).output)
+        self.pass_log_news(now);
+        self.poll_copy_output().map(|it| Effect::of(it).output)
     }
 
     /// Begins to read the log, if the configuration asks for one. `files` are the files in the

@@ -63,7 +63,10 @@ impl Core {
 
     pub(super) fn drain_owner(&mut self) {
         let now = self.now;
-        while let Some(output) = self.owner.poll_copy_output(now) {
+        self.owner.pass_log_news(now);
+        while self.replica().has_output()
+            && let Some(output) = self.owner.poll_copy_output()
+        {
             self.send_about_copies(output);
         }
 

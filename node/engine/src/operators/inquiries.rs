@@ -51,6 +51,9 @@ impl Inquiries {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
+        if self.open.is_empty() {
+            return None;
+        }
         self.open.values().map(|(_, until)| *until).min()
     }
 }

@@ -307,15 +307,18 @@ impl Owner {
         )
     }
 
-    /// The next message to another host about copies.
+    /// Tells the copies if the state of the log has changed.
     #[inline]
-    pub(crate) fn poll_copy_output(&mut self, now: Now) -> Option<Output> {
+    pub(crate) fn pass_log_news(&mut self, now: Now) {
         let committed = self.log_state();
         if std::mem::replace(&mut self.committed, committed) != committed {
             self.replica.handle_committed(&mut self.shard, now);
             self.update_is_alone();
         }
+    }
 
+    /// The next message to another host about copies.
+    pub(crate) fn poll_copy_output(&mut self) -> Option<Output> {
         loop {
             let output = self.replica.pop_output()?;
             match output {

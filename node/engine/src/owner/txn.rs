@@ -307,7 +307,7 @@ impl<'a> Txn<'a> {
     }
 
     /// A version above all that this core has seen, or else with a stamp that a majority has allowed.
-    #[inline]
+    #[inline(always)]
     fn next_version(&mut self) -> Version {
         let Owner {
             clock,

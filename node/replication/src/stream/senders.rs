@@ -193,6 +193,11 @@ impl Senders {
         }
     }
 
+    #[inline]
+    pub(crate) fn has_frames(&self) -> bool {
+        !self.filled.is_empty()
+    }
+
     /// Ends all frames. Call this before any other message, which must not overtake the writes.
     #[inline]
     pub(crate) fn flush(&mut self, outputs: &mut Outputs) {

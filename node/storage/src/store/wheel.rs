@@ -35,6 +35,7 @@ impl Wheel {
     }
 
     /// The earliest second in which something may be due; `None` when the wheel is empty.
+    #[inline]
     pub(crate) fn next_s(&self) -> Option<u64> {
         if self.lists.first(PENDING).is_some() {
             return Some(self.now_s);
@@ -111,6 +112,7 @@ impl Wheel {
 
     /// The earliest bucket with records and the second in which it begins. The levels above agree
     /// with the present second, so the lowest occupied level has it, in its lowest occupied bucket.
+    #[inline(never)]
     fn next_bucket(&self) -> Option<(usize, u64)> {
         let level = self.occupied.iter().position(|&buckets| buckets != 0)?;
         let bucket = self.occupied[level].trailing_zeros();

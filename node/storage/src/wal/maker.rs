@@ -150,6 +150,11 @@ impl Maker {
         matches!(self.step, Step::Rest)
     }
 
+    /// Whether it is at rest, and has no file to reuse or remove.
+    pub(super) fn is_idle(&self) -> bool {
+        self.is_at_rest() && self.free.is_empty() && self.rubbish.is_empty()
+    }
+
     /// Removes a file that is not needed, if nothing else is in progress. Up to `kept` old segments
     /// stay for reuse.
     pub(super) fn tidy(&mut self, kept: usize) {

@@ -370,6 +370,12 @@ impl Log {
     /// The next step of preparing a segment, if one is needed now or next, or of removing a file
     /// that is no longer needed.
     pub(super) fn poll_maker(&mut self, id: JobId) -> Option<DiskOp> {
+        let is_stocked = self.tail.is_made
+            && self.spares.back().is_some_and(|it| it.is_made)
+            && !self.compaction.is_large();
+        if is_stocked && self.maker.is_idle() {
+            return None;
+        }
         if self.is_closing && (self.tail.is_made || !self.owes_batches()) {
             return None;
         }
@@ -378,9 +384,6 @@ impl Log {
         }
         if self.maker.is_at_rest() {
             self.plan_making();
-        }
-        if self.maker.is_at_rest() {
-            return None;
         }
         let config = self.config;
         let (least_lsn, stamp_floor) = (self.durable.next(), self.stamp);
