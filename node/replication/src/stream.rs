@@ -235,7 +235,7 @@ impl Stream {
     }
 }
 
-/// The explorer's fingerprint has the writes, and not the kind of their queue.
+/// The explorer's fingerprint leaves out the place in a shared queue, which depends on all earlier writes.
 impl Hash for Writes {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         if let Self::Own(queue) = self {

@@ -84,24 +84,26 @@ impl Core {
             return self.settle();
         }
         self.owner.note_settled();
-        loop {
-            while let Some(()) = self.owner.without_effects().pass_answer(
-                now,
-                #[inline(always)]
-                |asker, answer| self.outbox.answer(asker, &answer),
-            ) {}
-            if let Some((terms, key)) = self.owner.without_effects().poll_displaced() {
-                self.turn_away(&terms, key);
-                self.drain_gateway();
-            } else if let Some((terms, key, bytes)) =
-                self.owner.without_effects().long_reads.pop_front()
-            {
-                self.put_off(&terms, &Request::get(key), bytes);
-                self.drain_gateway();
-            } else {
-                break;
-            }
+        while let Some(()) = self.owner.without_effects().pass_answer(
+            now,
+            #[inline(always)]
+            |asker, answer| self.outbox.answer(asker, &answer),
+        ) {}
+        if self.owner.has_unserved_reads() {
+            self.pass_unserved_reads();
         }
+    }
+
+    /// Passes on the reads that have waited in the owner, and cannot be answered there.
+    #[cold]
+    fn pass_unserved_reads(&mut self) {
+        while let Some((terms, key)) = self.owner.poll_displaced() {
+            self.turn_away(&terms, key);
+        }
+        while let Some((terms, key, bytes)) = self.owner.long_reads.pop_front() {
+            self.put_off(&terms, &Request::get(key), bytes);
+        }
+        self.settle();
     }
 
     fn drain_broker(&mut self) {

@@ -286,6 +286,10 @@ impl Owner {
         &self.replica
     }
 
+    pub(crate) fn has_unserved_reads(&self) -> bool {
+        !self.displaced.is_empty() || !self.long_reads.is_empty()
+    }
+
     /// The key of the next read that has waited here, and that another host has to answer now.
     pub fn poll_displaced(&mut self) -> Option<(Terms, Key)> {
         self.displaced.pop()

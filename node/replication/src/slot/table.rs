@@ -221,6 +221,7 @@ impl Slots {
 
     /// Makes the next request or record of a slot ask its machines.
     pub(crate) fn withdraw(&mut self, slot: Slot) {
+        self.separate(slot);
         let place = self.places.of(slot).expect("the core has the slot");
         (self.streams[place].route.0, self.inlets[place].admitted.0) = (None, None);
     }

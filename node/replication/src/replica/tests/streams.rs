@@ -579,3 +579,19 @@ fn a_read_finds_the_writes_of_its_own_slot_before_and_after_a_step() {
         assert_eq!(awaited(&owner), [Some(3), None, Some(2), None]);
     }
 }
+
+#[test]
+fn an_owner_that_retires_answers_its_writes_and_leaves_then() {
+    let mut owner = owner(1);
+    owner
+        .replica
+        .begin_marks(1, false, &mut owner.records, owner.now);
+    let [frame] = frames(&mut owner);
+    owner.replica.retire(false, &owner.records, owner.now);
+    assert!(!owner.replica.host.is_leaving);
+    assert_eq!(
+        owner.ack(read(&frame).span),
+        [(owner.records.appended().0, 2)]
+    );
+    assert!(owner.replica.host.is_leaving);
+}
