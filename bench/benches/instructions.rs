@@ -42,7 +42,7 @@ struct Path {
     run: fn(),
 }
 
-const PATHS: [Path; 13] = [
+const PATHS: [Path; 14] = [
     Path {
         name: "read a command",
         bound: 142,
@@ -92,6 +92,11 @@ const PATHS: [Path; 13] = [
         name: "confirmed get, alone",
         bound: 14_850,
         run: || get_in_ring("confirmed", 1),
+    },
+    Path {
+        name: "forwarded get",
+        bound: 2_600,
+        run: get_forwarded,
     },
     Path {
         name: REPLICATED,
@@ -280,6 +285,16 @@ fn get_in_ring(reads: &str, turn_len: usize) {
     rounds(|_| {
         for turn in keys.chunks(turn_len) {
             assert_eq!(ring.ask(turn, Request::get), at_once);
+        }
+    });
+}
+
+/// Reads values that the other nodes serve from their leases.
+fn get_forwarded() {
+    let (mut ring, keys) = filled_ring("leased", false);
+    rounds(|_| {
+        for turn in keys.chunks(TURN) {
+            assert_eq!(ring.ask(turn, Request::get), 0);
         }
     });
 }

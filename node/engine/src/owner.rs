@@ -114,6 +114,8 @@ pub struct Owner {
     settling: Settling,
     /// Whether this node is the only one in the ring, and so owns every key.
     is_alone: bool,
+    /// The memory for the probes of a frame of copies.
+    probes: Vec<Probe>,
     replies: Replies,
     held: HeldAnswers,
     pub(crate) read_counts: ReadCounts,
@@ -226,6 +228,7 @@ impl Owner {
             members: 1,
             settling: Settling::default(),
             is_alone: false,
+            probes: Vec::new(),
             replies: Replies::default(),
             held: HeldAnswers::default(),
             read_counts: ReadCounts::default(),

@@ -17,11 +17,11 @@ use storage::wal::names::Lsn;
 pub trait Copies {
     /// Applies a record that has a version.
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError>;
-    /// The same with the probe of its key, if that is known. It may change the end of `record`.
+    /// The same with the probe of its key, if that is known.
     #[doc(hidden)]
     fn apply_probed(
         &mut self,
-        record: &mut Record<'_>,
+        record: &Record<'_>,
         _: Option<Probe>,
         slot: Slot,
         now: Now,
@@ -218,7 +218,7 @@ impl Copies for Shard {
     #[inline]
     fn apply_probed(
         &mut self,
-        record: &mut Record<'_>,
+        record: &Record<'_>,
         probe: Option<Probe>,
         slot: Slot,
         now: Now,

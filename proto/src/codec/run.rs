@@ -116,7 +116,7 @@ pub fn begin(out: &mut Vec<u8>, id: RequestId) {
 #[inline(always)]
 pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[u8]>) {
     let slot = request.slot.unwrap_or_else(|| request.key.slot());
-    let mut head = [0; HEAD_BYTES + 12];
+    let mut head = [0; HEAD_BYTES + 16];
     head[..8].copy_from_slice(&id.0.to_le_bytes());
     head[8..10].copy_from_slice(&slot.number().to_le_bytes());
     (head[10], head[11]) = (kind::GET, flags as u8);
@@ -135,11 +135,15 @@ pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[
     head[10] = kind;
     head[12..16].copy_from_slice(&(len as u32).to_le_bytes());
     head[48..56].copy_from_slice(&write.0.to_le_bytes());
-    head[58..].copy_from_slice(&(name.len() as u16).to_le_bytes());
-    out.extend_from_slice(&head);
-    if !name.is_empty() {
-        out.extend_from_slice(name);
+    head[58..60].copy_from_slice(&(name.len() as u16).to_le_bytes());
+    // Most writes are puts without a name, whose fields take one copy.
+    if let (Action::Put { ttl_s, .. }, []) = (&request.action, name) {
+        head[60..].copy_from_slice(&ttl_s.to_le_bytes());
+        out.extend_from_slice(&head);
+        return out.extend_from_slice(value);
     }
+    out.extend_from_slice(&head[..60]);
+    out.extend_from_slice(name);
     match &request.action {
         Action::Put { ttl_s, .. } => out.extend_from_slice(&ttl_s.to_le_bytes()),
         Action::Change(change) => append_change(out, change),

@@ -154,7 +154,9 @@ impl Owner {
         now: Now,
     ) {
         self.marking.begin(&mut self.replica, &mut self.shard, now);
-        let mut probes = Vec::from_iter(records.iter().map(|it| {
+        let mut probes = std::mem::take(&mut self.probes);
+        probes.clear();
+        probes.extend(records.iter().map(|it| {
             self.replica.prefetch(it.slot());
             self.shard.prepare(&it.key())
         }));
@@ -172,6 +174,7 @@ impl Owner {
             &mut self.shard,
             now,
         );
+        self.probes = probes;
         self.update_is_alone();
     }
 

@@ -249,14 +249,15 @@ impl<'a> Txn<'a> {
     /// Gives a record to the shard and to the replicas.
     #[inline(always)]
     fn apply(&mut self, record: &mut Record<'_>) -> Result<Option<Until>, WriteError> {
-        let owner = &mut *self.owner;
+        let (owner, mut end_ms) = (&mut *self.owner, record.end_ms);
         let applied = owner.shard.apply_found(
             &self.found,
             record,
             self.request.slot,
             self.now,
-            &mut owner.counters.expired,
+            (&mut owner.counters.expired, &mut end_ms),
         )?;
+        record.end_ms = end_ms;
         if record.value.is_some() {
             owner.evictor.recency.touch(self.found.probe, self.now);
         }

@@ -239,7 +239,7 @@ fn apply(
     if others.is_empty() {
         // A ring without marks may have hosts that know no names.
         first.name = mandate.and(first.name);
-        copies.apply_probed(&mut first, probe, slot, now).ok()?;
+        copies.apply_probed(&first, probe, slot, now).ok()?;
     } else {
         copies
             .apply_all([&[first], others].concat(), slot, now)

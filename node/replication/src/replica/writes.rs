@@ -137,7 +137,7 @@ impl Replica {
 
     /// Sends a write to the replicas. This host serves the slot, and has appended the record with
     /// this lsn. It ends in [`Replica::pop_stored`] or [`crate::Output::Unknown`].
-    #[inline]
+    #[inline(always)]
     pub fn write(
         &mut self,
         slot: Slot,

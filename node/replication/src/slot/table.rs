@@ -199,7 +199,7 @@ impl Slots {
     }
 
     /// The row of a slot that this host leads, with its present route.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn routed(&mut self, slot: Slot, host: &mut Host) -> &mut Stream {
         let place = self.place_routed(slot, host);
         &mut self.streams[place]

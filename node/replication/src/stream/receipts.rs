@@ -35,7 +35,10 @@ impl Receipts {
             && (lsn <= committed || planted::is(Bug::StoredBeforeDisk))
         {
             self.acks.pop_front();
-            self.slots.drain(..ack.span.count as usize);
+            match self.acks.is_empty() {
+                true => self.slots.clear(),
+                false => drop(self.slots.drain(..ack.span.count as usize)),
+            }
             let mut recent = outputs.iter_mut().rev().map_while(|it| match it {
                 Output::Ack { to, ack } => Some((to, ack)),
                 _ => None,

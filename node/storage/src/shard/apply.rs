@@ -14,7 +14,7 @@ use super::{Applied, Backing, Found, Shard, ShardCounters, WriteError, extended,
 use crate::store::delta::Delta;
 use crate::store::record::Record;
 use crate::store::{
-    Before, Newest, Origin, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
+    Before, Newest, Origin, Place, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
 };
 use crate::store::{flushes, replay};
 use crate::wal::disk::DiskDone;
@@ -53,20 +53,20 @@ impl Shard {
         let found = self
             .pending()
             .find(self.store.probe(&record.key), &record.key);
-        self.apply_found(&found, &mut { *record }, slot, now, &mut 0)
+        self.apply_found(&found, record, slot, now, (&mut 0, &mut 0))
     }
 
-    /// Like [`Shard::apply`], for a key that was searched already. `record` gets the end with which it is
-    /// stored. `expired` counts a value that it replaces between its expiry and the sweep.
+    /// Like [`Shard::apply`], for a key that was searched already. `expired` counts a value that the
+    /// record replaces between its expiry and the sweep. `end_ms` gets the end of the record, if that changes.
     #[inline(always)]
     #[doc(hidden)]
     pub fn apply_found(
         &mut self,
         found: &Found,
-        record: &mut Record<'_>,
+        record: &Record<'_>,
         slot: Option<Slot>,
         now: Now,
-        expired: &mut u64,
+        (expired, end_ms): (&mut u64, &mut u64),
     ) -> Result<Applied, WriteError> {
         let Found { probe, place, .. } = *found;
         // Most writes renew a value, and need none of the other decisions.
@@ -87,7 +87,7 @@ impl Shard {
             self.append(probe, record, slot, Some(promise))
         } else {
             let before = *expired;
-            self.take(*found, record, slot, now, expired)
+            self.take(place, record, slot, now, (expired, end_ms))
                 .inspect_err(|_| *expired = before)
         };
         if let Err(error) = &applied {
@@ -104,21 +104,21 @@ impl Shard {
         slot: Slot,
         now: Now,
     ) -> Result<Applied, WriteError> {
-        self.apply_probed_copy(self.store.probe(&record.key), &mut { *record }, slot, now)
+        self.apply_probed_copy(self.store.probe(&record.key), record, slot, now)
     }
 
-    /// The same for a key that was hashed already. `record` gets the end with which it is stored.
+    /// The same for a key that was hashed already.
     #[doc(hidden)]
     pub fn apply_probed_copy(
         &mut self,
         probe: Probe,
-        record: &mut Record<'_>,
+        record: &Record<'_>,
         slot: Slot,
         now: Now,
     ) -> Result<Applied, WriteError> {
         let found = self.pending().find(probe, &record.key);
         self.with_copies_cap(false, |it| {
-            it.apply_found(&found, record, Some(slot), now, &mut 0)
+            it.apply_found(&found, record, Some(slot), now, (&mut 0, &mut 0))
         })
     }
 
@@ -270,15 +270,15 @@ impl Shard {
             && !self.in_flight.contains(probe.hash(), key)
     }
 
-    /// Applies any record.
+    /// Applies any record. Its key is at `place`.
     #[inline(never)]
     fn take(
         &mut self,
-        Found { probe, place, last }: Found,
-        record: &mut Record<'_>,
+        place: Place,
+        record: &Record<'_>,
         slot: Option<Slot>,
         now: Now,
-        expired: &mut u64,
+        (expired, end_ms): (&mut u64, &mut u64),
     ) -> Result<Applied, WriteError> {
         if !self.is_serving() {
             return Err(WriteError::NotOpen);
@@ -287,6 +287,8 @@ impl Shard {
         if self.pending().is_flushed(record) {
             return Ok(Applied::Stale);
         }
+        let probe = self.store.probe_of(&place);
+        let last = self.pending().last_write(probe, &record.key);
         let newest = match last {
             Some(last) => last.record(),
             None => {
@@ -298,12 +300,14 @@ impl Shard {
                 newest
             }
         };
+        let record = &mut { *record };
         if let Some(newest) = newest {
             if is_stale(record, newest) {
                 return Ok(Applied::Stale);
             }
             if record.value.is_none() || !planted::is(Bug::ShortLifeForgotten) {
                 *record = record.replacing(newest.end_ms, self.tombstone_age_ms);
+                *end_ms = record.end_ms;
             }
         }
         if self.pending().lacks_base(probe, record) {

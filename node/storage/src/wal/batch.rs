@@ -33,6 +33,22 @@ pub struct Batch {
     /// Most bytes that the batch may have at its place.
     room_bytes: usize,
     commit_bytes: usize,
+    /// After so many bytes, earlier batches have left only zeros in the buffer. Most of a small batch is padding.
+    used_bytes: usize,
+}
+
+/// The memory of a finished batch, for the next one.
+#[derive(Debug)]
+pub(super) struct Memory(Buffer, Vec<u32>, usize);
+
+impl Memory {
+    pub(super) fn new(bytes: usize) -> Self {
+        Self(Buffer::with_capacity(bytes), Vec::new(), 0)
+    }
+
+    pub(super) fn of(batch: Batch) -> Self {
+        Self(batch.buffer, batch.starts, batch.used_bytes)
+    }
 }
 
 impl Place {
@@ -49,7 +65,7 @@ impl Batch {
         first: Lsn,
         commit_bytes: usize,
         room_bytes: usize,
-        (mut buffer, mut starts): (Buffer, Vec<u32>),
+        Memory(mut buffer, mut starts, used_bytes): Memory,
     ) -> Self {
         buffer.clear();
         let buffer_bytes = buffer.room();
@@ -62,6 +78,7 @@ impl Batch {
             buffer,
             starts,
             moved_bytes: 0,
+            used_bytes,
             commit_bytes,
             room_bytes: room_bytes.min(buffer_bytes),
         }
@@ -88,7 +105,10 @@ impl Batch {
 
     /// Pads the batch to the end of its last block, and adds its commit record and the checksums.
     pub(super) fn close(&mut self, durable: Lsn, stamp: u64) {
-        self.buffer.pad();
+        let (len, padded) = (self.buffer.len(), self.padded_bytes() as usize);
+        self.buffer.resize_over(padded, self.used_bytes);
+        self.buffer.shed();
+        self.used_bytes = len;
         let batch_bytes = u32::try_from(self.buffer.len()).expect("batches are small");
         let commit = Commit {
             durable,
@@ -165,3 +185,47 @@ impl Batch {
 const AHEAD_BYTES: [usize; 3] = [768, 832, 896];
 
 const _: () = assert!(BATCH_BYTES_MAX.is_multiple_of(BLOCK_BYTES));
+
+#[cfg(test)]
+mod tests {
+    use proto::key::Key;
+    use proto::version::Version;
+
+    use super::*;
+
+    #[test]
+    fn a_batch_in_used_memory_has_the_bytes_of_one_in_new_memory() {
+        let place = Place {
+            segment: SegmentNumber(1),
+            salt: 1,
+            offset: 0,
+        };
+        let close = |memory, bytes| {
+            let (mut batch, value) = (
+                Batch::open(place, Lsn(1), COMMIT_BYTES, usize::MAX, memory),
+                vec![0xff; bytes],
+            );
+            batch.push(&Entry::Record(Record::new(
+                Key::from_name("key"),
+                Version {
+                    stamp: 1,
+                    source: 1,
+                },
+                0,
+                &value,
+            )));
+            batch.close(Lsn(0), 1);
+            batch
+        };
+        let mut memory = Memory::new(BATCH_BYTES_MAX);
+        for bytes in [3_000, 1, 9_001, 5, 4_500, 3_968, 3_969, 8_000, 4_100, 0, 77] {
+            let batch = close(memory, bytes);
+            assert_eq!(
+                batch.buffer,
+                close(Memory::new(BATCH_BYTES_MAX), bytes).buffer,
+                "{bytes}"
+            );
+            memory = Memory::of(batch);
+        }
+    }
+}

@@ -12,8 +12,10 @@ pub const BLOCK_BYTES: usize = 4096;
 /// Bytes in memory that start on a block boundary. The buffer can grow up to a capacity that is
 /// fixed when it is created.
 pub struct Buffer {
+    /// After the contents it may have bytes of an earlier use.
     memory: Vec<u8>,
     start: usize,
+    end: usize,
     capacity: usize,
 }
 
@@ -24,6 +26,7 @@ impl Buffer {
         Self {
             memory: Vec::new(),
             start: 0,
+            end: 0,
             capacity: 0,
         }
     }
@@ -41,6 +44,7 @@ impl Buffer {
         Self {
             memory,
             start,
+            end: start,
             capacity,
         }
     }
@@ -56,7 +60,7 @@ impl Buffer {
     /// Bytes held.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.memory.len() - self.start
+        self.end - self.start
     }
 
     /// Whether it holds nothing.
@@ -79,27 +83,53 @@ impl Buffer {
 
     /// Empties it.
     pub fn clear(&mut self) {
-        self.memory.truncate(self.start);
+        self.end = self.start;
     }
 
     /// Appends `bytes`, which must fit into [`Buffer::room`].
     #[inline(always)]
     pub fn extend(&mut self, bytes: &[u8]) {
+        match self.memory.get_mut(self.end..self.end + bytes.len()) {
+            Some(room) => room.copy_from_slice(bytes),
+            None => self.grow(bytes),
+        }
+        self.end += bytes.len();
+    }
+
+    #[inline(never)]
+    fn grow(&mut self, bytes: &[u8]) {
         assert!(
             bytes.len() <= self.room(),
             "a buffer never grows beyond its capacity"
         );
+        self.shed();
         self.memory.extend_from_slice(bytes);
+    }
+
+    /// Forgets the bytes of earlier uses.
+    pub(super) fn shed(&mut self) {
+        self.memory.truncate(self.end);
     }
 
     /// Sets the length to `bytes`, which must be within the capacity. Added bytes are zeros.
     #[inline]
     pub fn resize(&mut self, bytes: usize) {
+        self.resize_over(bytes, bytes);
+    }
+
+    /// The same if earlier uses have left only zeros after the first `used` bytes.
+    #[inline]
+    pub(super) fn resize_over(&mut self, bytes: usize, used: usize) {
         assert!(
             bytes <= self.capacity,
             "a buffer never grows beyond its capacity"
         );
-        self.memory.resize(self.start + bytes, 0);
+        let stale = self.end..self.memory.len().min(self.start + bytes.min(used));
+        self.memory.get_mut(stale).unwrap_or_default().fill(0);
+        self.end = self.start + bytes;
+        if self.end > self.memory.len() {
+            self.memory.resize(self.end, 0);
+        }
     }
 
     /// Fills with zeros up to the end of the block.
@@ -110,18 +140,19 @@ impl Buffer {
     /// The contents.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.memory[self.start..]
+        &self.memory[self.start..self.end]
     }
 
     /// The contents, to be changed.
     pub fn as_mut_bytes(&mut self) -> &mut [u8] {
-        &mut self.memory[self.start..]
+        &mut self.memory[self.start..self.end]
     }
 
     /// Gives up the buffer, so that the kernel can use its memory: all of the memory, the offset of
     /// the first byte, and the capacity.
     #[must_use]
-    pub fn into_parts(self) -> (Vec<u8>, usize, usize) {
+    pub fn into_parts(mut self) -> (Vec<u8>, usize, usize) {
+        self.shed();
         (self.memory, self.start, self.capacity)
     }
 
@@ -137,6 +168,7 @@ impl Buffer {
             "the parts belong to a buffer"
         );
         Self {
+            end: memory.len(),
             memory,
             start,
             capacity,

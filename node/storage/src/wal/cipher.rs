@@ -288,7 +288,7 @@ mod tests {
             Lsn(1),
             LONG_COMMIT_BYTES,
             BLOCK_BYTES,
-            (Buffer::zeroed(BLOCK_BYTES), Vec::new()),
+            crate::wal::batch::Memory::new(BLOCK_BYTES),
         );
         batch.push(&Entry::DroppedSlot(Slot::new(7)));
         batch.close(Lsn(0), 0);

@@ -16,8 +16,8 @@ use proto::time::{Now, earliest};
 
 use self::results::Round;
 pub(crate) use self::write::Demands;
-use super::batch::{BATCH_BYTES_MAX, Batch, Place};
-use super::buffer::{BLOCK_BYTES, Buffer};
+use super::batch::{BATCH_BYTES_MAX, Batch, Memory, Place};
+use super::buffer::BLOCK_BYTES;
 use super::cipher::{Encryption, Encryptor};
 pub(crate) use super::compaction::Fate;
 use super::compaction::{Compaction, Move};
@@ -60,7 +60,7 @@ pub struct Log {
     committed: VecDeque<Batch>,
     dropped: Option<Dropped>,
     /// Memory of finished batches, for reuse.
-    pool: Vec<(Buffer, Vec<u32>)>,
+    pool: Vec<Memory>,
     maker: Maker,
     syncs: Syncs,
     compaction: Compaction,
@@ -413,7 +413,7 @@ impl Log {
     /// Takes back the memory of a batch. That of a single long record is freed.
     pub fn recycle(&mut self, batch: Batch) {
         if self.pool.len() < POOL_BATCHES && batch.buffer.capacity() == BATCH_BYTES_MAX {
-            self.pool.push((batch.buffer, batch.starts));
+            self.pool.push(Memory::of(batch));
         }
     }
 

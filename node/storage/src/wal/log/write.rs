@@ -6,8 +6,8 @@ use crate::wal::entry::{HEAD_BYTES, LONG_ENTRY_BYTES_MAX, group_head};
 use proto::planted::{self, Bug};
 
 use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Stall, Tail};
-use crate::wal::batch::{BATCH_BYTES_MAX, Batch};
-use crate::wal::buffer::{BLOCK_BYTES, Buffer};
+use crate::wal::batch::{BATCH_BYTES_MAX, Batch, Memory};
+use crate::wal::buffer::BLOCK_BYTES;
 use crate::wal::disk::{DiskOp, JobId};
 use crate::wal::entry::{ALIGN_BYTES, Entry, RECORD_BYTES};
 use crate::wal::header::SegmentHeader;
@@ -151,10 +151,7 @@ impl Log {
         } else {
             None
         };
-        let memory = pooled.unwrap_or_else(|| {
-            let buffer = Buffer::with_capacity(BATCH_BYTES_MAX.max(needed as usize));
-            (buffer, Vec::new())
-        });
+        let memory = pooled.unwrap_or_else(|| Memory::new(BATCH_BYTES_MAX.max(needed as usize)));
         let first = self.appended.next();
         self.open = Some(Batch::open(
             self.tail.place(),
