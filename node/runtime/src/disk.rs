@@ -1,31 +1,32 @@
 //! Carries out the disk jobs of one core's log. With io_uring, the worker's ring reads, writes and
 //! syncs segments, and a separate thread does all other jobs, because those block. With epoll, the
-//! thread does every job. With io_uring, `page_cache` takes the writes that need no sync.
+//! thread does every job. Writes into the page cache are the exception: with io_uring, the worker of
+//! a lone node makes these system calls itself, as long as they are fast.
 //!
 //! The thread opens a file for the first job that needs it, and sends the ring a handle together
 //! with the answer. The ring and the thread may work at the same time: the log never starts a job
 //! that depends on one still in progress.
 
 pub(crate) mod blocking;
-mod page_cache;
 
 use std::cell::{Cell, RefCell};
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::{fs, io, thread};
 
 use data::segments::{Access, DiskFolder, OpenFile, disk_error};
 use data::watch::FolderWatch;
 use flume::RecvTimeoutError;
 use monoio::buf::{IoBuf as _, IoBufMut as _, SliceMut};
 use monoio::fs::File;
+use storage::wal::batch::BATCH_BYTES_MAX;
 use storage::wal::buffer::{BLOCK_BYTES, Buffer};
 use storage::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp, JobId};
 use storage::wal::names::FileName;
 use storage::wal::recovery::FoundFile;
 
-use self::page_cache::PageCache;
 use super::limits::{DISK_QUEUE, RING_FILES_MAX};
 use super::tasks::Tasks;
 
@@ -34,7 +35,12 @@ pub(crate) struct Disk {
     reports: flume::Receiver<Report>,
     /// Segments that the ring can use, the most recently used last.
     open: RefCell<Vec<(FileName, Rc<RingFile>)>>,
-    page_cache: Option<PageCache>,
+    /// The newest segment, if it is written through the page cache.
+    cached: RefCell<Option<CachedFile>>,
+    /// Until then the ring writes to that segment, because a write was slow.
+    slow_until: Cell<Instant>,
+    /// Bytes that the worker has written itself in this turn.
+    turn_bytes: Cell<usize>,
     /// When the last job ended.
     ended_at: Cell<Instant>,
     /// The job with which the thread prepares or removes a segment. It may take long.
@@ -47,15 +53,10 @@ pub(crate) struct Disk {
 
 pub(crate) enum Submitted {
     Done(DiskDone),
-    /// The caller has to await its end.
-    Running(Running),
+    /// The caller has to run it on its ring.
+    Ring(RingJob),
     /// The disk thread has it, or the disk is closed.
     Passed,
-}
-
-pub(crate) enum Running {
-    Ring(RingJob),
-    Helper(flume::Receiver<DiskDone>),
 }
 
 pub(crate) struct RingJob {
@@ -74,6 +75,12 @@ struct RingFile {
     file: File,
     path: PathBuf,
     is_durable: bool,
+}
+
+struct CachedFile {
+    name: FileName,
+    file: fs::File,
+    path: PathBuf,
 }
 
 enum Order {
@@ -125,9 +132,9 @@ impl Disk {
             orders,
             reports,
             open: RefCell::default(),
-            page_cache: (is_uring && access == Access::Buffered)
-                .then(PageCache::start)
-                .transpose()?,
+            cached: RefCell::default(),
+            slow_until: Cell::new(Instant::now()),
+            turn_bytes: Cell::default(),
             ended_at: Cell::new(Instant::now()),
             making: Cell::default(),
             chores: Cell::default(),
@@ -138,7 +145,7 @@ impl Disk {
 
     /// Starts a job. When it has ended, the caller calls [`Disk::end_job`]. Only a worker that
     /// `may_block` risks waiting for a disk that hangs.
-    pub(crate) fn submit(&self, mut job: DiskJob, may_block: bool) -> Submitted {
+    pub(crate) fn submit(&self, job: DiskJob, may_block: bool) -> Submitted {
         if self.is_closed.get() {
             return Submitted::Passed;
         }
@@ -147,16 +154,17 @@ impl Disk {
         if handed_out(&job.op).is_none() {
             self.making.set(Some(job.id));
         }
-        let has_chores = self.chores.get() > 0;
-        if let Some(cache) = self.page_cache.as_ref().filter(|_| !has_chores) {
-            job = match cache.submit(job, may_block) {
-                Ok(submitted) => return submitted,
-                Err(job) => job,
-            };
+        let is_write = matches!(job.op, DiskOp::Write { .. });
+        if self.chores.get() > 0 || is_write && !may_block && self.is_untried() {
+            self.order(Order::Job(job));
+            return Submitted::Passed;
         }
-        let is_risky = matches!(job.op, DiskOp::Write { .. }) && !may_block && self.is_untried();
-        match self.on_ring(&job.op).filter(|_| !has_chores && !is_risky) {
-            Some(file) => Submitted::Running(Running::Ring(RingJob::new(job, file))),
+        let job = match self.write_at_once(job, may_block) {
+            Ok(done) => return Submitted::Done(done),
+            Err(job) => job,
+        };
+        match self.on_ring(&job.op) {
+            Some(file) => Submitted::Ring(RingJob::new(job, file)),
             None => {
                 self.order(Order::Job(job));
                 Submitted::Passed
@@ -181,7 +189,7 @@ impl Disk {
 
     /// Call this at the end of every turn.
     pub(crate) fn end_turn(&self) {
-        self.page_cache.iter().for_each(PageCache::end_turn);
+        self.turn_bytes.set(0);
     }
 
     /// Ignores further jobs: the worker is stopping and waits only for those in progress.
@@ -221,6 +229,44 @@ impl Disk {
         assert!(is_taken, "the disk thread accepts every order");
     }
 
+    /// Writes a batch into the page cache. That takes less time than the ring needs to pass it to a
+    /// thread of the kernel. Returns any other job, and all batches after a slow write or beyond
+    /// the bytes of a turn.
+    fn write_at_once(&self, job: DiskJob, may_block: bool) -> Result<DiskDone, DiskJob> {
+        let cached = self.cached.borrow();
+        let (
+            DiskOp::Write {
+                file,
+                offset,
+                buffer,
+                is_durable: false,
+            },
+            Some(cached),
+        ) = (&job.op, &*cached)
+        else {
+            return Err(job);
+        };
+        let (turn_bytes, start) = (self.turn_bytes.get() + buffer.len(), Instant::now());
+        if *file != cached.name
+            || turn_bytes > TURN_BYTES_MAX
+            || start < self.slow_until.get()
+            || !may_block
+        {
+            return Err(job);
+        }
+        self.turn_bytes.set(turn_bytes);
+        let result = cached.file.write_at(buffer.as_bytes(), *offset);
+        if start.elapsed() > SLOW_WRITE {
+            self.slow_until.set(Instant::now() + SLOW_PAUSE);
+        }
+        let result = result.map_err(|error| disk_error("write", &cached.path, &error));
+        Ok(DiskDone {
+            id: job.id,
+            result: result.map(|bytes| bytes as u64),
+            buffer: job.op.into_buffer(),
+        })
+    }
+
     /// The open file of a job that the ring can run.
     fn on_ring(&self, op: &DiskOp) -> Option<Rc<RingFile>> {
         let (name, needs_durable) = match op {
@@ -255,13 +301,19 @@ impl Disk {
         };
         let mut open = self.open.borrow_mut();
         open.retain(|(name, _)| !gone.contains(&Some(*name)));
-        if let Some(cache) = &self.page_cache {
-            gone.into_iter().flatten().for_each(|it| cache.forget(it));
-        }
+        let mut cached = self.cached.borrow_mut();
+        cached.take_if(|cached| gone.contains(&Some(cached.name)));
     }
 
     fn keep(&self, name: FileName, opened: OpenFile) {
-        self.page_cache.iter().for_each(|it| it.keep(name, &opened));
+        let mut cached = self.cached.borrow_mut();
+        if !opened.is_durable
+            && cached.as_ref().is_none_or(|last| last.name < name)
+            && let Ok(file) = opened.file.try_clone()
+        {
+            let path = opened.path.clone();
+            *cached = Some(CachedFile { name, file, path });
+        }
         // If the event loop cannot take the file, the disk thread keeps doing its jobs.
         let Ok(file) = File::from_std(opened.file) else {
             return;
@@ -277,18 +329,6 @@ impl Disk {
             open.remove(0);
         }
         open.push((name, Rc::new(file)));
-    }
-}
-
-impl Running {
-    pub(crate) async fn end(self) -> DiskDone {
-        match self {
-            Self::Ring(job) => job.run().await,
-            Self::Helper(result) => result
-                .recv_async()
-                .await
-                .expect("the helper ends every write"),
-        }
     }
 }
 
@@ -311,7 +351,7 @@ impl RingJob {
         }
     }
 
-    async fn run(self) -> DiskDone {
+    pub(crate) async fn run(self) -> DiskDone {
         let Self { id, file, work } = self;
         let (what, result, buffer) = match work {
             RingWork::Write { offset, buffer } => {
@@ -438,6 +478,15 @@ async fn read(file: &File, offset: u64, buffer: Buffer) -> (io::Result<u64>, Buf
     (result, Buffer::from_parts((memory, start, capacity)))
 }
 
+/// Bytes that the worker writes itself in one turn, which takes about 0.2 ms.
+const TURN_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
+
+/// A write into the page cache that takes longer has waited for the disk.
+const SLOW_WRITE: Duration = Duration::from_millis(10);
+
+/// After such a write, the worker leaves all writes to its ring for so long.
+const SLOW_PAUSE: Duration = Duration::from_secs(1);
+
 /// The end of a job shows for so long that the device works.
 const TRUSTED_TIME: Duration = Duration::from_millis(50);
 
@@ -461,7 +510,7 @@ mod tests {
         let id = JobId(3);
         let (done, is_on_ring) = match disk.submit(DiskJob { id, op }, true) {
             Submitted::Done(done) => (done, true),
-            Submitted::Running(job) => (job.end().await, true),
+            Submitted::Ring(job) => (job.run().await, true),
             Submitted::Passed => match disk.next_news().await {
                 Some(DiskNews::Done(done)) => (done, false),
                 Some(DiskNews::Lost(reason)) => panic!("{reason}"),
@@ -554,6 +603,28 @@ mod tests {
             let (past, _) = run(&disk, read(4 * BLOCK, 1)).await;
             assert_eq!(past.result, Ok(0));
             assert_eq!(disk.jobs.live(), 0);
+        });
+    }
+
+    #[test]
+    fn the_worker_writes_into_the_page_cache_itself_unless_that_was_slow() {
+        with_disks(async |disk, is_uring| {
+            make(&disk).await;
+            done(&disk, write(SEGMENT, BLOCK, 1, false)).await;
+            let is_cached = is_uring && !disk.open.borrow()[0].1.is_durable;
+            let at_once = |is_durable| {
+                let (id, op) = (JobId(1), write(SEGMENT, BLOCK, 2, is_durable));
+                disk.write_at_once(DiskJob { id, op }, true)
+                    .ok()
+                    .map(|done| done.result)
+            };
+            assert_eq!(at_once(true), None);
+            assert_eq!(at_once(false), is_cached.then_some(Ok(BLOCK)));
+            disk.turn_bytes.set(TURN_BYTES_MAX);
+            assert_eq!(at_once(false), None);
+            disk.end_turn();
+            disk.slow_until.set(Instant::now() + 60 * SLOW_PAUSE);
+            assert_eq!(at_once(false), None);
         });
     }
 

@@ -95,12 +95,12 @@ impl Shell {
         // A core that blocks on a hanging disk could not hand its slots to other hosts.
         let job = match disk.submit(job, !has_partners) {
             Submitted::Done(done) => return self.take_done(done),
-            Submitted::Running(job) => job,
+            Submitted::Ring(job) => job,
             Submitted::Passed => return,
         };
         let shell = Rc::clone(self);
         drop(monoio::spawn(async move {
-            let done = job.end().await;
+            let done = job.run().await;
             shell.take_done(done);
         }));
     }
