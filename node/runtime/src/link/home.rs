@@ -21,7 +21,8 @@ use crate::notify::{First, race};
 #[derive(Clone)]
 pub(crate) struct Homes(Vec<(flume::Sender<Moving>, flume::Receiver<Moving>)>);
 
-type Moving = (TcpStream, SocketAddr, Link);
+/// A link, and the core that takes it back if its home is full.
+type Moving = (TcpStream, SocketAddr, Link, Option<u8>);
 
 impl Homes {
     pub(crate) fn new(cores: u8) -> Self {
@@ -50,9 +51,18 @@ impl Links {
     /// Takes links from other cores, until the node stops.
     pub(crate) async fn run_arrivals(self: Rc<Self>) {
         let arrivals = &self.homes.0[usize::from(self.shell.number)].1;
-        while let First::Right(Ok((stream, from, machine))) =
+        while let First::Right(Ok((stream, from, machine, origin))) =
             race(self.closing.opened(), arrivals.recv_async()).await
         {
+            let is_full = self.accepted.borrow().len() >= self.shell.connections_max.accepted;
+            if let Some(origin) = origin.filter(|_| is_full) {
+                // Each new dial would end here again, although other cores have room.
+                let links = Rc::clone(&self);
+                self.shell.spawn(async move {
+                    links.send_home(origin, (stream, from, machine, None)).await
+                });
+                continue;
+            }
             // A reload may have missed the link on its way.
             if machine.is_trusted_by(&self.config.borrow()) {
                 self.start_accepted(stream, from, machine);

@@ -441,7 +441,11 @@ pub(super) async fn live(
         link.watchdog.take();
         let machine = link.machine.replace(Link::accept(&links.config.borrow()));
         match socket::detach(reader, writer) {
-            Ok(stream) => links.send_home(core, (stream, *from, machine)).await,
+            Ok(stream) => {
+                links
+                    .send_home(core, (stream, *from, machine, Some(links.shell.number)))
+                    .await
+            }
             Err(error) => return LinkEnd::Broken(error.to_string()),
         }
         return LinkEnd::Closed;
@@ -503,7 +507,7 @@ async fn read_frames(
         }
         buffer.consume(buffer.unread().len());
         if !was_up && link.is_up() {
-            if link.begin_move(links) {
+            if !has_arrived && link.begin_move(links) {
                 return LinkEnd::Closed;
             }
             if let (Side::Accepted { .. }, Some((name, Role::Node))) = (&link.side, link.peer.get())
