@@ -23,7 +23,6 @@ use crate::compat::output::Output;
 use crate::gateway::fences::Fence;
 use crate::owner::{LocalRead, Located, Prepared};
 use crate::request::Asker;
-use crate::values::Values;
 
 impl Core {
     /// The first pass over the keys that a turn reads or writes: see [`crate::owner::Owner::prepare`].
@@ -170,19 +169,32 @@ impl Core {
     fn to_released_parcel(&self, parcel: Parcel) -> released::Parcel {
         let mut old = released::Parcel {
             from: self.config.core,
-            values: Values(parcel.values.0.clone()),
             answers: parcel.answers,
             ..released::Parcel::default()
         };
-        for mail in parcel.mail {
+        for mut mail in parcel.mail {
+            if let Mail::Answer { answer, .. } = &mut mail {
+                *answer = answer
+                    .clone()
+                    .map(|it| old.values.add(parcel.values.get(it)));
+            }
             let Mail::Run(run) = mail else {
                 old.mail.push(self.to_released_mail(mail));
                 continue;
             };
             for entry in run.entries(&parcel.values) {
                 let request = entry.request().expect("this core has encoded it");
+                let terms = run.terms.with_id(entry.id);
+                // A read that has waited already keeps its deadline, so its terms travel with it.
+                if let Asker::Front { ticket, .. } = terms.asker
+                    && entry.kind == codec::kind::GET
+                    && terms.since == self.now.mono
+                {
+                    old.reads.push((ticket, entry.key, entry.slot));
+                    continue;
+                }
                 old.mail.push(released::Mail::Request {
-                    terms: run.terms.with_id(entry.id),
+                    terms,
                     request: request.map_all(|it| old.values.add(it)),
                 });
             }
