@@ -158,6 +158,7 @@ pub struct Owner {
     pub(crate) evictor: Evictor,
     /// Whether the ring can log floors.
     may_evict: bool,
+    pub(crate) has_disk_room: bool,
     /// Whether the ring takes deltas and the other records of format 5.
     pub(crate) has_format_5: bool,
     /// A random number of this core and process.
@@ -255,6 +256,7 @@ impl Owner {
             absences: Absences::default(),
             evictor: Evictor::default(),
             may_evict: false,
+            has_disk_room: false,
             has_format_5: false,
             tie,
             config,
@@ -269,6 +271,7 @@ impl Owner {
                 self.marking.handle_empty_log();
             }
             self.shard = Shard::with_encrypted_log(self.config.shard, log, encryption, files);
+            self.shard.set_disk_room(self.has_disk_room);
             self.shard.set_eviction(self.evictor.policy);
         }
     }

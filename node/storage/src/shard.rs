@@ -68,6 +68,7 @@ pub struct Shard {
     /// Whether the log was compacted in this turn.
     has_compacted: bool,
     keeps_expired: bool,
+    has_disk_room: bool,
 }
 
 /// The log of a shard, and its state.
@@ -185,6 +186,7 @@ impl Shard {
             counters: ShardCounters::default(),
             has_compacted: false,
             keeps_expired: false,
+            has_disk_room: false,
         }
     }
 
@@ -395,6 +397,12 @@ impl Shard {
     #[doc(hidden)]
     pub fn set_eviction(&mut self, policy: Eviction) {
         self.store.set_eviction(policy);
+    }
+
+    /// Lets a small store be compacted late, if the disk `has_room`. Call this before the log is open.
+    #[doc(hidden)]
+    pub const fn set_disk_room(&mut self, has_room: bool) {
+        self.has_disk_room = has_room;
     }
 
     /// Changes the memory cap. It removes no records.

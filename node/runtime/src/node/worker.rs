@@ -4,7 +4,7 @@
 use std::future::Future;
 use std::io;
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,6 +114,10 @@ impl Worker {
     async fn live(self, go: Go, driver: Driver) -> bool {
         let (number, is_uring) = (self.core.core, driver.is_uring());
         let access = access(self.current.config.fsync);
+        let has_disk_room = go
+            .folder
+            .as_deref()
+            .is_some_and(|it| has_room(it, &self.current.config));
         let (disk, files) = match go
             .folder
             .map(|path| open_disk(path, access, number, is_uring))
@@ -132,6 +136,7 @@ impl Worker {
         let core = Builder {
             reads_strings: Some(|ticket| matches!(Front::of(ticket), Front::Api(_))),
             stored: go.stored,
+            has_disk_room,
             is_distrusted: go.is_distrusted,
             ..builder(self.core, &self.current.config)
         }
@@ -213,6 +218,13 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
         hosts_wanted: config.zone.is_blank().then_some(hosts),
         ..Builder::new(core)
     }
+}
+
+/// Whether the disk has far more room than the logs of small stores can take.
+fn has_room(folder: &Path, config: &Config) -> bool {
+    const SEGMENTS: u64 = 32;
+    let bytes = SEGMENTS * u64::from(config.segment_bytes) * u64::from(config.shards);
+    rustix::fs::statvfs(folder).is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= bytes)
 }
 
 /// How the files of a log with this policy are opened.

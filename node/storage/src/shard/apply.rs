@@ -567,6 +567,7 @@ impl Shard {
                 let mut log =
                     Log::new(reading.config, start, now).with_encryption(reading.encryption.take());
                 log.set_demands(self.standings.demands());
+                log.has_disk_room = self.has_disk_room;
                 Backing::Open(Box::new(log))
             }
             Err(error) => Backing::Failed(error),

@@ -83,6 +83,8 @@ pub struct Log {
     unpaid_bytes: u64,
     /// Segments that compaction has freed since the disk was last full; `None` if it never was.
     freed_since_full: Option<usize>,
+    /// Whether the disk is known to be much larger than the log of a small store.
+    pub(crate) has_disk_room: bool,
     now: Duration,
     figures: Figures,
 }
@@ -241,6 +243,7 @@ impl Log {
             is_closing: false,
             unpaid_bytes: 0,
             freed_since_full: None,
+            has_disk_room: false,
             now: now.mono,
             figures: Figures::default(),
         };

@@ -60,12 +60,13 @@ impl Log {
 
     /// Whether all live records still fit into the segments that the bound allows, apart from a spare.
     /// A small store uses that room: the later the pass, the more of its records are replaced by then.
-    /// A disk that was full may be too small for the bound.
+    /// On a disk that is too small for the bound, such a late pass could not finish.
     fn may_wait(&self, percent: u64) -> bool {
         let segment_bytes = u64::from(self.config.segment_bytes);
         let segments = self.live_bytes.saturating_mul(percent) / 100 / segment_bytes + 2;
         // A smaller or a larger store would gain too little for the space.
         (segment_bytes / 4..segment_bytes * 2).contains(&self.live_bytes)
+            && self.has_disk_room
             && self.freed_since_full.is_none()
             && self.sealed_bytes + self.tail.offset + self.live_bytes < segments * segment_bytes
     }

@@ -10,6 +10,7 @@ use proto::version::Version;
 
 use super::*;
 use crate::store::{Origin, StoreLimits};
+use crate::wal::buffer::Buffer;
 use crate::wal::disk::{DiskError, DiskErrorKind, DiskOp};
 use crate::wal::entry::{COMMIT_BYTES, Commit, Placed};
 use crate::wal::header::SegmentHeader;
@@ -491,6 +492,7 @@ fn overwrite_small_store(keys: u64, hot: u64, files_max: usize) -> (f64, usize) 
     let segment_bytes = 4 * SEGMENT_BYTES_MIN;
     let mut rig = Rig::with(SyncPolicy::Never, segment_bytes);
     rig.files_max = files_max;
+    rig.log.has_disk_room = files_max == usize::MAX;
     rig.run();
     let mut refused = 0;
     for stamp in 0..5_000_u64 {
@@ -533,10 +535,10 @@ fn a_small_store_is_compacted_late_but_within_the_bound() {
 }
 
 #[test]
-fn a_disk_below_the_bound_is_full_only_once() {
-    assert_eq!(overwrite_small_store(50, 50, 2).1, 0);
-    let (_, refused) = overwrite_small_store(160, 160, 3);
-    assert!((1..100).contains(&refused), "{refused}");
+fn a_small_store_on_a_tight_disk_is_compacted_in_time() {
+    for (keys, hot, files) in [(50, 50, 2), (160, 160, 3), (260, 1, 4)] {
+        assert_eq!(overwrite_small_store(keys, hot, files).1, 0, "{keys} keys");
+    }
 }
 
 /// Long records have batches of their own, which are longer than a step of compaction.
