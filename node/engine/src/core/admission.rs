@@ -337,7 +337,10 @@ impl Core {
         terms: &Terms,
         request: &Request<&[u8]>,
     ) -> Taker {
-        self.owner.hasten(request.key.slot(), self.now);
+        let slot = request.key.slot();
+        self.owner.hasten(slot, self.now);
+        // That may have begun the claim, so that no other host has to be asked.
+        let host = host.and_then(|_| self.owner.former_host(slot, self.now));
         if let Some(bytes) = self.lacked_by_call(terms, *request) {
             return self.put_off(terms, request, bytes);
         }

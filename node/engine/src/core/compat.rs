@@ -130,7 +130,7 @@ impl Core {
 
     /// Handles the mail of another core's turn.
     pub fn handle_mail(&mut self, parcel: released::Parcel, now: Now) {
-        let parcel = self.to_parcel(parcel, now);
+        let parcel = self.take_released_parcel(parcel, now);
         self.handle_parcel(parcel, now);
     }
 
@@ -142,7 +142,7 @@ impl Core {
         parcel: released::Parcel,
         now: Now,
     ) -> Option<released::Parcel> {
-        let parcel = self.to_parcel(parcel, now);
+        let parcel = self.take_released_parcel(parcel, now);
         let kept = self.handle_returned_parcel(parcel, now)?;
         Some(self.to_released_parcel(kept))
     }
@@ -202,7 +202,7 @@ impl Core {
         old
     }
 
-    fn to_parcel(&mut self, old: released::Parcel, now: Now) -> Parcel {
+    fn take_released_parcel(&mut self, old: released::Parcel, now: Now) -> Parcel {
         self.now = now;
         let (core, mut parcel) = (old.from, Parcel::default());
         (parcel.values.0, parcel.answers) = (old.values.0.clone(), old.answers);

@@ -422,7 +422,7 @@ impl Core {
             }
             Inbound::Append(span, records) => {
                 self.owner
-                    .handle_append(sender.name, reply, span, &records, self.now)
+                    .handle_append(sender.name, reply, span, &records, self.now);
             }
             Inbound::RoundProbe(probe) => self.answer_round(reply, &probe),
             Inbound::Probes(probes) => {

@@ -123,7 +123,7 @@ impl Owner {
 
     /// The host that gets the requests of a slot which this one does not serve: the next one on a
     /// detour, or before a claim the deputy, the followed host or the next one on the ring.
-    fn former_host(&self, slot: Slot, now: Now) -> Option<NodeName> {
+    pub(crate) fn former_host(&self, slot: Slot, now: Now) -> Option<NodeName> {
         if let Some(host) = self.replica.detour(slot, now.mono) {
             return Some(host.clone());
         }

@@ -92,7 +92,7 @@ impl Replies {
         };
         match line.back() {
             Some(last) if last.0 > lsn => {
-                line.insert(line.partition_point(|it| it.0 <= lsn), (lsn, place))
+                line.insert(line.partition_point(|it| it.0 <= lsn), (lsn, place));
             }
             _ => line.push_back((lsn, place)),
         }
