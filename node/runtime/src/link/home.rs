@@ -59,7 +59,7 @@ impl Links {
                 // Each new dial would end here again, although other cores have room.
                 let links = Rc::clone(&self);
                 self.shell.spawn(async move {
-                    links.send_home(origin, (stream, from, machine, None)).await
+                    links.send_home(origin, (stream, from, machine, None)).await;
                 });
                 continue;
             }

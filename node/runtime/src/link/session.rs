@@ -444,7 +444,7 @@ pub(super) async fn live(
             Ok(stream) => {
                 links
                     .send_home(core, (stream, *from, machine, Some(links.shell.number)))
-                    .await
+                    .await;
             }
             Err(error) => return LinkEnd::Broken(error.to_string()),
         }

@@ -32,7 +32,7 @@ fn ring(needs_majority: bool) -> (TestNet, Key) {
 fn restart(net: &mut TestNet, features: u64) {
     net.start(VICTIM);
     net.on(GATEWAY, |core, _| {
-        core.handle_hello(&name(VICTIM), features, true).unwrap()
+        core.handle_hello(&name(VICTIM), features, true).unwrap();
     });
     net.run(50);
 }
@@ -46,7 +46,7 @@ fn kill_and_write(net: &mut TestNet, node: usize, key: Key, first: Ticket) -> u6
     net.delays = |_, _| false;
     for other in 0..3 {
         net.on((other, 0), |core, now| {
-            core.handle_unreachable(&name(node), true, now)
+            core.handle_unreachable(&name(node), true, now);
         });
     }
     let second = net.ask(GATEWAY, Request::put(key, 0, b"second"), 5_000);
