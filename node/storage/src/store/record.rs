@@ -406,11 +406,14 @@ impl<'a> SlabSlot<'a> {
         let is_alike = self.word() % (1 << TIME_SHIFT) == value.len() as u64 && !record.has_end();
         let old_ms = self.expiry_ms();
         is_alike
-            && self.label().map_or(!record.has_label(), |(kind, name)| {
-                kind == record.kind
-                    && name.is_empty() == record.name.is_none()
-                    && !record.is_delta()
-            })
+            && match self.label() {
+                None => !record.has_label(),
+                Some((kind, name)) => {
+                    kind == record.kind
+                        && name.is_empty() == record.name.is_none()
+                        && !record.is_delta()
+                }
+            }
             && keeps_bucket(old_ms, record.expiry_ms)
             && !is_expired(old_ms, wall_ms)
             && self.version() < record.version
