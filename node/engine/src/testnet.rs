@@ -100,7 +100,7 @@ impl TestNet {
         Self::with_slots(nodes, cores, sync, Slot::all().collect())
     }
 
-    /// The same with only some slots, which move much faster.
+    /// Starts a ring with only some slots, which move much faster.
     pub(super) fn with_slots(
         nodes: usize,
         cores: u8,

@@ -85,7 +85,8 @@ impl Replica {
         self.handle_ranked_append(asker, span, (records, &[]), copies, now);
     }
 
-    /// The same with the rank that the sender expects before each record, if the ring keeps ranks.
+    /// Stores records of a stream. `span` has the position of the first one. `ranks` has the rank
+    /// that the sender expects before each record, if the ring keeps ranks.
     pub fn handle_ranked_append(
         &mut self,
         asker: (&NodeName, ReplyTo),

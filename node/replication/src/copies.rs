@@ -17,7 +17,7 @@ use storage::wal::names::Lsn;
 pub trait Copies {
     /// Applies a record that has a version.
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError>;
-    /// The same with the probe of its key, if that is known.
+    /// Applies a record with the probe of its key, if that is known.
     #[doc(hidden)]
     fn apply_probed(
         &mut self,

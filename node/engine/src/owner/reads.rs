@@ -49,7 +49,7 @@ impl Owner {
         found.map_or(LocalRead::Absent, LocalRead::Value)
     }
 
-    /// The same for a read of another core or node, if its answer needs no room.
+    /// Answers a read of another core or node, unless it has to wait or its answer needs room.
     #[inline]
     pub(crate) fn read_short(
         &mut self,

@@ -107,7 +107,7 @@ impl Shard {
         self.apply_probed_copy(self.store.probe(&record.key), record, slot, now)
     }
 
-    /// The same for a key that was hashed already.
+    /// Applies a copy whose key was hashed already.
     #[doc(hidden)]
     pub fn apply_probed_copy(
         &mut self,

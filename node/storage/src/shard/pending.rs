@@ -83,7 +83,7 @@ impl<'a> Pending<'a> {
         self.newest_of(&self.find(probe, key), now)
     }
 
-    /// The same for a key that was searched already.
+    /// Returns the version and the end of the newest record that a search has found.
     #[inline]
     pub fn newest_of(self, found: &Found, now: Now) -> Option<Newest> {
         match &found.last {

@@ -117,7 +117,7 @@ impl Buffer {
         self.resize_over(bytes, bytes);
     }
 
-    /// The same if earlier uses have left only zeros after the first `used` bytes.
+    /// Sets the length. Earlier uses must have left only zeros after the first `used` bytes.
     #[inline]
     pub(super) fn resize_over(&mut self, bytes: usize, used: usize) {
         assert!(

@@ -94,7 +94,7 @@ impl Slots {
         }
     }
 
-    /// The same for the slot's own queue. Returns whether the slot still has one.
+    /// Answers the stored writes in the slot's own queue. Returns whether the slot still has one.
     pub(crate) fn release_own(&mut self, slot: Slot, host: &mut Host, committed: Lsn) -> bool {
         if !matches!(self.stream_mut(slot).writes, Writes::Own(_)) {
             return false;
