@@ -22,11 +22,10 @@ mod lazy;
 pub mod mail;
 #[cfg(test)]
 mod mail_tests;
-mod outbox;
+pub(crate) mod outbox;
 mod paths;
 #[doc(hidden)]
 pub mod room;
-mod runs;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -277,8 +276,8 @@ impl Core {
     pub fn handle_scan(&mut self, ticket: Ticket, request: ScanRequest, now: Now) {
         self.now = now;
         if !self.view.is_serving() {
-            let answer = AdminAnswer::Keys(Err(ScanError::NotMember));
-            self.outbox.push(Effect::Admin { ticket, answer });
+            self.outbox
+                .answer_admin(ticket, AdminAnswer::Keys(Err(ScanError::NotMember)));
             return;
         }
         let slots = if request.is_own {
@@ -392,8 +391,7 @@ impl Core {
         self.allow_expiry();
         let now = self.now;
         while let Some(ticket) = self.inquiries.poll_overdue(now.mono) {
-            let answer = AdminAnswer::Doubt(None);
-            self.outbox.push(Effect::Admin { ticket, answer });
+            self.outbox.answer_admin(ticket, AdminAnswer::Doubt(None));
         }
         self.judge_peers();
         if let Some(ring) = &mut self.ring {
@@ -408,7 +406,7 @@ impl Core {
         self.scans.handle_timeout(now);
         self.pager.handle_timeout(now);
         self.router.handle_timeout(now);
-        self.gateway.handle_timeout(&mut self.router, now);
+        self.steer_gateway(Gateway::handle_timeout);
         let counters = [&self.counters, &self.gateway.counters, &self.owner.counters];
         let requests = counters.into_iter().map(Counters::requests).sum();
         self.owner.note_requests(requests, now);
@@ -482,7 +480,7 @@ impl Core {
             if self.outbox.is_empty() {
                 self.settle();
             }
-            if let Some(output) = self.outbox.pop_first() {
+            if let Some(output) = self.outbox.first.pop_front() {
                 return Some(output);
             }
             let output = self.outbox.pop()?;

@@ -6,8 +6,8 @@
 //! Requests travel in runs, and keep the order of their connection: see [`pipeline`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
-//! After any call that takes `&mut self`, call [`Gateway::poll_output`] until it returns `None`,
-//! then [`Gateway::send_runs`] and [`Gateway::poll_timeout`].
+//! After any call that takes `&mut self`, call [`Gateway::poll_own`] until it returns `None`,
+//! then [`Gateway::poll_timeout`]. Frames, answers and lookups go straight into the [`Context`].
 
 mod clocks;
 pub(crate) mod demands;
@@ -16,7 +16,6 @@ pub(crate) mod fences;
 mod operation;
 mod order;
 mod outcome;
-mod output;
 mod pipeline;
 mod retries;
 mod runs;
@@ -28,39 +27,39 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use proto::chord::{LookupResult, Router};
-use proto::id::Id;
+use proto::codec;
 use proto::key::Key;
 use proto::limits::LONG_FRAME_BODY_BYTES_MAX;
 use proto::message::{
-    Action, Answer, Edit, Failed, FailureCode, LookupAnswer, LookupFailure, LookupMode, Message,
-    Request, RequestId, Route,
+    Action, Answer, Edit, Failed, FailureCode, Lookup, LookupAnswer, LookupFailure, LookupMode,
+    Message, Request, RequestId, Route,
 };
-use proto::peer::{NodeName, Peer};
+use proto::peer::{NodeName, Peer, RingParams};
 use proto::time::Now;
 use proto::version::WriteId;
 
 use self::clocks::Clocks;
-use self::demands::Demand;
+use self::demands::{Demand, RoomEvent};
 use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Length, Operation, Operations, Stage, Task};
 use self::order::{Access, Line, Order};
 use self::runs::Runs;
 
-pub(super) use self::output::GatewayOutput;
 use self::slot_map::SlotMap;
 use super::counters::Counters;
-use super::request::{Asker, Terms, failure};
+use super::request::{Asker, Terms, check_name, failure};
 use super::sweep::Sweep;
-use crate::cluster::formats::Capabilities;
 use crate::config::CoreConfig;
-use crate::ids::{self, TAG_OPERATION};
+use crate::core::outbox::Outbox;
+use crate::ids::{Seeker, TAG_OPERATION};
 
 /// The requests of one core to other nodes.
 pub(super) struct Gateway {
     core: u8,
+    cores: u8,
     name: NodeName,
-    value_max: u32,
+    params: RingParams,
     /// The deadline of the operations that begin from now on.
     pub(super) request_deadline: Duration,
     operations_max: usize,
@@ -68,13 +67,15 @@ pub(super) struct Gateway {
     operations: Operations,
     pub(super) runs: Runs,
     /// Whether requests keep their names in this ring, so that they can be encoded when they arrive.
-    may_batch: bool,
+    pub(super) sends_names: bool,
     order: Order,
     pub(crate) fences: Fences,
     pub(super) slot_map: SlotMap,
     /// Until when there may be operations on keys that this node serves.
     own_until: Duration,
-    outputs: VecDeque<GatewayOutput>,
+    steps: VecDeque<(Step, RequestId)>,
+    /// The peers that have left a write without an answer, and for how long. The failure detector takes them.
+    pub(super) unanswered: VecDeque<(NodeName, Duration)>,
     sweep: Sweep,
     /// The peers that are suspects or down. They get no requests.
     avoided: BTreeSet<NodeName>,
@@ -90,26 +91,42 @@ pub(super) struct Gateway {
     pub(super) counters: Counters,
 }
 
-/// The end of an operation: the answer, and where it goes.
-type End<'a> = (Asker, Answer<&'a [u8]>);
+/// The parts of a core that the gateway works with, and the time of the input.
+pub(super) struct Context<'a> {
+    pub(super) router: &'a mut Router,
+    pub(super) outbox: &'a mut Outbox,
+    pub(super) now: Now,
+}
+
+/// The next step of an operation, which waits until the other machines have had the present input.
+enum Step {
+    /// It has waited for an earlier request, or for room.
+    Begin,
+    /// Its pause has ended early.
+    Wake,
+    /// This node owns its key after all.
+    Serve,
+}
 
 impl Gateway {
     pub(super) fn new(config: &CoreConfig) -> Self {
         Self {
             name: config.name.clone(),
             core: config.core,
-            value_max: config.params.value_max,
+            cores: config.cores,
+            params: config.params.clone(),
             request_deadline: config.request_deadline,
             operations_max: config.operations_max,
             bytes_max: config.operations_bytes_max,
-            operations: Operations::new(config.core, TAG_OPERATION),
+            operations: Operations::new(config.core),
             runs: Runs::default(),
-            may_batch: false,
+            sends_names: false,
             order: Order::new(config.shard.seed),
             fences: Fences::new(),
             own_until: Duration::ZERO,
             slot_map: SlotMap::default(),
-            outputs: VecDeque::new(),
+            steps: VecDeque::new(),
+            unanswered: VecDeque::new(),
             sweep: Sweep::default(),
             avoided: BTreeSet::new(),
             sending: BTreeMap::new(),
@@ -123,7 +140,7 @@ impl Gateway {
 
     /// Refuses native clients while the node stops.
     #[inline]
-    pub(super) fn accept_from(&mut self, asker: Asker) -> Result<(), Failed> {
+    fn accept_from(&mut self, asker: Asker) -> Result<(), Failed> {
         if self.refuses_clients && matches!(asker, Asker::Client(_)) {
             self.counters.failed_requests += 1;
             return Err(failure(FailureCode::NotMember));
@@ -139,11 +156,12 @@ impl Gateway {
         request: &mut Request<&[u8]>,
     ) -> Result<(), Failed> {
         self.accept_from(asker)?;
-        let (bytes, value_max) = (request.value_bytes(), self.value_max);
+        let (bytes, value_max) = (request.value_bytes(), self.params.value_max);
         if bytes > value_max as usize && !request.is_call() {
             self.counters.failed_requests += 1;
             return Err(proto::cause::value_too_long(value_max as usize, bytes));
         }
+        check_name(request).inspect_err(|_| self.counters.failed_requests += 1)?;
         if request.write_id() == Some(WriteId(0)) {
             self.writes = self.writes.wrapping_add(WRITE_STEP);
             request.set_write_id(WriteId::new(self.writes ^ self.writes >> 32));
@@ -155,20 +173,15 @@ impl Gateway {
         &mut self,
         asker: &Asker,
         request: &mut Request<&[u8]>,
-        router: &mut Router,
-        now: Now,
+        cx: &mut Context<'_>,
     ) {
         self.counters.gateway_requests += 1;
-        if self.add_member(asker, request, router, now).is_none() {
-            let (terms, relay_at) = self.terms(*asker, request.write_id(), now);
-            if let Some(number) = self.admit_request(&terms, request, relay_at, router, now) {
-                self.begin(number, router, now);
+        if self.add_member(asker, request, cx).is_none() {
+            let (terms, relay_at) = self.terms(*asker, request.write_id(), cx.now);
+            if let Some(index) = self.admit_request(terms, request, relay_at, cx) {
+                self.begin(index, cx);
             }
         }
-    }
-
-    pub(super) const fn handle_capabilities(&mut self, capabilities: Capabilities) {
-        self.may_batch = capabilities.sends_names;
     }
 
     /// Whether a line may have requests in progress.
@@ -201,39 +214,34 @@ impl Gateway {
         self.wake(|_| true);
     }
 
-    pub(super) fn handle_lookup(
-        &mut self,
-        asker: Asker,
-        target: Id,
-        mode: LookupMode,
-        router: &mut Router,
-        now: Now,
-    ) {
-        let (terms, relay_at) = self.terms(asker, None, now);
-        if let Some(number) =
-            self.admit(Operation::new(terms, Task::Lookup(mode), target, relay_at))
-        {
-            self.begin(number, router, now);
+    pub(super) fn handle_lookup(&mut self, asker: Asker, lookup: Lookup, cx: &mut Context<'_>) {
+        if let Err(failed) = self.accept_from(asker) {
+            return cx.outbox.answer(asker, &Answer::Failed(failed));
+        }
+        let (terms, relay_at) = self.terms(asker, None, cx.now);
+        let operation = Operation::new(terms, Task::Lookup(lookup.mode), lookup.target, relay_at);
+        if let Some(index) = self.admit(operation, cx) {
+            self.begin(index, cx);
         }
     }
 
     pub(super) fn handle_found(
         &mut self,
-        number: RequestId,
+        id: RequestId,
         result: LookupResult,
-        router: &mut Router,
-        now: Now,
+        cx: &mut Context<'_>,
     ) {
-        let Some(operation) = self.operations.get_mut(number) else {
+        let Some(index) = self.operations.find(id) else {
             return;
         };
+        let operation = self.operations.at(index);
         if operation.stage != Stage::Lookup {
             return;
         }
         match result {
             Ok(mut found) if matches!(operation.task, Task::Lookup(_)) => {
                 found.route.cached = operation.route.cached && found.route.rpcs <= 1;
-                let elapsed_us = elapsed_us(operation.terms.since, now);
+                let elapsed_us = elapsed_us(operation.terms.since, cx.now);
                 let answer = LookupAnswer {
                     owner: found.owner,
                     predecessor: found.predecessor,
@@ -241,7 +249,7 @@ impl Gateway {
                     path: found.path,
                     elapsed_us,
                 };
-                self.end(number, Answer::Owner(Box::new(answer)), now);
+                self.end(index, Answer::Owner(Box::new(answer)), cx);
             }
             Ok(found) => {
                 let before = operation.route.timeouts;
@@ -250,173 +258,145 @@ impl Gateway {
                     ..found.route
                 };
                 if found.owner.name() == &self.name {
-                    self.outputs.push_back(GatewayOutput::Serve(number));
+                    self.plan(Step::Serve, index);
                 } else {
-                    self.ask_owner(number, found.owner.name(), router, now);
+                    self.ask_owner(index, found.owner.name().clone(), cx);
                 }
             }
             Err(_) if operation.route.cached => {
                 operation.route.cached = false;
-                self.pause(number, router, now);
+                self.pause(index, cx);
             }
-            Err(LookupFailure::NotMember) => self.fail(number, FailureCode::NotMember, now),
-            Err(LookupFailure::Deadline) => self.fail(number, FailureCode::NoRoute, now),
+            Err(LookupFailure::NotMember) => self.fail(index, FailureCode::NotMember, cx),
+            Err(LookupFailure::Deadline) => self.fail(index, FailureCode::NoRoute, cx),
             Err(LookupFailure::HopLimit | LookupFailure::NoRoute) => {
-                self.pause(number, router, now);
+                self.pause(index, cx);
             }
         }
     }
 
-    /// Handles the answer of a peer. Returns the answer for the client if it ends the request.
-    pub(super) fn handle_answer<'a>(
+    /// Handles the answer of a peer.
+    pub(super) fn handle_answer(
         &mut self,
         id: RequestId,
         from: &NodeName,
-        message: &Message<'a>,
-        router: &mut Router,
-        now: Now,
-    ) -> Option<End<'a>> {
-        let number = self.operation_of(id, router)?;
-        let operation = self.operations.get_mut(number)?;
+        message: Message<'_>,
+        cx: &mut Context<'_>,
+    ) {
+        self.promote(id, cx.router);
+        let Some(index) = self.operations.sent_as(id) else {
+            return;
+        };
+        let operation = self.operations.at(index);
         let is_awaited = operation.peer() == Some(from);
         // A late refusal still tells the length, and saves a read from further attempts.
         let is_retried = !operation.is_write()
             && operation.silent.as_ref() == Some(from)
             && !matches!(operation.stage, Stage::Queue | Stage::Room);
-        if let Message::Answer(Answer::Failed(failed)) = message
+        if let Message::Answer(Answer::Failed(failed)) = &message
             && let Some(bytes) = proto::cause::room_lacked(failed)
             && (is_awaited || is_retried)
         {
-            self.put_off(number, bytes.min(LONG_FRAME_BODY_BYTES_MAX));
-            return None;
+            return self.put_off(index, bytes.min(LONG_FRAME_BODY_BYTES_MAX));
         }
-        if !is_awaited || self.gives_way(number) {
-            return None;
+        if !is_awaited || self.gives_way(index) {
+            return;
         }
-        let relay_at = now.mono + self.relay_delay();
-        let operation = self.operations.get_mut(number)?;
+        let operation = self.operations.at(index);
         if let Message::Late { at_ms } = message {
-            self.clocks.note(from.clone(), *at_ms, now);
+            self.clocks.note(from.clone(), at_ms, cx.now);
             operation.was_late = true;
         }
-        if matches!(operation.stage, Stage::Relay { .. }) {
-            return self.relay_answered(number, message.clone(), router, now);
+        match operation.stage {
+            Stage::Relay(_) => self.relay_answered(index, message, cx),
+            _ => self.owner_answered(index, message, cx),
         }
-        if operation.is_passed_on(router) && retries::is_refusal(message) {
-            if operation.may_wait_here(router, now) {
-                self.disowned(number, router, now);
-                return None;
-            }
-            // The other node's gateway tries again by itself.
-            let failed = failure(FailureCode::NotMember);
-            return self.finish(number, Answer::Failed(failed), now);
-        }
-        let mut answer = match message {
-            Message::NotOwner => {
-                self.disowned(number, router, now);
-                return None;
-            }
-            Message::Late { .. } => {
-                self.note_busy(number, now);
-                self.back_off(number, now);
-                return None;
-            }
-            Message::Answer(answer) => answer.clone(),
-            _ => return None,
-        };
-        if let Answer::Failed(failed) = &answer {
-            match failed.code {
-                FailureCode::NotMember => {
-                    self.disowned(number, router, now);
-                    return None;
-                }
-                // The peer needs permission to pass the write on to the serving host.
-                FailureCode::NoRoute if operation.is_write() && !operation.may_be_passed_on => {
-                    (operation.may_be_passed_on, operation.stage) = (true, Stage::Lookup);
-                    operation.failures = operation.failures.max(1);
-                    match operation.is_chained {
-                        true => self.requeue(number),
-                        false => self.begin(number, router, now),
-                    }
-                    return None;
-                }
-                // Another host may have taken over, and may have the write.
-                FailureCode::Unknown if operation.is_write() => {
-                    self.missed(number, router, now);
-                    return None;
-                }
-                // The owner has changed nothing. Ask it again soon: it will have room then.
-                FailureCode::Overloaded => {
-                    // It is in reach, so a third node would not help.
-                    operation.relay_at = operation.relay_at.max(relay_at);
-                    self.note_busy(number, now);
-                    self.back_off(number, now);
-                    return None;
-                }
-                _ => {}
-            }
-        }
-        if let Some(route) = answer.route_mut() {
-            // The peer may have passed the request on.
-            *route = Route {
-                rpcs: operation.route.rpcs.saturating_add(route.rpcs),
-                timeouts: operation.route.timeouts.saturating_add(route.timeouts),
-                ..operation.route
-            };
-        }
-        self.finish(number, answer, now)
     }
 
-    /// Whether a request waits for the answer of this peer.
-    pub(super) fn is_waiting_for(&mut self, id: RequestId, peer: &NodeName) -> bool {
-        if self.runs.member(id).is_some() {
-            return true;
+    fn owner_answered(&mut self, index: u16, message: Message<'_>, cx: &mut Context<'_>) {
+        use FailureCode::{NoRoute, NotMember, Overloaded, Unknown};
+        let relay_at = cx.now.mono + self.relay_delay();
+        let operation = self.operations.at(index);
+        let code = match &message {
+            Message::NotOwner => Some(NotMember),
+            Message::Late { .. } => Some(Overloaded),
+            Message::Answer(Answer::Failed(failed)) => Some(failed.code),
+            _ => None,
+        };
+        match (code, message) {
+            // The peer has changed nothing, for a reason that may pass soon.
+            (Some(NotMember | NoRoute | Overloaded), _) if operation.is_passed_on(cx.router) => {
+                match operation.may_wait_here(cx.router, cx.now) {
+                    true => self.disowned(index, cx),
+                    false => self.send_back(index, cx),
+                }
+            }
+            (Some(NotMember), _) => self.disowned(index, cx),
+            // The peer needs permission to pass the write on to the serving host.
+            (Some(NoRoute), _) if operation.is_write() && !operation.may_be_passed_on => {
+                (operation.may_be_passed_on, operation.stage) = (true, Stage::Lookup);
+                operation.failures = operation.failures.max(1);
+                match operation.is_chained {
+                    true => self.requeue(index),
+                    false => self.begin(index, cx),
+                }
+            }
+            // Another host may have taken over, and may have the write.
+            (Some(Unknown), _) if operation.is_write() => self.missed(index, cx),
+            // The owner has changed nothing. Ask it again soon: it will have room then.
+            (Some(Overloaded), message) => {
+                if !matches!(message, Message::Late { .. }) {
+                    // It is in reach, so a third node would not help.
+                    operation.relay_at = operation.relay_at.max(relay_at);
+                }
+                self.note_busy(index, cx.now);
+                self.back_off(index, cx.now);
+            }
+            (_, Message::Answer(mut answer)) => {
+                add_route(&mut answer, operation.route);
+                self.end(index, answer, cx);
+            }
+            _ => {}
         }
-        let number = self.operations.sent_as(id);
-        let operation = number.and_then(|it| self.operations.get_mut(it));
-        operation.is_some_and(|operation| operation.peer() == Some(peer))
     }
 
     /// Call this at the time given by [`Gateway::poll_timeout`]. Ends operations that are past
     /// their deadlines, and continues those that have waited long enough.
-    pub(super) fn handle_timeout(&mut self, router: &mut Router, now: Now) {
-        if !self.sweep.begin(self.operations.capacity(), now.mono) {
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
+        if !self.sweep.begin(self.operations.capacity(), cx.now.mono) {
             return;
         }
-        self.promote_late(router, now);
-        self.sending.retain(|_, until| *until > now.mono);
-        let is_due = |it: &Operation| it.due() <= now.mono;
+        self.promote_late(cx);
+        self.sending.retain(|_, until| *until > cx.now.mono);
+        let now = cx.now.mono;
+        let is_due = |it: &Operation| it.due() <= now;
         let mut relays = fallback::PER_SWEEP;
-        for number in self.operations.select(is_due) {
-            if self.operations.get_mut(number).is_some_and(|it| is_due(it))
-                && self.waits_for_room(number)
-            {
-                self.renew_line(number, now);
+        for index in self.operations.select(is_due) {
+            if is_due(self.operations.at(index)) && self.waits_for_room(index) {
+                self.renew_line(index, cx.now);
             }
-            let Some(operation) = self.operations.get_mut(number) else {
-                continue;
-            };
-            if now.mono >= operation.terms.deadline {
+            let operation = self.operations.at(index);
+            if cx.now.mono >= operation.terms.deadline {
                 // A silent owner may be dead: the next request has to look it up again.
-                if matches!(operation.stage, Stage::Owner { .. }) {
-                    router.forget(&operation.position);
+                if matches!(operation.stage, Stage::Owner(_)) {
+                    cx.router.forget(&operation.position);
                 }
                 let code = match operation.is_held() {
                     true => FailureCode::NotMember,
                     false => FailureCode::NoRoute,
                 };
-                self.outputs.extend(operation.note_silence(now));
-                self.fail(number, code, now);
+                self.unanswered.extend(operation.note_silence(cx.now));
+                self.fail(index, code, cx);
             } else if !operation.is_write()
-                && let Stage::Owner { name, until, .. } = &mut operation.stage
+                && let Stage::Owner(name) = &operation.stage
                 && let Some(later) = self.sending.get(name)
             {
-                (*until, operation.relay_at) = (*later, operation.relay_at.max(*later));
-            } else if operation.is_relay_due(now) && relays > 0 {
+                (operation.until, operation.relay_at) = (*later, operation.relay_at.max(*later));
+            } else if operation.is_relay_due(cx.now) && relays > 0 {
                 relays -= 1;
-                self.relay(number, router, now);
-            } else {
-                self.move_on(number, router, now);
+                self.relay(index, cx);
+            } else if operation.until <= cx.now.mono {
+                self.move_on(index, cx);
             }
         }
         let due = self.operations.next_due();
@@ -428,38 +408,29 @@ impl Gateway {
     }
 
     pub(super) fn has_outputs(&self) -> bool {
-        !self.outputs.is_empty() || self.runs.has_unsent()
+        !self.steps.is_empty() || !self.unanswered.is_empty() || self.runs.has_unsent()
     }
 
-    /// The next effect. The runs leave after all of these.
-    pub(super) fn poll_output(&mut self) -> Option<GatewayOutput> {
-        loop {
-            match self.outputs.pop_front()? {
+    /// Takes the planned steps, up to the next request that this node has to serve: see
+    /// [`Gateway::hand_over`]. The runs leave after all of these.
+    pub(super) fn poll_own(&mut self, cx: &mut Context<'_>) -> Option<u16> {
+        while let Some((step, number)) = self.steps.pop_front() {
+            match (step, self.operations.find(number)) {
+                (Step::Begin, Some(index)) => self.begin(index, cx),
+                (Step::Wake, Some(index)) if self.operations.at(index).stage == Stage::Woken => {
+                    self.operations.at(index).stage = Stage::Lookup;
+                    self.begin(index, cx);
+                }
+                (Step::Serve, Some(index)) if !self.gives_way(index) => return Some(index),
                 // Something else may have ended the pause or the operation in the meantime.
-                GatewayOutput::Wake(number) => match self.operations.get_mut(number) {
-                    Some(it) if it.stage == Stage::WOKEN => {
-                        it.stage = Stage::Lookup;
-                        return Some(GatewayOutput::Wake(number));
-                    }
-                    _ => {}
-                },
-                GatewayOutput::Ask { number, .. } if self.operations.get_mut(number).is_none() => {}
-                output => return Some(output),
+                _ => {}
             }
         }
+        self.send_runs(cx.outbox);
+        None
     }
 
-    /// The request of the `Ask` that was just polled.
-    pub(super) fn message(&mut self, number: RequestId) -> Message<'_> {
-        self.operations.at(number.instance()).message()
-    }
-
-    /// Whether the gateway may begin another operation that holds `bytes` of a value.
-    pub(super) fn has_room(&self, bytes: usize) -> bool {
-        self.has_room_for(1, bytes)
-    }
-
-    /// The same for so many requests.
+    /// Whether the gateway may begin so many requests, which hold `bytes` of values together.
     #[inline]
     pub(super) fn has_room_for(&self, requests: usize, bytes: usize) -> bool {
         let held_bytes = self.operations.held_bytes + self.runs.held_bytes;
@@ -480,213 +451,204 @@ impl Gateway {
 
 impl Gateway {
     /// Adds an operation, unless there are too many or their values take too much memory.
-    fn admit(&mut self, operation: Operation) -> Option<RequestId> {
+    fn admit(&mut self, operation: Operation, cx: &mut Context<'_>) -> Option<u16> {
         let terms = operation.terms;
-        if !self.has_room(operation.held_bytes()) {
+        if !self.has_room_for(1, operation.held_bytes()) {
             self.counters.failed_requests += 1;
-            let failed = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
-            self.outputs
-                .push_back(GatewayOutput::Answer(terms.asker, failed));
+            cx.outbox
+                .answer(terms.asker, &terms.refusal(FailureCode::Overloaded));
             return None;
         }
         self.sweep.expect(terms.deadline);
         Some(self.operations.insert(operation))
     }
 
-    /// The same for a request on a key. Returns its number only if the caller has to begin it now.
+    /// The same for a request on a key. Returns its index only if the caller has to begin it now.
     #[inline(never)]
     fn admit_request(
         &mut self,
-        terms: &Terms,
-        request: &mut Request<&[u8]>,
+        terms: Terms,
+        request: &Request<&[u8]>,
         relay_at: Duration,
-        router: &Router,
-        now: Now,
-    ) -> Option<RequestId> {
-        let slot = request.slot();
-        let line = self.order.line_of(&terms.asker, &request.key, slot);
-        let task = Task::Request(request.into_owned());
-        let number = self.admit(Operation {
-            line,
-            is_sent_once: self.sends_once && request.is_write(),
-            ..Operation::new(*terms, task, slot.position(), relay_at)
-        })?;
-        let Some(line) = line else {
-            return Some(number);
+        cx: &mut Context<'_>,
+    ) -> Option<u16> {
+        let index = self.admit(self.operation(terms, *request, relay_at), cx)?;
+        let Some(line) = self.operations.at(index).line else {
+            return Some(index);
         };
         if let Some(member) = self.runs.marking(line) {
-            self.promote(member, router);
+            self.promote(member, cx.router);
         }
-        if self
-            .order
-            .join(line, number.instance(), Access::of(request))
-        {
-            return Some(number);
+        if self.order.join(line, index, Access::of(request)) {
+            return Some(index);
         }
-        self.add_followers(line, router, now);
+        self.add_followers(line, cx);
         None
     }
 
+    fn operation(
+        &self,
+        terms: Terms,
+        mut request: Request<&[u8]>,
+        relay_at: Duration,
+    ) -> Operation {
+        let (slot, task) = (request.slot(), Task::Request(request.into_owned()));
+        Operation {
+            line: self.order.line_of(&terms.asker, &request.key, slot),
+            is_sent_once: self.sends_once && request.is_write(),
+            ..Operation::new(terms, task, slot.position(), relay_at)
+        }
+    }
+
+    fn plan(&mut self, step: Step, index: u16) {
+        self.steps
+            .push_back((step, self.operations.number_of(index)));
+    }
+
     /// Removes an operation. The next requests of its line may begin then.
-    pub(crate) fn remove(&mut self, number: RequestId) {
-        if let Some(line) = self.operations.remove(number) {
-            let (operations, outputs) = (&self.operations, &mut self.outputs);
-            let begin = |next| outputs.push_back(GatewayOutput::Begin(operations.number_of(next)));
-            self.order.leave(line, number.instance(), begin);
+    pub(crate) fn remove(&mut self, index: u16) {
+        if let Some(line) = self.operations.remove(index) {
+            let (operations, steps) = (&self.operations, &mut self.steps);
+            let begin = |next| steps.push_back((Step::Begin, operations.number_of(next)));
+            self.order.leave(line, index, begin);
         }
     }
 
     /// Begins an operation, or its next attempt.
-    pub(super) fn begin(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let Some(operation) = self.operations.get_mut(number) else {
-            return;
-        };
+    fn begin(&mut self, index: u16, cx: &mut Context<'_>) {
+        let operation = self.operations.at(index);
         if operation.is_overtaken && operation.lost_write.is_none() {
-            return self.end(number, Answer::Failed(pipeline::overtaken()), now);
+            return self.end(index, Answer::Failed(pipeline::overtaken()), cx);
         }
         if let Length::Long(bytes) = operation.length {
             operation.stage = Stage::Room;
             let asker = operation.terms.asker;
+            // Its value counts for its client. Here it could keep out the write that frees the memory.
+            self.operations.held_bytes -= operation.held_bytes();
+            let number = self.operations.number_of(index);
             let demand = Demand {
                 asker,
                 bytes,
                 number,
             };
-            // Its value counts for its client. Here it could keep out the write that frees the memory.
-            self.operations.held_bytes -= operation.held_bytes();
-            return self.outputs.push_back(GatewayOutput::Demand(demand));
+            return cx.outbox.tell_room(RoomEvent::Demand(demand));
         }
-        operation.end_queue(now);
+        operation.end_queue(cx.now);
         self.sweep.expect(operation.due());
-        let is_own = router.owns(&operation.position);
+        let is_own = cx.router.owns(&operation.position);
         if is_own && matches!(operation.task, Task::Request(_)) || operation.is_held() {
-            self.outputs.push_back(GatewayOutput::Serve(number));
+            self.plan(Step::Serve, index);
         } else {
-            self.seek(number, is_own, router, now);
+            self.seek(index, is_own, cx);
         }
     }
 
     /// Asks the owner of a key if the arc cache knows it. Otherwise looks the owner up.
-    fn seek(&mut self, number: RequestId, is_own: bool, router: &Router, now: Now) {
-        let Some(operation) = self.operations.get_mut(number) else {
-            return;
-        };
+    fn seek(&mut self, index: u16, is_own: bool, cx: &mut Context<'_>) {
+        let operation = self.operations.at(index);
         let (target, mut deadline) = (operation.position, operation.terms.deadline);
         operation.stage = Stage::Lookup;
         // The arc cache may be older than this node's own arcs.
-        let presumed = if is_own { None } else { router.cached(&target) };
-        let (mode, via) = match (&operation.task, presumed.map(Peer::name)) {
+        let presumed = cx.router.cached(&target).filter(|_| !is_own);
+        let (mode, via) = match (&operation.task, presumed.map(Peer::name).cloned()) {
             (Task::Request(_), Some(name)) => {
                 operation.route.cached = true;
                 operation.route.rpcs = 1;
-                return self.ask_owner(number, name, router, now);
+                return self.ask_owner(index, name, cx);
             }
             // The arc may have another owner by now, which the cached one knows.
             (Task::Lookup(LookupMode::Cached), Some(name)) => {
                 operation.route.cached = true;
                 // If the cached owner is dead, another lookup follows: leave time for it.
-                deadline = now.mono + deadline.saturating_sub(now.mono) / 2;
-                (LookupMode::Recursive, Some(name.clone()))
+                deadline = cx.now.mono + deadline.saturating_sub(cx.now.mono) / 2;
+                (LookupMode::Recursive, Some(name))
             }
             (Task::Lookup(mode), _) => (*mode, None),
             (Task::Request(_), None) => (operation.lookup_mode(), None),
         };
-        self.outputs.push_back(GatewayOutput::Lookup {
-            number,
-            target,
-            mode,
-            via,
-            deadline,
-        });
+        let ticket = Seeker::Gateway(self.operations.number_of(index)).ticket();
+        self.counters.lookups_client += 1;
+        cx.router
+            .lookup(ticket, target, mode, via, deadline, cx.now);
     }
 
-    pub(super) fn ask_owner(
-        &mut self,
-        number: RequestId,
-        name: &NodeName,
-        router: &Router,
-        now: Now,
-    ) {
-        if self.avoided.contains(name) {
+    fn ask_owner(&mut self, index: u16, name: NodeName, cx: &mut Context<'_>) {
+        if self.avoided.contains(&name) {
             // A write that is not sent cannot end as unknown.
-            return self.back_off(number, now);
+            return self.back_off(index, cx.now);
         }
-        if self.hold_for_fence(number) {
-            return self.pause_briefly(number, now);
+        if self.hold_for_fence(index, cx) {
+            return self.pause_briefly(index, cx.now);
         }
-        let Some((number, operation)) = self.operations.next_attempt(number) else {
-            return;
-        };
+        let operation = self.operations.at(index);
         if operation.is_write() && operation.terms.asker.is_direct() {
-            return self.end(number, Answer::Failed(failure(FailureCode::NoRoute)), now);
+            return self.end(index, Answer::Failed(failure(FailureCode::NoRoute)), cx);
         }
-        operation.expect_owner(
-            name,
-            router.rtt().timeout(name),
-            self.clocks.ahead_ms(name, now),
-            now,
-        );
-        self.sweep.expect(operation.due());
+        let place = self.slot_map.place(&name);
+        let operation = self.attempt(index, name, cx.router, cx.now);
+        // After a refusal the request tries alone.
         let line = operation.line.filter(|_| operation.failures == 0);
         let tag = operation.passed_tag().filter(|_| operation.is_diverted);
         operation.may_be_passed_on |= tag.is_some();
-        let tag = operation.tag(tag.unwrap_or(TAG_OPERATION));
-        if self.add_operation(number, name, now).is_some() {
-            // After a refusal the request tries alone.
-            return line
-                .into_iter()
-                .for_each(|it| self.add_followers(it, router, now));
+        let Some(run) = place.and_then(|it| self.run_of(index, it, Some(cx.now))) else {
+            return self.send_alone(index, tag.unwrap_or(TAG_OPERATION), 0, cx);
+        };
+        self.join_run(index, run, 0);
+        line.into_iter().for_each(|it| self.add_followers(it, cx));
+    }
+
+    /// Counts the next attempt of an operation, and expects the answer of its owner.
+    fn attempt(
+        &mut self,
+        index: u16,
+        owner: NodeName,
+        router: &Router,
+        now: Now,
+    ) -> &mut Operation {
+        let (rto, operation) = (
+            router.rtt().timeout(&owner),
+            self.operations.next_attempt(index),
+        );
+        let ahead_ms = self.clocks.ahead_ms(&owner, now);
+        operation.expect_owner(owner, rto, ahead_ms, now);
+        self.sweep.expect(operation.due());
+        operation
+    }
+
+    /// Sends the present attempt of an operation in a frame of its own.
+    fn send_alone(&mut self, index: u16, tag: u8, flags: u16, cx: &mut Context<'_>) {
+        let (id, operation) = (self.operations.id_of(index, tag), self.operations.at(index));
+        let mut message = operation.message();
+        if !self.sends_names {
+            message.remove_names();
         }
-        self.outputs.push_back(GatewayOutput::Ask {
-            to: name.clone(),
-            number: ids::with_tag(number, tag),
-            is_relayed: false,
-        });
+        let peer = operation.peer().expect("an attempt has a peer");
+        codec::encode_flagged(cx.outbox.frames_to(peer), flags, id, &message);
     }
 
     /// Continues an operation that has waited long enough.
-    fn move_on(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let Some(operation) = self.operations.get_mut(number) else {
-            return;
-        };
-        let is_avoided = operation.peer().is_some_and(|it| self.avoided.contains(it));
-        match operation.stage {
-            Stage::Pause { until } if until <= now.mono => self.begin(number, router, now),
-            Stage::Owner { until, .. } | Stage::Relay { until, .. } if until <= now.mono => {
-                if !is_avoided && operation.wait_longer(now) {
-                    return;
-                }
-                self.counters.owner_timeouts += 1;
-                self.missed(number, router, now);
-            }
-            _ => {}
+    fn move_on(&mut self, index: u16, cx: &mut Context<'_>) {
+        let operation = self.operations.at(index);
+        if operation.stage == Stage::Pause {
+            self.begin(index, cx);
+        } else if let Some(peer) = operation.peer()
+            && (self.avoided.contains(peer) || !operation.wait_longer(cx.now))
+        {
+            self.counters.owner_timeouts += 1;
+            self.missed(index, cx);
         }
     }
 
     /// Ends an operation without success. A write that was sent may have been applied.
-    fn fail(&mut self, number: RequestId, code: FailureCode, now: Now) {
-        let operation = self.operations.get_mut(number);
-        let sent = operation.filter(|operation| operation.may_be_applied());
-        let code = sent.map_or(code, |_| FailureCode::Unknown);
-        self.end(number, Answer::Failed(failure(code)), now);
+    fn fail(&mut self, index: u16, code: FailureCode, cx: &mut Context<'_>) {
+        let is_sent = self.operations.at(index).may_be_applied();
+        let code = if is_sent { FailureCode::Unknown } else { code };
+        self.end(index, Answer::Failed(failure(code)), cx);
     }
 
-    /// Ends an operation with an answer that this node gives itself.
-    fn end(&mut self, number: RequestId, answer: Answer<&[u8]>, now: Now) {
-        if let Some((asker, answer)) = self.finish(number, answer, now) {
-            let answer = answer.into_owned();
-            self.outputs.push_back(GatewayOutput::Answer(asker, answer));
-        }
-    }
-
-    /// Removes an operation, and counts it and its latency.
-    fn finish<'a>(
-        &mut self,
-        number: RequestId,
-        mut answer: Answer<&'a [u8]>,
-        now: Now,
-    ) -> Option<End<'a>> {
-        let operation = self.operations.get_mut(number)?;
+    /// Answers and removes an operation, and counts it and its latency.
+    fn end(&mut self, index: u16, mut answer: Answer<&[u8]>, cx: &mut Context<'_>) {
+        let operation = self.operations.at(index);
         if let Some(write) = operation.lost_write {
             answer = write.answer(answer);
         }
@@ -698,19 +660,32 @@ impl Gateway {
                 || it.code == FailureCode::NoRoute && terms.asker.is_direct());
         let (counters, is_failed) = (&mut self.counters, answer.is_failed() && !is_repeated);
         if let Task::Request(request) = task {
-            if !matches!(request.action, Action::Change(ref it) if it.edit == Edit::Broker) {
-                counters.count_answer(terms, is_write, is_failed, now);
+            if !is_for_broker(request) {
+                counters.count_answer(terms, is_write, is_failed, cx.now);
             }
         } else {
-            counters.count_lookup_answer(terms, is_failed, now);
+            counters.count_lookup_answer(terms, is_failed, cx.now);
         }
-        let end = (terms.asker, terms.settle(answer));
+        let answer = terms.settle(answer);
+        cx.outbox.answer(terms.asker, &answer);
         if is_chained {
-            self.end_chained(number, &end.1);
+            self.end_chained(index, &answer);
         }
-        self.remove(number);
-        Some(end)
+        self.remove(index);
     }
+}
+
+/// Adds the route to a peer to that in its answer, because the peer may have passed the request on.
+fn add_route(answer: &mut Answer<&[u8]>, to_peer: Route) {
+    if let Some(route) = answer.route_mut() {
+        route.rpcs = route.rpcs.saturating_add(to_peer.rpcs);
+        route.timeouts = route.timeouts.saturating_add(to_peer.timeouts);
+        route.cached = to_peer.cached;
+    }
+}
+
+fn is_for_broker<V>(request: &Request<V>) -> bool {
+    matches!(&request.action, Action::Change(it) if it.edit == Edit::Broker)
 }
 
 fn elapsed_us(since: Duration, now: Now) -> u64 {

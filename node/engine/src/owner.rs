@@ -9,7 +9,7 @@
 
 mod absences;
 pub(crate) mod admission;
-mod answers;
+pub(crate) mod answers;
 mod backlog;
 mod calls;
 mod clocks;

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use proto::cause::Cause;
-use proto::message::{Answer, Failed, FailureCode, ReplyTo, RequestId};
+use proto::limits::NAME_BYTES_MAX;
+use proto::message::{Answer, Failed, FailureCode, ReplyTo, Request, RequestId};
 use proto::planted::{self, Bug};
+use redis_commands::outcome::invalid;
 use storage::store::Probe;
 
 use crate::ids;
@@ -95,6 +97,14 @@ pub enum Taker {
 }
 
 impl Asker {
+    /// The core that has the connection or the link.
+    pub(super) const fn core(&self) -> u8 {
+        match self {
+            Self::Front { core, .. } => *core,
+            Self::Client(reply) | Self::Gateway(reply) => reply.core,
+        }
+    }
+
     /// Whether the request came from a client of this node, and not from another node.
     pub(super) const fn is_client(&self) -> bool {
         !matches!(self, Self::Gateway(_))
@@ -138,6 +148,21 @@ impl Asker {
 }
 
 impl Terms {
+    /// The terms of a request that no owner has seen yet.
+    pub(super) const fn new(asker: Asker, since: Duration, deadline: Duration) -> Self {
+        Self {
+            asker,
+            since,
+            deadline,
+            is_doubtful: false,
+        }
+    }
+
+    /// The answer that refuses the request: see [`Terms::settle`].
+    pub(super) fn refusal(&self, code: FailureCode) -> Answer<&'static [u8]> {
+        self.settle(Answer::Failed(failure(code)))
+    }
+
     /// The terms of another request in the same run.
     pub(super) const fn with_id(&self, id: RequestId) -> Self {
         let asker = self.asker.with_id(id);
@@ -165,6 +190,17 @@ impl Terms {
             return Answer::Failed(failure(FailureCode::Unknown));
         }
         answer
+    }
+}
+
+/// Refuses a name that no label can hold. [`Request::named`] adds none, but the field is public.
+#[inline]
+pub(super) fn check_name(request: &Request<&[u8]>) -> Result<(), Failed> {
+    match request.name.map_or(0, <[u8]>::len) {
+        ..=NAME_BYTES_MAX => Ok(()),
+        _ => Err(invalid(format!(
+            "a name has at most {NAME_BYTES_MAX} bytes"
+        ))),
     }
 }
 

@@ -127,10 +127,11 @@ impl Usual {
     /// Gives a new list its room. There are few different sizes, so that the allocator reuses
     /// memory that is still in the cache.
     #[inline]
-    pub(super) fn give_room<T>(self, list: &mut Vec<T>) {
+    pub(super) fn give_room<T>(self, list: &mut Vec<T>) -> &mut Vec<T> {
         if list.capacity() == 0 && self.0 > 0 {
             *list = Vec::with_capacity(self.0.next_power_of_two());
         }
+        list
     }
 
     /// Learns the length of another list. The greatest of the last few counts.

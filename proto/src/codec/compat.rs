@@ -1,9 +1,11 @@
 //! Released items that the product no longer uses.
 
-use super::{AppendFrame, encode_level, kind};
+use std::iter;
+
+use super::{AppendFrame, Appended, encode_level, kind};
 use crate::message::RequestId;
 use crate::message::level::Level;
-use crate::message::stream::Streamed;
+use crate::message::stream::{Append, Streamed};
 use crate::rank::Rank;
 
 /// The whole frame that tells a rank level.
@@ -31,5 +33,20 @@ impl Streamed<'_> {
     pub fn encode_head(&self, out: &mut Vec<u8>) {
         out.extend(self.head());
         self.encode_label(out);
+    }
+}
+
+impl<'a> Append<'a> {
+    /// The records, in their order.
+    #[inline]
+    pub fn records(&self) -> impl Iterator<Item = Streamed<'a>> + use<'a> {
+        self.ranked_records().map(|(record, _)| record)
+    }
+
+    /// The same, each with the rank that the sender expects before it.
+    #[inline]
+    pub fn ranked_records(&self) -> impl Iterator<Item = (Streamed<'a>, Option<Rank>)> + use<'a> {
+        let (mut rest, is_ranked) = (self.bytes, self.is_ranked);
+        iter::from_fn(move || Some(Appended::split_off(&mut rest, is_ranked)?.read()))
     }
 }

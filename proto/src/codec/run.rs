@@ -99,6 +99,15 @@ pub fn entries(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     std::iter::from_fn(move || Entry::take(&mut bytes))
 }
 
+/// The ids of the requests in the body of a run or a batch.
+#[must_use]
+pub fn ids(kind: u8, body: &[u8]) -> Vec<RequestId> {
+    match kind {
+        kind::RUN => entries(body).map(|it| it.id).collect(),
+        _ => Vec::from_iter(batch::frames(body).flatten().map(|it| it.header.request)),
+    }
+}
+
 /// Whether the slot and the name in a peer's request are those of its key.
 #[inline]
 #[must_use]

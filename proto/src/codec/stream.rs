@@ -9,8 +9,6 @@
 //! bytes, and one more byte: 0 if the slot has no ranks yet, 1 if the sender does not rely on the
 //! receiver's copy, and 2 if it does.
 
-use std::iter;
-
 use rkyv::api::low::{access, to_bytes_in_with_alloc};
 use rkyv::rancor::Failure;
 use rkyv::ser::allocator::SubAllocator;
@@ -163,21 +161,6 @@ impl Streamed<'_> {
     }
 }
 
-impl<'a> Append<'a> {
-    /// The records, in their order.
-    #[inline]
-    pub fn records(&self) -> impl Iterator<Item = Streamed<'a>> + use<'a> {
-        self.ranked_records().map(|(record, _)| record)
-    }
-
-    /// The same, each with the rank that the sender expects before it.
-    #[inline]
-    pub fn ranked_records(&self) -> impl Iterator<Item = (Streamed<'a>, Option<Rank>)> + use<'a> {
-        let (mut rest, is_ranked) = (self.bytes, self.is_ranked);
-        iter::from_fn(move || Some(Appended::split_off(&mut rest, is_ranked)?.read()))
-    }
-}
-
 pub(super) const fn span(
     Span {
         stream,
@@ -283,7 +266,7 @@ impl<'a> Appended<'a> {
     }
 
     #[inline(always)]
-    fn split_off(rest: &mut &'a [u8], is_ranked: bool) -> Option<Self> {
+    pub(super) fn split_off(rest: &mut &'a [u8], is_ranked: bool) -> Option<Self> {
         let rank @ &[.., reliance] = match is_ranked {
             true => rest.split_off(..RANK_BYTES)?.try_into().ok()?,
             false => &[0; RANK_BYTES],

@@ -37,6 +37,7 @@ impl Owner {
                 slot: None,
             },
             key,
+            None,
             now,
         )
     }

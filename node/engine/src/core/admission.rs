@@ -1,16 +1,24 @@
-//! The one way of a request on a key into a core. Requests of servers, native clients, peers and other
-//! cores come in batches. The owner names the [`Way`] of each, and the core follows it.
+//! The one way of a request on a key into a core. Requests of servers and native clients come in batches, and those of
+//! peers and other cores in runs. The owner names the [`Way`] of each, and the core follows it.
 
+use std::iter;
+
+use proto::codec::run::{self, Entry};
+use proto::codec::{batch, kind};
 use proto::id::Id;
 use proto::key::Key;
-use proto::message::{Action, Answer, FailureCode, LookupMode, Message, Request, RequestId};
+use proto::message::{Action, Answer, FailureCode, Lookup, LookupMode, Message, Request};
 use proto::peer::NodeName;
+use proto::planted::{self, Shortcut};
 use proto::time::Now;
+use smallvec::SmallVec;
 use storage::store::{Probe, to_warm};
 
 use super::Core;
+use super::mail::Mail;
 use crate::cluster::formats::Support;
 use crate::owner::admission::{Refusal, Source, Way};
+use crate::owner::answers::show;
 use crate::owner::{LocalRead, Located, Prepared};
 use crate::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket, failure};
 
@@ -26,7 +34,7 @@ impl Core {
         key: impl Fn(&T) -> &Key,
         mut serve: impl FnMut(&mut Self, &mut T, &Located) -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut places = smallvec::SmallVec::<[_; AHEAD_MAX]>::new();
+        let mut places = SmallVec::<[_; AHEAD_MAX]>::new();
         for requests in requests.chunks_mut(AHEAD_MAX) {
             places.clear();
             for request in &*requests {
@@ -69,7 +77,9 @@ impl Core {
             return LocalRead::Pending;
         }
         self.now = now;
-        self.owner.without_effects().read_located(located, key, now)
+        self.owner
+            .without_effects()
+            .read_located(located, key, None, now)
     }
 
     /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
@@ -95,13 +105,8 @@ impl Core {
         now: Now,
     ) -> Taker {
         self.now = now;
-        self.admit(
-            Source::Client,
-            &self.terms(self.front(ticket)),
-            request,
-            probe,
-            None,
-        )
+        let terms = self.terms(self.front(ticket));
+        self.admit(Source::Client, &terms, request, probe, None)
     }
 
     /// Like [`Core::handle_request`], for a server that can send an answer at once. Returns [`Taker::Answered`] if
@@ -114,43 +119,112 @@ impl Core {
         AtOnce { probe, on_answer }: AtOnce<'_>,
     ) -> Taker {
         self.now = now;
-        self.admit(
-            Source::Client,
-            &self.terms(self.front(ticket)),
-            request,
-            probe,
-            Some(on_answer),
-        )
+        let terms = self.terms(self.front(ticket));
+        self.admit(Source::Client, &terms, request, probe, Some(on_answer))
     }
 
     /// Handles a client's request for the owner of a position.
     pub fn handle_lookup(&mut self, ticket: Ticket, target: Id, mode: LookupMode, now: Now) {
         self.now = now;
         let asker = self.front(ticket);
-        self.take_lookup(asker, target, mode);
+        self.steer_gateway(|it, cx| it.handle_lookup(asker, Lookup { target, mode }, cx));
     }
 
-    pub(super) const fn front(&self, ticket: Ticket) -> Asker {
+    const fn front(&self, ticket: Ticket) -> Asker {
         let core = self.config.core;
         Asker::Front { core, ticket }
     }
 
     #[inline(always)]
     pub(super) fn terms(&self, asker: Asker) -> Terms {
-        Terms {
-            asker,
-            since: self.now.mono,
-            deadline: self.now.mono + self.config.request_deadline,
-            is_doubtful: false,
+        let now = self.now.mono;
+        Terms::new(asker, now, now + self.config.request_deadline)
+    }
+
+    /// Takes the entries of some runs from `bytes`, and serves them. They are mail unless a `peer`
+    /// has sent them. Returns `None` at an invalid entry.
+    #[inline(never)]
+    pub(super) fn serve_runs(
+        &mut self,
+        peer: Option<&NodeName>,
+        runs: &[Mail],
+        bytes: &mut &[u8],
+    ) -> Option<()> {
+        let may_read = !self.confirms_reads();
+        let runs = runs.iter().filter_map(Mail::as_run);
+        let mut all_terms = runs.flat_map(|it| iter::repeat_n(&it.terms, it.len));
+        // The slots of the peer's requests that the shard has not carried out.
+        let mut refused = Vec::new();
+        let mut ahead = SmallVec::<[_; AHEAD_MAX]>::new();
+        loop {
+            while !bytes.is_empty()
+                && ahead.len() < AHEAD_MAX
+                && let Some(terms) = all_terms.next()
+            {
+                let entry = Entry::take(bytes)?;
+                let located = self.owner.locate_in(Some(entry.slot), &entry.key);
+                ahead.push((located, entry, terms));
+            }
+            let entries = ahead.as_mut_slice();
+            self.counters.owner_requests += peer.map_or(0, |_| entries.len() as u64);
+            for at in 0..entries.len() {
+                for (located, ..) in to_warm(entries, at) {
+                    self.warm(&mut located.prepared);
+                }
+                let (located, entry, terms) = &entries[at];
+                let follows =
+                    entry.flags & batch::FOLLOWS != 0 && !planted::takes(Shortcut::FollowerRuns);
+                if follows && refused.contains(&entry.slot) {
+                    self.refuse_entry(terms.asker.with_id(entry.id));
+                } else if !(entry.kind == kind::GET
+                    && may_read
+                    && self.read_entry(entry, located, terms))
+                    && self.admit_entry(peer, entry, located, terms)? != Taker::Shard
+                    && peer.is_some()
+                {
+                    refused.push(entry.slot);
+                }
+            }
+            if ahead.len() < AHEAD_MAX {
+                return Some(());
+            }
+            ahead.clear();
         }
     }
 
-    pub(super) fn take_lookup(&mut self, asker: Asker, target: Id, mode: LookupMode) {
-        if let Err(failed) = self.gateway.accept_from(asker) {
-            return self.outbox.answer(asker, &Answer::Failed(failed));
+    /// Answers a GET straight from the store, unless it has to wait. Its slot needs no check, because
+    /// a wrong one changes nothing, and misleads only its sender.
+    fn read_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
+        if terms.asker.is_client() && self.gateway.may_hold_own(self.now) {
+            return false;
         }
-        let (router, now) = (&mut self.router, self.now);
-        self.gateway.handle_lookup(asker, target, mode, router, now);
+        let owner = self.owner.without_effects();
+        let found = match owner.read_located(located, &entry.key, Some(terms), self.now) {
+            LocalRead::Value(record) => Some(record),
+            LocalRead::Absent => None,
+            _ => return false,
+        };
+        self.outbox
+            .answer(terms.asker.with_id(entry.id), &show(found));
+        true
+    }
+
+    #[inline(always)]
+    fn admit_entry(
+        &mut self,
+        peer: Option<&NodeName>,
+        entry: &Entry<'_>,
+        located: &Located,
+        terms: &Terms,
+    ) -> Option<Taker> {
+        let mut request = entry.request();
+        let (request, terms) = (request.as_mut()?, &terms.with_id(entry.id));
+        (peer.is_none() || run::is_consistent(request)).then_some(())?;
+        if entry.flags & batch::TYPE_SUFFICES != 0 {
+            self.owner.room.type_suffices = Some(terms.asker);
+        }
+        let source = peer.map_or(Source::Mail, Source::Peer);
+        Some(self.admit(source, terms, request, located.probe(), None))
     }
 
     /// Takes a request on its way. If the answer is known at once, `at_once` gets it.
@@ -193,39 +267,36 @@ impl Core {
     }
 
     /// Admits a request that has waited in the gateway. It keeps its place in its line if it has to wait on.
-    pub(super) fn readmit(&mut self, number: RequestId) {
-        let now = self.now;
-        let ask = |asker: &Asker, request: &mut Request<&[u8]>| match self.owner.way(
-            (Source::Retry, asker),
-            request,
-            None,
-            |_| false,
-            now,
-        ) {
-            Way::Hold(host) => {
-                self.owner.hasten(request.slot(), now);
-                Err(host)
-            }
-            way => Ok(way),
-        };
-        let Some((way, (terms, request))) =
-            self.gateway.hand_over(number, ask, &mut self.router, now)
-        else {
+    pub(super) fn readmit(&mut self, index: u16) {
+        if self.must_await_room(index) {
+            return;
+        }
+        let (Terms { asker, .. }, mut request, _) = self.gateway.request(index);
+        let (from, now) = ((Source::Retry, &asker), self.now);
+        let way = self.owner.way(from, &mut request, None, |_| false, now);
+        if matches!(way, Way::Hold(_)) {
+            self.owner.hasten(request.slot(), now);
+        }
+        let Some(terms) = self.steer_gateway(|it, cx| it.hand_over(index, &way, cx)) else {
             return;
         };
+        let request = self.gateway.request(index).1.into_owned();
         let (mut request, is_mailed) = (request.borrowed(), matches!(way, Way::Mail(_)));
         if is_mailed {
             self.withdraw_grant(&terms);
         }
         if is_mailed || !request.is_call() || !terms.asker.is_client() {
-            self.gateway.remove(number);
+            // An operation stays if the gateway wants the answer itself.
+            if terms.asker == asker {
+                self.gateway.remove(index);
+            }
             self.follow(way, &terms, &mut request, None);
         } else if self.try_call(&terms, &request) {
-            self.gateway.remove(number);
+            self.gateway.remove(index);
         } else if let Some(bytes) = self.owner.room.lacked.take() {
-            self.gateway.put_off(number, bytes);
+            self.gateway.put_off(index, bytes);
         } else {
-            self.gateway.back_off(number, now);
+            self.gateway.back_off(index, now);
         }
     }
 
@@ -250,8 +321,7 @@ impl Core {
             Way::Serve(probe) => self.serve(terms, request, probe, at_once),
             Way::Mail(core) => self.mail_to_core(core, terms, request),
             Way::Forward => {
-                self.gateway
-                    .handle_request(&terms.asker, request, &mut self.router, self.now);
+                self.steer_gateway(|it, cx| it.handle_request(&terms.asker, request, cx));
                 Taker::Elsewhere
             }
             Way::Hold(host) => self.hold_request(host, terms, request),
@@ -346,8 +416,7 @@ impl Core {
         }
         self.tell_later(terms.asker, request);
         self.withdraw_grant(terms);
-        self.gateway
-            .take_back(*terms, *request, host, &mut self.router, self.now);
+        self.steer_gateway(|it, cx| it.take_back(*terms, request, host, cx));
         Taker::Elsewhere
     }
 
@@ -360,16 +429,26 @@ impl Core {
     ) -> Taker {
         match refusal {
             Refusal::NotOwner(reply) => self.outbox.reply(reply, &Message::NotOwner),
+            Refusal::Late(reply) => {
+                // The gateway learns by how much the clocks differ.
+                let at_ms = self.now.wall_ms;
+                self.outbox.reply(reply, &Message::Late { at_ms });
+            }
             Refusal::Failed(code) => {
                 self.owner.hasten(request.key.slot(), self.now);
                 if let Some(bytes) = self.lacked_by_call(terms, *request) {
                     return self.put_off(terms, request, bytes);
                 }
-                self.outbox
-                    .answer(terms.asker, &terms.settle(Answer::Failed(failure(code))));
+                self.outbox.answer(terms.asker, &terms.refusal(code));
             }
         }
         Taker::Elsewhere
+    }
+
+    #[cold]
+    pub(super) fn refuse_entry(&mut self, asker: Asker) {
+        let answer = Answer::Failed(failure(FailureCode::Overloaded));
+        self.outbox.answer(asker, &answer);
     }
 
     /// The known length of a call's answer, if that has no room. A busy owner would let the deadline pass

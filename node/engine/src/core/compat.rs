@@ -1,13 +1,13 @@
 //! The released entry points of a core: its setters, and its effects and mail in their released form.
 
-use proto::codec;
+use proto::codec::{self, kind};
 use proto::doubt::DoubtRules;
 use proto::frame::{Frame, Header};
 use proto::kademlia::KademliaConfig;
 use proto::key::Key;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
-use proto::message::{Message, ReplyTo, Request, RequestId, Role};
+use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Role};
 use proto::slot::Slot;
 use proto::time::Now;
 use redis_commands::lua::Stopwatch;
@@ -15,14 +15,14 @@ use storage::store::Eviction;
 
 use super::Core;
 use super::effect::Effect;
-use super::inbound::Inbound;
+use super::frames::format_of;
 use super::mail::{Mail, Parcel};
 use crate::cluster::formats::Format;
 use crate::compat::mail as released;
 use crate::compat::output::Output;
 use crate::gateway::fences::Fence;
 use crate::owner::{LocalRead, Located, Prepared};
-use crate::request::Asker;
+use crate::request::{Asker, check_name};
 
 impl Core {
     /// The first pass over the keys that a turn reads or writes: see [`crate::owner::Owner::prepare`].
@@ -130,7 +130,8 @@ impl Core {
 
     /// Handles the mail of another core's turn.
     pub fn handle_mail(&mut self, parcel: released::Parcel, now: Now) {
-        let parcel = self.take_released_parcel(parcel, now);
+        let parcel =
+            self.take_released_parcel(parcel, |it, to, answer| it.outbox.answer(to, answer), now);
         self.handle_parcel(parcel, now);
     }
 
@@ -142,7 +143,7 @@ impl Core {
         parcel: released::Parcel,
         now: Now,
     ) -> Option<released::Parcel> {
-        let parcel = self.take_released_parcel(parcel, now);
+        let parcel = self.take_released_parcel(parcel, Self::pass_answer, now);
         let kept = self.handle_returned_parcel(parcel, now)?;
         Some(self.to_released_parcel(kept))
     }
@@ -187,7 +188,7 @@ impl Core {
                 let terms = run.terms.with_id(entry.id);
                 // A read that has waited already keeps its deadline, so its terms travel with it.
                 if let Asker::Front { ticket, .. } = terms.asker
-                    && entry.kind == codec::kind::GET
+                    && entry.kind == kind::GET
                     && terms.since == self.now.mono
                 {
                     old.reads.push((ticket, entry.key, entry.slot));
@@ -202,13 +203,23 @@ impl Core {
         old
     }
 
-    fn take_released_parcel(&mut self, old: released::Parcel, now: Now) -> Parcel {
+    /// `refuse` answers the requests that no run can hold.
+    fn take_released_parcel(
+        &mut self,
+        old: released::Parcel,
+        refuse: fn(&mut Self, Asker, &Answer<&[u8]>),
+        now: Now,
+    ) -> Parcel {
         self.now = now;
         let (core, mut parcel) = (old.from, Parcel::default());
         (parcel.values.0, parcel.answers) = (old.values.0.clone(), old.answers);
         for mail in old.mail {
             if let released::Mail::Request { terms, request } = mail {
-                parcel.add_request(&terms, &request.map_all(|it| old.values.get(it)));
+                let request = request.map_all(|it| old.values.get(it));
+                match check_name(&request) {
+                    Ok(()) => parcel.add_request(&terms, &request),
+                    Err(failed) => refuse(self, terms.asker, &terms.settle(Answer::Failed(failed))),
+                }
             } else {
                 parcel.mail.extend(self.to_mail(mail));
             }
@@ -281,19 +292,22 @@ impl Core {
 
     /// The mail in a frame that this node has sent to itself.
     fn own_frame(&self, header: &Header, body: &[u8]) -> Option<Mail> {
-        if header.kind == FENCE {
-            let id = header.request;
-            let (slot, number) = (Slot::new(id.instance()), id.sequence());
-            return Some(Mail::Fence(id.core(), Fence { slot, number }));
-        }
-        let end = match Inbound::decode(&self.config.params, header.kind, body).ok()? {
-            Inbound::Level(format, level) => return Some(Mail::Level(format, level)),
-            Inbound::Rumour(rumour) => return Some(Mail::Rumour(rumour)),
-            Inbound::Message(Message::Found(found)) => Message::Found(found),
-            Inbound::Message(Message::LookupFailed(failed)) => Message::LookupFailed(failed),
-            _ => return None,
-        };
-        Some(Mail::LookupEnd(Box::new(end)))
+        Some(match header.kind {
+            FENCE => {
+                let id = header.request;
+                let (slot, number) = (Slot::new(id.instance()), id.sequence());
+                Mail::Fence(id.core(), Fence { slot, number })
+            }
+            kind::RANK_LEVEL | kind::DELTA_LEVEL => {
+                Mail::Level(format_of(header.kind), codec::decode_rank_level(body).ok()?)
+            }
+            kind::RUMOUR => Mail::Rumour(codec::decode_rumour(body).ok()?),
+            kind => match codec::decode(&self.config.params, kind, body).ok()? {
+                Message::Found(it) => Mail::LookupEnd(Box::new(Message::Found(it))),
+                Message::LookupFailed(it) => Mail::LookupEnd(Box::new(Message::LookupFailed(it))),
+                _ => return None,
+            },
+        })
     }
 
     /// The values of a slot that this core serves. Copies do not count.

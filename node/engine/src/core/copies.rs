@@ -98,7 +98,8 @@ impl Core {
                 match rank {
                     Some(rank) => self
                         .outbox
-                        .send_short(&to, &codec::encode_ranked(id, rank, &ask)),
+                        .frames_to(&to)
+                        .extend(codec::encode_ranked(id, rank, &ask)),
                     None => self.outbox.send(&to, id, &ask),
                 }
             }
@@ -154,8 +155,6 @@ impl Core {
             false => self.owner.without_effects(),
         };
         let answer = owner.handle_round(probe, self.now);
-        self.outbox.reply_with(reply, |out| {
-            codec::round::encode_answer(out, reply.request, &answer);
-        });
+        codec::round::encode_answer(self.outbox.frames_on(reply), reply.request, &answer);
     }
 }

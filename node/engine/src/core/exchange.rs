@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use proto::chord::{ChordOutput, Ring, RouterOutput};
 use proto::codec;
-use proto::frame::RELAYED;
 use proto::message::health::ClockState;
 use proto::message::scan::{Page, Scan};
 use proto::message::{Answer, GetNeighbours, LookupMode, Message, Request, RequestId};
@@ -17,12 +16,12 @@ use super::effect::Effect;
 use super::lazy::Lazy;
 use super::mail::Mail;
 use crate::cluster::roster::{Roster, RosterOutput};
-use crate::gateway::GatewayOutput;
-use crate::gateway::demands::RoomEvent;
+use crate::gateway::{Context, Gateway};
 use crate::ids::{Seeker, TAG_COPIES, TAG_ROSTER};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::request::Asker;
 use crate::scan::{ScanError, ScanOutput};
+use crate::values::Values;
 
 impl Core {
     /// Passes the outputs of the state machines to each other until none of them has any left.
@@ -54,9 +53,7 @@ impl Core {
                 OperatorsOutput::Ask(to, request, message) => {
                     self.outbox.send(&to, request, &message);
                 }
-                OperatorsOutput::Answer(ticket, answer) => {
-                    self.outbox.push(Effect::Admin { ticket, answer });
-                }
+                OperatorsOutput::Answer(ticket, answer) => self.outbox.answer_admin(ticket, answer),
             }
         }
     }
@@ -270,9 +267,12 @@ impl Core {
                     message,
                 } => self.outbox.send(&to, request, &message),
                 RouterOutput::Tell { to, message } if to == self.config.name => {
-                    let home = lookup_of(&message).core();
-                    if home < self.config.cores {
-                        self.outbox.mail(home, Mail::LookupEnd(Box::new(message)));
+                    let (home, mail) =
+                        (lookup_of(&message).core(), Mail::LookupEnd(message.into()));
+                    if home == self.config.core {
+                        self.take_mail(mail, &Values::default());
+                    } else if home < self.config.cores {
+                        self.outbox.mail(home, mail);
                     }
                 }
                 RouterOutput::Tell { to, message } => {
@@ -285,7 +285,7 @@ impl Core {
                         Seeker::Trace(number) => self.operators.traces.handle_found(number, result),
                         Seeker::Scan(id) => self.scans.handle_found(id, result, now),
                         Seeker::Gateway(id) => {
-                            self.gateway.handle_found(id, result, &mut self.router, now);
+                            self.steer_gateway(|it, cx| it.handle_found(id, result, cx));
                         }
                         Seeker::Ring(ticket) => {
                             if let Some(ring) = &mut self.ring {
@@ -309,49 +309,27 @@ impl Core {
 
     #[inline(never)]
     fn pass_gateway_outputs(&mut self) {
-        while let Some(output) = self.gateway.poll_output() {
-            match output {
-                GatewayOutput::Lookup {
-                    number,
-                    target,
-                    mode,
-                    via,
-                    deadline,
-                } => {
-                    let ticket = Seeker::Gateway(number).ticket();
-                    self.counters.lookups_client += 1;
-                    self.router
-                        .lookup(ticket, target, mode, via, deadline, self.now);
-                }
-                GatewayOutput::Ask {
-                    to,
-                    number,
-                    is_relayed,
-                } => {
-                    let message = self.capabilities.fit(self.gateway.message(number));
-                    let flags = if is_relayed { RELAYED } else { 0 };
-                    codec::encode_flagged(self.outbox.frames_to(&to), flags, number, &message);
-                }
-                GatewayOutput::Unanswered { peer, silence } => {
-                    self.peers.handle_unanswered_write(peer, silence);
-                    self.drain_peers();
-                }
-                GatewayOutput::Demand(demand) => self.pass_room_event(RoomEvent::Demand(demand)),
-                GatewayOutput::Fence(fence) => {
-                    let to = fence.slot.core(self.config.cores);
-                    self.outbox.mail(to, Mail::Fence(self.config.core, fence));
-                }
-                GatewayOutput::Begin(number) | GatewayOutput::Wake(number) => {
-                    self.gateway.begin(number, &mut self.router, self.now);
-                }
-                GatewayOutput::Serve(number) if self.must_await_room(number) => {}
-                GatewayOutput::Serve(number) => self.readmit(number),
-                GatewayOutput::Answer(asker, answer) => {
-                    self.outbox.answer(asker, &answer.borrowed());
-                }
-            }
+        while let Some((peer, silence)) = self.gateway.unanswered.pop_front() {
+            self.peers.handle_unanswered_write(peer, silence);
+            self.drain_peers();
         }
-        self.send_runs();
+        while let Some(index) = self.steer_gateway(Gateway::poll_own) {
+            self.readmit(index);
+        }
+    }
+
+    /// Passes an input to the gateway.
+    #[inline]
+    pub(super) fn steer_gateway<T>(
+        &mut self,
+        input: impl FnOnce(&mut Gateway, &mut Context<'_>) -> T,
+    ) -> T {
+        let mut cx = Context {
+            router: &mut self.router,
+            outbox: &mut self.outbox,
+            now: self.now,
+        };
+        input(&mut self.gateway, &mut cx)
     }
 
     #[cold]
@@ -378,8 +356,7 @@ impl Core {
             }
             ScanOutput::Ask(id, to, scan) => self.outbox.send(&to, id, &Message::Scan(scan)),
             ScanOutput::Done(ticket, result) => {
-                let answer = AdminAnswer::Keys(result);
-                self.outbox.push(Effect::Admin { ticket, answer });
+                self.outbox.answer_admin(ticket, AdminAnswer::Keys(result));
             }
         }
         true

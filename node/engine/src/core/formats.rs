@@ -7,6 +7,7 @@ use proto::peer::NodeName;
 use replication::Protocol;
 
 use super::Core;
+use super::effect::Effect;
 use super::mail::Mail;
 use crate::cluster::formats::{Format, Formats, Support};
 use crate::cluster::levels::{LevelOutput, Levels};
@@ -128,7 +129,7 @@ impl Core {
     fn drain_formats(&mut self) {
         let had_ranks = self.capabilities.has_ranks;
         self.capabilities = self.formats.capabilities();
-        self.gateway.handle_capabilities(self.capabilities);
+        self.gateway.sends_names = self.capabilities.sends_names;
         self.owner.has_format_5 = self.capabilities.has_deltas;
         if self.capabilities.has_ranks != had_ranks {
             self.owner.handle_ranks(!had_ranks, self.now);
@@ -136,16 +137,14 @@ impl Core {
         while let Some((format, output)) = self.formats.poll_output() {
             match output {
                 LevelOutput::Risen(level) if format == Format::Names => {
-                    self.outbox.levels.push_back(level);
+                    self.outbox.first.push_back(Effect::Level(level));
                     self.owner.handle_level(level, self.now);
                     self.mail_others(|| Mail::Level(format, level));
                 }
                 LevelOutput::Risen(level) => {
-                    self.outbox.levels.push_back(self.formats.names.own());
+                    let names = self.formats.names.own();
+                    self.outbox.first.push_back(Effect::Level(names));
                     self.mail_others(|| Mail::Level(format, level));
-                }
-                LevelOutput::Ask(host) if format == Format::Names => {
-                    self.outbox.send_short(&host, &self.level_frame(format));
                 }
                 LevelOutput::Ask(host) => self.outbox.send_frame(host, self.level_frame(format)),
             }

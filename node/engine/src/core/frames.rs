@@ -7,10 +7,11 @@
 use std::convert::Infallible;
 
 use proto::chord::Misbehaviour;
-use proto::codec::{self, DecodeError, kind};
+use proto::codec::{self, DecodeError, batch, kind, run};
 use proto::frame::{Frame, Header, RELAYED};
 use proto::message::health::{ClockState, Doubt};
 use proto::message::level::LevelReport;
+use proto::message::report::Report;
 use proto::message::stream::Ack;
 use proto::message::{
     Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
@@ -25,8 +26,8 @@ use thiserror::Error;
 
 use super::Core;
 use super::effect::Effect;
-use super::inbound::{self, Home, Inbound, Needs};
-use super::mail::Mail;
+use super::inbound::{self, Home, Needs};
+use super::mail::{Mail, Run};
 use crate::cluster::formats::Format;
 use crate::cluster::levels::TooOld;
 use crate::ids::{
@@ -35,7 +36,7 @@ use crate::ids::{
 };
 use crate::operators::AdminAnswer;
 use crate::operators::inquiries::Inquiry;
-use crate::owner::admission::{Source, is_late};
+use crate::owner::admission::Source;
 use crate::request::{AHEAD_MAX, Asker, Ticket, failure};
 
 /// A message that its sender may not send (the peer's fault).
@@ -127,7 +128,7 @@ impl Core {
                 is_level_told = true;
                 kept.extend(self.level_frames(peer));
             }
-            if self.is_wanted(&frame, peer) {
+            if self.steer_gateway(|it, cx| it.wants(&frame, peer, cx)) {
                 kept.extend_from_slice(frame.bytes);
             }
         }
@@ -253,57 +254,55 @@ impl Core {
         is_path: bool,
     ) -> Result<(), BrokenRule> {
         let (id, kind, now) = (header.request, header.kind, self.now);
-        match Inbound::decode(&self.config.params, kind, body)? {
-            Inbound::Batch(frames) => self.take_answers(from, frames)?,
-            Inbound::Message(message) if ids::is_of_gateway(id) => {
-                self.take_gateway_answer(id, from, &message);
-            }
+        match kind {
+            kind::BATCH => self.steer_gateway(|it, cx| it.handle_answers(from, body, cx))?,
             // Replication counts on the order of the answers, which two paths do not keep.
-            Inbound::Message(_) if id.tag() == TAG_COPIES && !is_path => {}
-            Inbound::Ranked(..) | Inbound::Slots(_) if !is_path => {}
-            Inbound::Message(message) => {
-                self.take_answer(id, from, self.capabilities.fit(message))?;
-            }
-            Inbound::Ranked(rank, Message::CopiesReply(reply)) if id.tag() == TAG_COPIES => {
-                self.take_reply(id, from, reply, Some(rank));
-            }
-            Inbound::Ranked(_, Message::CopiesReply(_)) => self.counters.stray_answers += 1,
-            Inbound::Slots(answers) => {
-                for (header, body) in answers {
+            kind::RANKED_REPLY | kind::SLOTS if !is_path => {}
+            kind::RANKED_REPLY => match codec::decode_ranked(&self.config.params, kind, body)? {
+                (rank, Message::CopiesReply(reply)) if id.tag() == TAG_COPIES => {
+                    self.take_reply(id, from, reply, Some(rank));
+                }
+                _ => self.counters.stray_answers += 1,
+            },
+            kind::SLOTS => {
+                for (header, body) in codec::split_slots(body)? {
                     self.take_inbound_answer(from, &header, body, is_path)?;
                 }
             }
-            Inbound::RoundAnswer(answer) => self
-                .owner
-                .steer_copies(|it, shard| it.handle_round_answer(from, answer, shard, now)),
-            Inbound::Confirmed(confirmed) => self
-                .owner
-                .steer_copies(|it, shard| it.handle_confirmed(from, &confirmed, shard, now)),
-            Inbound::Report(report) => {
+            kind::ROUND_ANSWER => {
+                let answer = codec::round::decode_answer(body)?;
+                self.owner
+                    .steer_copies(|it, shard| it.handle_round_answer(from, answer, shard, now));
+            }
+            kind::CONFIRMED => {
+                let confirmed = codec::decode_confirmed(body)?;
+                self.owner
+                    .steer_copies(|it, shard| it.handle_confirmed(from, &confirmed, shard, now));
+            }
+            kind::REPORT | kind::HANG_REPORT => {
+                let report = report(kind, body)?;
                 if let Some(roster) = &mut self.roster {
                     roster.handle_answer(from, report, now);
                 }
             }
-            Inbound::Level(format, level) => self.take_level(
-                from,
-                format,
-                LevelReport {
-                    level,
-                    lost: Vec::new(),
-                },
-            ),
-            Inbound::Rumour(rumour) => {
+            kind::RANK_LEVEL | kind::DELTA_LEVEL => {
+                let (level, lost) = (codec::decode_rank_level(body)?, Vec::new());
+                self.take_level(from, format_of(kind), LevelReport { level, lost });
+            }
+            kind::RUMOUR => {
+                let rumour = codec::decode_rumour(body)?;
                 self.peers.handle_testimony(from, &rumour, now.mono);
                 self.drain_peers();
             }
-            Inbound::Tunnel(tunnel) => self.take_tunnel_answer(id, from, &tunnel),
-            Inbound::Ranked(..)
-            | Inbound::Run(_)
-            | Inbound::Append(..)
-            | Inbound::Probes(_)
-            | Inbound::RoundProbe(_) => {
-                return Err(DecodeError::UnknownKind { kind }.into());
-            }
+            kind::TUNNEL => self.take_tunnel_answer(id, from, &codec::decode_tunnel(body)?),
+            _ => match codec::decode(&self.config.params, kind, body)? {
+                Message::Append(_) => return Err(DecodeError::UnknownKind { kind }.into()),
+                message if ids::is_of_gateway(id) => {
+                    self.steer_gateway(|it, cx| it.handle_answer(id, from, message, cx));
+                }
+                _ if id.tag() == TAG_COPIES && !is_path => {}
+                message => self.take_answer(id, from, self.capabilities.fit(message))?,
+            },
         }
         Ok(())
     }
@@ -346,8 +345,8 @@ impl Core {
                 }),
                 Message::Doubt(doubt) => {
                     if let Some(ticket) = self.inquiries.end(request, from.clone()) {
-                        let answer = AdminAnswer::Doubt(Some(doubt));
-                        self.outbox.push(Effect::Admin { ticket, answer });
+                        self.outbox
+                            .answer_admin(ticket, AdminAnswer::Doubt(Some(doubt)));
                     }
                 }
                 _ => self.counters.stray_answers += 1,
@@ -395,42 +394,46 @@ impl Core {
         header: &Header,
         body: &[u8],
     ) -> Result<(), BrokenRule> {
-        let (reply, kind) = (sender.reply, header.kind);
-        match Inbound::decode(&self.config.params, kind, body)? {
-            Inbound::Message(message) => {
-                self.take_message(sender, header, self.capabilities.fit(message))?;
+        let (reply, kind, params) = (sender.reply, header.kind, &self.config.params);
+        let malformed = || run::malformed(body);
+        match kind {
+            kind::RUN => self.take_run(sender, header, body).ok_or_else(malformed)?,
+            kind::BATCH => {
+                let run = run::from_batch(params, body)?;
+                self.take_run(sender, header, &run).ok_or_else(malformed)?;
             }
-            Inbound::Ranked(rank, Message::CopiesAsk(ask)) => {
-                self.admit_ask(sender, ask, Some(rank), body.len());
+            kind::APPEND | kind::RANKED_APPEND => match codec::split_append(kind, body)? {
+                (span, _) if self.clock.state() == ClockState::Comparing => {
+                    let is_stored = false;
+                    self.outbox
+                        .reply(reply, &Message::Ack(Ack { span, is_stored }));
+                }
+                (span, records) => {
+                    self.owner
+                        .handle_append(sender.name, reply, span, &records, self.now)
+                }
+            },
+            kind::RANKED_ASK => {
+                if let (rank, Message::CopiesAsk(ask)) = codec::decode_ranked(params, kind, body)? {
+                    self.admit_ask(sender, ask, Some(rank), body.len());
+                }
             }
-            Inbound::Run(run) => self.take_run(sender, header, run)?,
-            Inbound::Batch(frames) => {
-                let run = codec::run::from_batch(&self.config.params, frames)?;
-                self.take_run(sender, header, &run)?;
-            }
-            Inbound::Slots(requests) => {
-                for (header, body) in requests {
+            kind::SLOTS => {
+                for (header, body) in codec::split_slots(body)? {
                     let mut sender = *sender;
                     sender.reply.request = header.request;
                     self.route_frame(&sender, header, body);
                 }
             }
-            Inbound::Append(span, _) if self.clock.state() == ClockState::Comparing => {
-                let is_stored = false;
-                self.outbox
-                    .reply(reply, &Message::Ack(Ack { span, is_stored }));
-            }
-            Inbound::Append(span, records) => {
-                self.owner
-                    .handle_append(sender.name, reply, span, &records, self.now);
-            }
-            Inbound::RoundProbe(probe) => self.answer_round(reply, &probe),
-            Inbound::Probes(probes) => {
+            kind::ROUND_PROBE => self.answer_round(reply, &codec::round::decode_probe(body)?),
+            kind::PROBES => {
+                let probes = codec::decode_probes(body)?;
                 let confirmed = self.owner.handle_probes(reply, &probes);
                 self.outbox
                     .reply_frame(reply, codec::encode_confirmed(reply.request, &confirmed));
             }
-            Inbound::Report(report) => {
+            kind::REPORT | kind::HANG_REPORT => {
+                let report = report(kind, body)?;
                 if let Some(roster) = &mut self.roster {
                     roster.handle_request(sender.name, &report, self.now);
                     let answer = roster.answer_to(sender.name);
@@ -438,11 +441,14 @@ impl Core {
                         .reply_frame(reply, codec::encode_report(reply.request, &answer));
                 }
             }
-            Inbound::Level(format, level) => self.answer_level(reply, format, level),
-            Inbound::Rumour(rumour) => self.take_rumour(sender.name, Some(reply), rumour),
-            Inbound::Tunnel(tunnel) => self.take_tunnel(sender, tunnel),
-            Inbound::Ranked(..) | Inbound::Confirmed(_) | Inbound::RoundAnswer(_) => {
-                return Err(DecodeError::UnknownKind { kind }.into());
+            kind::RANK_LEVEL | kind::DELTA_LEVEL => {
+                self.answer_level(reply, format_of(kind), codec::decode_rank_level(body)?);
+            }
+            kind::RUMOUR => self.take_rumour(sender.name, Some(reply), codec::decode_rumour(body)?),
+            kind::TUNNEL => self.take_tunnel(sender, codec::decode_tunnel(body)?),
+            _ => {
+                let message = self.capabilities.fit(codec::decode(params, kind, body)?);
+                self.take_message(sender, header, message)?;
             }
         }
         Ok(())
@@ -463,10 +469,10 @@ impl Core {
                 self.take_sent(sender, header, &mut request, None);
             }
             Message::Lookup(lookup) if sender.role == Role::Client => {
-                self.take_lookup(Asker::Client(reply), lookup.target, lookup.mode);
+                self.steer_gateway(|it, cx| it.handle_lookup(Asker::Client(reply), lookup, cx));
             }
             Message::Lookup(lookup) if sender.relays(header) => {
-                self.take_lookup(Asker::Gateway(reply), lookup.target, lookup.mode);
+                self.steer_gateway(|it, cx| it.handle_lookup(Asker::Gateway(reply), lookup, cx));
             }
             Message::Lookup(_) => {
                 let reason = "a Lookup is a client's request; nodes send FindSuccessor".to_owned();
@@ -505,7 +511,7 @@ impl Core {
                 let page = self.page(&scan);
                 self.outbox.reply(reply, &Message::Page(page));
             }
-            Message::Push(push) => drop(self.outbox.push(Effect::Push(push.to_vec()))),
+            Message::Push(push) => self.outbox.push(Effect::Push(push.to_vec())),
             Message::Evict(evict) => {
                 self.owner
                     .handle_demand(from, reply.request.core(), evict, now);
@@ -598,8 +604,8 @@ impl Core {
             };
             return self.outbox.send(&inquiry.host, id, &message);
         };
-        let answer = AdminAnswer::Doubt(Some(doubt));
-        self.outbox.push(Effect::Admin { ticket, answer });
+        self.outbox
+            .answer_admin(ticket, AdminAnswer::Doubt(Some(doubt)));
     }
 
     fn doubt(&mut self, accepts_loss: bool) -> Doubt {
@@ -625,6 +631,25 @@ impl Core {
         self.outbox.reply(reply, &Message::Done);
     }
 
+    /// Serves a run of another node's gateway. Returns `None` if it is malformed.
+    fn take_run(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) -> Option<()> {
+        let rest = &mut Some(body).filter(|it| it.len() <= batch::BYTES_MAX)?;
+        let (reply, start, len) = (sender.reply, 0, batch::REQUESTS_MAX);
+        if self.peers.is_shut_out(sender.name, self.now.mono) {
+            for request in run::entries(body).take(len).map(|it| it.id) {
+                self.outbox
+                    .reply(ReplyTo { request, ..reply }, &Message::NotOwner);
+            }
+            return Some(());
+        }
+        let terms = self.terms(Asker::Gateway(reply));
+        let run = [Mail::Run(Run { terms, start, len })];
+        self.owner.without_effects().room.of_batch = batch::room_of(header);
+        let served = self.serve_runs(Some(sender.name), &run, rest);
+        self.owner.without_effects().room.type_suffices = None;
+        served.filter(|()| rest.is_empty())
+    }
+
     /// Handles a request on a key from a native client or from the gateway of another node.
     #[inline(never)]
     fn take_sent(
@@ -635,41 +660,37 @@ impl Core {
         probe: Option<Probe>,
     ) {
         let reply = sender.reply;
-        if let Some(refusal) = self.check_sender(sender, request) {
-            return self.outbox.reply(reply, &refusal);
-        }
         let (source, asker) = match sender.role {
+            Role::Client if request.is_call() => {
+                let refusal = Answer::Failed(failure(FailureCode::Forbidden));
+                return self.outbox.reply(reply, &Message::Answer(refusal));
+            }
             Role::Client => (Source::Client, Asker::Client(reply)),
+            // The two hosts are in different rings, although the sender's caches may not know that.
+            Role::Node if self.peers.is_shut_out(sender.name, self.now.mono) => {
+                return self.outbox.reply(reply, &Message::NotOwner);
+            }
             Role::Node if sender.relays(header) => (Source::Client, Asker::Gateway(reply)),
             Role::Node => {
                 self.counters.owner_requests += 1;
-                (Source::Peer(sender.name, reply), Asker::Gateway(reply))
+                (Source::Peer(sender.name), Asker::Gateway(reply))
             }
         };
         self.admit(source, &self.terms(asker), request, probe, None);
     }
+}
 
-    /// The refusal of a request that its sender may not make, or no longer.
-    #[inline(always)]
-    pub(super) fn check_sender(
-        &self,
-        sender: &Sender<'_>,
-        request: &Request<&[u8]>,
-    ) -> Option<Message<'static>> {
-        if sender.role == Role::Client {
-            request
-                .is_call()
-                .then(|| Message::Answer(Answer::Failed(failure(FailureCode::Forbidden))))
-        } else if is_late(request, self.now) {
-            // The gateway learns by how much the clocks differ.
-            Some(Message::Late {
-                at_ms: self.now.wall_ms,
-            })
-        } else if self.peers.is_shut_out(sender.name, self.now.mono) {
-            // The two hosts are in different rings, although the sender's caches may not know that.
-            Some(Message::NotOwner)
-        } else {
-            None
-        }
+fn report(kind: u8, body: &[u8]) -> Result<Report, DecodeError> {
+    match kind {
+        kind::HANG_REPORT => codec::decode_hang_report(body),
+        _ => codec::decode_report(body),
+    }
+}
+
+/// The format whose level a `RankLevel` or a `DeltaLevel` tells.
+pub(super) const fn format_of(kind: u8) -> Format {
+    match kind {
+        kind::RANK_LEVEL => Format::Ranks,
+        _ => Format::Deltas,
     }
 }

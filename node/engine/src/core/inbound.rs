@@ -1,73 +1,8 @@
-//! The kinds of frames that a core receives: their decoded form, and one table of their rules.
+//! One table of the rules for the kinds of frames that a core receives.
 
-use proto::codec::{self, Appended, DecodeError, kind};
-use proto::frame::Header;
-use proto::message::Message;
-use proto::message::level::Level;
-use proto::message::peers::{Rumour, Tunnel};
-use proto::message::probe::{Confirmed, Probes};
-use proto::message::report::Report;
-use proto::message::round::{RoundAnswer, RoundProbe};
-use proto::message::stream::Span;
-use proto::peer::RingParams;
-use proto::rank::Rank;
+use proto::codec::kind;
 
 use crate::cluster::formats::Format;
-
-pub(super) enum Inbound<'a> {
-    Message(Message<'a>),
-    /// A request or an answer about copies, with the rank of its sender's copy.
-    Ranked(Rank, Message<'a>),
-    /// The frames of requests on keys, or of their answers.
-    Batch(&'a [u8]),
-    Run(&'a [u8]),
-    /// Messages about the copies of many slots.
-    Slots(Vec<(Header, &'a [u8])>),
-    Append(Span, Vec<Appended<'a>>),
-    RoundProbe(RoundProbe),
-    RoundAnswer(RoundAnswer),
-    Probes(Probes),
-    Confirmed(Confirmed),
-    Report(Report),
-    Rumour(Rumour),
-    Tunnel(Tunnel<'a>),
-    /// The level for format 4 or 5.
-    Level(Format, Level),
-}
-
-impl<'a> Inbound<'a> {
-    #[inline]
-    pub(super) fn decode(
-        params: &RingParams,
-        kind: u8,
-        body: &'a [u8],
-    ) -> Result<Self, DecodeError> {
-        Ok(match kind {
-            kind::BATCH => Self::Batch(body),
-            kind::RUN => Self::Run(body),
-            kind::RANKED_ASK | kind::RANKED_REPLY => {
-                let (rank, message) = codec::decode_ranked(params, kind, body)?;
-                Self::Ranked(rank, message)
-            }
-            kind::APPEND | kind::RANKED_APPEND => {
-                let (span, records) = codec::split_append(kind, body)?;
-                Self::Append(span, records)
-            }
-            kind::SLOTS => Self::Slots(codec::split_slots(body)?),
-            kind::ROUND_PROBE => Self::RoundProbe(codec::round::decode_probe(body)?),
-            kind::ROUND_ANSWER => Self::RoundAnswer(codec::round::decode_answer(body)?),
-            kind::PROBES => Self::Probes(codec::decode_probes(body)?),
-            kind::CONFIRMED => Self::Confirmed(codec::decode_confirmed(body)?),
-            kind::REPORT => Self::Report(codec::decode_report(body)?),
-            kind::HANG_REPORT => Self::Report(codec::decode_hang_report(body)?),
-            kind::RUMOUR => Self::Rumour(codec::decode_rumour(body)?),
-            kind::TUNNEL => Self::Tunnel(codec::decode_tunnel(body)?),
-            kind::RANK_LEVEL => Self::Level(Format::Ranks, codec::decode_rank_level(body)?),
-            kind::DELTA_LEVEL => Self::Level(Format::Deltas, codec::decode_rank_level(body)?),
-            _ => Self::Message(codec::decode(params, kind, body)?),
-        })
-    }
-}
 
 #[derive(Clone, Copy)]
 pub(super) struct Rules {

@@ -3,7 +3,7 @@
 use proto::codec;
 use proto::frame::Header;
 use proto::message::copies::Reply;
-use proto::message::{Answer, FailureCode, Message, ReplyTo, Request};
+use proto::message::{FailureCode, Message, ReplyTo, Request};
 use proto::time::Now;
 
 use super::Core;
@@ -13,7 +13,7 @@ use super::inbound::{self, Fate};
 use super::mail::{Mail, Parcel};
 use crate::cluster::formats::Format;
 use crate::owner::admission::Refusal;
-use crate::request::{Taker, Terms, failure};
+use crate::request::{Asker, Taker, Terms};
 use crate::values::Values;
 
 impl Core {
@@ -64,7 +64,7 @@ impl Core {
         Taker::Core
     }
 
-    fn take_mail(&mut self, mail: Mail, values: &Values) {
+    pub(super) fn take_mail(&mut self, mail: Mail, values: &Values) {
         match mail {
             Mail::Fence(core, fence) if core == self.config.core => {
                 self.gateway.handle_fence(fence);
@@ -96,20 +96,21 @@ impl Core {
                 self.take_frame(&Sender { reply, name, role }, &header, &body);
             }
             Mail::Reply { link, frames } => {
-                let first = codec::frames(&frames).flatten().next();
-                if first.is_some_and(|it| !inbound::ends_waits(it.header.kind)) {
-                    self.outbox.note_slot();
+                for frame in codec::frames(&frames).flatten() {
+                    if !inbound::ends_waits(frame.header.kind) {
+                        self.outbox.note_slot();
+                    }
                 }
-                self.outbox.relay(link, frames);
+                self.outbox.relay((self.config.core, link), frames);
             }
             Mail::Run(_) => unreachable!("runs are served together"),
             Mail::Answer { asker, answer } => {
                 self.pass_answer(asker, &answer.map(|span| values.get(span)));
             }
-            Mail::Later(ticket) => drop(self.outbox.push(Effect::Later(ticket))),
-            Mail::Room(event) => self.pass_room_event(event),
+            Mail::Later(ticket) => self.outbox.push(Effect::Later(ticket)),
+            Mail::Room(event) => self.outbox.tell_room(event),
             Mail::Grant(demand, is_wanted) => self.handle_grant(demand, is_wanted, self.now),
-            Mail::Push(push) => drop(self.outbox.push(Effect::Push(push))),
+            Mail::Push(push) => self.outbox.push(Effect::Push(push)),
             Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
             Mail::Missed(to, span, slots) => self.owner.handle_missed(to, span, slots),
             Mail::Forwarder(host) => drop(self.owner.forwarders.insert(host)),
@@ -139,10 +140,9 @@ impl Core {
         self.now = now;
         parcel.mail.retain_mut(|mail| match mail {
             Mail::Run(run) => {
-                let terms = run.terms;
-                let answer = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
+                let answer = run.terms.refusal(FailureCode::Overloaded);
                 for entry in run.entries(&parcel.values) {
-                    self.pass_answer(terms.asker.with_id(entry.id), &answer);
+                    self.pass_answer(run.terms.asker.with_id(entry.id), &answer);
                 }
                 false
             }
@@ -182,20 +182,21 @@ impl Core {
 
     /// Refuses a frame that has not reached its core. Returns the mail that takes its place.
     fn refuse_frame(&mut self, reply: ReplyTo, header: &Header, body: &[u8]) -> Option<Mail> {
+        let failed = Message::CopiesReply(Reply::Failed);
         match inbound::rules(header.kind).when_full {
             Fate::Lost | Fate::Waits => {}
-            Fate::RunRefused => self.refuse_run(reply, header.kind, body),
-            Fate::Refused => self
-                .outbox
-                .reply(reply, &Message::CopiesReply(Reply::Failed)),
-            Fate::StreamRefused => match codec::decode(&self.config.params, header.kind, body) {
-                Ok(Message::Append(append)) => {
-                    let slots = append.records().map(|it| it.slot).collect();
-                    return Some(Mail::Missed(reply, append.span, slots));
+            Fate::RunRefused => {
+                for id in codec::run::ids(header.kind, body) {
+                    self.refuse_entry(Asker::Gateway(reply).with_id(id));
                 }
-                _ => self
-                    .outbox
-                    .reply(reply, &Message::CopiesReply(Reply::Failed)),
+            }
+            Fate::Refused => self.outbox.reply(reply, &failed),
+            Fate::StreamRefused => match codec::split_append(header.kind, body) {
+                Ok((span, records)) => {
+                    let slots = records.iter().map(codec::Appended::slot).collect();
+                    return Some(Mail::Missed(reply, span, slots));
+                }
+                Err(_) => self.outbox.reply(reply, &failed),
             },
         }
         None

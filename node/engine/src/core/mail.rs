@@ -32,7 +32,7 @@ pub struct Parcel {
 
 /// The header of some entries.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Run {
+pub(crate) struct Run {
     /// The terms of the first request. The others differ only in their ids.
     pub(super) terms: Terms,
     /// The place of the first entry, and the number of entries.
@@ -76,7 +76,7 @@ impl Parcel {
 }
 
 #[derive(Debug)]
-pub(super) enum Mail {
+pub(crate) enum Mail {
     /// A frame that arrived on a link of the sending core but concerns the receiving one.
     Frame {
         reply: ReplyTo,

@@ -3,6 +3,7 @@
 
 use proto::codec;
 use proto::key::Key;
+use proto::limits::NAME_BYTES_MAX;
 use proto::message::{Answer, FailureCode, Message, Request, RequestId, Role};
 use storage::wal::disk::DiskOp;
 use storage::wal::settings::SyncPolicy;
@@ -10,7 +11,7 @@ use storage::wal::settings::SyncPolicy;
 use super::Core;
 use super::effect::Effect;
 use super::mail::{Mail, Run};
-use crate::request::{AtOnce, Taker, Ticket};
+use crate::request::{Asker, AtOnce, Taker, Ticket};
 use crate::testnet::{TestNet, config, name};
 
 fn net_with_logs(cores: u8) -> TestNet {
@@ -334,5 +335,55 @@ fn the_requests_of_a_turn_are_one_run_and_survive_the_released_form() {
             .answers
             .each(|ticket, it| found.push((ticket.0, it.into_found().is_some())));
         assert_eq!(found, [(1, false), (2, true), (3, true)]);
+    });
+}
+
+/// Regression: the core of the key panicked at a name that no entry of a run can hold.
+#[test]
+fn a_name_above_its_limit_is_refused_for_the_keys_of_every_core() {
+    let mut net = TestNet::new(1, 2);
+    net.run(1_000);
+    for core in [0, 1] {
+        for bytes in [NAME_BYTES_MAX, NAME_BYTES_MAX + 1, 1 << 16] {
+            let mut names = (b'A'..=b'z').map(|last| [vec![b'n'; bytes - 1], vec![last]].concat());
+            let name = names
+                .find(|it| Key::from_name(it).slot().core(2) == core)
+                .expect("each core has keys");
+            let mut request = put(Key::from_name(&name));
+            request.name = Some(&name);
+            let answer = net.ask((0, 0), request, 10);
+            match bytes {
+                NAME_BYTES_MAX => assert!(matches!(answer, Answer::Stored(_)), "{answer:?}"),
+                _ => assert_eq!(code_of(Some(answer)), FailureCode::Invalid),
+            }
+        }
+    }
+    assert_eq!(operations(&net, 2), [(0, 0); 2]);
+}
+
+#[test]
+fn a_name_above_its_limit_is_refused_in_released_mail() {
+    let mut net = TestNet::new(1, 2);
+    net.run(1_000);
+    net.on((0, 1), |core, now| {
+        let (mut parcel, mut request) = (crate::mail::Parcel::default(), put(keys_of(1, 2, 1)[0]));
+        request.name = Some(&[b'n'; NAME_BYTES_MAX + 1]);
+        let request = request.map_all(|it| parcel.values.add(it));
+        let terms = core.terms(Asker::Front {
+            core: 0,
+            ticket: Ticket(1),
+        });
+        parcel
+            .mail
+            .push(crate::mail::Mail::Request { terms, request });
+        core.handle_mail(parcel, now);
+        let Some(Effect::Mail { to: 0, parcel }) = core.poll_effect() else {
+            panic!("core 0 is answered")
+        };
+        let mut codes = Vec::new();
+        parcel
+            .answers
+            .each(|_, it| codes.push(code_of(Some(it.into_owned()))));
+        assert_eq!(codes, [FailureCode::Invalid]);
     });
 }

@@ -8,7 +8,6 @@ use hashbrown::HashTable;
 use proto::codec;
 use proto::codec::batch;
 
-use proto::message::level::Level;
 use proto::message::{Answer, Message, ReplyTo, RequestId};
 use proto::peer::NodeName;
 use redis_commands::outcome::invalid;
@@ -17,42 +16,44 @@ use redis_commands::reply::WRONG_TYPE;
 use super::effect::Effect;
 use super::mail::{Mail, Parcel};
 use crate::gateway::demands::RoomEvent;
-use crate::request::Asker;
-use crate::values::{Answers, Usual};
+use crate::operators::AdminAnswer;
+use crate::request::{Asker, Ticket};
+use crate::values::Usual;
 
-/// The outputs of one turn in the order in which their destinations were first named.
-#[derive(Debug)]
+/// The outputs of one turn, by their destinations. They leave in the order of the fields.
+#[derive(Debug, Default)]
 pub(crate) struct Outbox {
     core: u8,
-    queue: VecDeque<Effect>,
-    /// Levels to store. They overtake the queue, whose outputs may still grow.
-    pub(crate) levels: VecDeque<Level>,
-    /// The outputs of the failure detector. They overtake the queue, and take no other path.
-    pub(crate) direct: VecDeque<Effect>,
+    /// Levels to store, which overtake the outputs that may still grow, and the outputs of the failure
+    /// detector, which take no other path.
+    pub(crate) first: VecDeque<Effect>,
+    sends: VecDeque<(NodeName, Vec<u8>)>,
+    replies: VecDeque<Replies>,
+    /// The place of each link in `replies`, which also counts those that were taken out.
+    places: HashTable<(Link, usize)>,
+    replies_taken: usize,
+    /// The mail for each core. The parcel of this core has the answers for its own servers.
+    parcels: Vec<Option<Parcel>>,
+    /// The cores that have a parcel.
+    addressees: VecDeque<u8>,
+    others: VecDeque<Effect>,
     /// The shell polls these apart from the effects.
     pub(crate) room_events: VecDeque<RoomEvent>,
-    /// The number of messages about single slots since the queue was last empty.
+    /// The number of messages about single slots since the outbox was last empty.
     slot_messages: usize,
-    /// The number of outputs taken out so far. The indices below count these as well.
-    popped: usize,
-    links: HashTable<(u64, usize)>,
-    /// The indices of the outputs for peers.
-    sends: VecDeque<usize>,
-    /// The index of the output with the mail for each core.
-    mails: [Option<usize>; 256],
-    /// The index of the output with the answers for this core's own servers.
-    answers: Option<usize>,
-    batches: Vec<Batch>,
     usual: UsualLengths,
 }
 
-/// Answers to the runs that came on one link.
+/// The core that holds a link, and the number of the link there.
+type Link = (u8, u64);
+
+/// The frames for one link. If another core holds the link, that one only passes them on.
 #[derive(Debug)]
-struct Batch {
-    to: ReplyTo,
+struct Replies {
+    link: Link,
     frames: Vec<u8>,
-    /// The place of the last answer.
-    last_at: usize,
+    /// The place of the last frame, if that is a batch which takes further answers.
+    batch: Option<usize>,
 }
 
 /// The usual lengths of the lists in the outputs. A list gets its room with its first item. An
@@ -61,7 +62,6 @@ struct Batch {
 struct UsualLengths {
     sends: Usual,
     replies: Usual,
-    batches: Usual,
     /// Items, and bytes of their values.
     mail: [Usual; 2],
     answers: [Usual; 2],
@@ -71,18 +71,8 @@ impl Outbox {
     pub(crate) fn new(core: u8) -> Self {
         Self {
             core,
-            queue: VecDeque::new(),
-            levels: VecDeque::new(),
-            direct: VecDeque::new(),
-            room_events: VecDeque::new(),
-            slot_messages: 0,
-            popped: 0,
-            links: HashTable::new(),
-            sends: VecDeque::new(),
-            mails: [None; 256],
-            answers: None,
-            batches: Vec::new(),
-            usual: UsualLengths::default(),
+            parcels: (0..=u8::MAX).map(|_| None).collect(),
+            ..Self::default()
         }
     }
 
@@ -91,15 +81,23 @@ impl Outbox {
         codec::encode(self.frames_to(to), request, message);
     }
 
-    /// The same for a frame that is encoded already. It joins the other messages of the turn for that peer.
-    pub(crate) fn send_short(&mut self, to: &NodeName, frame: &[u8]) {
-        self.frames_to(to).extend_from_slice(frame);
-    }
-
     /// The same for whole frames, which are not copied.
     pub(crate) fn send_frame(&mut self, to: NodeName, frames: Vec<u8>) {
-        let index = self.push(Effect::Send { to, frames });
-        self.sends.push_back(index);
+        self.sends.push_back((to, frames));
+    }
+
+    pub(crate) fn has_frames_to(&self, to: &NodeName) -> bool {
+        self.sends.iter().any(|it| it.0 == *to)
+    }
+
+    /// The frames of this turn for a peer.
+    pub(crate) fn frames_to(&mut self, to: &NodeName) -> &mut Vec<u8> {
+        let place = self.sends.iter().rposition(|it| it.0 == *to);
+        let place = place.unwrap_or_else(|| {
+            self.send_frame(to.clone(), Vec::new());
+            self.sends.len() - 1
+        });
+        self.usual.sends.give_room(&mut self.sends[place].1)
     }
 
     /// Answers a client or another node's gateway. If the request came to another core, the answer
@@ -107,7 +105,11 @@ impl Outbox {
     #[inline(always)]
     pub(crate) fn answer(&mut self, asker: Asker, answer: &Answer<&[u8]>) {
         match asker {
-            Asker::Front { core, ticket } => self.answers_for(core).add(ticket, answer),
+            Asker::Front { core, ticket } => {
+                let (usual, answers) = (self.usual.answers, &mut self.parcel(core).answers);
+                answers.give_room(usual);
+                answers.add(ticket, answer);
+            }
             Asker::Gateway(reply) if asker.is_batched() => self.answer_in_batch(reply, answer),
             Asker::Client(reply) | Asker::Gateway(reply) => self.answer_link(asker, reply, answer),
         }
@@ -118,82 +120,53 @@ impl Outbox {
             return self.answer_link(asker, reply, &Answer::Failed(invalid(WRONG_TYPE.into())));
         }
         if reply.core == self.core {
-            return codec::encode_answer(self.frames_on(reply.link), reply.request, answer);
+            return codec::encode_answer(self.frames_on(reply), reply.request, answer);
         }
         let parcel = self.parcel_for_mail(reply.core);
         let answer = answer.clone().map(|value| parcel.values.add(value));
         parcel.mail.push(Mail::Answer { asker, answer });
     }
 
-    /// Adds an answer to the batch for its link. If another core holds the link, that one only copies
-    /// the batch.
     fn answer_in_batch(&mut self, reply: ReplyTo, answer: &Answer<&[u8]>) {
-        if !self.batches.last().is_some_and(|it| it.takes(&reply)) {
-            self.open_batch(reply);
-        }
-        let batch = self.batches.last_mut().expect("a batch is open");
-        batch.last_at = batch.frames.len();
-        codec::encode_answer(&mut batch.frames, reply.request, answer);
-    }
-
-    /// Makes a batch for a link the last one.
-    #[inline(never)]
-    fn open_batch(&mut self, to: ReplyTo) {
-        if let Some(at) = self.batches.iter().position(|it| it.takes(&to)) {
-            return self.batches[at..].rotate_left(1);
-        }
-        let mut frames = new_frames(self.usual.batches);
-        let last_at = batch::begin(&mut frames, RequestId::default());
-        self.batches.push(Batch {
-            to,
-            frames,
-            last_at,
-        });
-    }
-
-    #[inline(never)]
-    fn close_batches(&mut self) {
-        self.batches.reverse();
-        while let Some(mut it) = self.batches.pop() {
+        let (usual, it) = (self.usual.replies, self.replies((reply.core, reply.link)));
+        let begin = || batch::begin(usual.give_room(&mut it.frames), RequestId::default());
+        let (start, at) = (*it.batch.get_or_insert_with(begin), it.frames.len());
+        codec::encode_answer(&mut it.frames, reply.request, answer);
+        let end = it.frames.len();
+        if end - start >= batch::BYTES_FULL {
             // A long answer stays outside, behind the batch.
-            let is_long = it.frames.len() - it.last_at > batch::BYTES_FULL;
-            let end = if is_long { it.last_at } else { it.frames.len() };
-            batch::close(&mut it.frames[..end], 0);
-            learn_frames(&mut self.usual.batches, &it.frames);
-            self.reply_frame(it.to, it.frames);
+            let is_long = end - at > batch::BYTES_FULL;
+            batch::close(&mut it.frames[..if is_long { at } else { end }], start);
+            it.batch = None;
         }
+    }
+
+    pub(crate) fn answer_admin(&mut self, ticket: Ticket, answer: AdminAnswer) {
+        self.push(Effect::Admin { ticket, answer });
     }
 
     /// Answers a peer, on this core's link or through the mailbox of the core that holds it.
     pub(crate) fn reply(&mut self, reply: ReplyTo, message: &Message<'_>) {
-        self.reply_with(reply, |out| codec::encode(out, reply.request, message));
+        codec::encode(self.frames_on(reply), reply.request, message);
     }
 
-    /// Answers a peer with the frame that `encode` appends.
-    pub(crate) fn reply_with(&mut self, reply: ReplyTo, encode: impl FnOnce(&mut Vec<u8>)) {
-        if reply.core == self.core {
-            return encode(self.frames_on(reply.link));
-        }
-        let mut frames = Vec::new();
-        encode(&mut frames);
-        self.reply_frame(reply, frames);
+    /// The same for whole frames.
+    pub(crate) fn reply_frame(&mut self, reply: ReplyTo, frames: Vec<u8>) {
+        self.relay((reply.core, reply.link), frames);
     }
 
-    /// The same for a whole frame.
-    pub(crate) fn reply_frame(&mut self, ReplyTo { core, link, .. }: ReplyTo, frames: Vec<u8>) {
-        if core == self.core {
-            self.relay(link, frames);
-        } else {
-            self.mail(core, Mail::Reply { link, frames });
+    /// Adds whole frames to those for a link. The first ones are not copied.
+    pub(crate) fn relay(&mut self, link: Link, frames: Vec<u8>) {
+        match self.replies(link).whole_frames() {
+            out if out.is_empty() => *out = frames,
+            out => out.extend_from_slice(&frames),
         }
     }
 
-    /// Passes on frames that another core encoded for one of this core's links.
-    pub(crate) fn relay(&mut self, link: u64, frames: Vec<u8>) {
-        match self.reply_on(link) {
-            Some(index) => self.frames(index).extend_from_slice(&frames),
-            None => drop(self.begin_reply(link, frames)),
-        }
+    /// The frames of this turn for the link from which a request came.
+    pub(crate) fn frames_on(&mut self, reply: ReplyTo) -> &mut Vec<u8> {
+        let usual = self.usual.replies;
+        usual.give_room(self.replies((reply.core, reply.link)).whole_frames())
     }
 
     /// Closes the link from which a request came.
@@ -202,6 +175,14 @@ impl Outbox {
             self.push(Effect::Close { link, reason });
         } else {
             self.mail(core, Mail::Close { link, reason });
+        }
+    }
+
+    /// Passes an event to the shell that has its client.
+    pub(crate) fn tell_room(&mut self, event: RoomEvent) {
+        match event.asker().core() {
+            core if core == self.core => self.room_events.push_back(event),
+            core => self.mail(core, Mail::Room(event)),
         }
     }
 
@@ -220,29 +201,13 @@ impl Outbox {
         parcel
     }
 
-    /// The answers of this turn for the servers of a core.
-    #[inline(always)]
-    fn answers_for(&mut self, core: u8) -> &mut Answers {
-        if core == self.core {
-            return self.answers();
-        }
-        let usual = self.usual.answers;
-        let answers = &mut self.parcel(core).answers;
-        answers.give_room(usual);
-        answers
-    }
-
-    /// Adds an output and returns its index.
-    pub(crate) fn push(&mut self, output: Effect) -> usize {
-        self.queue.push_back(output);
-        self.popped + self.queue.len() - 1
+    pub(crate) fn push(&mut self, output: Effect) {
+        self.others.push_back(output);
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.batches.is_empty()
-            && self.queue.is_empty()
-            && self.levels.is_empty()
-            && self.direct.is_empty()
+        let frames = self.sends.len() + self.replies.len();
+        self.first.len() + frames + self.addressees.len() + self.others.len() == 0
     }
 
     pub(crate) const fn note_slot(&mut self) {
@@ -254,144 +219,90 @@ impl Outbox {
         self.slot_messages > 1
     }
 
-    /// Takes out the next of the outputs that overtake the queue.
-    pub(crate) fn pop_first(&mut self) -> Option<Effect> {
-        let level = self.levels.pop_front().map(Effect::Level);
-        level.or_else(|| self.direct.pop_front())
-    }
-
-    /// Takes out the next output of the queue.
+    /// Takes out the next output, apart from those in `first`.
     pub(crate) fn pop(&mut self) -> Option<Effect> {
-        if !self.batches.is_empty() {
-            self.close_batches();
+        if let Some((to, frames)) = self.sends.pop_front() {
+            learn_frames(&mut self.usual.sends, &frames);
+            return Some(Effect::Send { to, frames });
         }
-        let Some(output) = self.queue.pop_front() else {
-            self.slot_messages = 0;
-            return None;
+        while let Some(mut it) = self.replies.pop_front() {
+            self.replies_taken += 1;
+            if let Ok(entry) = self.places.find_entry(hash(it.link), |of| of.0 == it.link) {
+                entry.remove();
+            }
+            learn_frames(&mut self.usual.replies, it.whole_frames());
+            let ((core, link), frames) = (it.link, it.frames);
+            if core == self.core {
+                return Some(Effect::Reply { link, frames });
+            }
+            self.mail(core, Mail::Reply { link, frames });
+        }
+        self.slot_messages = 0;
+        let Some(to) = self.addressees.pop_front() else {
+            return self.others.pop_front();
         };
-        self.popped += 1;
-        match &output {
-            Effect::Send { frames, .. } => {
-                self.sends.pop_front();
-                learn_frames(&mut self.usual.sends, frames);
-            }
-            Effect::Reply { link, frames } => {
-                if let Ok(entry) = self.links.find_entry(hash(*link), |it| it.0 == *link) {
-                    entry.remove();
-                }
-                learn_frames(&mut self.usual.replies, frames);
-            }
-            Effect::Mail { to, parcel } => {
-                self.mails[usize::from(*to)] = None;
-                let lengths = [parcel.mail.len(), parcel.values.bytes()];
-                learn(&mut self.usual.mail, lengths);
-                learn(&mut self.usual.answers, parcel.answers.lengths());
-            }
-            Effect::Answers(answers) => {
-                self.answers = None;
-                learn(&mut self.usual.answers, answers.lengths());
-            }
-            _ => {}
+        let parcel = self.parcels[usize::from(to)].take()?;
+        learn(&mut self.usual.answers, parcel.answers.lengths());
+        if to == self.core {
+            assert!(parcel.mail.is_empty(), "no core mails to itself");
+            return Some(Effect::Answers(parcel.answers));
         }
-        Some(output)
+        let lengths = [parcel.mail.len(), parcel.values.bytes()];
+        learn(&mut self.usual.mail, lengths);
+        Some(Effect::Mail { to, parcel })
     }
 
-    pub(crate) fn has_frames_to(&self, to: &NodeName) -> bool {
-        self.send_to(to).is_some()
+    /// The replies of this turn for a link. Most answers go to the link that was named last.
+    #[inline]
+    fn replies(&mut self, link: Link) -> &mut Replies {
+        let place = match self.replies.back() {
+            Some(last) if last.link == link => self.replies.len() - 1,
+            _ => self.place_of(link),
+        };
+        &mut self.replies[place]
     }
 
-    /// The frames of this turn for a peer.
-    pub(crate) fn frames_to(&mut self, to: &NodeName) -> &mut Vec<u8> {
-        let index = self.send_to(to).unwrap_or_else(|| {
-            self.send_frame(to.clone(), new_frames(self.usual.sends));
-            self.popped + self.queue.len() - 1
-        });
-        self.frames(index)
+    #[inline(never)]
+    fn place_of(&mut self, link: Link) -> usize {
+        let begin = || {
+            self.replies.push_back(Replies {
+                link,
+                frames: Vec::new(),
+                batch: None,
+            });
+            (link, self.replies_taken + self.replies.len() - 1)
+        };
+        let entry = self
+            .places
+            .entry(hash(link), |it| it.0 == link, |it| hash(it.0));
+        entry.or_insert_with(begin).get().1 - self.replies_taken
     }
 
-    fn send_to(&self, peer: &NodeName) -> Option<usize> {
-        let is_it = |it: &Effect| matches!(it, Effect::Send { to, .. } if to == peer);
-        let mut sends = self.sends.iter().copied();
-        sends.rfind(|index| is_it(&self.queue[index - self.popped]))
-    }
-
-    fn frames_on(&mut self, link: u64) -> &mut Vec<u8> {
-        let index = self.reply_on(link);
-        let index = index.unwrap_or_else(|| self.begin_reply(link, new_frames(self.usual.replies)));
-        self.frames(index)
-    }
-
-    fn reply_on(&self, link: u64) -> Option<usize> {
-        Some(self.links.find(hash(link), |it| it.0 == link)?.1)
-    }
-
-    fn begin_reply(&mut self, link: u64, frames: Vec<u8>) -> usize {
-        let entry = (link, self.push(Effect::Reply { link, frames }));
-        self.links.insert_unique(hash(link), entry, |it| hash(it.0));
-        entry.1
-    }
-
-    /// The mail of this turn for another core.
     #[inline(always)]
     fn parcel(&mut self, to: u8) -> &mut Parcel {
-        let index = self.mails[usize::from(to)].unwrap_or_else(|| self.begin_parcel(to));
-        match &mut self.queue[index - self.popped] {
-            Effect::Mail { parcel, .. } => parcel,
-            other => unreachable!("an output with mail was expected, not {other:?}"),
-        }
-    }
-
-    #[cold]
-    fn begin_parcel(&mut self, to: u8) -> usize {
-        let parcel = Parcel::default();
-        let index = self.push(Effect::Mail { to, parcel });
-        self.mails[usize::from(to)] = Some(index);
-        index
-    }
-
-    #[inline(always)]
-    fn answers(&mut self) -> &mut Answers {
-        let index = self.answers.unwrap_or_else(|| self.begin_answers());
-        match &mut self.queue[index - self.popped] {
-            Effect::Answers(answers) => answers,
-            other => unreachable!("an output with answers was expected, not {other:?}"),
-        }
-    }
-
-    #[cold]
-    fn begin_answers(&mut self) -> usize {
-        let mut answers = Answers::default();
-        answers.give_room(self.usual.answers);
-        let index = self.push(Effect::Answers(answers));
-        *self.answers.insert(index)
-    }
-
-    fn frames(&mut self, index: usize) -> &mut Vec<u8> {
-        match &mut self.queue[index - self.popped] {
-            Effect::Send { frames, .. } | Effect::Reply { frames, .. } => frames,
-            other => unreachable!("an output with frames was expected, not {other:?}"),
-        }
+        self.parcels[usize::from(to)].get_or_insert_with(|| {
+            self.addressees.push_back(to);
+            Parcel::default()
+        })
     }
 }
 
-impl Batch {
-    const fn takes(&self, ReplyTo { core, link, .. }: &ReplyTo) -> bool {
-        self.to.link == *link && self.to.core == *core && self.frames.len() < batch::BYTES_FULL
+impl Replies {
+    /// Ends the open batch, so that other frames can follow.
+    fn whole_frames(&mut self) -> &mut Vec<u8> {
+        if let Some(start) = self.batch.take() {
+            batch::close(&mut self.frames, start);
+        }
+        &mut self.frames
     }
-}
-
-fn new_frames(usual: Usual) -> Vec<u8> {
-    let mut frames = Vec::new();
-    usual.give_room(&mut frames);
-    frames
 }
 
 fn learn_frames(usual: &mut Usual, frames: &[u8]) {
     usual.learn(frames.len().min(FRAMES_ROOM_BYTES_MAX));
 }
 
-const fn hash(link: u64) -> u64 {
-    (link ^ link >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+const fn hash((core, link): Link) -> u64 {
+    (link ^ link >> 32 ^ (core as u64) << 8).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
 /// Learns a number of items and the bytes of their values, unless there were no items.
@@ -407,10 +318,11 @@ const FRAMES_ROOM_BYTES_MAX: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {
-    use proto::message::Route;
+    use proto::message::{Route, Value};
+    use proto::version::Version;
 
     use super::*;
-    use crate::request::Ticket;
+    use crate::values::Answers;
 
     fn tickets(answers: &Answers) -> Vec<Ticket> {
         let mut tickets = Vec::new();
@@ -437,8 +349,8 @@ mod tests {
         codec::encode(&mut one, RequestId(1), &Message::Ping);
         assert_eq!(frames.len(), 2 * one.len());
         outbox.send(&peer, RequestId(3), &Message::Ping);
-        assert!(matches!(outbox.pop(), Some(Effect::Reply { link: 7, .. })));
         assert!(matches!(outbox.pop(), Some(Effect::Send { .. })));
+        assert!(matches!(outbox.pop(), Some(Effect::Reply { link: 7, .. })));
         assert!(outbox.pop().is_none());
     }
 
@@ -454,6 +366,57 @@ mod tests {
         let [Mail::Reply { link: 7, .. }] = &mail_to_core_1(&mut outbox)[..] else {
             panic!("the link is that of core 1")
         };
+    }
+
+    /// The kinds of some frames, each with the number of answers in it if it is a batch.
+    fn shape(frames: &[u8]) -> Vec<(u8, usize)> {
+        let frames = codec::frames(frames).map(|it| it.expect("it is whole"));
+        Vec::from_iter(frames.map(|it| (it.header.kind, batch::frames(it.body).flatten().count())))
+    }
+
+    #[test]
+    fn a_batch_ends_before_another_frame_before_a_long_answer_and_when_it_is_full() {
+        use codec::kind::{BATCH, PONG, VALUE};
+        let request = RequestId::of(0, crate::ids::TAG_MEMBER, 0, 0);
+        let links = [0, 1].map(|core| ReplyTo {
+            core,
+            link: 7,
+            request,
+        });
+        let (mut outbox, full) = (Outbox::new(0), batch::BYTES_FULL);
+        for bytes in [1, 1, 0, 1, full + 1, full / 2, full / 2, 1] {
+            let answer = Answer::Value(Value {
+                version: Version {
+                    stamp: 1,
+                    source: 1,
+                },
+                expiry_ms: 0,
+                route: Route::default(),
+                value: &vec![0; bytes][..],
+            });
+            for reply in links {
+                match bytes {
+                    0 => outbox.reply(reply, &Message::Pong),
+                    _ => outbox.answer(Asker::Gateway(reply), &answer),
+                }
+            }
+        }
+        let Some(Effect::Reply { link: 7, frames }) = outbox.pop() else {
+            panic!("core 0 holds the first link")
+        };
+        assert_eq!(
+            shape(&frames),
+            [
+                (BATCH, 2),
+                (PONG, 0),
+                (BATCH, 1),
+                (VALUE, 0),
+                (BATCH, 2),
+                (BATCH, 1)
+            ]
+        );
+        let mail = mail_to_core_1(&mut outbox);
+        assert!(matches!(&mail[..], [Mail::Reply { frames: it, .. }] if *it == frames));
     }
 
     fn mail_to_core_1(outbox: &mut Outbox) -> Vec<Mail> {

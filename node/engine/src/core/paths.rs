@@ -45,7 +45,7 @@ impl Core {
             Path::Tunnel(via) => {
                 let mut wanted = Vec::with_capacity(frames.len());
                 for frame in codec::frames(&frames).map_while(Result::ok) {
-                    if self.is_wanted(&frame, &to) {
+                    if self.steer_gateway(|it, cx| it.wants(&frame, &to, cx)) {
                         wanted.extend_from_slice(frame.bytes);
                     }
                 }
@@ -209,12 +209,12 @@ impl Core {
             PeersOutput::Ping(to) => {
                 let mut frames = Vec::new();
                 codec::encode(&mut frames, id, &Message::Ping);
-                self.outbox.direct.push_back(Effect::Send { to, frames });
+                self.outbox.first.push_back(Effect::Send { to, frames });
             }
             PeersOutput::PingVia(to) => self.outbox.send(&to, id, &Message::Ping),
             PeersOutput::Tell(to, rumour) => {
                 let frames = codec::encode_rumour(id, &rumour);
-                self.outbox.direct.push_back(Effect::Send { to, frames });
+                self.outbox.first.push_back(Effect::Send { to, frames });
             }
             PeersOutput::Answer(to, rumour) => {
                 let frame = codec::encode_rumour(to.request, &rumour);
@@ -225,14 +225,14 @@ impl Core {
                 let frames = codec::encode_tunnel(self.tunnel_id(&via), &Tunnel::Open(host));
                 let to = via.witness;
                 self.router.retry_lookups(true, now);
-                self.outbox.direct.push_back(Effect::Send { to, frames });
+                self.outbox.first.push_back(Effect::Send { to, frames });
             }
             PeersOutput::Unstick(peer, silence) => {
                 let output = Effect::EndIfStuck { peer, silence };
-                self.outbox.direct.push_back(output);
+                self.outbox.first.push_back(output);
             }
             PeersOutput::Lost { host, was_up } => {
-                self.gateway.handle_lost(&host, was_up, &self.router, now);
+                self.steer_gateway(|it, cx| it.handle_lost(&host, was_up, cx));
                 self.lose_host(&host);
             }
             PeersOutput::Dropped(host) => {
@@ -245,7 +245,9 @@ impl Core {
             PeersOutput::Stalled(host) => self
                 .owner
                 .steer_copies(|it, shard| it.handle_stalled(&host, shard, now)),
-            PeersOutput::Stranded(host) => self.gateway.handle_lost(&host, true, &self.router, now),
+            PeersOutput::Stranded(host) => {
+                self.steer_gateway(|it, cx| it.handle_lost(&host, true, cx))
+            }
             PeersOutput::Suspect(host, is_suspect) => {
                 self.router.set_suspect(&host, is_suspect, now);
                 self.gateway.set_avoided(&host, is_suspect);
@@ -256,7 +258,7 @@ impl Core {
                 }
                 self.router.forget_node(&host);
                 self.router.retry_lookups(true, now);
-                self.gateway.handle_down(&host, is_dead, &self.router, now);
+                self.steer_gateway(|it, cx| it.handle_down(&host, is_dead, cx));
             }
             PeersOutput::Up {
                 host,

@@ -8,7 +8,7 @@
 //! 4. The shell reserves the memory and *grants* the demand. The request then runs without a limit.
 
 use proto::cause;
-use proto::message::{Answer, Request, RequestId};
+use proto::message::{Answer, Request};
 use proto::time::Now;
 
 use super::Core;
@@ -16,7 +16,7 @@ use super::mail::Mail;
 pub use crate::gateway::demands::{Demand, RoomEvent};
 use crate::owner::Serving;
 pub use crate::owner::room::SHORT_ANSWER_BYTES;
-use crate::request::{Asker, Taker, Terms};
+use crate::request::{Taker, Terms};
 
 #[doc(hidden)]
 impl Core {
@@ -37,55 +37,42 @@ impl Core {
     pub fn handle_grant(&mut self, demand: Demand, is_wanted: bool, now: Now) {
         self.now = now;
         match demand.number.core() {
-            core if core == self.config.core => self.gateway.handle_grant(&demand, is_wanted, now),
+            core if core == self.config.core => {
+                self.steer_gateway(|it, cx| it.handle_grant(&demand, is_wanted, cx))
+            }
             core => self.outbox.mail(core, Mail::Grant(demand, is_wanted)),
         }
     }
 }
 
 impl Core {
-    /// Passes an event to the shell that has its client.
-    pub(super) fn pass_room_event(&mut self, event: RoomEvent) {
-        let core = match event.asker() {
-            Asker::Front { core, .. } => core,
-            Asker::Client(reply) | Asker::Gateway(reply) => reply.core,
-        };
-        if core == self.config.core {
-            self.outbox.room_events.push_back(event);
-        } else {
-            self.outbox.mail(core, Mail::Room(event));
-        }
-    }
-
     /// Ends the grant of a request, if it has one, before the request joins a line again. It may queue behind
     /// one that still needs a grant, and the shell gives a client one grant at a time.
     pub(super) fn withdraw_grant(&mut self, terms: &Terms) {
         if terms.asker.is_client() && Some(terms.since) <= self.owner.room.granted_since {
-            self.pass_room_event(RoomEvent::Withdrawal(terms.asker));
+            self.outbox.tell_room(RoomEvent::Withdrawal(terms.asker));
         }
     }
 
     /// Whether an operation that this node is about to serve keeps its place in the gateway instead, because
-    /// its answer or an earlier one has no room.
-    pub(super) fn must_await_room(&mut self, number: RequestId) -> bool {
-        if self.gateway.gives_way(number) {
-            return true;
-        }
-        let Some((terms, mut request, is_granted)) = self.gateway.of_client(number) else {
+    /// its answer has no room.
+    pub(super) fn must_await_room(&mut self, index: u16) -> bool {
+        let (terms, mut request, is_granted) = self.gateway.request(index);
+        if !terms.asker.is_client() {
             return false;
-        };
+        }
         if is_granted {
-            self.owner.room.grant(terms, self.now);
+            self.owner.room.grant(&terms, self.now);
         }
         let lacked = self.owner.lacked_room(&terms.asker, &request, self.now);
         if self.owner.serving(&mut request) == Serving::Here
             && (self.owner.core_of(&mut request) != self.config.core
                 || self.owner.takes(&mut request))
         {
-            self.gateway.note_busy(number, self.now);
+            self.gateway.note_busy(index, self.now);
         }
         lacked
-            .inspect(|bytes| self.gateway.put_off(number, *bytes))
+            .inspect(|bytes| self.gateway.put_off(index, *bytes))
             .is_some()
     }
 
@@ -100,8 +87,7 @@ impl Core {
         if terms.asker.is_client() {
             self.tell_later(terms.asker, request);
             self.withdraw_grant(terms);
-            self.gateway
-                .take_long(terms, *request, bytes, &self.router, self.now);
+            self.steer_gateway(|it, cx| it.take_long(terms, request, bytes, cx));
         } else {
             let refusal = Answer::Failed(cause::lacks_room(bytes));
             self.outbox.answer(terms.asker, &refusal);

@@ -6,13 +6,14 @@
 
 use std::time::Duration;
 
-use proto::chord::Router;
-use proto::message::{Answer, FailureCode, Message, RequestId, Route};
+use proto::frame::RELAYED;
+use proto::message::{Answer, FailureCode, Message};
 use proto::time::Now;
 use proto::version::WriteId;
 
 use super::operation::Stage;
-use super::{End, Gateway, GatewayOutput, elapsed_us};
+use super::{Context, Gateway, add_route, elapsed_us};
+use crate::ids::TAG_OPERATION;
 use crate::request::{Asker, Terms};
 
 impl Gateway {
@@ -32,13 +33,7 @@ impl Gateway {
             let left = left_ms.map_or(Duration::MAX, Duration::from_millis);
             (now.mono + left.min(deadline * 2 / 5), Duration::MAX)
         };
-        let terms = Terms {
-            asker,
-            since: now.mono,
-            deadline,
-            is_doubtful: false,
-        };
-        (terms, relay_at)
+        (Terms::new(asker, now.mono, deadline), relay_at)
     }
 
     /// How long a request tries to reach the owner before it is relayed.
@@ -47,93 +42,75 @@ impl Gateway {
     }
 
     /// Relays an operation to a third node, if the router knows one that may reach the owner.
-    pub(super) fn relay(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let (delay, is_held_back) = (self.relay_delay(), self.hold_for_fence(number));
-        let Some(operation) = self.operations.get_mut(number) else {
-            return;
-        };
+    pub(super) fn relay(&mut self, index: u16, cx: &mut Context<'_>) {
+        let (delay, is_held_back) = (self.relay_delay(), self.hold_for_fence(index, cx));
+        let operation = self.operations.at(index);
         if is_held_back {
-            operation.relay_at = now.mono + delay / 10;
+            operation.relay_at = cx.now.mono + delay / 10;
             return;
         }
         operation.relay_at = Duration::MAX;
-        if matches!(operation.stage, Stage::Owner { .. }) && !operation.is_repeatable() {
+        if matches!(operation.stage, Stage::Owner(_)) && !operation.is_repeatable() {
             // The owner may still apply it.
             return;
         }
         let silent = match &operation.stage {
-            Stage::Owner { name, .. } => Some(name),
+            Stage::Owner(name) => Some(name),
             _ => operation.silent.as_ref(),
         };
-        let name = router.detour(&operation.position, silent, now);
+        let name = cx.router.detour(&operation.position, silent, cx.now);
         let Some(name) = name.filter(|it| !self.avoided.contains(it)).cloned() else {
             // A suspicion may end before the request does.
-            operation.relay_at = now.mono + delay;
+            operation.relay_at = cx.now.mono + delay;
             return;
         };
-        let Some((number, operation)) = self.operations.next_attempt(number) else {
-            return;
-        };
+        let operation = self.operations.next_attempt(index);
         // The silent owner may be dead: the next request has to look it up again.
-        router.forget(&operation.position);
+        cx.router.forget(&operation.position);
         self.counters.relayed_requests += 1;
-        self.outputs.extend(operation.note_silence(now));
-        let until = now.mono + self.request_deadline / 2;
-        operation.limit_write(until, self.clocks.ahead_ms(&name, now), now);
+        self.unanswered.extend(operation.note_silence(cx.now));
+        let until = cx.now.mono + self.request_deadline / 2;
+        operation.limit_write(until, self.clocks.ahead_ms(&name, cx.now), cx.now);
         operation.may_be_passed_on = true;
-        operation.stage = Stage::Relay {
-            name: name.clone(),
-            since: now.mono,
-            until,
-        };
-        self.outputs.push_back(GatewayOutput::Ask {
-            to: name,
-            number,
-            is_relayed: true,
-        });
+        operation.stage = Stage::Relay(name);
+        (operation.sent_at, operation.until) = (cx.now.mono, until);
+        self.send_alone(index, TAG_OPERATION, RELAYED, cx);
         self.sweep.expect(until);
     }
 
     /// Handles the answer of the third node. If that node could not reach the owner either, the
     /// operation goes on as before.
-    pub(super) fn relay_answered<'a>(
+    pub(super) fn relay_answered(
         &mut self,
-        number: RequestId,
-        message: Message<'a>,
-        router: &mut Router,
-        now: Now,
-    ) -> Option<End<'a>> {
+        index: u16,
+        message: Message<'_>,
+        cx: &mut Context<'_>,
+    ) {
         let delay = self.relay_delay();
-        let operation = self.operations.get_mut(number)?;
+        let operation = self.operations.at(index);
         // Only a node that does not know the flag `RELAYED` sends another message.
         let mut answer = match message {
             Message::Answer(answer) => answer,
             Message::Late { .. } => {
                 // Its clock is ahead. Relay the request again, with a time that suits this clock.
-                operation.relay_at = now.mono;
-                self.back_off(number, now);
-                return None;
+                operation.relay_at = cx.now.mono;
+                return self.back_off(index, cx.now);
             }
-            _ => {
-                self.pause(number, router, now);
-                return None;
-            }
+            _ => return self.pause(index, cx),
         };
         if let Answer::Failed(failed) = &answer {
             match failed.code {
                 FailureCode::Unknown if !operation.is_repeatable() => {
-                    self.give_up(number, router, now);
-                    return None;
+                    return self.give_up(index, cx);
                 }
                 FailureCode::Unknown
                 | FailureCode::NoRoute
                 | FailureCode::Overloaded
                 | FailureCode::NotMember
                 | FailureCode::Forbidden => {
-                    operation.relay_at = now.mono + delay;
+                    operation.relay_at = cx.now.mono + delay;
                     operation.terms.is_doubtful |= failed.code == FailureCode::Unknown;
-                    self.pause(number, router, now);
-                    return None;
+                    return self.pause(index, cx);
                 }
                 FailureCode::Invalid
                 | FailureCode::MemoryFull
@@ -143,16 +120,11 @@ impl Gateway {
             }
         }
         if let Answer::Owner(owner) = &mut answer {
-            owner.elapsed_us = elapsed_us(operation.terms.since, now);
+            owner.elapsed_us = elapsed_us(operation.terms.since, cx.now);
         }
-        if let Some(route) = answer.route_mut() {
-            *route = Route {
-                rpcs: route.rpcs.saturating_add(1),
-                timeouts: route.timeouts.saturating_add(operation.route.timeouts),
-                cached: false,
-            };
-        }
-        self.finish(number, answer, now)
+        (operation.route.rpcs, operation.route.cached) = (1, false);
+        add_route(&mut answer, operation.route);
+        self.end(index, answer, cx);
     }
 }
 

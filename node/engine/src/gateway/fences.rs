@@ -7,13 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use proto::message::RequestId;
-
 use proto::slot::{Slot, SlotSet};
 
-use super::Gateway;
 use super::operation::Operation;
-use super::output::GatewayOutput;
+use super::{Context, Gateway};
+use crate::core::mail::Mail;
 
 pub(crate) struct Fences {
     /// The slots on which clients' requests were mailed since the last fence that has returned.
@@ -56,25 +54,23 @@ impl Fences {
 
 impl Gateway {
     /// Mails a fence if an operation must not leave the node yet. Returns whether it does.
-    pub(super) fn hold_for_fence(&mut self, operation: RequestId) -> bool {
-        let operation = self.operations.get_mut(operation);
-        let slot = operation.and_then(|it| it.slot_of_client());
+    pub(super) fn hold_for_fence(&mut self, index: u16, cx: &mut Context<'_>) -> bool {
+        let slot = self.operations.at(index).slot_of_client();
         let fences = &mut self.fences;
         let Some(slot) = slot.filter(|it| fences.is_needed(*it)) else {
             return false;
         };
         fences.count = fences.count.wrapping_add(1);
         let number = *fences.open.entry(slot).or_insert(fences.count);
-        self.outputs
-            .push_back(GatewayOutput::Fence(Fence { slot, number }));
+        let mail = Mail::Fence(self.core, Fence { slot, number });
+        cx.outbox.mail(slot.core(self.cores), mail);
         true
     }
 
     /// Whether the fence of another core may return.
     pub(crate) fn may_return_fence(&self, from: u8, fence: Fence) -> bool {
         let is_before = |it: &Operation| {
-            let connection = it.terms.asker.connection();
-            connection.is_some_and(|it| it.0 == from) && it.slot_of_client() == Some(fence.slot)
+            it.terms.asker.core() == from && it.slot_of_client() == Some(fence.slot)
         };
         !self.operations.iter().any(is_before)
     }

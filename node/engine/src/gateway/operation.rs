@@ -1,12 +1,15 @@
-//! Operations: requests that wait for another node. Each lies in a numbered slot, and its request
-//! id contains the number, so that an answer finds its operation without a map.
+//! Operations: requests that wait for another node. Each lies in a slot, and its request
+//! id names that slot, so that an answer finds its operation without a map.
+//!
+//! Within one input the gateway names an operation by the *index* of its slot. Answers, lookups and
+//! planned steps may outlast the operation, so they have its *number*, which [`Operations::find`] checks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::chord::Router;
 use proto::id::Id;
-use proto::message::{Lookup, LookupMode, Message, ReplyTo, Request, RequestId, Route};
+use proto::message::{Action, Lookup, LookupMode, Message, ReplyTo, Request, RequestId, Route};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 use proto::time::Now;
@@ -14,8 +17,7 @@ use proto::version::WriteId;
 
 use super::order::Line;
 use super::outcome::LostWrite;
-use super::output::GatewayOutput;
-use crate::ids::{self, DIRECT, PASSED_TAGS, TAG_MEMBER};
+use crate::ids::{self, DIRECT, PASSED_TAGS, TAG_MEMBER, TAG_OPERATION};
 use crate::request::{Asker, Terms};
 
 /// The request of an operation, owned for as long as the operation lasts.
@@ -26,13 +28,6 @@ pub(super) enum Task {
 }
 
 impl Task {
-    pub(super) const fn write_id(&self) -> Option<WriteId> {
-        match self {
-            Self::Request(request) => request.write_id(),
-            Self::Lookup(_) => None,
-        }
-    }
-
     pub(super) const fn request(&self) -> Option<&Request<Vec<u8>>> {
         match self {
             Self::Request(request) => Some(request),
@@ -50,27 +45,14 @@ pub(super) enum Stage {
     Room,
     /// The router looks for the owner.
     Lookup,
-    /// The owner was asked at `since` and has to answer by `until`.
-    Owner {
-        name: NodeName,
-        since: Duration,
-        until: Duration,
-    },
-    /// A third node was asked at `since` to reach the owner, and has to answer by `until`.
-    Relay {
-        name: NodeName,
-        since: Duration,
-        until: Duration,
-    },
-    /// An attempt has failed. The next one begins at `until`.
-    Pause { until: Duration },
-}
-
-impl Stage {
-    /// A pause that an event has ended. A sweep leaves it to the output that begins the next attempt.
-    pub(super) const WOKEN: Self = Self::Pause {
-        until: Duration::MAX,
-    };
+    /// The owner has to answer.
+    Owner(NodeName),
+    /// A third node has to reach the owner, and to answer.
+    Relay(NodeName),
+    /// An attempt has failed, and the next one has not begun.
+    Pause,
+    /// An event has ended the pause. A sweep leaves the next attempt to the step that is planned.
+    Woken,
 }
 
 /// The length of an operation's answer, as far as it is known.
@@ -91,6 +73,10 @@ pub(super) struct Operation {
     /// The requests that this one has to stay in order with, if there may be any.
     pub(super) line: Option<Line>,
     pub(super) stage: Stage,
+    /// When the last attempt has left.
+    pub(super) sent_at: Duration,
+    /// The end of the wait for a peer, or of a pause.
+    pub(super) until: Duration,
     pub(super) length: Length,
     /// When the owner was first too busy for its long value.
     pub(super) busy_since: Option<Duration>,
@@ -100,8 +86,8 @@ pub(super) struct Operation {
     pub(super) route: Route,
     /// The last peer that was asked and did not answer.
     pub(super) silent: Option<NodeName>,
-    /// How often a peer was asked.
-    pub(super) asked: u16,
+    /// Whether a peer was asked.
+    pub(super) was_sent: bool,
     /// How many attempts have failed.
     pub(super) failures: u16,
     /// Whether it was sent to a host that the ring does not name for the key.
@@ -134,12 +120,14 @@ impl Operation {
             position,
             line: None,
             stage: Stage::Queue,
+            sent_at: Duration::ZERO,
+            until: Duration::MAX,
             length: Length::Unknown,
             busy_since: None,
             relay_at,
             route: Route::default(),
             silent: None,
-            asked: 0,
+            was_sent: false,
             failures: 0,
             is_diverted: false,
             may_be_passed_on: false,
@@ -157,6 +145,12 @@ impl Operation {
     /// The slot of the request, if a client of this node has sent it.
     pub(super) fn slot_of_client(&self) -> Option<proto::slot::Slot> {
         self.line.and(self.task.request()?.slot)
+    }
+
+    /// The line and the request of an operation that is in a line.
+    pub(super) fn in_line(&self) -> (Line, &Request<Vec<u8>>) {
+        let both = self.line.zip(self.task.request());
+        both.expect("a line has requests of a client")
     }
 
     pub(super) fn message(&self) -> Message<'_> {
@@ -185,14 +179,6 @@ impl Operation {
         !self.terms.asker.is_client() && (self.is_diverted || router.owns(&self.position))
     }
 
-    /// The tag of an attempt, which tells whether it may be passed on.
-    pub(super) const fn tag(&self, tag: u8) -> u8 {
-        match self.may_be_passed_on {
-            true => tag,
-            false => tag | DIRECT,
-        }
-    }
-
     /// The tag with which this node passes on the request of another gateway. It counts the hosts
     /// that have done so, and is `None` after too many: their views may send the request in a circle.
     pub(super) fn passed_tag(&self) -> Option<u8> {
@@ -215,7 +201,10 @@ impl Operation {
     /// could replace the client's next one.
     pub(super) fn is_valid(&self, now: Now) -> bool {
         let has_time = |id: WriteId| id.left_ms(now.wall_ms).is_some_and(|left| left > 0);
-        self.task.write_id().is_none_or(has_time)
+        self.task
+            .request()
+            .and_then(Request::write_id)
+            .is_none_or(has_time)
     }
 
     /// Whether it may still wait here. The other gateway cannot tell when this node begins to serve.
@@ -229,7 +218,7 @@ impl Operation {
 
     /// Whether the operation is a write. Its outcome is unknown if the answer is lost.
     pub(super) const fn is_write(&self) -> bool {
-        self.task.write_id().is_some()
+        matches!(&self.task, Task::Request(it) if it.is_write())
     }
 
     /// Whether the client has asked for a write, although the operation may only read by now.
@@ -251,7 +240,7 @@ impl Operation {
     /// The owner is asked now. It has the retransmission timeout `rto`, and a clock that is `ahead_ms`
     /// ahead.
     #[inline]
-    pub(super) fn expect_owner(&mut self, name: &NodeName, rto: Duration, ahead_ms: u64, now: Now) {
+    pub(super) fn expect_owner(&mut self, name: NodeName, rto: Duration, ahead_ms: u64, now: Now) {
         // The owner refuses a write that arrives after this time, so a long value needs more of it.
         let transfer = TRANSFER_TIME_PER_MIB * (self.held_bytes() >> 20).saturating_sub(1) as u32;
         self.relay_at = self.relay_at.saturating_add(transfer);
@@ -271,18 +260,14 @@ impl Operation {
             until
         };
         self.limit_write(given_up, ahead_ms, now);
-        self.stage = Stage::Owner {
-            name: name.clone(),
-            since: now.mono,
-            until,
-        };
+        (self.stage, self.sent_at, self.until) = (Stage::Owner(name), now.mono, until);
     }
 
     /// The present attempt is part of a chain, in which a read waits as long as a write. Returns
     /// whether that is new.
     pub(super) fn chain(&mut self) -> bool {
-        if let Stage::Owner { since, until, .. } = &mut self.stage {
-            *until = (*since + WRITE_TIMEOUT_MIN).max(*until);
+        if matches!(self.stage, Stage::Owner(_)) {
+            self.until = self.until.max(self.sent_at + WRITE_TIMEOUT_MIN);
         }
         !std::mem::replace(&mut self.is_chained, true)
     }
@@ -290,8 +275,8 @@ impl Operation {
     /// The peer that has to answer.
     pub(super) const fn peer(&self) -> Option<&NodeName> {
         match &self.stage {
-            Stage::Owner { name, .. } | Stage::Relay { name, .. } => Some(name),
-            Stage::Queue | Stage::Room | Stage::Lookup | Stage::Pause { .. } => None,
+            Stage::Owner(name) | Stage::Relay(name) => Some(name),
+            Stage::Queue | Stage::Room | Stage::Lookup | Stage::Pause | Stage::Woken => None,
         }
     }
 
@@ -309,9 +294,8 @@ impl Operation {
     pub(super) fn wait_longer(&mut self, now: Now) -> bool {
         let is_long = self.length == Length::Granted;
         let may_wait = (is_long || self.is_chained || !self.is_repeatable()) && !self.is_stranded;
-        if may_wait && let Stage::Owner { until, .. } | Stage::Relay { until, .. } = &mut self.stage
-        {
-            *until = now.mono + READ_TIMEOUT_MIN;
+        if may_wait {
+            self.until = now.mono + READ_TIMEOUT_MIN;
         }
         may_wait
     }
@@ -332,11 +316,9 @@ impl Operation {
     /// When the operation needs its next step, if no answer comes before.
     pub(super) fn due(&self) -> Duration {
         let step = match &self.stage {
-            Stage::Owner { until, .. } | Stage::Relay { until, .. } | Stage::Pause { until } => {
-                *until
-            }
+            Stage::Owner(_) | Stage::Relay(_) | Stage::Pause => self.until,
             Stage::Queue | Stage::Room => return self.terms.deadline,
-            Stage::Lookup => Duration::MAX,
+            Stage::Lookup | Stage::Woken => Duration::MAX,
         };
         let relay_at = if self.is_chained {
             Duration::MAX
@@ -361,20 +343,15 @@ impl Operation {
         }
     }
 
-    /// The peer did not answer in time. If the operation is a write, the peer may have applied it.
-    pub(super) fn note_silence(&mut self, now: Now) -> Option<GatewayOutput> {
+    /// The peer did not answer in time. If the operation is a write, the peer may have applied it,
+    /// and the result is the peer and the time since it was asked.
+    pub(super) fn note_silence(&mut self, now: Now) -> Option<(NodeName, Duration)> {
         self.route.timeouts = self.route.timeouts.saturating_add(1);
-        let (peer, since) = match &self.stage {
-            Stage::Owner { name, since, .. } | Stage::Relay { name, since, .. } => {
-                (name.clone(), *since)
-            }
-            _ => return None,
-        };
+        let peer = self.peer()?.clone();
         self.silent = Some(peer.clone());
         self.terms.is_doubtful |= self.may_be_applied();
-        let silence = now.mono.saturating_sub(since);
-        self.is_write()
-            .then_some(GatewayOutput::Unanswered { peer, silence })
+        let silence = now.mono.saturating_sub(self.sent_at);
+        self.is_write().then_some((peer, silence))
     }
 }
 
@@ -387,7 +364,6 @@ pub(super) fn limit_ms(left: Duration, ahead_ms: u64, now: Now) -> u64 {
 #[derive(Debug, Default)]
 pub(super) struct Operations {
     core: u8,
-    tag: u8,
     slots: Vec<Slot>,
     free: Vec<u16>,
     /// The generation of a new slot.
@@ -406,11 +382,10 @@ struct Slot {
 }
 
 impl Operations {
-    /// No operations. Their numbers will contain `core` and `tag`.
-    pub(super) fn new(core: u8, tag: u8) -> Self {
+    /// No operations. Their numbers will contain `core`.
+    pub(super) fn new(core: u8) -> Self {
         Self {
             core,
-            tag,
             ..Self::default()
         }
     }
@@ -424,9 +399,9 @@ impl Operations {
         self.slots.len()
     }
 
-    /// Adds an operation and returns its number. The caller makes sure that there are never more
+    /// Adds an operation and returns its index. The caller makes sure that there are never more
     /// than [`OPERATIONS_MAX`].
-    pub(super) fn insert(&mut self, operation: Operation) -> RequestId {
+    pub(super) fn insert(&mut self, operation: Operation) -> u16 {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot {
                 generation: self.first_generation,
@@ -439,11 +414,23 @@ impl Operations {
         self.by_former_id
             .extend(operation.former_id.map(|id| (id, number)));
         self.slots[usize::from(index)].operation = Some(operation);
-        number
+        index
     }
 
+    /// The number of an operation: its instance is the slot, and its sequence number is the
+    /// slot's generation. It repeats only after 2^32 operations in the same slot, so a late
+    /// answer finds no operation.
     pub(super) fn number_of(&self, index: u16) -> RequestId {
-        self.number(index, self.slots[usize::from(index)].generation)
+        let generation = self.slots[usize::from(index)].generation;
+        RequestId::of(self.core, TAG_OPERATION, index, generation)
+    }
+
+    /// The request id of an attempt with this tag. It also tells whether the peer may pass the attempt on.
+    pub(super) fn id_of(&mut self, index: u16, tag: u8) -> RequestId {
+        match self.at(index).may_be_passed_on {
+            true => ids::with_tag(self.number_of(index), tag),
+            false => ids::with_tag(self.number_of(index), tag | DIRECT),
+        }
     }
 
     /// The operation with this index, which must be in progress.
@@ -452,69 +439,49 @@ impl Operations {
         operation.expect("the operation is in progress")
     }
 
-    /// The number of the attempt that was sent with this id.
-    pub(super) fn sent_as(&self, id: RequestId) -> Option<RequestId> {
+    /// The operation whose present attempt was sent with this id.
+    pub(super) fn sent_as(&self, id: RequestId) -> Option<u16> {
         match ids::released(id) {
-            id if id.tag() == TAG_MEMBER => self.by_former_id.get(&id).copied(),
-            id => Some(id),
+            id if id.tag() == TAG_MEMBER => self.find(*self.by_former_id.get(&id)?),
+            id => self.find(id),
         }
     }
 
     /// The operation with this number, unless it has ended.
-    pub(super) fn get_mut(&mut self, number: RequestId) -> Option<&mut Operation> {
-        let slot = self.slots.get_mut(usize::from(number.instance()))?;
-        slot.operation
-            .as_mut()
-            .filter(|_| slot.generation == number.sequence())
+    pub(super) fn find(&self, number: RequestId) -> Option<u16> {
+        let it = self.slots.get(usize::from(number.instance()))?;
+        (it.operation.is_some() && it.generation == number.sequence()).then_some(number.instance())
     }
 
-    /// Counts the next attempt of an operation, and returns the operation and its number. A write
+    /// Counts the next attempt of an operation, and returns the operation. A write
     /// gets a new number if a peer was asked before: only the answer to the last attempt may end
     /// it. Otherwise the client could send its next write of the key, and the last attempt would
     /// replace that one.
-    pub(super) fn next_attempt(
-        &mut self,
-        number: RequestId,
-    ) -> Option<(RequestId, &mut Operation)> {
-        let slot = self.slots.get_mut(usize::from(number.instance()))?;
-        let operation = slot.operation.as_mut()?;
-        if slot.generation != number.sequence() {
-            return None;
-        }
-        if operation.began_as_write() && operation.asked > 0 {
+    pub(super) fn next_attempt(&mut self, index: u16) -> &mut Operation {
+        let slot = &mut self.slots[usize::from(index)];
+        let operation = slot.operation.as_mut().expect("it is in progress");
+        if operation.began_as_write() && operation.was_sent {
             slot.generation = slot.generation.wrapping_add(1);
         }
-        (operation.asked, operation.is_stranded) = (operation.asked.saturating_add(1), false);
-        let number = RequestId::of(self.core, self.tag, number.instance(), slot.generation);
-        Some((number, operation))
+        (operation.was_sent, operation.is_stranded) = (true, false);
+        operation
     }
 
-    /// Replaces a write with a read of its key. Returns the new number of the operation, so that a
+    /// Replaces a write with a read of its key. The operation gets a new number, so that a
     /// late answer to the write finds none.
-    pub(super) fn turn_into_read(
-        &mut self,
-        number: RequestId,
-        write: LostWrite,
-    ) -> Option<RequestId> {
-        let (number, operation) = self.next_attempt(number)?;
-        let (&Request { key, slot, .. }, freed) =
-            (operation.task.request()?, operation.held_bytes());
-        operation.task = Task::Request(Request {
-            slot,
-            ..Request::get(key)
-        });
+    pub(super) fn turn_into_read(&mut self, index: u16, write: LostWrite) {
+        self.held_bytes -= self.at(index).held_bytes();
+        let operation = self.next_attempt(index);
+        if let Task::Request(request) = &mut operation.task {
+            (request.action, request.name) = (Action::Get, None);
+        }
         (operation.lost_write, operation.is_sent_once) = (Some(write), false);
-        self.held_bytes -= freed;
-        Some(number)
     }
 
-    /// Removes the operation with this number. Returns its line.
-    pub(super) fn remove(&mut self, number: RequestId) -> Option<Line> {
-        let slot = self.slots.get_mut(usize::from(number.instance()))?;
-        if slot.generation != number.sequence() {
-            return None;
-        }
-        let operation = slot.operation.as_mut()?;
+    /// Removes an operation. Returns its line.
+    pub(super) fn remove(&mut self, index: u16) -> Option<Line> {
+        let slot = &mut self.slots[usize::from(index)];
+        let operation = slot.operation.as_ref().expect("it is in progress");
         self.held_bytes -= operation.held_bytes();
         self.long -= usize::from(operation.length != Length::Unknown);
         let line = operation.line;
@@ -526,7 +493,7 @@ impl Operations {
             slot.generation = slot.generation.wrapping_add(1);
         }
 
-        self.free.push(number.instance());
+        self.free.push(index);
         if self.len() == 0 && self.slots.len() > SLOTS_KEPT {
             self.shrink();
         }
@@ -550,20 +517,13 @@ impl Operations {
         self.iter().map(Operation::due).min()
     }
 
-    /// The numbers of all operations for which `wanted` returns true, in the order of their slots.
-    pub(super) fn select(&self, wanted: impl Fn(&Operation) -> bool) -> Vec<RequestId> {
+    /// The indices of all operations for which `wanted` returns true, in ascending order.
+    pub(super) fn select(&self, wanted: impl Fn(&Operation) -> bool) -> Vec<u16> {
         let numbered = self.slots.iter().zip(0u16..=u16::MAX);
         numbered
             .filter(|(slot, _)| slot.operation.as_ref().is_some_and(&wanted))
-            .map(|(slot, index)| self.number(index, slot.generation))
+            .map(|(_, index)| index)
             .collect()
-    }
-
-    /// The request id of an operation: its instance is the slot, and its sequence number is the
-    /// slot's generation. An id repeats only after 2^32 operations in the same slot, so a late
-    /// answer finds no operation.
-    fn number(&self, index: u16, generation: u32) -> RequestId {
-        RequestId::of(self.core, self.tag, index, generation)
     }
 }
 
@@ -605,6 +565,11 @@ mod tests {
         Operation::new(terms, Task::Request(put), Id::ZERO, Duration::MAX)
     }
 
+    fn insert(operations: &mut Operations) -> RequestId {
+        let index = operations.insert(operation());
+        operations.number_of(index)
+    }
+
     /// Regression: two hosts passed a request back and forth hundreds of times.
     #[test]
     fn a_request_is_passed_on_four_times_at_most() {
@@ -627,42 +592,39 @@ mod tests {
     /// Regression: with 16 bits of generation a late answer could reach another request.
     #[test]
     fn numbers_of_one_slot_come_again_only_after_two_to_the_32() {
-        let mut operations = Operations::new(0, 3);
-        let first = operations.insert(operation());
-        operations.remove(first);
+        let mut operations = Operations::new(0);
+        let first = insert(&mut operations);
+        operations.remove(first.instance());
         for _ in 0..70_000 {
-            let next = operations.insert(operation());
+            let next = insert(&mut operations);
             assert_ne!(first, next);
-            operations.remove(next);
+            operations.remove(next.instance());
         }
     }
 
     #[test]
     fn slots_of_a_flood_go_and_no_number_comes_again() {
-        let mut operations = Operations::new(0, 3);
-        let flood: Vec<_> = (0..=SLOTS_KEPT)
-            .map(|_| operations.insert(operation()))
-            .collect();
+        let mut operations = Operations::new(0);
+        let flood: Vec<_> = (0..=SLOTS_KEPT).map(|_| insert(&mut operations)).collect();
         for number in &flood {
-            operations.remove(*number);
+            operations.remove(number.instance());
         }
         assert!(operations.slots.is_empty());
-        let next = operations.insert(operation());
-        assert!(!flood.contains(&next) && operations.get_mut(flood[0]).is_none());
+        let next = insert(&mut operations);
+        assert!(!flood.contains(&next) && operations.find(flood[0]).is_none());
     }
 
     #[test]
     fn a_number_dies_with_its_operation() {
-        let mut operations = Operations::new(3, 9);
-        let first = operations.insert(operation());
-        assert_eq!((first.core(), first.tag()), (3, 9));
-        operations.remove(first);
+        let mut operations = Operations::new(3);
+        let first = insert(&mut operations);
+        assert_eq!((first.core(), first.tag()), (3, TAG_OPERATION));
+        operations.remove(first.instance());
         assert_eq!(operations.len(), 0);
-        let second = operations.insert(operation());
+        let second = insert(&mut operations);
         assert_eq!(first.instance(), second.instance());
-        operations.remove(first);
-        assert!(operations.get_mut(first).is_none());
-        assert!(operations.get_mut(second).is_some());
+        assert!(operations.find(first).is_none());
+        assert!(operations.find(second).is_some());
         assert_eq!((operations.len(), operations.held_bytes), (1, 10));
     }
 
@@ -670,11 +632,14 @@ mod tests {
     /// was under way. The client wrote the key again, and the second attempt replaced that value.
     #[test]
     fn a_repeated_write_has_a_new_number() {
-        let mut operations = Operations::new(0, 3);
-        let first = operations.insert(operation());
-        let mut next = |number| operations.next_attempt(number).unwrap().0;
+        let mut operations = Operations::new(0);
+        let first = insert(&mut operations);
+        let mut next = |number: RequestId| {
+            operations.next_attempt(number.instance());
+            operations.number_of(number.instance())
+        };
         assert_eq!(next(first), first);
         let second = next(first);
-        assert!(operations.get_mut(first).is_none() && operations.get_mut(second).is_some());
+        assert!(operations.find(first).is_none() && operations.find(second).is_some());
     }
 }

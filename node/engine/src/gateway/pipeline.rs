@@ -7,26 +7,20 @@
 //! `minority = serve` are all repeated.
 
 use proto::chord::Router;
-use proto::codec::batch;
+use proto::codec::{batch, kind, run};
+use proto::frame::Frame;
 use proto::message::{Answer, Failed, FailureCode, RequestId, Route};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
 
-use super::Gateway;
-use super::operation::{Length, Operation, READ_TIMEOUT_MIN, Stage, Task};
+use super::operation::{Length, Operation, READ_TIMEOUT_MIN, Stage};
 use super::order::{Access, Line};
-use super::output::GatewayOutput;
 use super::runs::Run;
-use crate::ids::{self, TAG_BATCHED};
+use super::{Context, Gateway, Step};
+use crate::ids;
 
 impl Gateway {
-    /// The number of the operation that an answer with this id concerns.
-    pub(crate) fn operation_of(&mut self, id: RequestId, router: &Router) -> Option<RequestId> {
-        self.promote(id, router);
-        self.operations.sent_as(id)
-    }
-
     /// Turns the members of some runs into operations.
     pub(super) fn promote_all(&mut self, router: &Router, is_meant: impl Fn(&Run) -> bool) {
         let meant = self.runs.awaited().filter(|it| is_meant(it));
@@ -36,9 +30,9 @@ impl Gateway {
     }
 
     /// Turns the members into operations whose answers are not prompt, and plans the next look.
-    pub(super) fn promote_late(&mut self, router: &Router, now: Now) {
+    pub(super) fn promote_late(&mut self, cx: &mut Context<'_>) {
         let timeout = READ_TIMEOUT_MIN.min(self.relay_delay());
-        self.promote_all(router, |it| it.since.mono + timeout <= now.mono);
+        self.promote_all(cx.router, |it| it.since.mono + timeout <= cx.now.mono);
         if let Some(oldest) = self.runs.awaited().next() {
             self.sweep.expect(oldest.since.mono + timeout);
         }
@@ -49,61 +43,31 @@ impl Gateway {
         let Some((run, &member)) = self.runs.member(id) else {
             return;
         };
-        let (mut request, since) = (run.request_of(&member), run.since);
-        let (position, access) = (request.slot().position(), Access::of(&request));
+        let (request, since, host) = (run.request_of(&member), run.since, run.host.clone());
         let (terms, relay_at) = self.terms(member.asker, None, since);
-        let mut operation = Operation {
-            line: Some(member.line),
-            former_id: Some(ids::released(id)),
-            asked: 1,
-            is_sent_once: self.sends_once && request.is_write(),
-            route: FIRST_ROUTE,
-            ..Operation::new(
-                terms,
-                Task::Request(request.into_owned()),
-                position,
-                relay_at,
-            )
-        };
-        operation.expect_owner(&run.host, router.rtt().timeout(&run.host), 0, since);
-
-        self.sweep.expect(operation.due());
-        let number = self.operations.insert(operation);
+        let mut operation = self.operation(terms, request, relay_at);
+        (operation.former_id, operation.route) = (Some(ids::released(id)), FIRST_ROUTE);
+        let index = self.operations.insert(operation);
+        self.order.join(member.line, index, Access::of(&request));
+        self.order.note_run(member.line, index, id.sequence());
         self.runs.remove(id);
-        self.order.join(member.line, number.instance(), access);
-        self.order
-            .note_run(member.line, number.instance(), id.sequence());
-    }
-
-    /// Puts the present attempt of an operation into a run. Returns `None` if it has to travel alone.
-    pub(super) fn add_operation(
-        &mut self,
-        number: RequestId,
-        host: &NodeName,
-        now: Now,
-    ) -> Option<()> {
-        let run = self.run_of(number.instance(), self.slot_map.place(host)?, Some(now))?;
-        self.join_run(number, run, 0)
+        self.attempt(index, host, router, since);
     }
 
     /// The run that an operation may join: see [`Gateway::run_for`].
-    fn run_of(&mut self, index: u16, place: usize, opens_at: Option<Now>) -> Option<u64> {
+    pub(super) fn run_of(
+        &mut self,
+        index: u16,
+        place: usize,
+        opens_at: Option<Now>,
+    ) -> Option<u64> {
         let it = Some(self.operations.at(index)).filter(|it| it.length == Length::Unknown)?;
         let (slot, bytes) = (it.slot_of_client()?, it.held_bytes());
         self.run_for(place, slot, bytes, opens_at)
     }
 
-    fn join_run(&mut self, number: RequestId, run: u64, flags: u16) -> Option<()> {
-        let it = self.operations.get_mut(number)?;
-        let (line, request) = (it.line?, it.task.request()?.borrowed());
-        let sender = (ids::with_tag(number, it.tag(TAG_BATCHED)), &it.terms.asker);
-        self.runs.add_operation(run, sender, flags, &request);
-        self.order.note_run(line, number.instance(), run as u32);
-        Some(())
-    }
-
     /// Sends the operations that wait in a line, as far as they can join the run of the earlier ones.
-    pub(super) fn add_followers(&mut self, line: Line, router: &Router, now: Now) {
+    pub(super) fn add_followers(&mut self, line: Line, cx: &mut Context<'_>) {
         while let Some((index, last)) = self.order.follower(line)
             && !self.operations.at(index).is_overtaken
             && let Some(host) = self.runs.get(last).map(|it| it.host.clone())
@@ -111,18 +75,11 @@ impl Gateway {
             && let Some(run) = self.run_of(index, place, None)
             && run as u32 == last
         {
-            let number = self.operations.number_of(index);
-            let (number, operation) = self.operations.next_attempt(number).expect("it waits");
-            operation.end_queue(now);
-            let (rto, ahead_ms) = (
-                router.rtt().timeout(&host),
-                self.clocks.ahead_ms(&host, now),
-            );
+            self.operations.at(index).end_queue(cx.now);
+            let operation = self.attempt(index, host, cx.router, cx.now);
             (operation.route.cached, operation.route.rpcs) = (true, 1);
-            operation.expect_owner(&host, rto, ahead_ms, now);
             operation.chain();
-            self.sweep.expect(operation.due());
-            self.join_run(number, run, batch::FOLLOWS);
+            self.join_run(index, run, batch::FOLLOWS);
             for earlier in self.order.earlier(line, index) {
                 if !self.operations.at(earlier).chain() {
                     break;
@@ -131,13 +88,39 @@ impl Gateway {
         }
     }
 
+    /// Whether a frame that has waited may still leave. It may not if one of its requests was given up,
+    /// or if the peer has started again with another program. Its other requests are then sent anew.
+    pub(crate) fn wants(&mut self, frame: &Frame<'_>, to: &NodeName, cx: &mut Context<'_>) -> bool {
+        let kind = frame.header.kind;
+        if !matches!(kind, kind::RUN | kind::BATCH) {
+            let is_request = kind::is_on_key(kind) || kind == kind::LOOKUP;
+            return !is_request || self.waiting_for(frame.header.request, to).is_some();
+        }
+        let (ids, is_taken) = (
+            run::ids(kind, frame.body),
+            self.slot_map.kind(to) == Some(kind),
+        );
+        let waits = |&id: &_| self.runs.member(id).is_some() || self.waiting_for(id, to).is_some();
+        let is_wanted = is_taken && ids.iter().all(waits);
+        for id in ids.into_iter().filter(|_| !is_wanted) {
+            self.promote(id, cx.router);
+            if let Some(index) = self.waiting_for(id, to) {
+                self.back_off(index, cx.now);
+            }
+        }
+        is_wanted
+    }
+
+    /// The operation that waits for the answer of this peer to the request with this id.
+    fn waiting_for(&mut self, id: RequestId, peer: &NodeName) -> Option<u16> {
+        let index = self.operations.sent_as(id)?;
+        (self.operations.at(index).peer() == Some(peer)).then_some(index)
+    }
+
     /// An attempt has failed. The operation waits for the others of its line that are under way.
-    pub(super) fn requeue(&mut self, number: RequestId) {
-        let index = number.instance();
+    pub(super) fn requeue(&mut self, index: u16) {
         let operation = self.operations.at(index);
-        let (Some(line), Some(request)) = (operation.line, operation.task.request()) else {
-            unreachable!("a line has requests of a client");
-        };
+        let (line, request) = operation.in_line();
         let access = match operation.length {
             Length::Unknown => Access::of(request),
             Length::Long(_) | Length::Granted => Access::Write,
@@ -149,17 +132,17 @@ impl Gateway {
         if may_be_applied {
             self.overtake(index, true);
         }
-        let (operations, outputs) = (&self.operations, &mut self.outputs);
-        let begin = |next| outputs.push_back(GatewayOutput::Begin(operations.number_of(next)));
+        let (operations, steps) = (&self.operations, &mut self.steps);
+        let begin = |next| steps.push_back((Step::Begin, operations.number_of(next)));
         self.order.requeue(line, (index, access), begin);
     }
 
     /// An operation of a chain ends with this answer.
-    pub(super) fn end_chained(&mut self, number: RequestId, answer: &Answer<&[u8]>) {
+    pub(super) fn end_chained(&mut self, index: u16, answer: &Answer<&[u8]>) {
         let is_refused = matches!(answer, Answer::Failed(it)
         if !matches!(it.code, FailureCode::Unknown | FailureCode::Invalid));
         if !is_refused {
-            self.overtake(number.instance(), false);
+            self.overtake(index, false);
         }
     }
 
@@ -196,7 +179,7 @@ pub(super) fn overtaken() -> Failed {
 }
 
 /// The route of a request that has gone straight to the owner in the slot map.
-const FIRST_ROUTE: Route = Route {
+pub(super) const FIRST_ROUTE: Route = Route {
     rpcs: 1,
     timeouts: 0,
     cached: true,

@@ -8,17 +8,19 @@
 use std::collections::VecDeque;
 use std::mem;
 
-use proto::chord::Router;
-use proto::codec::{batch, run};
-use proto::message::{Action, Edit, Request, RequestId};
+use proto::codec::{self, DecodeError, batch, kind, run};
+use proto::frame::Frame;
+use proto::message::{Request, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::Gateway;
 use super::operation::{READ_TIMEOUT_MIN, WRITE_TIMEOUT_MIN, limit_ms};
 use super::order::Line;
-use crate::ids::{DIRECT, TAG_MEMBER};
+use super::pipeline::FIRST_ROUTE;
+use super::{Context, Gateway, add_route, is_for_broker};
+use crate::core::outbox::Outbox;
+use crate::ids::{self, DIRECT, TAG_BATCHED, TAG_MEMBER};
 use crate::request::{Asker, StringReaders};
 
 #[derive(Default)]
@@ -66,17 +68,15 @@ impl Gateway {
         &mut self,
         asker: &Asker,
         request: &mut Request<&[u8]>,
-        router: &Router,
-        now: Now,
+        cx: &Context<'_>,
     ) -> Option<()> {
         let (slot, bytes) = (request.slot(), request.held_bytes());
         let line = self.order.line_of(asker, &request.key, slot)?;
-        let is_for_broker = matches!(request.action, Action::Change(it) if it.edit == Edit::Broker);
-        if is_for_broker || self.holds_line(line) || !self.has_room(bytes) {
+        if is_for_broker(request) || self.holds_line(line) || !self.has_room_for(1, bytes) {
             return None;
         }
-        let place = self.slot_map.owner(slot, router)?;
-        let number = self.run_for(place, slot, bytes, Some(now))?;
+        let place = self.slot_map.owner(slot, cx.router)?;
+        let number = self.run_for(place, slot, bytes, Some(cx.now))?;
         let (runs, is_write) = (&mut self.runs, request.is_write());
         let flags = if is_write { 0 } else { runs.flags_for(asker) };
         runs.flip_mark(line);
@@ -99,13 +99,44 @@ impl Gateway {
         Some(())
     }
 
-    /// Ends a member that has succeeded at its owner. Returns its client.
-    pub(crate) fn end_member(&mut self, id: RequestId, from: &NodeName, now: Now) -> Option<Asker> {
-        let (run, member) = self.runs.member(id).filter(|it| it.0.host == *from)?;
-        let (asker, latency) = (member.asker, now.mono.saturating_sub(run.since.mono));
-        self.counters.count_latency(member.is_write, latency);
-        self.runs.remove(id);
-        Some(asker)
+    /// Puts the present attempt of an operation into a run that has room.
+    pub(super) fn join_run(&mut self, index: u16, number: u64, flags: u16) {
+        let id = self.operations.id_of(index, TAG_BATCHED);
+        let (it, runs) = (self.operations.at(index), &mut self.runs);
+        let ((line, request), flags) = (it.in_line(), flags | runs.flags_for(&it.terms.asker));
+        let run = &mut runs.runs[(number - runs.first) as usize];
+        let before = run.frame.len();
+        run::append(&mut run.frame, id, flags, &request.borrowed());
+        run.requests.push(None);
+        runs.held_bytes += run.frame.len() - before;
+        self.order.note_run(line, index, number as u32);
+    }
+
+    /// Handles a batch of an owner's answers. A member that has succeeded ends without an operation.
+    #[inline(never)]
+    pub(crate) fn handle_answers(
+        &mut self,
+        from: &NodeName,
+        body: &[u8],
+        cx: &mut Context<'_>,
+    ) -> Result<(), DecodeError> {
+        for frame in batch::frames(body) {
+            let Frame { header, body, .. } = frame?;
+            if let Ok(answer) = &mut codec::decode_success(&self.params, header.kind, body)
+                && let Some((run, member)) = self.runs.member(header.request)
+                && run.host == *from
+            {
+                let latency = cx.now.mono.saturating_sub(run.since.mono);
+                self.counters.count_latency(member.is_write, latency);
+                add_route(answer, FIRST_ROUTE);
+                cx.outbox.answer(member.asker, answer);
+                self.runs.remove(header.request);
+            } else {
+                let message = codec::decode(&self.params, header.kind, body)?;
+                self.handle_answer(header.request, from, message, cx);
+            }
+        }
+        Ok(())
     }
 
     /// The number of the run that a request of so many `bytes` may join, on its way to the host at `place`.
@@ -118,7 +149,7 @@ impl Gateway {
         bytes: usize,
         opens_at: Option<Now>,
     ) -> Option<u64> {
-        if !self.may_batch || bytes > batch::BYTES_FULL || self.fences.is_needed(slot) {
+        if !self.sends_names || bytes > batch::BYTES_FULL || self.fences.is_needed(slot) {
             return None;
         }
         let (last, runs) = (&self.slot_map.hosts[place].runs, &self.runs);
@@ -168,8 +199,8 @@ impl Gateway {
         }
     }
 
-    /// Passes each run that has not left to `send`, with its host and the kind of frame that the host takes.
-    pub(crate) fn send_runs(&mut self, mut send: impl FnMut(&NodeName, u8, &[u8])) {
+    /// Sends the runs that have not left. A host of an earlier release gets them as batches.
+    pub(super) fn send_runs(&mut self, outbox: &mut Outbox) {
         let (requests, runs) = (self.len(), &mut self.runs);
         while let Some(run) = runs.runs.get_mut((runs.unsent - runs.first) as usize) {
             let own = run.requests.len();
@@ -179,7 +210,11 @@ impl Gateway {
             }
             // A host that is down by now has lost its requests already.
             if let Some(kind) = self.slot_map.kind(&run.host) {
-                send(&run.host, kind, &run.frame);
+                let out = outbox.frames_to(&run.host);
+                match kind {
+                    kind::BATCH => run::append_as_batch(out, &run.frame, ids::released),
+                    _ => out.extend_from_slice(&run.frame),
+                }
             }
             runs.unsent += 1;
             if run.members == 0 {
@@ -192,22 +227,6 @@ impl Gateway {
 impl Runs {
     pub(super) fn has_unsent(&self) -> bool {
         self.unsent != self.first + self.runs.len() as u64
-    }
-
-    /// Adds the request of an operation to a run that has room.
-    pub(super) fn add_operation(
-        &mut self,
-        number: u64,
-        (id, asker): (RequestId, &Asker),
-        flags: u16,
-        request: &Request<&[u8]>,
-    ) {
-        let flags = flags | self.flags_for(asker);
-        let run = &mut self.runs[(number - self.first) as usize];
-        let before = run.frame.len();
-        run::append(&mut run.frame, id, flags, request);
-        run.requests.push(None);
-        self.held_bytes += run.frame.len() - before;
     }
 
     /// Whether a line may have a member.

@@ -16,7 +16,7 @@ pub(crate) enum Source<'a> {
     /// A client of this core, or a node that cannot reach the owner.
     Client,
     /// The gateway of another node.
-    Peer(&'a NodeName, ReplyTo),
+    Peer(&'a NodeName),
     /// Another core of this node.
     Mail,
     /// The gateway of this core, where it has waited.
@@ -39,6 +39,8 @@ pub(crate) enum Way {
 #[derive(Clone, Copy)]
 pub(crate) enum Refusal {
     NotOwner(ReplyTo),
+    /// Its gateway has given it up.
+    Late(ReplyTo),
     Failed(FailureCode),
 }
 
@@ -54,22 +56,32 @@ impl Owner {
         mut is_behind: impl FnMut(&Request<&[u8]>) -> bool,
         now: Now,
     ) -> Way {
-        match source {
-            Source::Client if self.serving(request) != Serving::Here || is_behind(request) => {
+        match (source, *asker) {
+            (_, Asker::Gateway(reply)) if is_late(request, now) => {
+                return Way::Refuse(match source {
+                    Source::Client | Source::Peer(_) => Refusal::Late(reply),
+                    // It has arrived in time, and has waited on this node.
+                    Source::Mail | Source::Retry => Refusal::Failed(FailureCode::Overloaded),
+                });
+            }
+            (Source::Client, _) if self.serving(request) != Serving::Here || is_behind(request) => {
                 return Way::Forward;
             }
-            Source::Peer(from, reply) => match self.serving(request) {
-                Serving::NotYet => return Way::Refuse(Refusal::Failed(FailureCode::NotMember)),
-                Serving::Elsewhere if !self.may_forward(from, request.slot()) => {
-                    return Way::Refuse(Refusal::NotOwner(reply));
+            // A key with a probe is known to be this core's.
+            (Source::Peer(from), Asker::Gateway(reply)) if probe.is_none() => {
+                match self.serving(request) {
+                    Serving::NotYet => return Way::Refuse(Refusal::Failed(FailureCode::NotMember)),
+                    Serving::Elsewhere if !self.may_forward(from, request.slot()) => {
+                        return Way::Refuse(Refusal::NotOwner(reply));
+                    }
+                    Serving::Here | Serving::Elsewhere => {}
                 }
-                Serving::Here | Serving::Elsewhere => {}
-            },
-            Source::Mail if is_behind(request) => return self.way_around(asker, request, now),
-            Source::Retry if self.serving(request) != Serving::Here => {
+            }
+            (Source::Mail, _) if is_behind(request) => return self.way_around(asker, request, now),
+            (Source::Retry, _) if self.serving(request) != Serving::Here => {
                 return Way::Hold(self.former_host(request.slot(), now));
             }
-            Source::Client | Source::Mail | Source::Retry => {}
+            _ => {}
         }
         let core = self.core_of(request);
         if core != self.config.core {
@@ -79,9 +91,7 @@ impl Owner {
         let may_wait = asker.is_client() || matches!(source, Source::Retry);
         if !self.takes(request) || may_wait && !self.is_ready(request, probe, now) {
             self.way_around(asker, request, now)
-        } else if !asker.is_client()
-            && (is_late(request, now) || !self.can_run(request, probe, now))
-        {
+        } else if !asker.is_client() && !self.can_run(request, probe, now) {
             Way::Refuse(Refusal::Failed(FailureCode::Overloaded))
         } else {
             Way::Serve(probe)
@@ -194,7 +204,7 @@ impl Owner {
 }
 
 /// Whether the gateway of another node has given up this write by now. It may have repeated it.
-pub(crate) fn is_late(request: &Request<&[u8]>, now: Now) -> bool {
+fn is_late(request: &Request<&[u8]>, now: Now) -> bool {
     let id = request.write_id();
     id.and_then(|id| id.left_ms(now.wall_ms)) == Some(0)
 }

@@ -25,7 +25,7 @@ pub enum LocalRead<'a> {
 
 /// The answer to a read.
 #[inline(always)]
-pub(super) fn show(found: Option<RecordRef<'_>>) -> Answer<&[u8]> {
+pub(crate) fn show(found: Option<RecordRef<'_>>) -> Answer<&[u8]> {
     let route = Route::default();
     let Some(record) = found else {
         return Answer::Absent(route);

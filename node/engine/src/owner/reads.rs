@@ -25,60 +25,43 @@ pub struct ReadCounts {
 
 impl Owner {
     /// The fast path of a read. It succeeds if this core has the key's slot, and the read need not wait.
-    /// Its only effect is that a round may become due.
+    /// Its only effect is that a round may become due. The read of another core or node has `terms`, and
+    /// succeeds only if its answer needs no room.
     #[inline(always)]
-    pub(crate) fn read_located(&mut self, located: &Located, key: &Key, now: Now) -> LocalRead<'_> {
+    pub(crate) fn read_located(
+        &mut self,
+        located: &Located,
+        key: &Key,
+        terms: Option<&Terms>,
+        now: Now,
+    ) -> LocalRead<'_> {
         let probe = match located.prepared {
             Prepared::Here(probe) => probe,
             Prepared::Near(slot) => return LocalRead::Near(slot),
             Prepared::Elsewhere(slot) => return LocalRead::Elsewhere(slot),
         };
         let needs_lease = self.must_confirm(false);
-        if self.must_await(probe, key, located.slot, now) {
+        let slot = || located.slot.unwrap_or_else(|| key.slot());
+        if needs_lease && !self.replica.use_lease(slot(), now)
+            || self.pending(probe, key, located.slot).is_some()
+        {
             return LocalRead::Pending;
         }
         let found = self.shard.read(probe, key, now);
-        if found.is_some_and(|it| it.kind != Kind::String || !self.room.take_local(it.value.len()))
-        {
+        if found.is_some_and(|it| match terms {
+            Some(_) => it.value.len() > self.room.short_bytes,
+            None => it.kind != Kind::String || !self.room.take_local(it.value.len()),
+        }) {
             return LocalRead::Pending;
         }
         self.evictor.recency.touch(probe, now);
         self.read_counts.leased += u64::from(needs_lease);
         self.counters.count_get(found.is_some());
-        self.counters.latencies.reads.record_at_once();
+        match terms {
+            Some(terms) => self.counters.count_answer(terms, false, false, now),
+            None => self.counters.latencies.reads.record_at_once(),
+        }
         found.map_or(LocalRead::Absent, LocalRead::Value)
-    }
-
-    /// Answers a read of another core or node, unless it has to wait or its answer needs room.
-    #[inline]
-    pub(crate) fn read_short(
-        &mut self,
-        terms: &Terms,
-        located: &Located,
-        key: &Key,
-        now: Now,
-    ) -> Option<Answer<&[u8]>> {
-        let probe = located.probe()?;
-        if self.must_await(probe, key, located.slot, now) {
-            return None;
-        }
-        let found = self.shard.read(probe, key, now);
-        if found.is_some_and(|it| it.value.len() > self.room.short_bytes) {
-            return None;
-        }
-        self.evictor.recency.touch(probe, now);
-        self.read_counts.leased += u64::from(self.must_confirm(false));
-        self.counters.count_get(found.is_some());
-        self.counters.count_answer(terms, false, false, now);
-        Some(super::answers::show(found))
-    }
-
-    /// Whether a read has to wait for a round or for a write.
-    #[inline(always)]
-    fn must_await(&mut self, probe: Probe, key: &Key, slot: Option<Slot>, now: Now) -> bool {
-        let of_key = || slot.unwrap_or_else(|| key.slot());
-        self.must_confirm(false) && !self.replica.use_lease(of_key(), now)
-            || self.pending(probe, key, slot).is_some()
     }
 
     /// Returns the answer to a read, unless that has to wait or has no room.
