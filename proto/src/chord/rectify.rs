@@ -112,9 +112,68 @@ impl Chord {
 
     fn take_predecessor(&mut self, candidate: &Peer, now: Duration) {
         self.set_predecessor(Some(candidate.clone()));
+        // This may be the only sign that another ring merges with this one. Until the siblings have
+        // stabilised, the other ring copies lists that lack its own hosts.
+        self.news.has_changed = true;
         self.check.heard = now;
         if self.successors.head().is_none() {
             self.hasten_round(now, Duration::ZERO);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::chord::{ChordConfig, ChordOutput, Ring};
+    use crate::message::{Message, Notify, ReplyTo};
+    use crate::peer::RingParams;
+    use crate::time::Now;
+
+    /// Regression: a host that had been alone waited for its next regular round, and the copies of the
+    /// other hosts followed the lists of the half-merged ring.
+    #[test]
+    fn a_host_stabilises_soon_after_a_stranger_has_notified_it() {
+        let config = ChordConfig {
+            params: RingParams {
+                ring: "test".into(),
+                successors: 4,
+                virtual_nodes_max: 4,
+                value_max: 1_024,
+            },
+            stabilize_interval: Duration::from_secs(1),
+            finger_bits: 1,
+            pace: Pace::Adaptive,
+            bootstrap: Vec::new(),
+            cluster_port: 0,
+        };
+        let [name, stranger] = ["a:1", "b:1"].map(|it| NodeName::parse(it).unwrap());
+        let candidate = Peer::derive(&config.params, &stranger, 0).unwrap();
+        let mut alone = Ring::new(&config, &name, 4, 0, 0, 1);
+        alone.use_detector();
+        alone.start(Now::at_ms(0));
+        let members = alone.members().iter().map(Chord::me);
+        let vnode = members
+            .min_by_key(|it| candidate.id().distance_to(&it.id()))
+            .unwrap()
+            .vnode();
+        let notify = Message::Notify(Notify { vnode, candidate });
+        let reply = ReplyTo {
+            core: 0,
+            link: 0,
+            request: RequestId::default(),
+        };
+        for ms in (0..10_000).step_by(100) {
+            alone.handle_timeout(Now::at_ms(ms));
+            let mut ring = alone.clone();
+            ring.handle_request(reply, &stranger, &notify, Now::at_ms(ms))
+                .unwrap();
+            ring.handle_timeout(Now::at_ms(ms + 125));
+            let mut outputs = std::iter::from_fn(|| ring.poll_output());
+            assert!(
+                outputs.any(|it| matches!(it, ChordOutput::Ask { to, .. } if to == stranger)),
+                "at {ms} ms"
+            );
         }
     }
 }
