@@ -1,7 +1,9 @@
 //! Rest (docs/design/ring.md): while nothing changes, most members skip most rounds of stabilisation.
 //!
-//! Hosts fail as a whole, so one round an interval is enough to watch a host: that of its *sentry*,
-//! the member before its virtual node 0. A member that has seen a change is *alert*. It expects the
+//! Hosts fail as a whole, so two rounds an interval are enough to watch a host: those of its *sentries*,
+//! the members before its virtual nodes 0 and 1.
+//!
+//! A member that has seen a change is *alert*. It expects the
 //! rounds of its predecessor again, and so checks one that rests. That check *prompts* the
 //! predecessor's host to stabilise. A prompt makes no member alert, or the ring would never rest.
 
@@ -69,14 +71,14 @@ impl Chord {
     }
 
     pub(super) fn may_predecessor_rest(&self) -> bool {
-        self.has_rests() && self.me.vnode() != 0
+        self.has_rests() && self.me.vnode() >= SENTRIES
     }
 
-    /// Virtual node 0 may follow its siblings, which cannot watch their own host.
+    /// A watched virtual node may follow its siblings, which cannot watch their own host.
     fn may_rest(&self) -> bool {
         let list = self.successors.peers();
         let mut of_next_host = list.iter().take_while(|it| it.name() == list[0].name());
-        self.has_rests() && !list.is_empty() && of_next_host.all(|it| it.vnode() != 0)
+        self.has_rests() && !list.is_empty() && of_next_host.all(|it| it.vnode() >= SENTRIES)
     }
 
     /// Without a detector, each member has to find dead neighbours by itself.
@@ -108,6 +110,8 @@ impl Awake {
     }
 }
 
+/// So many virtual nodes of each host are watched in every interval.
+const SENTRIES: u16 = 2;
 /// A member stays awake for so many stabilise intervals.
 const AWAKE_INTERVALS: u32 = 5;
 

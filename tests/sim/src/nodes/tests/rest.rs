@@ -1,6 +1,7 @@
 //! The traffic of a ring at rest, and its repair after a change that no client notices.
 
 use std::collections::BTreeSet;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use proto::chord::Ring;
@@ -90,6 +91,34 @@ fn sentries_find_each_silent_host_without_other_traffic() {
         await_repair(world, 3, 3_000);
         world.resume(node);
         await_repair(world, 4, 3_000);
+    }
+}
+
+#[test]
+fn each_idle_host_is_asked_twice_in_each_interval() {
+    let mut world = at_rest(4, 32, false);
+    let (sender, asked) = mpsc::channel();
+    world.watch(Box::new(move |line| {
+        for ask in line
+            .text
+            .split("GetNeighbours { ")
+            .skip(1)
+            .filter(|_| line.text.starts_with("<-"))
+        {
+            sender
+                .send((line.node, ask.split('}').next().map(str::to_owned)))
+                .unwrap();
+        }
+    }));
+    world.run_for(seconds(20));
+    let asked = Vec::from_iter(asked.try_iter());
+    let is_watched = |member: &&_| asked.iter().filter(|it| it == member).count() >= 16;
+    let watched = BTreeSet::from_iter(asked.iter().filter(is_watched));
+    for node in 0..4 {
+        assert!(
+            watched.iter().filter(|it| it.0 == node).count() >= 2,
+            "{watched:?}"
+        );
     }
 }
 
