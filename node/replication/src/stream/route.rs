@@ -62,7 +62,8 @@ impl WriteQuorum {
     #[inline]
     pub(crate) fn count(&self, mut has: impl FnMut(&PeerId) -> bool) -> Option<usize> {
         let hosts = 1 + match planted::is(Bug::SurplusCounted) {
-            true => self.targets.iter().filter(|it| has(&it.0)).count(),
+            // A former replica is no target any more, so this tries all peers of a simulation.
+            true => (0..64).map(PeerId).filter(&mut has).count(),
             false => self.replicas.iter().filter(|it| has(it)).count(),
         };
         (hosts >= self.needed && self.is_majority(has)).then_some(hosts)
