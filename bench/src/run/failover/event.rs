@@ -1,6 +1,7 @@
 //! One event, such as the stop of a host, and what the clients have noticed of it.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
@@ -9,6 +10,7 @@ use harness::counting::{Clients, Outcome, Tally};
 use crate::measure::{Figures, Measure};
 use crate::report::result::Rounds;
 use crate::scenario::Cell;
+use crate::subjects::admin;
 
 #[derive(Debug)]
 pub(super) struct Event {
@@ -16,6 +18,8 @@ pub(super) struct Event {
     pub(super) name: &'static str,
     pub(super) began: Instant,
     pub(super) tally: Tally,
+    /// The writes to the log of the clients' host that took longer than [`SLOW_COMMIT_SECONDS`].
+    pub(super) slow_commits: u64,
 }
 
 impl Event {
@@ -38,6 +42,8 @@ pub(super) struct Witness {
     subject: &'static str,
     clients: Clients,
     hold: Duration,
+    /// The admin address of the clients' host, if that is a node.
+    pub(super) admin: Option<SocketAddr>,
     pub(super) events: Vec<Event>,
 }
 
@@ -57,6 +63,7 @@ impl Witness {
             subject,
             clients,
             hold,
+            admin: None,
             events: Vec::new(),
         };
         witness.wait_served("the first writes")?;
@@ -72,7 +79,7 @@ impl Witness {
         name: &'static str,
         action: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        let began = Instant::now();
+        let (slow_before, began) = (self.slow_commits()?, Instant::now());
         action().context(name)?;
         std::thread::sleep(self.hold);
         self.wait_served(name)?;
@@ -81,8 +88,21 @@ impl Witness {
             name,
             began,
             tally: self.clients.take(),
+            slow_commits: self.slow_commits()?.saturating_sub(slow_before),
         });
         Ok(())
+    }
+
+    /// All hosts share one disk, so a stall of it holds up all clients, whatever the event is.
+    fn slow_commits(&self) -> Result<u64> {
+        let Some(address) = self.admin else {
+            return Ok(0);
+        };
+        let text = admin::fetch(address, "/metrics")?;
+        let up_to = |seconds| {
+            admin::metric(&text, &format!("{COMMITS}{{le=\"{seconds}\"}}")).context(COMMITS)
+        };
+        Ok((up_to("+Inf")? - up_to(SLOW_COMMIT_SECONDS)?) as u64)
     }
 
     fn wait_served(&self, after: &str) -> Result<()> {
@@ -107,6 +127,14 @@ pub(super) fn record(events: &[Event], round: u32, rounds: &mut Rounds) {
         ]);
         rounds.add(&cell, &figures);
         *wrong.entry(event.subject).or_insert(0) += tally.wrong.len();
+        if event.slow_commits > 0 {
+            let count = event.slow_commits;
+            rounds.note(
+                &cell,
+                round,
+                format!("writes to the disk above {SLOW_COMMIT_SECONDS} s: {count}"),
+            );
+        }
         // The clients of the others give up requests on purpose.
         let errors = tally
             .errors
@@ -131,6 +159,8 @@ pub(super) fn cell(subject: &str, event: &str) -> Cell {
     }
 }
 
+const COMMITS: &str = "chordite_wal_commit_duration_seconds_bucket";
+const SLOW_COMMIT_SECONDS: &str = "0.1";
 const CLIENTS: usize = 40;
 const LONG_WAIT: Duration = Duration::from_millis(250);
 const SERVED_WITHIN: Duration = Duration::from_secs(60);

@@ -57,6 +57,7 @@ impl Hosts {
             let mut client = resp::Client::new(address, PATIENCE);
             move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
         })?;
+        witness.admin = Some(self.ring.nodes()[0].admin);
         let _reader = keep_leases(address);
         witness.see("rest", || Ok(()))?;
         for [fault, order, mending, order_back] in FAULTS {

@@ -99,6 +99,7 @@ mod tests {
         let ms = Duration::from_millis;
         tally.waits = vec![(began + ms(60), ms(120)), (began + ms(210), ms(2))];
         let event = Event {
+            slow_commits: 0,
             subject: hosts::NAME,
             name: "silence",
             began,
