@@ -249,7 +249,6 @@ impl Operation {
         } else {
             READ_TIMEOUT_MIN
         };
-        // The client of a write that is not repeated waits for this time if the peer falls silent.
         let until = match self.is_repeatable() || self.was_late {
             true => now.mono + timeout_min.max(rto * OWNER_TIMEOUT_RTOS),
             false => now.mono + timeout_min,
@@ -257,10 +256,18 @@ impl Operation {
         let given_up = if self.relay_at > now.mono && self.is_repeatable() {
             until.min(self.relay_at)
         } else {
-            until
+            until - self.answer_time()
         };
         self.limit_write(given_up, ahead_ms, now);
         (self.stage, self.sent_at, self.until) = (Stage::Owner(name), now.mono, until);
+    }
+
+    /// The last part of the wait for the owner, in which only the answer is still expected.
+    pub(super) fn answer_time(&self) -> Duration {
+        match self.is_repeatable() || self.was_late {
+            true => Duration::ZERO,
+            false => WRITE_TIMEOUT_MIN - WRITE_LIMIT,
+        }
     }
 
     /// The present attempt is part of a chain, in which a read waits as long as a write. Returns
@@ -534,7 +541,10 @@ const TRANSFER_TIME_PER_MIB: Duration = Duration::from_millis(250);
 /// The shortest time that an owner has to answer a read.
 pub(super) const READ_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 /// The same for a write. It is longer, because asking twice is worse than waiting.
-pub(super) const WRITE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// The time in which an owner may apply a write that is not repeated. The client has to wait so long
+/// for a silent owner, so it is no longer than the failure detector takes by default.
+pub(super) const WRITE_LIMIT: Duration = Duration::from_millis(750);
 /// The longest time for which a node holds the request of another gateway, well within its timeout.
 const HOLD_MAX: Duration = Duration::from_millis(100);
 

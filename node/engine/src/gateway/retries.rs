@@ -26,6 +26,10 @@ impl Gateway {
         self.promote_all(cx.router, |it| it.host == *host);
         for index in self.operations.select(|it| it.peer() == Some(host)) {
             let operation = self.operations.at(index);
+            if !operation.is_stranded && matches!(operation.stage, Stage::Owner(_)) {
+                operation.until = operation.until.saturating_sub(operation.answer_time());
+                self.sweep.expect(operation.until);
+            }
             operation.is_stranded |= was_up && operation.is_write();
             operation.may_be_passed_on |= was_up && is_old;
             if !operation.is_stranded {

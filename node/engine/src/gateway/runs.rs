@@ -15,7 +15,7 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::operation::{READ_TIMEOUT_MIN, WRITE_TIMEOUT_MIN, limit_ms};
+use super::operation::{READ_TIMEOUT_MIN, WRITE_LIMIT, limit_ms};
 use super::order::Line;
 use super::pipeline::FIRST_ROUTE;
 use super::{Context, Gateway, add_route, is_for_broker};
@@ -170,7 +170,7 @@ impl Gateway {
             return None;
         }
         // These are the time limits that an operation gives its first attempt.
-        let timeouts = [WRITE_TIMEOUT_MIN.min(self.request_deadline), relay_delay];
+        let timeouts = [WRITE_LIMIT.min(self.request_deadline), relay_delay];
         let ahead_ms = self.clocks.ahead_ms(&host.name, now);
         let prompt = READ_TIMEOUT_MIN.min(relay_delay);
         self.sweep.expect(now.mono + prompt);

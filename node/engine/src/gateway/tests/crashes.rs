@@ -98,5 +98,33 @@ fn a_write_that_has_died_with_its_owner_does_not_hold_up_the_next_one() {
     assert!(waited_ms < 200, "{waited_ms} ms");
 }
 
+/// Regression: the gateway waited a whole second, although no answer could come any more.
+#[test]
+fn a_write_on_a_lost_path_ends_at_its_time_limit_and_is_not_applied_later() {
+    let (mut net, key) = ring(true);
+    restart(&mut net, FEATURES);
+    net.run(20_000);
+    // The first write needs a lookup, and the second one is only a member of its run.
+    for _ in 0..2 {
+        net.delays = |_, kind| kind == kind::RUN;
+        let first = net.begin(GATEWAY, Request::put(key, 0, b"first"));
+        net.run(50);
+        assert_eq!(net.delayed_requests.len(), 1);
+        net.delays = |_, _| false;
+        for _ in 0..2 {
+            net.on(GATEWAY, |core, now| {
+                core.handle_unreachable(&name(VICTIM), true, now);
+                core.handle_hello(&name(VICTIM), FEATURES, true).unwrap();
+            });
+        }
+        net.run(690);
+        assert_eq!(net.answer(first), None);
+        net.run(50);
+        assert!(net.answer(first).is_some_and(|it| super::is_unknown(&it)));
+        net.free_requests();
+        assert_eq!(value(&mut net, key), None);
+    }
+}
+
 const VICTIM: usize = 1;
 const HEIR: usize = 2;
