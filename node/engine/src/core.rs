@@ -35,11 +35,11 @@ use std::time::Duration;
 
 use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
-use proto::key::{Key, slot_of_database};
+use proto::key::slot_of_database;
+use proto::message::RequestIds;
 use proto::message::copies::Copied;
 use proto::message::health::ClockState;
 use proto::message::scan::Tally;
-use proto::message::{Request, RequestIds};
 use proto::peer::{NodeName, Peer};
 use proto::roster::Remembered;
 use proto::slot::Slot;
@@ -150,7 +150,7 @@ impl Core {
             peers: Peers::new(name.clone(), config.copies.reach_timeout),
             tunnels: Tunnels::default(),
             router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(core)),
-            gateway: Gateway::new(&config),
+            gateway: Gateway::new(&config, formats.capabilities()),
             owner: Lazy::new(owner),
             operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
             inquiries: Inquiries::new(RequestIds::new(core, TAG_HEALTH, 0)),
@@ -173,11 +173,6 @@ impl Core {
 
     /// Begins to read the log, if there is one. `files` are the files in the folder of this core's
     /// shard. Call [`Core::start`] once [`Core::is_recovered`] is true.
-    pub fn recover(&mut self, files: &[FoundFile], now: Now) {
-        self.recover_with(files, None, now);
-    }
-
-    /// The same for a log that may be encrypted.
     pub fn recover_with(&mut self, files: &[FoundFile], encryption: Option<Encryption>, now: Now) {
         self.now = now;
         self.owner.recover_with(files, encryption);
@@ -571,12 +566,6 @@ impl Core {
         self.owner
             .answers_for(slot)
             .then(|| self.shard().store().tally_in(database, slot))
-    }
-
-    /// Whether this core serves a key now.
-    #[must_use]
-    pub fn serves(&self, key: &Key) -> bool {
-        self.owner.is_serving(&mut Request::<()>::get(*key))
     }
 
     /// The copies of this core's records on other hosts.

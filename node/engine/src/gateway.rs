@@ -50,6 +50,7 @@ use self::slot_map::SlotMap;
 use super::counters::Counters;
 use super::request::{Asker, Terms, check_name, failure};
 use super::sweep::Sweep;
+use crate::cluster::formats::Capabilities;
 use crate::config::CoreConfig;
 use crate::core::outbox::Outbox;
 use crate::ids::{Seeker, TAG_OPERATION};
@@ -66,8 +67,7 @@ pub(super) struct Gateway {
     bytes_max: usize,
     operations: Operations,
     pub(super) runs: Runs,
-    /// Whether requests keep their names in this ring, so that they can be encoded when they arrive.
-    pub(super) sends_names: bool,
+    pub(super) capabilities: Capabilities,
     order: Order,
     pub(crate) fences: Fences,
     pub(super) slot_map: SlotMap,
@@ -109,7 +109,7 @@ enum Step {
 }
 
 impl Gateway {
-    pub(super) fn new(config: &CoreConfig) -> Self {
+    pub(super) fn new(config: &CoreConfig, capabilities: Capabilities) -> Self {
         Self {
             name: config.name.clone(),
             core: config.core,
@@ -120,7 +120,7 @@ impl Gateway {
             bytes_max: config.operations_bytes_max,
             operations: Operations::new(config.core),
             runs: Runs::default(),
-            sends_names: false,
+            capabilities,
             order: Order::new(config.shard.seed),
             fences: Fences::new(),
             own_until: Duration::ZERO,
@@ -166,7 +166,7 @@ impl Gateway {
             self.writes = self.writes.wrapping_add(WRITE_STEP);
             request.set_write_id(WriteId::new(self.writes ^ self.writes >> 32));
         }
-        Ok(())
+        self.capabilities.admit(request)
     }
 
     pub(super) fn handle_request(
@@ -605,10 +605,8 @@ impl Gateway {
         router: &Router,
         now: Now,
     ) -> &mut Operation {
-        let (rto, operation) = (
-            router.rtt().timeout(&owner),
-            self.operations.next_attempt(index),
-        );
+        let operation = self.operations.next_attempt(index);
+        let rto = router.rtt().timeout(&owner);
         let ahead_ms = self.clocks.ahead_ms(&owner, now);
         operation.expect_owner(owner, rto, ahead_ms, now);
         self.sweep.expect(operation.due());
@@ -618,10 +616,7 @@ impl Gateway {
     /// Sends the present attempt of an operation in a frame of its own.
     fn send_alone(&mut self, index: u16, tag: u8, flags: u16, cx: &mut Context<'_>) {
         let (id, operation) = (self.operations.id_of(index, tag), self.operations.at(index));
-        let mut message = operation.message();
-        if !self.sends_names {
-            message.remove_names();
-        }
+        let message = self.capabilities.fit(operation.message());
         let peer = operation.peer().expect("an attempt has a peer");
         codec::encode_flagged(cx.outbox.frames_to(peer), flags, id, &message);
     }

@@ -15,17 +15,6 @@ use crate::ids;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Ticket(pub u64);
 
-impl Ticket {
-    /// The connection that the request came on: the shell puts its place into these bits.
-    const fn connection(self) -> u64 {
-        self.0 >> 32 & ((1 << 30) - 1)
-    }
-}
-
-/// A client's connection: its core, whether it is a link, and its number there.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Connection(pub(super) u8, pub(super) bool, pub(super) u64);
-
 /// Where an answer goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Asker {
@@ -137,13 +126,15 @@ impl Asker {
         self
     }
 
-    /// The connection of this node's client.
-    pub(super) const fn connection(&self) -> Option<Connection> {
-        match self {
-            Self::Front { core, ticket } => Some(Connection(*core, false, ticket.connection())),
-            Self::Client(reply) => Some(Connection(reply.core, true, reply.link)),
-            Self::Gateway(_) => None,
-        }
+    /// A number for the connection of this node's client.
+    pub(super) const fn connection(&self) -> Option<u64> {
+        let on_core = match self {
+            // The shell puts the place of the connection into these bits.
+            Self::Front { ticket, .. } => ticket.0 >> 32 & ((1 << 30) - 1),
+            Self::Client(reply) => reply.link ^ 1 << 55,
+            Self::Gateway(_) => return None,
+        };
+        Some(on_core ^ (self.core() as u64) << 56)
     }
 }
 

@@ -4,7 +4,7 @@
 use proto::message::{Answer, Route};
 use storage::store::prefetch_start;
 
-use super::request::Ticket;
+use super::request::{AHEAD_MAX, Ticket};
 
 /// Several values, one after another.
 #[derive(Debug, Default)]
@@ -27,10 +27,6 @@ pub struct Answers {
     values: Values,
 }
 
-/// The usual length of a list, so that a new one gets enough room at once.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Usual(usize);
-
 impl Values {
     /// Adds a copy of a value.
     #[inline]
@@ -49,23 +45,19 @@ impl Values {
     pub fn get(&self, span: Span) -> &[u8] {
         &self.0[span.start..span.start + span.len]
     }
-
-    pub(super) const fn bytes(&self) -> usize {
-        self.0.len()
-    }
 }
 
 impl Answers {
-    #[inline]
-    pub(super) fn give_room(&mut self, [items, bytes]: [Usual; 2]) {
-        if self.items.capacity() == 0 {
-            items.give_room(&mut self.items);
-            bytes.give_room(&mut self.values.0);
-        }
-    }
-
     #[inline(always)]
     pub(super) fn add(&mut self, ticket: Ticket, answer: &Answer<&[u8]>) {
+        if self.items.is_empty() {
+            give_room(&mut self.items, 1);
+        }
+        if let Answer::Value(found) = answer
+            && self.values.0.capacity() == 0
+        {
+            give_room(&mut self.values.0, found.value.len());
+        }
         let keep = |value| u32::try_from(self.values.add(value).len).expect("it is below 4 GiB");
         // The item is built in its place, because the processor stalls when it copies what it has just stored.
         self.items.push((ticket, Answer::Absent(Route::default())));
@@ -79,9 +71,9 @@ impl Answers {
         }
     }
 
-    /// The number of answers, and the bytes of their values.
-    pub(super) const fn lengths(&self) -> [usize; 2] {
-        [self.items.len(), self.values.bytes()]
+    /// The number of answers.
+    pub(super) const fn len(&self) -> usize {
+        self.items.len()
     }
 
     /// Begins to load the first answers into the processor's cache.
@@ -106,6 +98,14 @@ impl Answers {
     }
 }
 
+/// Gives a new list room for a batch of items as long as its first one. An unused list allocates nothing, because
+/// it is slow to free memory on another core. There are few different sizes, so that the allocator
+/// reuses memory that is still in the cache.
+#[cold]
+pub(super) fn give_room<T>(list: &mut Vec<T>, first: usize) {
+    *list = Vec::with_capacity(AHEAD_MAX * first.min(ITEM_ROOM_MAX).next_power_of_two());
+}
+
 /// Passes an answer to `hand` with its value in another form. A call for each kind lets the compiler leave
 /// out what concerns the other kinds.
 #[inline(always)]
@@ -123,22 +123,7 @@ fn convert<V: Copy, W>(
     }
 }
 
-impl Usual {
-    /// Gives a new list its room. There are few different sizes, so that the allocator reuses
-    /// memory that is still in the cache.
-    #[inline]
-    pub(super) fn give_room<T>(self, list: &mut Vec<T>) -> &mut Vec<T> {
-        if list.capacity() == 0 && self.0 > 0 {
-            *list = Vec::with_capacity(self.0.next_power_of_two());
-        }
-        list
-    }
-
-    /// Learns the length of another list. The greatest of the last few counts.
-    pub(super) fn learn(&mut self, length: usize) {
-        self.0 = length.max(self.0 - self.0.div_ceil(4));
-    }
-}
+const ITEM_ROOM_MAX: usize = 2 * 1024;
 
 #[cfg(test)]
 mod tests {

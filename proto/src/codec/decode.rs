@@ -50,7 +50,7 @@ pub fn decode<'a>(
         kind::GET => body.get(),
         kind::PUT => body.put(),
         kind::VALUE | kind::STORED | kind::ABSENT | kind::CHANGED => {
-            answer(decode_success(params, kind, body.body))
+            decode_success(params, kind, body.body).map(Message::Answer)
         }
         kind::PUSH => Ok(Message::Push(&body.root::<wire::ArchivedPush<'_>>()?.bytes)),
         kind::EVICT => body.fixed().map(|it: &wire::ArchivedEvict| {
@@ -123,6 +123,7 @@ pub fn decode<'a>(
 }
 
 /// Like [`decode`], for the kinds that tell the success of a request on a key.
+#[inline]
 pub fn decode_success<'a>(params: &RingParams, kind: u8, body: &'a [u8]) -> Success<'a> {
     let body = Body { params, kind, body };
     match kind {
@@ -197,7 +198,7 @@ impl<'a> Body<'_, 'a> {
         let action = Action::Put {
             ttl_s: put.ttl_s.to_native(),
             write: WriteId(put.write.to_native()),
-            value: bounded_value(&put.value)?,
+            value: bounded(&put.value, LONG_VALUE_BYTES_MAX)?,
         };
         Ok(request(put.key, action))
     }
@@ -217,9 +218,9 @@ impl<'a> Body<'_, 'a> {
             },
             returned: code(change.returned)?,
             operand: if code::<Edit>(change.edit)?.is_call() {
-                bounded_program(&change.operand)?
+                bounded(&change.operand, LONG_PROGRAM_BYTES_MAX)?
             } else {
-                bounded_value(&change.operand)?
+                bounded(&change.operand, LONG_VALUE_BYTES_MAX)?
             },
         });
         Ok(request(change.key, action))
@@ -227,7 +228,7 @@ impl<'a> Body<'_, 'a> {
 
     fn changed(&self) -> Success<'a> {
         let changed = self.root::<wire::ArchivedChanged<'_>>()?;
-        let value = bounded_program(&changed.value)?;
+        let value = bounded(&changed.value, LONG_PROGRAM_BYTES_MAX)?;
         Ok(Answer::Changed(Changed {
             is_applied: changed.is_applied != 0,
             version: version(changed.stamp.to_native(), changed.source.to_native()),
@@ -246,7 +247,7 @@ impl<'a> Body<'_, 'a> {
             version: version(value.stamp.to_native(), value.source.to_native()),
             expiry_ms: value.expiry_ms.to_native(),
             route: route(&value.route),
-            value: bounded_value(&value.value)?,
+            value: bounded(&value.value, LONG_VALUE_BYTES_MAX)?,
         }))
     }
 
@@ -272,7 +273,7 @@ impl<'a> Body<'_, 'a> {
 
     fn failed(&self) -> Decoded<'a> {
         let failed = self.root::<wire::ArchivedFailed<'_>>()?;
-        answer(Ok(Answer::Failed(Failed {
+        Ok(Message::Answer(Answer::Failed(Failed {
             code: code(failed.code)?,
             reason: reason(&failed.reason)?,
         })))
@@ -387,7 +388,7 @@ impl<'a> Body<'_, 'a> {
 
     fn lookup_answer(&self) -> Decoded<'a> {
         let found = self.root::<wire::ArchivedLookupAnswer<'_>>()?;
-        answer(Ok(Answer::Owner(Box::new(LookupAnswer {
+        Ok(Message::Answer(Answer::Owner(Box::new(LookupAnswer {
             owner: self.peer(&found.owner)?,
             predecessor: self.maybe(&found.predecessor)?,
             route: route(&found.route),
@@ -450,25 +451,14 @@ fn request(key: [u8; 32], action: Action<&[u8]>) -> Message<'_> {
 }
 
 #[inline]
-fn answer(answer: Result<Answer<&[u8]>, DecodeError>) -> Decoded<'_> {
-    answer.map(Message::Answer)
-}
-
-fn bounded_program(bytes: &[u8]) -> Result<&[u8], DecodeError> {
-    match bytes.len() {
-        0..=LONG_PROGRAM_BYTES_MAX => Ok(bytes),
-        got => Err(DecodeError::ValueLength { got }),
+fn bounded(value: &[u8], max: usize) -> Result<&[u8], DecodeError> {
+    match value.len() {
+        got if got > max => Err(DecodeError::ValueLength { got }),
+        _ => Ok(value),
     }
 }
 
 #[inline]
-fn bounded_value(value: &[u8]) -> Result<&[u8], DecodeError> {
-    match value.len() {
-        0..=LONG_VALUE_BYTES_MAX => Ok(value),
-        got => Err(DecodeError::ValueLength { got }),
-    }
-}
-
 fn route(wire: &wire::ArchivedRoute) -> Route {
     Route {
         rpcs: wire.rpcs,

@@ -66,7 +66,7 @@ pub(super) fn frame(
 }
 
 /// Appends a header, and returns its place for [`end_frame`].
-#[inline(always)]
+#[inline]
 pub(super) fn begin_frame(out: &mut Vec<u8>, kind: u8, flags: u16, request: RequestId) -> usize {
     let start = out.len();
     let header = Header {
@@ -80,7 +80,7 @@ pub(super) fn begin_frame(out: &mut Vec<u8>, kind: u8, flags: u16, request: Requ
 }
 
 /// Writes the length of the body into the header at `start`.
-#[inline(always)]
+#[inline]
 pub(super) fn end_frame(out: &mut [u8], start: usize) {
     let frame = out.get_mut(start..);
     let (header, body) = frame
@@ -222,15 +222,11 @@ fn append_request(out: &mut Vec<u8>, request: &Request<&[u8]>) {
             write,
             value,
         } => {
-            assert!(
-                value.len() <= LONG_VALUE_BYTES_MAX,
-                "a value above its limit"
-            );
             let put = wire::Put {
                 key,
                 ttl_s,
                 write: write.0,
-                value,
+                value: bounded(value, LONG_VALUE_BYTES_MAX),
             };
             append(out, &put);
         }
@@ -238,11 +234,6 @@ fn append_request(out: &mut Vec<u8>, request: &Request<&[u8]>) {
 }
 
 fn append_change(out: &mut Vec<u8>, key: [u8; 32], change: &Change<&[u8]>) {
-    let operand = change.operand;
-    assert!(
-        operand.len() <= LONG_PROGRAM_BYTES_MAX,
-        "a value above its limit"
-    );
     let change = wire::Change {
         key,
         write: change.write.0,
@@ -257,17 +248,12 @@ fn append_change(out: &mut Vec<u8>, key: [u8; 32], change: &Change<&[u8]>) {
             Expiry::After(ms) => wire::Expiry::After(ms),
             Expiry::At(ms) => wire::Expiry::At(ms),
         },
-        operand,
+        operand: bounded(change.operand, LONG_PROGRAM_BYTES_MAX),
     };
     append(out, &change);
 }
 
 fn append_changed(out: &mut Vec<u8>, changed: &Changed<&[u8]>) {
-    let value = changed.value.unwrap_or_default();
-    assert!(
-        value.len() <= LONG_PROGRAM_BYTES_MAX,
-        "a value above its limit"
-    );
     let changed = wire::Changed {
         is_applied: u8::from(changed.is_applied),
         stamp: changed.version.stamp,
@@ -277,7 +263,7 @@ fn append_changed(out: &mut Vec<u8>, changed: &Changed<&[u8]>) {
         hosts: changed.hosts,
         route: route(changed.route),
         has_value: u8::from(changed.value.is_some()),
-        value,
+        value: bounded(changed.value.unwrap_or_default(), LONG_PROGRAM_BYTES_MAX),
     };
     append(out, &changed);
 }
@@ -307,16 +293,12 @@ fn append_answer(out: &mut Vec<u8>, answer: &Answer<&[u8]>) {
 }
 
 fn append_value(out: &mut Vec<u8>, value: &Value<&[u8]>) {
-    assert!(
-        value.value.len() <= LONG_VALUE_BYTES_MAX,
-        "a value above its limit"
-    );
     let value = wire::Value {
         stamp: value.version.stamp,
         source: value.version.source,
         expiry_ms: value.expiry_ms,
         route: route(value.route),
-        value: value.value,
+        value: bounded(value.value, LONG_VALUE_BYTES_MAX),
     };
     append(out, &value);
 }
@@ -436,6 +418,11 @@ fn append_lookup_answer(out: &mut Vec<u8>, answer: &LookupAnswer) {
         path: many(&answer.path),
     };
     append(out, &answer);
+}
+
+fn bounded(value: &[u8], max: usize) -> &[u8] {
+    assert!(value.len() <= max, "a value above its limit");
+    value
 }
 
 /// The names up to their limit, separated by spaces.

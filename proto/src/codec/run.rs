@@ -11,8 +11,8 @@
 //!     4  length of the fields after the key
 //!    32  key; a Get ends here
 //!     8  write id
+//!     4  lifetime of a Put in seconds, otherwise 0
 //! 4 + n  label with the name, see `label`
-//!     4  Put: lifetime in seconds
 //!    28  Change: condition, edit, returned value, kind of expiry; its time, stamp, source
 //!     …  value
 //! ```
@@ -70,15 +70,20 @@ impl<'a> Entry<'a> {
     #[must_use]
     pub fn request(&self) -> Option<Request<&'a [u8]>> {
         let (mut rest, key, slot) = (self.rest, self.key, Some(self.slot));
-        let (write, name) = match self.kind {
-            kind::GET => (WriteId(0), None),
-            _ => (WriteId(number(&mut rest)?), label::take(&mut rest)?.1),
+        let (write, ttl_s, name) = match self.kind {
+            kind::GET => (0, [0; 4], None),
+            _ => (
+                number(&mut rest)?,
+                take(&mut rest)?,
+                label::take(&mut rest)?.1,
+            ),
         };
+        let write = WriteId(write);
         let action = match self.kind {
             kind::GET => Action::Get,
             kind::PUT => Action::Put {
                 write,
-                ttl_s: u32::from_le_bytes(take(&mut rest)?),
+                ttl_s: u32::from_le_bytes(ttl_s),
                 value: rest,
             },
             kind::DELETE => Action::Delete { write },
@@ -130,33 +135,30 @@ pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[
     head[8..10].copy_from_slice(&slot.number().to_le_bytes());
     (head[10], head[11]) = (kind::GET, flags as u8);
     head[16..48].copy_from_slice(request.key.as_bytes());
-    let (kind, write, fixed_bytes, value) = match &request.action {
-        Action::Get => return out.extend_from_slice(&head[..48]),
-        Action::Delete { write } => (kind::DELETE, write, 12, &[][..]),
-        Action::Put { write, value, .. } => (kind::PUT, write, 16, *value),
-        Action::Change(it) => (kind::CHANGE, &it.write, 40, it.operand),
+    let (kind, write, ttl_s, value) = match &request.action {
+        Action::Get => return out.extend_from_slice(&head[..HEAD_BYTES]),
+        Action::Delete { write } => (kind::DELETE, write, 0, &[][..]),
+        Action::Put {
+            write,
+            ttl_s,
+            value,
+        } => (kind::PUT, write, *ttl_s, *value),
+        Action::Change(it) => (kind::CHANGE, &it.write, 0, it.operand),
     };
     let name = request.name.unwrap_or_default();
-    let len = name
-        .len()
-        .wrapping_add(value.len())
-        .wrapping_add(fixed_bytes);
+    let fixed_bytes = if kind == kind::CHANGE { 44 } else { 16 };
+    let len: usize = [fixed_bytes, name.len(), value.len()].iter().sum();
     head[10] = kind;
     head[12..16].copy_from_slice(&(len as u32).to_le_bytes());
     head[48..56].copy_from_slice(&write.0.to_le_bytes());
-    head[58..60].copy_from_slice(&(name.len() as u16).to_le_bytes());
-    // Most writes are puts without a name, whose fields take one copy.
-    if let (Action::Put { ttl_s, .. }, []) = (&request.action, name) {
-        head[60..].copy_from_slice(&ttl_s.to_le_bytes());
-        out.extend_from_slice(&head);
-        return out.extend_from_slice(value);
+    head[56..60].copy_from_slice(&ttl_s.to_le_bytes());
+    head[62..].copy_from_slice(&(name.len() as u16).to_le_bytes());
+    out.extend_from_slice(&head);
+    if let Some(name) = request.name {
+        out.extend_from_slice(name);
     }
-    out.extend_from_slice(&head[..60]);
-    out.extend_from_slice(name);
-    match &request.action {
-        Action::Put { ttl_s, .. } => out.extend_from_slice(&ttl_s.to_le_bytes()),
-        Action::Change(change) => append_change(out, change),
-        Action::Get | Action::Delete { .. } => {}
+    if let Action::Change(change) = &request.action {
+        append_change(out, change);
     }
     out.extend_from_slice(value);
 }
@@ -290,7 +292,7 @@ mod tests {
         put.set_write_id(WriteId(5));
         append(&mut run, RequestId(7), batch::FOLLOWS, &put);
         let head = b"\x07\0\0\0\0\0\0\0\x96\x2f\x20\x02\x11\0\0\0";
-        let rest = b"\x05\0\0\0\0\0\0\0\0\0\0\0\x09\0\0\0v";
+        let rest = b"\x05\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0v";
         assert_eq!(run, [&head[..], key.as_bytes(), rest].concat());
     }
 }

@@ -1,7 +1,9 @@
-//! The names that requests and answers had in protocol 1. They build today's messages, but cannot
+//! Released items that the product no longer uses.
+//!
+//! Most are the names that requests and answers had in protocol 1. They build today's messages, but cannot
 //! be used in patterns: match [`Message::Request`] and [`Message::Answer`] instead.
 
-use super::{Answer, Failed, LookupAnswer, Message, Request, Route, Stored, Value};
+use super::{Action, Answer, Failed, LookupAnswer, Message, Request, Route, Stored, Value};
 use crate::key::Key;
 
 /// The arguments of [`Request::put`].
@@ -79,5 +81,40 @@ impl<'a> Message<'a> {
     #[must_use]
     pub fn LookupAnswer(answer: LookupAnswer) -> Self {
         Self::Answer(Answer::Owner(Box::new(answer)))
+    }
+}
+
+impl<V> Request<V> {
+    /// The same request with its value and its name in another form.
+    pub fn map_all<W>(mut self, mut form: impl FnMut(V) -> W) -> Request<W> {
+        let name = self.name.take().map(&mut form);
+        Request {
+            name,
+            ..self.map(form)
+        }
+    }
+
+    /// The same request with its value in another form, and without a name.
+    pub fn map<W>(self, form: impl FnOnce(V) -> W) -> Request<W> {
+        let action = match self.action {
+            Action::Get => Action::Get,
+            Action::Change(change) => Action::Change(change.with(()).with(form(change.operand))),
+            Action::Delete { write } => Action::Delete { write },
+            Action::Put {
+                ttl_s,
+                write,
+                value,
+            } => Action::Put {
+                ttl_s,
+                write,
+                value: form(value),
+            },
+        };
+        Request {
+            key: self.key,
+            slot: self.slot,
+            name: None,
+            action,
+        }
     }
 }

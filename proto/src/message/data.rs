@@ -175,36 +175,26 @@ impl<V> Request<V> {
     }
 
     /// The same request with its value and its name in another form.
-    #[inline(always)]
-    pub fn map_all<W>(mut self, mut form: impl FnMut(V) -> W) -> Request<W> {
-        let name = self.name.take().map(&mut form);
-        Request {
-            name,
-            ..self.map(form)
-        }
-    }
-
-    /// The same request with its value in another form, and without a name.
-    #[inline(always)]
-    pub fn map<W>(self, form: impl FnOnce(V) -> W) -> Request<W> {
-        let action = match self.action {
+    #[inline]
+    fn convert<'a, W>(&'a self, form: impl Fn(&'a V) -> W) -> Request<W> {
+        let action = match &self.action {
             Action::Get => Action::Get,
-            Action::Change(change) => Action::Change(change.with(()).with(form(change.operand))),
-            Action::Delete { write } => Action::Delete { write },
+            Action::Change(change) => Action::Change(change.with(form(&change.operand))),
+            Action::Delete { write } => Action::Delete { write: *write },
             Action::Put {
                 ttl_s,
                 write,
                 value,
             } => Action::Put {
-                ttl_s,
-                write,
+                ttl_s: *ttl_s,
+                write: *write,
                 value: form(value),
             },
         };
         Request {
             key: self.key,
             slot: self.slot,
-            name: None,
+            name: self.name.as_ref().map(form),
             action,
         }
     }
@@ -213,9 +203,9 @@ impl<V> Request<V> {
 impl Request<&[u8]> {
     /// The same request with an owned value.
     #[must_use]
-    #[inline(always)]
+    #[inline]
     pub fn into_owned(self) -> Request<Vec<u8>> {
-        self.map_all(<[u8]>::to_vec)
+        self.convert(|it| it.to_vec())
     }
 
     /// Bytes of the value and of the label with the name.
@@ -240,32 +230,7 @@ impl Request<Vec<u8>> {
     /// The same request with a borrowed value.
     #[must_use]
     pub fn borrowed(&self) -> Request<&[u8]> {
-        let Self {
-            key,
-            slot,
-            action,
-            name,
-        } = self;
-        let action = match action {
-            Action::Get => Action::Get,
-            Action::Change(change) => Action::Change(change.with(&change.operand[..])),
-            Action::Delete { write } => Action::Delete { write: *write },
-            Action::Put {
-                ttl_s,
-                write,
-                value,
-            } => Action::Put {
-                ttl_s: *ttl_s,
-                write: *write,
-                value: &value[..],
-            },
-        };
-        Request {
-            key: *key,
-            slot: *slot,
-            name: name.as_deref(),
-            action,
-        }
+        self.convert(Vec::as_slice)
     }
 }
 

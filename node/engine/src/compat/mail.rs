@@ -40,7 +40,7 @@ impl Parcel {
     /// The number of mails, reads and answers.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.mail.len() + self.reads.len() + self.answers.lengths()[0]
+        self.mail.len() + self.reads.len() + self.answers.len()
     }
 
     /// Whether there is nothing in it.

@@ -135,7 +135,7 @@ impl Core {
         Asker::Front { core, ticket }
     }
 
-    #[inline(always)]
+    #[inline]
     pub(super) fn terms(&self, asker: Asker) -> Terms {
         let now = self.now.mono;
         Terms::new(asker, now, now + self.config.request_deadline)
@@ -238,10 +238,7 @@ impl Core {
         at_once: Option<OnAnswer<'_>>,
     ) -> Taker {
         if matches!(source, Source::Client)
-            && let Err(failed) = self.gateway.accept(terms.asker, request).and_then(
-                #[inline(always)]
-                |()| self.capabilities.admit(request),
-            )
+            && let Err(failed) = self.gateway.accept(terms.asker, request)
         {
             self.outbox.answer(terms.asker, &Answer::Failed(failed));
             return Taker::Elsewhere;

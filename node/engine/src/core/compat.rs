@@ -12,6 +12,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 use redis_commands::lua::Stopwatch;
 use storage::store::Eviction;
+use storage::wal::recovery::FoundFile;
 
 use super::Core;
 use super::effect::Effect;
@@ -25,6 +26,17 @@ use crate::owner::{LocalRead, Located, Prepared};
 use crate::request::{Asker, check_name};
 
 impl Core {
+    /// Whether this core serves a key now.
+    #[must_use]
+    pub fn serves(&self, key: &Key) -> bool {
+        self.owner.is_serving(&mut Request::<()>::get(*key))
+    }
+
+    /// Like [`Core::recover_with`], for a log that is not encrypted.
+    pub fn recover(&mut self, files: &[FoundFile], now: Now) {
+        self.recover_with(files, None, now);
+    }
+
     /// The first pass over the keys that a turn reads or writes: see [`crate::owner::Owner::prepare`].
     #[inline]
     #[must_use]

@@ -26,9 +26,15 @@ use crate::values::Values;
 impl Core {
     /// Passes the outputs of the state machines to each other until none of them has any left.
     pub(super) fn settle(&mut self) {
-        while (self.has_upkeep() && self.drain_ring() | self.drain_router() | self.drain_scans())
-            | self.drain_gateway()
-        {}
+        loop {
+            let has_moved =
+                self.has_upkeep() && self.drain_ring() | self.drain_router() | self.drain_scans();
+            if self.gateway.has_outputs() {
+                self.drain_gateway();
+            } else if !has_moved {
+                break;
+            }
+        }
         if self.owner.is_changed() {
             self.drain_owner();
         }
@@ -299,16 +305,8 @@ impl Core {
         has_moved
     }
 
-    fn drain_gateway(&mut self) -> bool {
-        let has_outputs = self.gateway.has_outputs();
-        if has_outputs {
-            self.pass_gateway_outputs();
-        }
-        has_outputs
-    }
-
     #[inline(never)]
-    fn pass_gateway_outputs(&mut self) {
+    fn drain_gateway(&mut self) {
         while let Some((peer, silence)) = self.gateway.unanswered.pop_front() {
             self.peers.handle_unanswered_write(peer, silence);
             self.drain_peers();

@@ -129,7 +129,7 @@ impl Core {
     fn drain_formats(&mut self) {
         let had_ranks = self.capabilities.has_ranks;
         self.capabilities = self.formats.capabilities();
-        self.gateway.sends_names = self.capabilities.sends_names;
+        self.gateway.capabilities = self.capabilities;
         self.owner.has_format_5 = self.capabilities.has_deltas;
         if self.capabilities.has_ranks != had_ranks {
             self.owner.handle_ranks(!had_ranks, self.now);

@@ -234,7 +234,6 @@ impl Core {
     }
 
     /// Handles an answer. `is_path` says that it came the way that requests to its sender take now.
-    #[inline(always)]
     pub(super) fn take_answer_frame(
         &mut self,
         from: &NodeName,

@@ -34,7 +34,7 @@ impl Core {
                 self.take_mail(other, &parcel.values);
             }
         }
-        let [ended, _] = parcel.answers.lengths();
+        let ended = parcel.answers.len();
         if ended > 0 {
             self.handed_over.0 -= ended;
             self.handed_over.1 -= ended;
@@ -59,8 +59,7 @@ impl Core {
         self.handed_over.0 += usize::from(terms.asker.is_client());
         // The answer to a request of a peer's run does not come back as an answer.
         self.handed_over.1 += usize::from(!terms.asker.is_batched());
-        let parcel = self.outbox.parcel_for_mail(core);
-        parcel.add_request(terms, request);
+        self.outbox.parcel(core).add_request(terms, request);
         Taker::Core
     }
 

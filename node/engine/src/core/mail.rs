@@ -17,7 +17,7 @@ use crate::cluster::formats::Format;
 use crate::gateway::demands::{Demand, RoomEvent};
 use crate::gateway::fences::Fence;
 use crate::request::{Asker, Terms, Ticket};
-use crate::values::{Answers, Span, Values};
+use crate::values::{Answers, Span, Values, give_room};
 
 /// All that a core has for another one at the end of a turn.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Parcel {
     /// Adds a request to the last run, or begins one.
     #[inline(always)]
     pub(super) fn add_request(&mut self, terms: &Terms, request: &Request<&[u8]>) {
-        let (id, start, len) = (terms.asker.id(), self.values.bytes(), 1);
+        let (id, start, len) = (terms.asker.id(), self.values.0.len(), 1);
         match self.mail.last_mut() {
             Some(Mail::Run(run)) if run.terms.with_id(id) == *terms => run.len += 1,
             _ => self.mail.push(Mail::Run(Run {
@@ -52,6 +52,9 @@ impl Parcel {
                 start,
                 len,
             })),
+        }
+        if start == 0 {
+            give_room(&mut self.values.0, run::HEAD_BYTES + request.held_bytes());
         }
         run::append(&mut self.values.0, id, 0, request);
     }
@@ -66,7 +69,7 @@ impl Parcel {
     #[must_use]
     pub fn len(&self) -> usize {
         let len = |mail: &Mail| mail.as_run().map_or(1, |it| it.len);
-        self.mail.iter().map(len).sum::<usize>() + self.answers.lengths()[0]
+        self.mail.iter().map(len).sum::<usize>() + self.answers.len()
     }
 
     #[must_use]

@@ -2,7 +2,7 @@
 //! output, so that a turn encrypts and sends only once for each connection.
 
 use std::collections::VecDeque;
-use std::iter;
+use std::mem;
 
 use hashbrown::HashTable;
 use proto::codec;
@@ -18,7 +18,6 @@ use super::mail::{Mail, Parcel};
 use crate::gateway::demands::RoomEvent;
 use crate::operators::AdminAnswer;
 use crate::request::{Asker, Ticket};
-use crate::values::Usual;
 
 /// The outputs of one turn, by their destinations. They leave in the order of the fields.
 #[derive(Debug, Default)]
@@ -41,7 +40,6 @@ pub(crate) struct Outbox {
     pub(crate) room_events: VecDeque<RoomEvent>,
     /// The number of messages about single slots since the outbox was last empty.
     slot_messages: usize,
-    usual: UsualLengths,
 }
 
 /// The core that holds a link, and the number of the link there.
@@ -54,17 +52,6 @@ struct Replies {
     frames: Vec<u8>,
     /// The place of the last frame, if that is a batch which takes further answers.
     batch: Option<usize>,
-}
-
-/// The usual lengths of the lists in the outputs. A list gets its room with its first item. An
-/// unused list allocates nothing, because it is slow to free memory on another core.
-#[derive(Debug, Default)]
-struct UsualLengths {
-    sends: Usual,
-    replies: Usual,
-    /// Items, and bytes of their values.
-    mail: [Usual; 2],
-    answers: [Usual; 2],
 }
 
 impl Outbox {
@@ -94,10 +81,10 @@ impl Outbox {
     pub(crate) fn frames_to(&mut self, to: &NodeName) -> &mut Vec<u8> {
         let place = self.sends.iter().rposition(|it| it.0 == *to);
         let place = place.unwrap_or_else(|| {
-            self.send_frame(to.clone(), Vec::new());
+            self.send_frame(to.clone(), Vec::with_capacity(FRAMES_ROOM_BYTES));
             self.sends.len() - 1
         });
-        self.usual.sends.give_room(&mut self.sends[place].1)
+        &mut self.sends[place].1
     }
 
     /// Answers a client or another node's gateway. If the request came to another core, the answer
@@ -105,11 +92,7 @@ impl Outbox {
     #[inline(always)]
     pub(crate) fn answer(&mut self, asker: Asker, answer: &Answer<&[u8]>) {
         match asker {
-            Asker::Front { core, ticket } => {
-                let (usual, answers) = (self.usual.answers, &mut self.parcel(core).answers);
-                answers.give_room(usual);
-                answers.add(ticket, answer);
-            }
+            Asker::Front { core, ticket } => self.parcel(core).answers.add(ticket, answer),
             Asker::Gateway(reply) if asker.is_batched() => self.answer_in_batch(reply, answer),
             Asker::Client(reply) | Asker::Gateway(reply) => self.answer_link(asker, reply, answer),
         }
@@ -122,14 +105,14 @@ impl Outbox {
         if reply.core == self.core {
             return codec::encode_answer(self.frames_on(reply), reply.request, answer);
         }
-        let parcel = self.parcel_for_mail(reply.core);
+        let parcel = self.parcel(reply.core);
         let answer = answer.clone().map(|value| parcel.values.add(value));
         parcel.mail.push(Mail::Answer { asker, answer });
     }
 
     fn answer_in_batch(&mut self, reply: ReplyTo, answer: &Answer<&[u8]>) {
-        let (usual, it) = (self.usual.replies, self.replies((reply.core, reply.link)));
-        let begin = || batch::begin(usual.give_room(&mut it.frames), RequestId::default());
+        let it = self.replies((reply.core, reply.link));
+        let begin = || batch::begin(&mut it.frames, RequestId::default());
         let (start, at) = (*it.batch.get_or_insert_with(begin), it.frames.len());
         codec::encode_answer(&mut it.frames, reply.request, answer);
         let end = it.frames.len();
@@ -165,8 +148,7 @@ impl Outbox {
 
     /// The frames of this turn for the link from which a request came.
     pub(crate) fn frames_on(&mut self, reply: ReplyTo) -> &mut Vec<u8> {
-        let usual = self.usual.replies;
-        usual.give_room(self.replies((reply.core, reply.link)).whole_frames())
+        self.replies((reply.core, reply.link)).whole_frames()
     }
 
     /// Closes the link from which a request came.
@@ -190,17 +172,6 @@ impl Outbox {
         self.parcel(to).mail.push(mail);
     }
 
-    /// The parcel for a core, with room for as many requests and answers as usual.
-    #[inline]
-    pub(super) fn parcel_for_mail(&mut self, to: u8) -> &mut Parcel {
-        let ([items, bytes], parcel) = (self.usual.mail, self.parcel(to));
-        if parcel.mail.is_empty() {
-            items.give_room(&mut parcel.mail);
-            bytes.give_room(&mut parcel.values.0);
-        }
-        parcel
-    }
-
     pub(crate) fn push(&mut self, output: Effect) {
         self.others.push_back(output);
     }
@@ -222,7 +193,6 @@ impl Outbox {
     /// Takes out the next output, apart from those in `first`.
     pub(crate) fn pop(&mut self) -> Option<Effect> {
         if let Some((to, frames)) = self.sends.pop_front() {
-            learn_frames(&mut self.usual.sends, &frames);
             return Some(Effect::Send { to, frames });
         }
         while let Some(mut it) = self.replies.pop_front() {
@@ -230,8 +200,7 @@ impl Outbox {
             if let Ok(entry) = self.places.find_entry(hash(it.link), |of| of.0 == it.link) {
                 entry.remove();
             }
-            learn_frames(&mut self.usual.replies, it.whole_frames());
-            let ((core, link), frames) = (it.link, it.frames);
+            let ((core, link), frames) = (it.link, mem::take(it.whole_frames()));
             if core == self.core {
                 return Some(Effect::Reply { link, frames });
             }
@@ -242,13 +211,10 @@ impl Outbox {
             return self.others.pop_front();
         };
         let parcel = self.parcels[usize::from(to)].take()?;
-        learn(&mut self.usual.answers, parcel.answers.lengths());
         if to == self.core {
             assert!(parcel.mail.is_empty(), "no core mails to itself");
             return Some(Effect::Answers(parcel.answers));
         }
-        let lengths = [parcel.mail.len(), parcel.values.bytes()];
-        learn(&mut self.usual.mail, lengths);
         Some(Effect::Mail { to, parcel })
     }
 
@@ -267,7 +233,7 @@ impl Outbox {
         let begin = || {
             self.replies.push_back(Replies {
                 link,
-                frames: Vec::new(),
+                frames: Vec::with_capacity(FRAMES_ROOM_BYTES),
                 batch: None,
             });
             (link, self.replies_taken + self.replies.len() - 1)
@@ -278,8 +244,8 @@ impl Outbox {
         entry.or_insert_with(begin).get().1 - self.replies_taken
     }
 
-    #[inline(always)]
-    fn parcel(&mut self, to: u8) -> &mut Parcel {
+    #[inline]
+    pub(super) fn parcel(&mut self, to: u8) -> &mut Parcel {
         self.parcels[usize::from(to)].get_or_insert_with(|| {
             self.addressees.push_back(to);
             Parcel::default()
@@ -297,24 +263,12 @@ impl Replies {
     }
 }
 
-fn learn_frames(usual: &mut Usual, frames: &[u8]) {
-    usual.learn(frames.len().min(FRAMES_ROOM_BYTES_MAX));
-}
-
 const fn hash((core, link): Link) -> u64 {
     (link ^ link >> 32 ^ (core as u64) << 8).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// Learns a number of items and the bytes of their values, unless there were no items.
-fn learn(usual: &mut [Usual; 2], lengths: [usize; 2]) {
-    if lengths[0] > 0 {
-        iter::zip(usual, lengths).for_each(|(usual, length)| usual.learn(length));
-    }
-}
-
-/// The most room for frames that a link gets in advance. One long message must not enlarge the
-/// buffers of a thousand other links.
-const FRAMES_ROOM_BYTES_MAX: usize = 16 * 1024;
+/// The room that the frames for a link get in advance. A turn may answer a thousand links.
+const FRAMES_ROOM_BYTES: usize = 1024;
 
 #[cfg(test)]
 mod tests {

@@ -13,7 +13,7 @@ use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::request::{Asker, Connection};
+use crate::request::Asker;
 
 /// The hash of a client's connection and a slot. If two hashes are equal by chance, a request only
 /// waits without need.
@@ -78,8 +78,7 @@ impl Order {
     /// The line of a client's request. The node that relays a request has kept the order already.
     #[inline]
     pub(super) fn line_of(&self, asker: &Asker, key: &Key, slot: Slot) -> Option<Line> {
-        let Connection(core, is_link, number) = asker.connection()?;
-        let seed = self.seed ^ number ^ u64::from(core) << 56 ^ u64::from(is_link) << 55;
+        let seed = self.seed ^ asker.connection()?;
         Some(Line(match planted::takes(Shortcut::OrderByKey) {
             true => xxh3_64_with_seed(key.as_bytes(), seed),
             false => xxh3_64_with_seed(&slot.number().to_le_bytes(), seed),

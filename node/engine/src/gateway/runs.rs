@@ -149,7 +149,11 @@ impl Gateway {
         bytes: usize,
         opens_at: Option<Now>,
     ) -> Option<u64> {
-        if !self.sends_names || bytes > batch::BYTES_FULL || self.fences.is_needed(slot) {
+        // A request can be encoded when it arrives only if it keeps its name in this ring.
+        if !self.capabilities.sends_names
+            || bytes > batch::BYTES_FULL
+            || self.fences.is_needed(slot)
+        {
             return None;
         }
         let (last, runs) = (&self.slot_map.hosts[place].runs, &self.runs);

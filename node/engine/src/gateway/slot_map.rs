@@ -10,8 +10,8 @@ use storage::store::prefetch;
 
 #[derive(Default)]
 pub(crate) struct SlotMap {
-    /// For each slot the place of its host, and the epoch of the router in which that holds.
-    places: Vec<(u16, u16)>,
+    /// For each slot the place of its host. It holds only in this `epoch` of the router.
+    places: Vec<u16>,
     pub(super) hosts: Vec<Host>,
     epoch: u64,
 }
@@ -56,13 +56,8 @@ impl SlotMap {
 
     /// The place of the other host that has a slot according to the arc cache.
     pub(super) fn owner(&mut self, slot: Slot, router: &Router) -> Option<usize> {
-        let epoch = router.epoch();
         match self.places.get(usize::from(slot.number())) {
-            Some(&(place, since))
-                if epoch == self.epoch && since == epoch as u16 && place != NONE =>
-            {
-                Some(place.into())
-            }
+            Some(&place) if router.epoch() == self.epoch && place != NONE => Some(place.into()),
             _ => self.find(slot, router),
         }
     }
@@ -73,11 +68,10 @@ impl SlotMap {
         // The arc cache may be older than this node's own arcs.
         let owner = router.cached(&position).filter(|_| !router.owns(&position));
         let place = self.place(owner?.name())?;
-        if self.places.is_empty() || epoch >> u16::BITS != self.epoch >> u16::BITS {
-            self.places = vec![(NONE, 0); SLOTS.into()];
+        if self.places.is_empty() || epoch != self.epoch {
+            (self.places, self.epoch) = (vec![NONE; SLOTS.into()], epoch);
         }
-        self.epoch = epoch;
-        self.places[usize::from(slot.number())] = (place.try_into().ok()?, epoch as u16);
+        self.places[usize::from(slot.number())] = place.try_into().ok()?;
         Some(place)
     }
 }
