@@ -10,19 +10,14 @@ mod admission;
 mod builder;
 mod compat;
 mod copies;
-#[doc(hidden)]
-pub mod effect;
 mod exchange;
 mod formats;
 mod frames;
 mod inbound;
 mod inbox;
 mod lazy;
-#[doc(hidden)]
-pub mod mail;
 #[cfg(test)]
 mod mail_tests;
-pub(crate) mod outbox;
 mod paths;
 #[doc(hidden)]
 pub mod room;
@@ -55,7 +50,6 @@ pub use self::builder::{Builder, Leases, StoredLevels};
 use self::effect::Effect;
 pub use self::frames::BrokenRule;
 use self::lazy::Lazy;
-use self::outbox::Outbox;
 use super::counters::Counters;
 use super::gateway::Gateway;
 pub use super::gateway::OPERATIONS_MAX;
@@ -74,6 +68,9 @@ use crate::cluster::peers::tunnels::Tunnels;
 use crate::cluster::roster::Roster;
 pub use crate::config::{CoreConfig, CoreRenewal};
 use crate::ids::{TAG_CRAWL, TAG_HEALTH, TAG_RING, TAG_ROUTER, TAG_SCAN};
+use crate::outbox::Outbox;
+#[doc(hidden)]
+pub use crate::outbox::{effect, mail};
 
 /// One core of a node. The module's documentation has the drain rule.
 pub struct Core {

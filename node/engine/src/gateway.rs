@@ -10,9 +10,9 @@
 //! then [`Gateway::poll_timeout`]. Frames, answers and lookups go straight into the [`Context`].
 
 mod clocks;
-pub(crate) mod demands;
+mod demands;
 mod fallback;
-pub(crate) mod fences;
+mod fences;
 mod operation;
 mod order;
 mod outcome;
@@ -39,12 +39,12 @@ use proto::time::Now;
 use proto::version::WriteId;
 
 use self::clocks::Clocks;
-use self::demands::{Demand, RoomEvent};
 use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Length, Operation, Operations, Stage, Task};
 use self::order::{Access, Line, Order};
 use self::runs::Runs;
+use crate::outbox::effect::{Demand, RoomEvent};
 
 use self::slot_map::SlotMap;
 use super::counters::Counters;
@@ -52,8 +52,8 @@ use super::request::{Asker, Terms, check_name, failure};
 use super::sweep::Sweep;
 use crate::cluster::formats::Capabilities;
 use crate::config::CoreConfig;
-use crate::core::outbox::Outbox;
 use crate::ids::{Seeker, TAG_OPERATION};
+use crate::outbox::Outbox;
 
 /// The requests of one core to other nodes.
 pub(super) struct Gateway {

@@ -74,6 +74,7 @@ mod gateway;
 mod ids;
 pub mod latency;
 pub mod operators;
+mod outbox;
 pub mod owner;
 pub mod request;
 pub mod scan;

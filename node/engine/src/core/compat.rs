@@ -17,11 +17,10 @@ use storage::wal::recovery::FoundFile;
 use super::Core;
 use super::effect::Effect;
 use super::frames::format_of;
-use super::mail::{Mail, Parcel};
+use super::mail::{Fence, Mail, Parcel};
 use crate::cluster::formats::Format;
 use crate::compat::mail as released;
 use crate::compat::output::Output;
-use crate::gateway::fences::Fence;
 use crate::owner::{LocalRead, Located, Prepared};
 use crate::request::{Asker, check_name};
 

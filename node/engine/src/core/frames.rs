@@ -409,7 +409,7 @@ impl Core {
                 }
                 (span, records) => {
                     self.owner
-                        .handle_append(sender.name, reply, span, &records, self.now)
+                        .handle_append(sender.name, reply, span, &records, self.now);
                 }
             },
             kind::RANKED_ASK => {

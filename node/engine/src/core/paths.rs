@@ -246,7 +246,7 @@ impl Core {
                 .owner
                 .steer_copies(|it, shard| it.handle_stalled(&host, shard, now)),
             PeersOutput::Stranded(host) => {
-                self.steer_gateway(|it, cx| it.handle_lost(&host, true, cx))
+                self.steer_gateway(|it, cx| it.handle_lost(&host, true, cx));
             }
             PeersOutput::Suspect(host, is_suspect) => {
                 self.router.set_suspect(&host, is_suspect, now);

@@ -13,7 +13,7 @@ use proto::time::Now;
 
 use super::Core;
 use super::mail::Mail;
-pub use crate::gateway::demands::{Demand, RoomEvent};
+pub use crate::outbox::effect::{Demand, RoomEvent};
 use crate::owner::Serving;
 pub use crate::owner::room::SHORT_ANSWER_BYTES;
 use crate::request::{Taker, Terms};
@@ -38,7 +38,7 @@ impl Core {
         self.now = now;
         match demand.number.core() {
             core if core == self.config.core => {
-                self.steer_gateway(|it, cx| it.handle_grant(&demand, is_wanted, cx))
+                self.steer_gateway(|it, cx| it.handle_grant(&demand, is_wanted, cx));
             }
             core => self.outbox.mail(core, Mail::Grant(demand, is_wanted)),
         }

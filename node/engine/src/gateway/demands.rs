@@ -7,42 +7,14 @@ use std::time::Duration;
 
 use proto::cause;
 use proto::codec::batch;
-use proto::message::{Answer, Request, RequestId};
+use proto::message::{Answer, Request};
 use proto::peer::NodeName;
 use proto::time::Now;
 
 use super::operation::{Length, Stage};
 use super::{Context, Gateway, Step, is_for_broker};
-use crate::request::{Asker, Terms};
-
-/// A request of a client that waits until there is memory for its answer.
-#[derive(Clone, Copy, Debug)]
-pub struct Demand {
-    /// Where the answer goes.
-    pub asker: Asker,
-    /// The length that the answer would have had.
-    pub bytes: usize,
-    pub(crate) number: RequestId,
-}
-
-/// A message about room to the shell that has the client.
-#[derive(Clone, Copy, Debug)]
-pub enum RoomEvent {
-    /// A request needs a grant. An earlier grant for it has ended.
-    Demand(Demand),
-    /// A request joins a line again. Its grant ends, if it has one.
-    Withdrawal(Asker),
-}
-
-impl RoomEvent {
-    /// Where the answer to its request goes.
-    #[must_use]
-    pub const fn asker(&self) -> Asker {
-        match *self {
-            Self::Demand(Demand { asker, .. }) | Self::Withdrawal(asker) => asker,
-        }
-    }
-}
+use crate::outbox::effect::Demand;
+use crate::request::Terms;
 
 impl Gateway {
     /// Takes a request that the shard of this core has refused for its long answer.

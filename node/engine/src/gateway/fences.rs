@@ -11,7 +11,7 @@ use proto::slot::{Slot, SlotSet};
 
 use super::operation::Operation;
 use super::{Context, Gateway};
-use crate::core::mail::Mail;
+use crate::outbox::mail::{Fence, Mail};
 
 pub(crate) struct Fences {
     /// The slots on which clients' requests were mailed since the last fence that has returned.
@@ -19,13 +19,6 @@ pub(crate) struct Fences {
     /// The number of the fence behind all mailed requests of a slot.
     open: BTreeMap<Slot, u32>,
     count: u32,
-}
-
-/// A fence of a core. `number` tells it from earlier ones of its slot.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Fence {
-    pub(crate) slot: Slot,
-    pub(crate) number: u32,
 }
 
 impl Fences {

@@ -19,8 +19,8 @@ use super::operation::{READ_TIMEOUT_MIN, WRITE_LIMIT, limit_ms};
 use super::order::Line;
 use super::pipeline::FIRST_ROUTE;
 use super::{Context, Gateway, add_route, is_for_broker};
-use crate::core::outbox::Outbox;
 use crate::ids::{self, DIRECT, TAG_BATCHED, TAG_MEMBER};
+use crate::outbox::Outbox;
 use crate::request::{Asker, StringReaders};
 
 #[derive(Default)]

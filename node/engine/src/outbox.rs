@@ -1,6 +1,11 @@
 //! Collects the effects of a turn. All frames for one link, and all mail for one core, become one
 //! output, so that a turn encrypts and sends only once for each connection.
 
+#[doc(hidden)]
+pub mod effect;
+#[doc(hidden)]
+pub mod mail;
+
 use std::collections::VecDeque;
 use std::mem;
 
@@ -13,9 +18,8 @@ use proto::peer::NodeName;
 use redis_commands::outcome::invalid;
 use redis_commands::reply::WRONG_TYPE;
 
-use super::effect::Effect;
-use super::mail::{Mail, Parcel};
-use crate::gateway::demands::RoomEvent;
+use self::effect::{Effect, RoomEvent};
+use self::mail::{Mail, Parcel};
 use crate::operators::AdminAnswer;
 use crate::request::{Asker, Ticket};
 
@@ -245,7 +249,7 @@ impl Outbox {
     }
 
     #[inline]
-    pub(super) fn parcel(&mut self, to: u8) -> &mut Parcel {
+    pub(crate) fn parcel(&mut self, to: u8) -> &mut Parcel {
         self.parcels[usize::from(to)].get_or_insert_with(|| {
             self.addressees.push_back(to);
             Parcel::default()

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use proto::message::ReplyTo;
 use proto::message::level::Level;
+use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
 use storage::wal::disk::DiskJob;
 
 use super::mail::Parcel;
 use crate::operators::AdminAnswer;
-use crate::request::Ticket;
+use crate::request::{Asker, Ticket};
 use crate::values::Answers;
 
 /// One effect. The shell matches every variant; it decides nothing.
@@ -51,6 +51,35 @@ pub enum Effect {
         /// Why, for the log and the peer.
         reason: String,
     },
+}
+
+/// A request of a client that waits until there is memory for its answer.
+#[derive(Clone, Copy, Debug)]
+pub struct Demand {
+    /// Where the answer goes.
+    pub asker: Asker,
+    /// The length that the answer would have had.
+    pub bytes: usize,
+    pub(crate) number: RequestId,
+}
+
+/// A message about room to the shell that has the client.
+#[derive(Clone, Copy, Debug)]
+pub enum RoomEvent {
+    /// A request needs a grant. An earlier grant for it has ended.
+    Demand(Demand),
+    /// A request joins a line again. Its grant ends, if it has one.
+    Withdrawal(Asker),
+}
+
+impl RoomEvent {
+    /// Where the answer to its request goes.
+    #[must_use]
+    pub const fn asker(&self) -> Asker {
+        match *self {
+            Self::Demand(Demand { asker, .. }) | Self::Withdrawal(asker) => asker,
+        }
+    }
 }
 
 const _: () = assert!(size_of::<ReplyTo>() <= 24);

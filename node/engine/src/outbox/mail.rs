@@ -12,10 +12,9 @@ use proto::slot::Slot;
 use replication::SharedView;
 use storage::store::prefetch_start;
 
+use super::effect::{Demand, RoomEvent};
 use crate::cluster::clock::Verdict;
 use crate::cluster::formats::Format;
-use crate::gateway::demands::{Demand, RoomEvent};
-use crate::gateway::fences::Fence;
 use crate::request::{Asker, Terms, Ticket};
 use crate::values::{Answers, Span, Values, give_room};
 
@@ -23,27 +22,27 @@ use crate::values::{Answers, Span, Values, give_room};
 #[derive(Debug, Default)]
 pub struct Parcel {
     /// Mail of all kinds, in its order.
-    pub(super) mail: Vec<Mail>,
+    pub(crate) mail: Vec<Mail>,
     /// The entries of the runs in `mail`, and the values of its answers.
-    pub(super) values: Values,
+    pub(crate) values: Values,
     /// Answers to requests of the receiving core's own servers.
-    pub(super) answers: Answers,
+    pub(crate) answers: Answers,
 }
 
 /// The header of some entries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Run {
     /// The terms of the first request. The others differ only in their ids.
-    pub(super) terms: Terms,
+    pub(crate) terms: Terms,
     /// The place of the first entry, and the number of entries.
-    pub(super) start: usize,
-    pub(super) len: usize,
+    pub(crate) start: usize,
+    pub(crate) len: usize,
 }
 
 impl Parcel {
     /// Adds a request to the last run, or begins one.
     #[inline(always)]
-    pub(super) fn add_request(&mut self, terms: &Terms, request: &Request<&[u8]>) {
+    pub(crate) fn add_request(&mut self, terms: &Terms, request: &Request<&[u8]>) {
         let (id, start, len) = (terms.asker.id(), self.values.0.len(), 1);
         match self.mail.last_mut() {
             Some(Mail::Run(run)) if run.terms.with_id(id) == *terms => run.len += 1,
@@ -134,14 +133,21 @@ pub(crate) enum Mail {
     },
 }
 
+/// A fence of a core. `number` tells it from earlier ones of its slot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fence {
+    pub(crate) slot: Slot,
+    pub(crate) number: u32,
+}
+
 impl Run {
-    pub(super) fn entries<'a>(&self, values: &'a Values) -> impl Iterator<Item = run::Entry<'a>> {
+    pub(crate) fn entries<'a>(&self, values: &'a Values) -> impl Iterator<Item = run::Entry<'a>> {
         run::entries(&values.0[self.start..]).take(self.len)
     }
 }
 
 impl Mail {
-    pub(super) const fn as_run(&self) -> Option<&Run> {
+    pub(crate) const fn as_run(&self) -> Option<&Run> {
         match self {
             Self::Run(run) => Some(run),
             _ => None,
