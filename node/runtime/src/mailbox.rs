@@ -1,22 +1,20 @@
 //! Mailboxes, through which the cores of a node send each other messages. They share nothing else.
 //!
-//! There is a bounded ring buffer for each ordered pair of cores. Mail is visible to the receiver
-//! at once, but a sleeping receiver is woken only by [`MailPort::flush`], once a turn. If the ring
-//! is full, the mail waits in a bounded overflow queue of the sender. If that is full too, the
-//! sender gets the mail back. Only mail for a core that has ended is lost.
+//! There is a channel for each ordered pair of cores. Mail is visible to the receiver at once, but a
+//! sleeping receiver is woken only by [`MailPort::flush`], once a turn. If too much mail waits in the
+//! channel, the sender gets further mail back. Only mail for a core that has ended is lost.
 //!
 //! The waker of the runtime wakes a sleeping core: monoio's `sync` feature does that with an
 //! eventfd. A message and its answer between sleeping cores take 11 µs. With an eventfd of our own
 //! it would be 9 µs (`bench/benches/mailbox.rs`), but reading it would block a core in epoll mode.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use rtrb::{Consumer, Producer, PushError, RingBuffer};
+use crossbeam_channel::{Receiver, Sender, unbounded};
 
 /// The mailboxes of a node.
 pub struct Mailboxes;
@@ -25,20 +23,23 @@ pub struct Mailboxes;
 /// one turn.
 pub struct MailPort<M = engine::mail::Parcel> {
     core: u8,
-    outboxes: RefCell<Vec<Outbox<M>>>,
-    inboxes: RefCell<Inboxes<M>>,
+    /// The channel to each core, and whether it has got mail since the last flush.
+    outboxes: Vec<(Sender<M>, Cell<bool>)>,
+    inboxes: Vec<Receiver<M>>,
+    /// The inbox to look into first. It changes, so that every inbox has its turn.
+    turn: Cell<usize>,
+    /// So many mails in a channel are no backlog yet.
+    slots: usize,
     sleep_states: Arc<[SleepState]>,
     /// The number of mails received since the mailboxes were last empty.
     streak: Cell<usize>,
-    /// A copy of the waker in this core's [`SleepState`].
-    waker: RefCell<Option<Waker>>,
     /// The number of mails sent, each the mail of a turn.
     sent: Cell<u64>,
     /// The number of sleeping cores that a flush has woken.
     wakes: Cell<u64>,
 }
 
-/// Mail that found both the ring and the overflow queue full.
+/// Mail that found its channel full.
 #[derive(Debug)]
 pub struct Undelivered<M>(pub M);
 
@@ -50,57 +51,32 @@ struct SleepState {
     waker: Mutex<Option<Waker>>,
 }
 
-struct Outbox<M> {
-    /// `None` for the core itself.
-    ring: Option<Producer<M>>,
-    overflow: VecDeque<M>,
-    /// Whether mail was sent since the last flush.
-    is_fresh: bool,
-    wants_room: Arc<AtomicBool>,
-}
-
-struct Inboxes<M> {
-    boxes: Vec<Inbox<M>>,
-    /// The inbox to look into first. It changes, so that every inbox has its turn.
-    turn: usize,
-}
-
-struct Inbox<M> {
-    from: u8,
-    ring: Consumer<M>,
-    /// Set by a sender whose mail found no room.
-    wants_room: Arc<AtomicBool>,
-}
-
 impl Mailboxes {
     /// The ports of the cores, in their order.
     #[must_use]
     #[expect(clippy::new_ret_no_self, reason = "the ports are the mailboxes")]
     pub fn new<M: Send>(cores: u8) -> Vec<MailPort<M>> {
-        let slots = (SLOTS_OF_NODE / usize::from(cores.max(1)).pow(2)).clamp(SLOTS_MIN, SLOTS_MAX);
-        Self::with_slots(cores, slots)
+        Self::with_slots(cores, SLOTS)
     }
 
     fn with_slots<M: Send>(cores: u8, slots: usize) -> Vec<MailPort<M>> {
         let sleep_states: Arc<[SleepState]> = (0..cores).map(|_| SleepState::default()).collect();
-        let mut ports: Vec<_> = (0..cores)
-            .map(|core| MailPort::new(core, &sleep_states))
-            .collect();
-        for from in 0..cores {
-            for to in 0..cores {
-                let wants_room = Arc::new(AtomicBool::new(false));
-                let mut outbox = Outbox::new(Arc::clone(&wants_room));
-                if from != to {
-                    let (producer, ring) = RingBuffer::new(slots);
-                    outbox.ring = Some(producer);
-                    let inbox = Inbox {
-                        from,
-                        ring,
-                        wants_room,
-                    };
-                    ports[usize::from(to)].inboxes.get_mut().boxes.push(inbox);
-                }
-                ports[usize::from(from)].outboxes.get_mut().push(outbox);
+        let mut ports = Vec::from_iter((0..cores).map(|core| MailPort {
+            core,
+            outboxes: Vec::new(),
+            inboxes: Vec::new(),
+            turn: Cell::new(0),
+            slots,
+            sleep_states: Arc::clone(&sleep_states),
+            streak: Cell::new(0),
+            sent: Cell::new(0),
+            wakes: Cell::new(0),
+        }));
+        for from in 0..ports.len() {
+            for to in 0..ports.len() {
+                let (sender, receiver) = unbounded();
+                ports[from].outboxes.push((sender, Cell::new(false)));
+                ports[to].inboxes.push(receiver);
             }
         }
         ports
@@ -112,34 +88,24 @@ impl<M> MailPort<M> {
     /// mail after [`MailPort::flush`].
     pub fn send(&self, to: u8, mail: M) -> Result<(), Undelivered<M>> {
         assert_ne!(to, self.core, "a core does not write to itself");
-        self.outboxes.borrow_mut()[usize::from(to)].push(mail)?;
-        self.sent.set(self.sent.get() + 1);
+        if self.outboxes[usize::from(to)].0.len() >= self.slots + BACKLOG_MAX {
+            return Err(Undelivered(mail));
+        }
+        self.insist(to, mail);
         Ok(())
     }
 
     /// Sends mail like [`MailPort::send`], but keeps it when there is no room.
     pub fn insist(&self, to: u8, mail: M) {
-        let outbox = &mut self.outboxes.borrow_mut()[usize::from(to)];
-        outbox.overflow.push_back(mail);
+        let (sender, is_fresh) = &self.outboxes[usize::from(to)];
+        is_fresh.set(sender.send(mail).is_ok());
         self.sent.set(self.sent.get() + 1);
     }
 
     /// Wakes the sleeping cores that got mail since the last flush. Call this once a turn.
     pub fn flush(&self) {
-        let mut outboxes = self.outboxes.borrow_mut();
-        let mut is_fresh = false;
-        for outbox in outboxes.iter_mut() {
-            outbox.move_overflow();
-            is_fresh |= outbox.is_fresh;
-        }
-        if !is_fresh {
-            return;
-        }
-        // Pairs with the fence of a core that goes to sleep: either that core sees the mail, or
-        // this one sees that it sleeps.
-        fence(Ordering::SeqCst);
-        for (outbox, sleep_state) in outboxes.iter_mut().zip(self.sleep_states.iter()) {
-            if std::mem::take(&mut outbox.is_fresh) && sleep_state.wake() {
+        for ((_, is_fresh), sleep_state) in self.outboxes.iter().zip(&*self.sleep_states) {
+            if is_fresh.take() && sleep_state.wake() {
                 self.wakes.set(self.wakes.get() + 1);
             }
         }
@@ -158,79 +124,56 @@ impl<M> MailPort<M> {
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let sleep_state = &self.sleep_states[usize::from(self.core)];
-        let mut mail = self.try_recv();
-        if mail.is_none() {
-            self.leave_waker(sleep_state, context.waker());
-            sleep_state.is_asleep.store(true, Ordering::Relaxed);
-            // Pairs with the fence of a core that wakes others: either this core sees the mail
-            // below, or the other one sees that this core sleeps.
-            fence(Ordering::SeqCst);
-            self.flush();
-            self.offer_room();
-            mail = self.try_recv();
+        if let Some(mail) = self.try_recv() {
+            self.stay_awake();
+            return Poll::Ready(mail);
         }
-        match mail {
-            Some(mail) => {
-                sleep_state.set_awake();
-                Poll::Ready(mail)
-            }
-            None => Poll::Pending,
-        }
+        *self.sleep_state().waker() = Some(context.waker().clone());
+        self.flush();
+        self.may_sleep();
+        Poll::Pending
     }
 
     /// Notes that the core's thread is awake. Others need not wake it, because it looks for mail
     /// before it sleeps.
     pub fn stay_awake(&self) {
-        self.sleep_states[usize::from(self.core)].set_awake();
+        self.sleep_state().is_asleep.store(false, Ordering::Relaxed);
     }
 
     /// Notes that the core's thread may sleep from now on. If mail has arrived in the meantime,
     /// wakes the task that receives it.
     pub fn may_sleep(&self) {
-        let sleep_state = &self.sleep_states[usize::from(self.core)];
-        sleep_state.is_asleep.store(true, Ordering::Relaxed);
-        // Pairs with the fence of those that wake, as in `poll_recv`.
+        self.sleep_state().is_asleep.store(true, Ordering::Relaxed);
+        // Pairs with the fence of a core that wakes others: either this core sees the mail below, or the
+        // other one sees that this core sleeps.
         fence(Ordering::SeqCst);
-        let has_mail = |inbox: &Inbox<M>| !inbox.ring.is_empty();
-        if self.inboxes.borrow().boxes.iter().any(has_mail) {
-            sleep_state.set_awake();
-            self.waker.borrow().iter().for_each(Waker::wake_by_ref);
+        if self.inboxes.iter().any(|it| !it.is_empty()) {
+            self.sleep_state().wake();
         }
     }
 
     /// The next mail, if there is any.
     pub fn try_recv(&self) -> Option<M> {
-        let mut inboxes = self.inboxes.borrow_mut();
-        let count = inboxes.boxes.len();
-        for _ in 0..count {
-            let turn = inboxes.turn;
-            let next_turn = if turn + 1 == count { 0 } else { turn + 1 };
-            let inbox = &mut inboxes.boxes[turn];
-            if let Ok(mail) = inbox.ring.pop() {
-                inbox.offer_room(&self.sleep_states);
-                let streak = self.streak.get() + 1;
-                self.streak.set(streak);
-                if streak.is_multiple_of(TURN_MAILS) {
-                    inboxes.turn = next_turn;
-                }
-                return Some(mail);
-            }
-            inboxes.turn = next_turn;
+        let (turn, streak) = (self.turn.get(), self.streak.take() + 1);
+        let mut senders = (turn..self.inboxes.len()).chain(0..turn);
+        let from = senders.find(|it| !self.inboxes[*it].is_empty())?;
+        let mail = self.inboxes[from].try_recv().ok()?;
+        self.streak.set(streak);
+        self.turn
+            .set(from + usize::from(streak.is_multiple_of(TURN_MAILS)));
+        if self.inboxes[from].len() == self.slots {
+            // The sender may wait for the end of its backlog.
+            self.sleep_states[from].wake();
         }
-        self.streak.set(0);
-        None
+        Some(mail)
     }
 
-    /// The number of mails in overflow queues. While there are any, a core should not begin more
-    /// work that needs other cores.
+    /// The number of mails by which other cores are far behind. While there are any, a core should not
+    /// begin more work that needs other cores.
     #[must_use]
     pub fn backlog(&self) -> usize {
-        self.outboxes
-            .borrow()
-            .iter()
-            .map(|outbox| outbox.overflow.len())
-            .sum()
+        let waiting = self.outboxes.iter().map(|(it, _)| it.len());
+        waiting.map(|it| it.saturating_sub(self.slots)).sum()
     }
 
     /// The numbers of mails that this core has sent, and of times that it woke another core for them.
@@ -238,156 +181,46 @@ impl<M> MailPort<M> {
         (self.sent.get(), self.wakes.get())
     }
 
-    fn new(core: u8, sleep_states: &Arc<[SleepState]>) -> Self {
-        Self {
-            core,
-            outboxes: RefCell::new(Vec::new()),
-            inboxes: RefCell::new(Inboxes {
-                boxes: Vec::new(),
-                turn: 0,
-            }),
-            sleep_states: Arc::clone(sleep_states),
-            streak: Cell::new(0),
-            waker: RefCell::new(None),
-            sent: Cell::new(0),
-            wakes: Cell::new(0),
-        }
-    }
-
-    fn offer_room(&self) {
-        let inboxes = self.inboxes.borrow();
-        inboxes
-            .boxes
-            .iter()
-            .for_each(|inbox| inbox.offer_room(&self.sleep_states));
-    }
-
-    fn leave_waker(&self, sleep_state: &SleepState, waker: &Waker) {
-        let mut own = self.waker.borrow_mut();
-        if own.as_ref().is_some_and(|own| own.will_wake(waker)) {
-            return;
-        }
-        *own = Some(waker.clone());
-        sleep_state.set_waker(Some(waker.clone()));
+    fn sleep_state(&self) -> &SleepState {
+        &self.sleep_states[usize::from(self.core)]
     }
 }
 
 /// A core that has ended is not woken any more.
 impl<M> Drop for MailPort<M> {
     fn drop(&mut self) {
-        let sleep_state = &self.sleep_states[usize::from(self.core)];
-        sleep_state.set_awake();
-        sleep_state.set_waker(None);
+        self.stay_awake();
+        self.sleep_state().waker().take();
     }
 }
 
 impl SleepState {
-    /// Wakes the core if it sleeps, and returns whether it did. The caller has put a fence between
-    /// this call and the change that the core has to see.
+    /// Wakes the core if it sleeps, and returns whether it did.
     fn wake(&self) -> bool {
-        let is_asleep = self.is_asleep.load(Ordering::Relaxed);
-        if !is_asleep || !self.is_asleep.swap(false, Ordering::AcqRel) {
-            return false;
+        fence(Ordering::SeqCst);
+        let was_asleep =
+            self.is_asleep.load(Ordering::Relaxed) && self.is_asleep.swap(false, Ordering::AcqRel);
+        if was_asleep {
+            self.waker().iter().for_each(Waker::wake_by_ref);
         }
-        let waker = self.waker.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(waker) = waker.as_ref() {
-            waker.wake_by_ref();
-        }
-        true
+        was_asleep
     }
 
-    fn set_awake(&self) {
-        if self.is_asleep.load(Ordering::Relaxed) {
-            self.is_asleep.store(false, Ordering::Relaxed);
-        }
-    }
-
-    fn set_waker(&self, waker: Option<Waker>) {
-        *self.waker.lock().unwrap_or_else(PoisonError::into_inner) = waker;
+    fn waker(&self) -> MutexGuard<'_, Option<Waker>> {
+        self.waker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<M> Outbox<M> {
-    fn new(wants_room: Arc<AtomicBool>) -> Self {
-        Self {
-            ring: None,
-            overflow: VecDeque::new(),
-            is_fresh: false,
-            wants_room,
-        }
-    }
-
-    fn push(&mut self, mail: M) -> Result<(), Undelivered<M>> {
-        self.is_fresh = true;
-        let mail = match &mut self.ring {
-            Some(ring) if self.overflow.is_empty() => match ring.push(mail) {
-                Ok(()) => return Ok(()),
-                Err(PushError::Full(mail)) => mail,
-            },
-            _ => mail,
-        };
-        if self.overflow.len() >= OVERFLOW_MAX {
-            return Err(Undelivered(mail));
-        }
-        self.overflow.push_back(mail);
-        Ok(())
-    }
-
-    /// Moves mail from the overflow queue into the ring. If not all of it fits, asks the receiver
-    /// to wake this core when there is room.
-    fn move_overflow(&mut self) {
-        let Some(ring) = &mut self.ring else { return };
-        while !self.overflow.is_empty() {
-            if ring.is_full() {
-                self.wants_room.store(true, Ordering::Relaxed);
-                fence(Ordering::SeqCst);
-                if ring.is_full() {
-                    return;
-                }
-            }
-            if let Some(Err(PushError::Full(mail))) =
-                self.overflow.pop_front().map(|m| ring.push(m))
-            {
-                self.overflow.push_front(mail);
-                return;
-            }
-            self.is_fresh = true;
-        }
-    }
-}
-
-impl<M> Inbox<M> {
-    /// Wakes a sender that waits for room once half of the ring is free.
-    fn offer_room(&self, sleep_states: &[SleepState]) {
-        if !self.wants_room.load(Ordering::Relaxed) {
-            return;
-        }
-        let capacity = self.ring.buffer().capacity();
-        if self.ring.slots() * 2 <= capacity && self.wants_room.swap(false, Ordering::AcqRel) {
-            fence(Ordering::SeqCst);
-            sleep_states[usize::from(self.from)].wake();
-        }
-    }
-}
-
-/// Slots of all rings of a node together, shared by the pairs of its cores.
-const SLOTS_OF_NODE: usize = 256 * 1024;
-
-const SLOTS_MIN: usize = 64;
-
-/// Most slots of a ring: several turns' worth of mail.
-const SLOTS_MAX: usize = 1024;
-
-/// Most items, each the mail of a turn, that wait for room in one ring.
-const OVERFLOW_MAX: usize = 64 * 1024;
-
+/// The mails of several turns.
+const SLOTS: usize = 1024;
+/// The most mails beyond these that wait in one channel.
+const BACKLOG_MAX: usize = 64 * 1024;
 /// Items received from one core before the next one has its turn.
 const TURN_MAILS: usize = 32;
 
 /// Items received in a row before other tasks run.
 const STREAK_MAX: usize = 512;
 
-const _: () = assert!(SLOTS_MIN < SLOTS_MAX && SLOTS_MAX < OVERFLOW_MAX);
 const _: () = assert!(STREAK_MAX.is_multiple_of(TURN_MAILS));
 
 #[cfg(test)]
@@ -445,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn mail_without_room_follows_in_order_once_there_is_some() {
+    fn the_end_of_a_backlog_wakes_its_sender() {
         let (a, b) = pair(4);
         let count = Arc::new(Count::default());
         let waker = Waker::from(Arc::clone(&count));
@@ -455,12 +288,9 @@ mod tests {
         }
         assert_eq!(a.backlog(), 6);
         assert_eq!(a.poll_recv(&mut context), Poll::Pending);
-        assert_eq!((b.try_recv(), count.0.load(Ordering::SeqCst)), (Some(0), 0));
-        assert_eq!((b.try_recv(), count.0.load(Ordering::SeqCst)), (Some(1), 1));
-        assert_eq!(a.poll_recv(&mut context), Poll::Pending);
-        for mail in 2..10 {
+        for mail in 0..10 {
             assert_eq!(b.try_recv(), Some(mail));
-            a.flush();
+            assert_eq!(count.0.load(Ordering::SeqCst), usize::from(mail >= 5));
         }
         assert_eq!((b.try_recv(), a.backlog()), (None, 0));
     }
@@ -468,7 +298,7 @@ mod tests {
     #[test]
     fn mail_beyond_every_bound_is_handed_back() {
         let (a, b) = pair(4);
-        let most = 4 + u32::try_from(OVERFLOW_MAX).unwrap();
+        let most = 4 + u32::try_from(BACKLOG_MAX).unwrap();
         for mail in 0..most {
             a.send(1, mail).unwrap();
         }
@@ -505,7 +335,7 @@ mod tests {
         assert!(port.poll_recv(&mut context).is_ready());
     }
 
-    /// Every core floods every other over tiny rings and counts what it gets, in order.
+    /// Every core floods every other and counts what it gets, in order.
     #[test]
     fn nothing_is_lost_between_runtimes_that_sleep_and_wake() {
         let (done, all_done) = mpsc::channel();
