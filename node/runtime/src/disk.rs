@@ -35,9 +35,7 @@ pub(crate) struct Disk {
     reports: flume::Receiver<Report>,
     /// Segments that the ring can use, the most recently used last.
     open: RefCell<Vec<(FileName, Rc<RingFile>)>>,
-    /// The newest segment, if it is written through the page cache.
-    cached: RefCell<Option<CachedFile>>,
-    /// Until then the ring writes to that segment, because a write was slow.
+    /// Until then the worker leaves all writes to the ring, because a write was slow.
     slow_until: Cell<Instant>,
     /// Bytes that the worker has written itself in this turn.
     turn_bytes: Cell<usize>,
@@ -59,28 +57,14 @@ pub(crate) enum Submitted {
     Passed,
 }
 
-pub(crate) struct RingJob {
-    id: JobId,
-    file: Rc<RingFile>,
-    work: RingWork,
-}
-
-enum RingWork {
-    Write { offset: u64, buffer: Buffer },
-    Read { offset: u64, buffer: Buffer },
-    Sync,
-}
+pub(crate) struct RingJob(DiskJob, Rc<RingFile>);
 
 struct RingFile {
     file: File,
     path: PathBuf,
     is_durable: bool,
-}
-
-struct CachedFile {
-    name: FileName,
-    file: fs::File,
-    path: PathBuf,
+    /// A second handle for the worker's own writes into the page cache.
+    cached: Option<fs::File>,
 }
 
 enum Order {
@@ -92,13 +76,8 @@ enum Order {
 /// the log must not be written any more.
 pub(crate) type ChoreResult = Result<Option<(&'static str, String)>, String>;
 
-enum Report {
-    /// A job has ended. The ring may get a handle of its file.
-    Done(DiskDone, Option<(FileName, OpenFile)>),
-    Chore(ChoreResult),
-    /// A restart would not find the log, for this reason.
-    Lost(String),
-}
+/// An event of the thread, perhaps with a handle of its file for the ring.
+type Report = (DiskNews, Option<(FileName, OpenFile)>);
 
 pub(crate) enum DiskNews {
     Done(DiskDone),
@@ -132,7 +111,6 @@ impl Disk {
             orders,
             reports,
             open: RefCell::default(),
-            cached: RefCell::default(),
             slow_until: Cell::new(Instant::now()),
             turn_bytes: Cell::default(),
             ended_at: Cell::new(Instant::now()),
@@ -155,21 +133,16 @@ impl Disk {
             self.making.set(Some(job.id));
         }
         let is_write = matches!(job.op, DiskOp::Write { .. });
-        if self.chores.get() > 0 || is_write && !may_block && self.is_untried() {
+        let needs_thread = self.chores.get() > 0 || is_write && !may_block && self.is_untried();
+        let Some(file) = self.on_ring(&job.op).filter(|_| !needs_thread) else {
             self.order(Order::Job(job));
             return Submitted::Passed;
-        }
-        let job = match self.write_at_once(job, may_block) {
-            Ok(done) => return Submitted::Done(done),
-            Err(job) => job,
         };
-        match self.on_ring(&job.op) {
-            Some(file) => Submitted::Ring(RingJob::new(job, file)),
-            None => {
-                self.order(Order::Job(job));
-                Submitted::Passed
-            }
+        if may_block && let Some(result) = self.write_at_once(&job.op, &file) {
+            let (id, buffer) = (job.id, job.op.into_buffer());
+            return Submitted::Done(DiskDone { id, result, buffer });
         }
+        Submitted::Ring(RingJob(job, file))
     }
 
     pub(crate) fn end_job(&self, id: JobId) {
@@ -199,20 +172,15 @@ impl Disk {
 
     /// Waits for the next event of the disk thread; `None` when the thread has ended.
     pub(crate) async fn next_news(&self) -> Option<DiskNews> {
-        match self.reports.recv_async().await.ok()? {
-            Report::Done(done, opened) => {
-                if let Some((name, opened)) = opened {
-                    self.keep(name, opened);
-                }
-                Some(DiskNews::Done(done))
-            }
-            Report::Chore(result) => {
-                self.jobs.end();
-                self.chores.update(|it| it - 1);
-                Some(DiskNews::Chore(result))
-            }
-            Report::Lost(reason) => Some(DiskNews::Lost(reason)),
+        let (news, opened) = self.reports.recv_async().await.ok()?;
+        if let Some((name, opened)) = opened {
+            self.keep(name, opened);
         }
+        if let DiskNews::Chore(_) = news {
+            self.jobs.end();
+            self.chores.update(|it| it - 1);
+        }
+        Some(news)
     }
 
     /// Whether the device may have died unnoticed, and the thread is free to find out. A write on the
@@ -230,56 +198,29 @@ impl Disk {
     }
 
     /// Writes a batch into the page cache. That takes less time than the ring needs to pass it to a
-    /// thread of the kernel. Returns any other job, and all batches after a slow write or beyond
+    /// thread of the kernel. Refuses any other job, and all batches after a slow write or beyond
     /// the bytes of a turn.
-    fn write_at_once(&self, job: DiskJob, may_block: bool) -> Result<DiskDone, DiskJob> {
-        let cached = self.cached.borrow();
-        let (
-            DiskOp::Write {
-                file,
-                offset,
-                buffer,
-                is_durable: false,
-            },
-            Some(cached),
-        ) = (&job.op, &*cached)
-        else {
-            return Err(job);
+    fn write_at_once(&self, op: &DiskOp, file: &RingFile) -> Option<Result<u64, DiskError>> {
+        let (DiskOp::Write { offset, buffer, .. }, Some(cached)) = (op, &file.cached) else {
+            return None;
         };
         let (turn_bytes, start) = (self.turn_bytes.get() + buffer.len(), Instant::now());
-        if *file != cached.name
-            || turn_bytes > TURN_BYTES_MAX
-            || start < self.slow_until.get()
-            || !may_block
-        {
-            return Err(job);
+        if turn_bytes > TURN_BYTES_MAX || start < self.slow_until.get() {
+            return None;
         }
         self.turn_bytes.set(turn_bytes);
-        let result = cached.file.write_at(buffer.as_bytes(), *offset);
+        let result = cached.write_at(buffer.as_bytes(), *offset);
         if start.elapsed() > SLOW_WRITE {
             self.slow_until.set(Instant::now() + SLOW_PAUSE);
         }
-        let result = result.map_err(|error| disk_error("write", &cached.path, &error));
-        Ok(DiskDone {
-            id: job.id,
-            result: result.map(|bytes| bytes as u64),
-            buffer: job.op.into_buffer(),
-        })
+        let result = result.map_err(|error| disk_error("write", &file.path, &error));
+        Some(result.map(|bytes| bytes as u64))
     }
 
     /// The open file of a job that the ring can run.
     fn on_ring(&self, op: &DiskOp) -> Option<Rc<RingFile>> {
-        let (name, needs_durable) = match op {
-            DiskOp::Write {
-                file, is_durable, ..
-            } => (file, *is_durable),
-            DiskOp::Read { file, .. } | DiskOp::Sync { file } => (file, false),
-            DiskOp::Create { .. }
-            | DiskOp::Zero { .. }
-            | DiskOp::Rename { .. }
-            | DiskOp::Remove { .. }
-            | DiskOp::SyncFolder => return None,
-        };
+        let name = &handed_out(op)?;
+        let needs_durable = matches!(op, DiskOp::Write { is_durable, .. } if *is_durable);
         let mut open = self.open.borrow_mut();
         let place = open.iter().position(|(open, _)| open == name)?;
         let entry = open.remove(place);
@@ -301,19 +242,10 @@ impl Disk {
         };
         let mut open = self.open.borrow_mut();
         open.retain(|(name, _)| !gone.contains(&Some(*name)));
-        let mut cached = self.cached.borrow_mut();
-        cached.take_if(|cached| gone.contains(&Some(cached.name)));
     }
 
     fn keep(&self, name: FileName, opened: OpenFile) {
-        let mut cached = self.cached.borrow_mut();
-        if !opened.is_durable
-            && cached.as_ref().is_none_or(|last| last.name < name)
-            && let Ok(file) = opened.file.try_clone()
-        {
-            let path = opened.path.clone();
-            *cached = Some(CachedFile { name, file, path });
-        }
+        let cached = opened.file.try_clone().ok().filter(|_| !opened.is_durable);
         // If the event loop cannot take the file, the disk thread keeps doing its jobs.
         let Ok(file) = File::from_std(opened.file) else {
             return;
@@ -322,6 +254,7 @@ impl Disk {
             file,
             path: opened.path,
             is_durable: opened.is_durable,
+            cached,
         };
         let mut open = self.open.borrow_mut();
         open.retain(|(open, _)| *open != name);
@@ -333,36 +266,19 @@ impl Disk {
 }
 
 impl RingJob {
-    fn new(job: DiskJob, file: Rc<RingFile>) -> Self {
-        let work = match job.op {
-            DiskOp::Write { offset, buffer, .. } => RingWork::Write { offset, buffer },
-            DiskOp::Read { offset, buffer, .. } => RingWork::Read { offset, buffer },
-            DiskOp::Sync { .. }
-            | DiskOp::Create { .. }
-            | DiskOp::Zero { .. }
-            | DiskOp::Rename { .. }
-            | DiskOp::Remove { .. }
-            | DiskOp::SyncFolder => RingWork::Sync,
-        };
-        Self {
-            id: job.id,
-            file,
-            work,
-        }
-    }
-
     pub(crate) async fn run(self) -> DiskDone {
-        let Self { id, file, work } = self;
-        let (what, result, buffer) = match work {
-            RingWork::Write { offset, buffer } => {
+        let Self(DiskJob { id, op }, file) = self;
+        let (what, result, buffer) = match op {
+            DiskOp::Write { offset, buffer, .. } => {
                 let (result, buffer) = write(&file.file, offset, buffer).await;
                 ("write", result, Some(buffer))
             }
-            RingWork::Read { offset, buffer } => {
+            DiskOp::Read { offset, buffer, .. } => {
                 let (result, buffer) = read(&file.file, offset, buffer).await;
                 ("read", result, Some(buffer))
             }
-            RingWork::Sync => ("sync", file.file.sync_data().await.map(|()| 0), None),
+            DiskOp::Sync { .. } => ("sync", file.file.sync_data().await.map(|()| 0), None),
+            _ => unreachable!("the thread does the jobs that block"),
         };
         let result = result.map_err(|error| disk_error(what, &file.path, &error));
         DiskDone { id, result, buffer }
@@ -386,7 +302,7 @@ impl DiskThread {
                 Ok(Order::Job(job)) => Some(self.carry_out(job)),
                 Ok(Order::Chore(chore)) => {
                     let result = chore().inspect_err(|it| self.failure = Some(it.clone()));
-                    Some(Report::Chore(result))
+                    Some((DiskNews::Chore(result), None))
                 }
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -394,10 +310,10 @@ impl DiskThread {
             let now = Instant::now();
             let mut loss = None;
             if now >= look_at {
-                loss = self.watch.look(&self.folder).map(Report::Lost);
+                loss = self.watch.look(&self.folder).map(DiskNews::Lost);
                 look_at = now + LOOK_PAUSE;
             }
-            for report in report.into_iter().chain(loss) {
+            for report in report.into_iter().chain(loss.map(|it| (it, None))) {
                 if reports.send(report).is_err() {
                     return;
                 }
@@ -413,7 +329,7 @@ impl DiskThread {
                 Err(DiskError { kind, reason }),
                 job.op.into_buffer(),
             );
-            return Report::Done(DiskDone { id, result, buffer }, None);
+            return (DiskNews::Done(DiskDone { id, result, buffer }), None);
         }
         let name = handed_out(&job.op).filter(|_| self.is_uring);
         let made = self.watch.begin(&job.op);
@@ -425,7 +341,7 @@ impl DiskThread {
         // files to the disk thread.
         let name = name.filter(|_| done.result.is_ok() && !self.folder.is_direct_refused());
         let opened = name.and_then(|name| Some((name, self.folder.hand_out(name).ok()?)));
-        Report::Done(done, opened)
+        (DiskNews::Done(done), opened)
     }
 }
 
@@ -614,9 +530,10 @@ mod tests {
             let is_cached = is_uring && !disk.open.borrow()[0].1.is_durable;
             let at_once = |is_durable| {
                 let (id, op) = (JobId(1), write(SEGMENT, BLOCK, 2, is_durable));
-                disk.write_at_once(DiskJob { id, op }, true)
-                    .ok()
-                    .map(|done| done.result)
+                match disk.submit(DiskJob { id, op }, true) {
+                    Submitted::Done(done) => Some(done.result),
+                    Submitted::Ring(_) | Submitted::Passed => None,
+                }
             };
             assert_eq!(at_once(true), None);
             assert_eq!(at_once(false), is_cached.then_some(Ok(BLOCK)));
