@@ -1,11 +1,10 @@
-//! Deadlines of connections. Each connection has a watchdog; the watchdogs of a core share one heap
-//! and one timer. When a watchdog is disarmed or armed again, its old entry stays in the heap and
+//! Deadlines of connections. Each connection has a watchdog; the watchdogs of a core share one queue
+//! and one timer. When a watchdog is disarmed or armed again, its old entry stays in the queue and
 //! is skipped when its time comes. So arming costs at most one push, and none if an earlier entry
 //! is still there.
 
 use std::cell::{Cell, RefCell};
-use std::cmp::Ordering;
-use std::collections::BinaryHeap;
+use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -21,12 +20,8 @@ pub(crate) struct Watchdog {
 
 #[derive(Default)]
 pub(crate) struct Deadlines {
-    heap: RefCell<BinaryHeap<Entry>>,
-}
-
-struct Entry {
-    at: Duration,
-    watchdog: Weak<Watchdog>,
+    /// The address tells watchdogs with the same time apart.
+    queue: RefCell<BTreeMap<(Duration, *const Watchdog), Weak<Watchdog>>>,
 }
 
 impl Watchdog {
@@ -69,13 +64,15 @@ impl Deadlines {
     pub(crate) fn arm(&self, watchdog: &Rc<Watchdog>, at: Duration) {
         watchdog.due.set(Some(at));
         if watchdog.queued.get().is_none_or(|queued| at < queued) {
-            self.queue(watchdog, at);
+            watchdog.queued.set(Some(at));
+            let (key, entry) = ((at, Rc::as_ptr(watchdog)), Rc::downgrade(watchdog));
+            self.queue.borrow_mut().insert(key, entry);
         }
     }
 
     /// When `expire` is due next.
     pub(crate) fn next(&self) -> Option<Duration> {
-        self.heap.borrow().peek().map(|entry| entry.at)
+        self.queue.borrow().keys().next().map(|(at, _)| *at)
     }
 
     /// Ends every connection whose deadline has come by `now`.
@@ -87,29 +84,17 @@ impl Deadlines {
                     watchdog.has_expired.set(true);
                     watchdog.closer.end();
                 }
-                Some(due) => self.queue(&watchdog, due),
+                Some(due) => self.arm(&watchdog, due),
                 None => {}
             }
         }
     }
 
-    fn queue(&self, watchdog: &Rc<Watchdog>, at: Duration) {
-        watchdog.queued.set(Some(at));
-        self.heap.borrow_mut().push(Entry {
-            at,
-            watchdog: Rc::downgrade(watchdog),
-        });
-    }
-
     /// The next watchdog whose entry is due and not superseded by an earlier one.
     fn pop(&self, now: Duration) -> Option<Rc<Watchdog>> {
-        let mut heap = self.heap.borrow_mut();
-        while heap.peek().is_some_and(|entry| entry.at <= now) {
-            let Entry { at, watchdog } = heap.pop()?;
-            let watchdog = watchdog
-                .upgrade()
-                .filter(|dog| dog.queued.get() == Some(at));
-            if let Some(watchdog) = watchdog {
+        while self.next()? <= now {
+            let ((at, _), watchdog) = self.queue.borrow_mut().pop_first()?;
+            if let Some(watchdog) = watchdog.upgrade().filter(|it| it.queued.get() == Some(at)) {
                 watchdog.queued.set(None);
                 return Some(watchdog);
             }
@@ -117,27 +102,6 @@ impl Deadlines {
         None
     }
 }
-
-/// Reversed, because the heap returns the greatest entry first.
-impl Ord for Entry {
-    fn cmp(&self, other: &Self) -> Ordering {
-        other.at.cmp(&self.at)
-    }
-}
-
-impl PartialOrd for Entry {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Entry {
-    fn eq(&self, other: &Self) -> bool {
-        self.at == other.at
-    }
-}
-
-impl Eq for Entry {}
 
 #[cfg(test)]
 mod tests {

@@ -1,9 +1,9 @@
 //! How tasks of one core wait for each other: a flag with a single waiter, a gate that opens once,
-//! and a race of two futures. None works across threads.
+//! and a race of two futures.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 /// A flag that one task waits for. A notification before the wait is kept; several count as one.
@@ -45,69 +45,19 @@ impl Notify {
 
 /// A condition that becomes true once and stays so; any number of tasks may wait for it.
 #[derive(Default)]
-pub(crate) struct Gate {
-    is_open: Cell<bool>,
-    places: RefCell<Vec<Option<Waker>>>,
-}
-
-/// Waits for a gate to open; gives its place among the waiters back when it is dropped.
-pub(crate) struct Opened<'a> {
-    gate: &'a Gate,
-    place: Option<usize>,
-}
+pub(crate) struct Gate(tokio::sync::SetOnce<()>);
 
 impl Gate {
-    /// Opens the gate for good.
     pub(crate) fn open(&self) {
-        self.is_open.set(true);
-        let waiters: Vec<Waker> = self
-            .places
-            .borrow_mut()
-            .iter_mut()
-            .filter_map(Option::take)
-            .collect();
-        waiters.into_iter().for_each(Waker::wake);
+        let _ = self.0.set(());
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.is_open.get()
+        self.0.initialized()
     }
 
-    pub(crate) const fn opened(&self) -> Opened<'_> {
-        Opened {
-            gate: self,
-            place: None,
-        }
-    }
-}
-
-impl Future for Opened<'_> {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if self.gate.is_open() {
-            return Poll::Ready(());
-        }
-        let mut places = self.gate.places.borrow_mut();
-        let place = self
-            .place
-            .or_else(|| places.iter().position(Option::is_none))
-            .unwrap_or(places.len());
-        if place == places.len() {
-            places.push(None);
-        }
-        places[place] = Some(context.waker().clone());
-        drop(places);
-        self.place = Some(place);
-        Poll::Pending
-    }
-}
-
-impl Drop for Opened<'_> {
-    fn drop(&mut self) {
-        if let Some(place) = self.place {
-            self.gate.places.borrow_mut()[place] = None;
-        }
+    pub(crate) async fn opened(&self) {
+        self.0.wait().await;
     }
 }
 
@@ -154,17 +104,13 @@ mod tests {
     }
 
     #[test]
-    fn waiters_of_a_gate_take_one_place_each_and_give_it_back() {
+    fn a_gate_opens_for_earlier_and_later_waiters() {
         let gate = Gate::default();
         let mut context = Context::from_waker(Waker::noop());
-        for _ in 0..100 {
-            let (mut first, mut second) = (gate.opened(), gate.opened());
-            assert!(Pin::new(&mut first).poll(&mut context).is_pending());
-            assert!(Pin::new(&mut second).poll(&mut context).is_pending());
-            assert!(Pin::new(&mut first).poll(&mut context).is_pending());
-        }
-        assert_eq!(gate.places.borrow().len(), 2);
+        let mut earlier = pin!(gate.opened());
+        assert!(earlier.as_mut().poll(&mut context).is_pending());
         gate.open();
-        assert!(Pin::new(&mut gate.opened()).poll(&mut context).is_ready());
+        assert!(earlier.poll(&mut context).is_ready());
+        assert!(pin!(gate.opened()).poll(&mut context).is_ready());
     }
 }

@@ -10,7 +10,7 @@ use proto::time::Now;
 use tokio::sync::oneshot;
 
 use super::ordered::Number;
-use super::ticket::{ApiTicket, Front, OF_TASK};
+use super::ticket::OF_TASK;
 use crate::shell::Shell;
 
 #[derive(Default)]
@@ -33,15 +33,7 @@ impl Asks {
             oneshot::channel(),
         );
         self.waiting.borrow_mut().insert(number, sender);
-        core.handle_request(
-            Front::Api(ApiTicket {
-                place,
-                number: Number::Task(number),
-            })
-            .ticket(),
-            request,
-            now,
-        );
+        core.handle_request(Number::Task(number).ticket(place), request, now);
         async {
             answer.await.unwrap_or_else(|_| {
                 Answer::Failed(Failed {

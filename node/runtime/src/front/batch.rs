@@ -5,15 +5,14 @@ use std::rc::Rc;
 
 use engine::core::Core;
 use engine::owner::Located;
-use engine::request::{AHEAD_MAX, Ticket};
+use engine::request::AHEAD_MAX;
 use proto::key::Key;
 use proto::time::Now;
 use storage::store::prefetch;
 
 use super::connection::{ApiConnection, Served};
 use super::connections::ApiConnections;
-use super::ordered::{ApiQueue, Number};
-use super::ticket::{ApiTicket, Front};
+use super::ordered::ApiQueue;
 use crate::limits::{RECEIVE_BYTES_MAX, SLICE_WORK};
 use crate::receive_buffer::ReceiveBuffer;
 
@@ -104,11 +103,6 @@ impl Slice<'_> {
         buffer.consume(buffer.unread().len() - rest.len());
         self.connection.account.set_load(self.queue.load());
         served
-    }
-
-    pub(super) fn ticket(&self, number: Number) -> Ticket {
-        let place = self.connection.place;
-        Front::Api(ApiTicket { place, number }).ticket()
     }
 
     #[inline(always)]

@@ -103,12 +103,8 @@ fn put(
         probe: located.probe(),
         on_answer: &mut |answer| slice.connections.counts.note_put(answer),
     };
-    let taker = core.handle_or_answer(
-        slice.ticket(Number::Write(number)),
-        request,
-        slice.now,
-        at_once,
-    );
+    let ticket = Number::Write(number).ticket(slice.connection.place);
+    let taker = core.handle_or_answer(ticket, request, slice.now, at_once);
     slice.queue.start_write(number, request.key, bytes, taker);
     Ok(())
 }
@@ -143,8 +139,8 @@ fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> 
                 slot: located.slot,
                 ..message::Request::get(*key)
             };
-            let taker =
-                core.handle_probed(slice.ticket(number), request, located.probe(), slice.now);
+            let ticket = number.ticket(slice.connection.place);
+            let taker = core.handle_probed(ticket, request, located.probe(), slice.now);
             slice.queue.hand(taker);
         }
     }

@@ -58,11 +58,10 @@ pub(crate) struct ApiQueue {
     /// The tasks that wait for their turn to publish or to send, by the numbers of their answers.
     senders: BTreeMap<u32, Waker>,
     pub(super) groups: Groups,
-    /// PUTs that were sent to other nodes.
-    writes: Vec<Write>,
+    /// PUTs that were sent to other nodes, in the order of their numbers.
+    writes: VecDeque<Write>,
     /// PUTs that a shard of this node has, in the order of their numbers.
     shard_writes: VecDeque<Write>,
-    shard_writes_ended: usize,
     next_write: u32,
     /// Answers that have arrived out of order, and some that have left already.
     held: Vec<u8>,
@@ -152,7 +151,6 @@ struct Write {
     /// The [`mark`] of its key.
     mark: u32,
     held_bytes: u32,
-    has_ended: bool,
 }
 
 impl ApiQueue {
@@ -449,11 +447,10 @@ impl ApiQueue {
             number,
             mark: mark(&key),
             held_bytes: u32::try_from(held_bytes).unwrap_or(u32::MAX),
-            has_ended: false,
         };
         match taker {
             Taker::Shard | Taker::Core => self.shard_writes.push_back(write),
-            Taker::Elsewhere => self.writes.push(write),
+            Taker::Elsewhere => self.writes.push_back(write),
             Taker::Answered => return,
         }
         self.write_bytes += held_bytes;
@@ -495,7 +492,9 @@ impl ApiQueue {
         self.near -= usize::from(std::mem::take(&mut asked.is_near));
         if is_first {
             self.pop_asked();
-            self.release();
+            if self.asked.front().is_some_and(|it| it.answer.is_some()) {
+                self.release_held();
+            }
         } else {
             asked.answer = Some(start..out.len());
         }
@@ -503,51 +502,17 @@ impl ApiQueue {
 
     #[inline(always)]
     pub(crate) fn end_write(&mut self, number: u32) {
-        match self.shard_writes.front() {
+        let ended = match self.shard_writes.front() {
             // Most PUTs end in their order.
-            Some(first) if first.number == number && self.shard_writes_ended == 0 => {
-                self.write_bytes -= first.held_bytes as usize;
-                pop_and_rewind(&mut self.shard_writes);
-            }
-            _ => self.end_any_write(number),
-        }
-    }
-
-    #[inline(never)]
-    fn end_any_write(&mut self, number: u32) {
-        if self.end_shard_write(number) {
-            return;
-        }
-        let Some(index) = self.writes.iter().position(|write| write.number == number) else {
-            return;
+            Some(first) if first.number == number => pop_and_rewind(&mut self.shard_writes),
+            _ => remove_write(&mut self.shard_writes, number)
+                .or_else(|| remove_write(&mut self.writes, number)),
         };
-        self.write_bytes -= self.writes.swap_remove(index).held_bytes as usize;
-    }
-
-    /// Ends a PUT that a shard of this node has. Returns false if there is none with this number.
-    fn end_shard_write(&mut self, number: u32) -> bool {
-        let first = self.shard_writes.front().map_or(0, |write| write.number);
-        let age = |number: u32| number.wrapping_sub(first);
-        let writes = &mut self.shard_writes;
-        let index = writes.partition_point(|write| age(write.number) < age(number));
-        let Some(write) = writes.get_mut(index).filter(|it| it.number == number) else {
-            return false;
-        };
-        if !write.has_ended {
-            write.has_ended = true;
-            self.write_bytes -= write.held_bytes as usize;
-            self.shard_writes_ended += 1;
-        }
-        while self.shard_writes.front().is_some_and(|it| it.has_ended) {
-            pop_and_rewind(&mut self.shard_writes);
-            self.shard_writes_ended -= 1;
-        }
-        true
+        self.write_bytes -= ended.map_or(0, |it| it.held_bytes as usize);
     }
 
     pub(crate) fn in_flight(&self) -> usize {
-        let shard_writes = self.shard_writes.len() - self.shard_writes_ended;
-        self.waiting + self.writes.len() + shard_writes + self.groups.parts_waiting()
+        self.waiting + self.writes.len() + self.shard_writes.len() + self.groups.parts_waiting()
     }
 
     /// No further request comes. Requests in progress are still answered.
@@ -649,13 +614,6 @@ impl ApiQueue {
     }
 
     /// Moves the first answers into the output, up to the first request that is still in progress.
-    #[inline(always)]
-    fn release(&mut self) {
-        if self.asked.front().is_some_and(|it| it.answer.is_some()) {
-            self.release_held();
-        }
-    }
-
     fn release_held(&mut self) {
         while let Some(Asked {
             answer: Some(place),
@@ -721,9 +679,14 @@ pub(crate) fn load(bytes: usize) -> usize {
 }
 
 /// Whether one of these PUTs is in progress and may have this key.
-fn has_write<'a>(writes: impl IntoIterator<Item = &'a Write>, key: &Key) -> bool {
-    let (mut writes, mark) = (writes.into_iter(), mark(key));
-    writes.any(|write| !write.has_ended && write.mark == mark)
+fn has_write(writes: &VecDeque<Write>, key: &Key) -> bool {
+    let mark = mark(key);
+    writes.iter().any(|write| write.mark == mark)
+}
+
+fn remove_write(writes: &mut VecDeque<Write>, number: u32) -> Option<Write> {
+    let found = writes.binary_search_by_key(&0, |it| it.number.wrapping_sub(number).cast_signed());
+    writes.remove(found.ok()?)
 }
 
 /// A short stand-in for a key. If two keys have the same one, a request waits without need.

@@ -30,7 +30,7 @@ use std::time::Duration;
 use engine::cluster::levels::Levels;
 use engine::core::Core;
 use engine::owner::{LocalRead, Located, Prepared, whole_number};
-use engine::request::{AtOnce, Taker, Ticket};
+use engine::request::{AtOnce, Taker};
 use proto::cause::{self, Cause};
 use proto::key::Key;
 use proto::limits::program_bytes_max;
@@ -54,7 +54,6 @@ use super::connection::{ApiConnection, Protocol, Served};
 use super::connections::ApiConnections;
 use super::ordered;
 use super::ordered::{ApiQueue, Form, Number, load};
-use super::ticket::{ApiTicket, Front};
 use super::users::{Role, User, Users};
 use crate::cluster::Redirects;
 use crate::count::bump;
@@ -741,7 +740,7 @@ impl<'a> Turn<'a> {
     /// copies.
     #[inline(always)]
     fn write(&mut self, request: &mut Request<&[u8]>, reply: Reply) {
-        let ticket = self.ticket(Number::Asked(self.queue.next_asked()));
+        let ticket = Number::Asked(self.queue.next_asked()).ticket(self.connection.place);
         let refusals = &self.connections.counts.refusals;
         let (queue, wall_ms) = (&mut *self.queue, self.now.wall_ms);
         let mut on_answer = |answer: &Answer<&[u8]>| {
@@ -827,17 +826,12 @@ impl<'a> Turn<'a> {
 
     fn pass(&mut self, number: Number, request: &mut Request<&[u8]>) -> Taker {
         self.connection.written.note(request);
-        let ticket = self.ticket(number);
+        let ticket = number.ticket(self.connection.place);
         let probe = self
             .located
             .probe()
             .filter(|_| *self.first_key == request.key);
         self.core.handle_probed(ticket, request, probe, self.now)
-    }
-
-    fn ticket(&self, number: Number) -> Ticket {
-        let place = self.connection.place;
-        Front::Api(ApiTicket { place, number }).ticket()
     }
 
     /// The error for an unknown command, as Redis words it.

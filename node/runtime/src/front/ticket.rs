@@ -27,48 +27,35 @@ impl Front {
     pub(crate) fn of(ticket: Ticket) -> Self {
         let place = (ticket.0 >> 32) as u32 & PLACE_MASK;
         let number = ticket.0 as u32;
-        match ticket.0 >> 62 {
-            KIND_ASKED => Self::Api(ApiTicket {
-                place,
-                number: Number::Asked(number),
-            }),
-            KIND_WRITE => Self::Api(ApiTicket {
-                place,
-                number: Number::Write(number),
-            }),
-            KIND_PART if number & OF_TASK != 0 => Self::Api(ApiTicket {
-                place,
-                number: Number::Task(number & !OF_TASK),
-            }),
-            KIND_PART => Self::Api(ApiTicket {
-                place,
-                number: Number::Part(number),
-            }),
-            _ => Self::Operator(number),
-        }
+        let number = match ticket.0 >> 62 {
+            KIND_ASKED => Number::Asked(number),
+            KIND_WRITE => Number::Write(number),
+            KIND_PART if number & OF_TASK != 0 => Number::Task(number & !OF_TASK),
+            KIND_PART => Number::Part(number),
+            _ => return Self::Operator(number),
+        };
+        Self::Api(ApiTicket { place, number })
     }
 
     pub(crate) fn ticket(self) -> Ticket {
         let (kind, place, number) = match self {
-            Self::Api(ApiTicket {
-                place,
-                number: Number::Asked(number),
-            }) => (KIND_ASKED, place, number),
-            Self::Api(ApiTicket {
-                place,
-                number: Number::Write(number),
-            }) => (KIND_WRITE, place, number),
-            Self::Api(ApiTicket {
-                place,
-                number: Number::Part(number),
-            }) => (KIND_PART, place, number),
-            Self::Api(ApiTicket {
-                place,
-                number: Number::Task(number),
-            }) => (KIND_PART, place, number | OF_TASK),
+            Self::Api(ApiTicket { place, number }) => match number {
+                Number::Asked(number) => (KIND_ASKED, place, number),
+                Number::Write(number) => (KIND_WRITE, place, number),
+                Number::Part(number) => (KIND_PART, place, number),
+                Number::Task(number) => (KIND_PART, place, number | OF_TASK),
+            },
             Self::Operator(number) => (KIND_OPERATOR, number, number),
         };
         Ticket(kind << 62 | u64::from(place & PLACE_MASK) << 32 | u64::from(number))
+    }
+}
+
+impl Number {
+    /// The ticket of this request of the connection at `place`.
+    pub(super) fn ticket(self, place: u32) -> Ticket {
+        let number = self;
+        Front::Api(ApiTicket { place, number }).ticket()
     }
 }
 
