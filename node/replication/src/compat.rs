@@ -123,10 +123,11 @@ impl Replica {
     /// [`Replica::poll_verdict`].
     #[inline]
     pub fn poll_effect(&mut self) -> Option<Effect> {
-        match self.pop_stored() {
-            Some((lsn, hosts)) => Some(ReplicaOutput::Stored { lsn, hosts }.into()),
-            None => self.pop_output().map(Effect::of),
-        }
+        // An answer must not overtake the outputs that came before it.
+        self.pop_output().map(Effect::of).or_else(|| {
+            let (lsn, hosts) = self.pop_stored()?;
+            Some(ReplicaOutput::Stored { lsn, hosts }.into())
+        })
     }
 
     /// This core's link to a host is up, and the host takes a stream for each of so many cores.

@@ -48,7 +48,7 @@ pub(crate) enum Writes {
 }
 
 const _: () = assert!(
-    size_of::<Stream>() <= 64,
+    size_of::<Stream>() <= 56,
     "the table should stay in the processor's cache"
 );
 
@@ -117,7 +117,8 @@ impl Stream {
     /// The route, unless it is withdrawn or belongs to an earlier epoch.
     #[inline]
     pub(crate) fn route_in(&self, epoch: u64) -> Option<&Route> {
-        self.route.0.as_deref().filter(|it| it.epoch == epoch)
+        let route = self.route.0.as_deref();
+        route.filter(|it| it.write_quorum.epoch == epoch)
     }
 
     /// Sends a write to the targets of the route, with the next number of the outbox.

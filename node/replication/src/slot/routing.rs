@@ -92,7 +92,6 @@ impl SlotState {
         streams.sort_unstable();
         reached.sort_unstable();
         Route {
-            epoch: reach.epoch.0,
             vnode: placement.vnode_number(slot),
             mandate: mandate.map(|it| (it.term, it.origin)),
             targets,

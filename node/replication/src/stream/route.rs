@@ -10,8 +10,6 @@ use smallvec::SmallVec;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Route {
-    /// The route is void once `Reach::epoch` has changed.
-    pub(crate) epoch: u64,
     pub(crate) vnode: u16,
     /// The term and the origin, if the ring keeps marks.
     pub(crate) mandate: Option<(Term, Option<u64>)>,
@@ -35,6 +33,7 @@ pub(crate) struct Route {
 /// The part of a route that decides when a write is answered. Its lists are sorted, so that many routes share it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct WriteQuorum {
+    /// The quorum and its routes are void once `Reach::epoch` has changed.
     pub(crate) epoch: u64,
     /// The hosts that get the writes, each with the core whose stream carries them.
     pub(crate) targets: Vec<(PeerId, u8)>,

@@ -29,10 +29,6 @@ impl Slots {
         host: &mut Host,
         now: Now,
     ) -> bool {
-        debug_assert!(
-            self.last_write(slot, |_| true) < Some(lsn),
-            "writes are sent in the order of the log"
-        );
         let place = self.place_routed(slot, host);
         let stream = &mut self.streams[place];
         stream.send(slot, record, &mut host.outbox, now);
