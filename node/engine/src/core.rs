@@ -101,6 +101,12 @@ pub struct Core {
 }
 
 impl Core {
+    /// The disk has much room, so the open log of a small store may be compacted late.
+    #[doc(hidden)]
+    pub fn note_disk_room(&mut self) {
+        self.owner.note_disk_room();
+    }
+
     /// Makes a core that has not started yet. Only core 0 has the ring.
     #[must_use]
     pub fn new(config: CoreConfig) -> Self {

@@ -13,12 +13,10 @@ pub(crate) mod answers;
 mod backlog;
 mod calls;
 mod clocks;
-mod commands;
 mod copies;
 mod disk_watch;
 mod doubt;
 mod eviction;
-mod held;
 mod marks;
 mod reads;
 mod recency;
@@ -63,7 +61,6 @@ use self::calls::Programs;
 use self::clocks::PeerClocks;
 use self::disk_watch::DiskWatch;
 use self::eviction::Evictor;
-use self::held::HeldAnswers;
 use self::marks::Marking;
 #[doc(hidden)]
 pub use self::reads::ReadCounts;
@@ -117,7 +114,6 @@ pub struct Owner {
     /// The memory for the probes of a frame of copies.
     probes: Vec<Probe>,
     replies: Replies,
-    held: HeldAnswers,
     pub(crate) read_counts: ReadCounts,
     /// Whether requests that can only read need no confirmation (`reads = local`).
     pub(crate) reads_locally: bool,
@@ -141,6 +137,7 @@ pub struct Owner {
     set_aside: Vec<Copied>,
     /// Hosts that forward their requests to this one, although its view does not name them.
     pub(crate) forwarders: BTreeSet<NodeName>,
+    /// Its time is `margin` ahead, so that it can take the deadlines of requests as they are.
     sweep: Sweep,
     /// The budget for dropping released slots until the next timeout. The others ask again then.
     drops: Slice,
@@ -158,7 +155,6 @@ pub struct Owner {
     pub(crate) evictor: Evictor,
     /// Whether the ring can log floors.
     may_evict: bool,
-    pub(crate) has_disk_room: bool,
     /// Whether the ring takes deltas and the other records of format 5.
     pub(crate) has_format_5: bool,
     /// A random number of this core and process.
@@ -231,7 +227,6 @@ impl Owner {
             is_alone: false,
             probes: Vec::new(),
             replies: Replies::default(),
-            held: HeldAnswers::default(),
             read_counts: ReadCounts::default(),
             reads_locally: false,
             failed: VecDeque::new(),
@@ -256,7 +251,6 @@ impl Owner {
             absences: Absences::default(),
             evictor: Evictor::default(),
             may_evict: false,
-            has_disk_room: false,
             has_format_5: false,
             tie,
             config,
@@ -271,7 +265,6 @@ impl Owner {
                 self.marking.handle_empty_log();
             }
             self.shard = Shard::with_encrypted_log(self.config.shard, log, encryption, files);
-            self.shard.set_disk_room(self.has_disk_room);
             self.shard.set_eviction(self.evictor.policy);
         }
     }
@@ -283,6 +276,10 @@ impl Owner {
         if self.evictor.is_on() {
             self.evictor.recency.fit(0);
         }
+    }
+
+    pub(crate) fn note_disk_room(&mut self) {
+        self.shard.note_disk_room();
     }
 
     pub(crate) const fn keep_expired(&mut self, keeps: bool) {
@@ -416,22 +413,23 @@ impl Owner {
             return Some(self.fail(terms, request.is_write(), failed, now));
         }
         let probe = probe.unwrap_or_else(|| self.shard.prepare(&request.key));
-        let call = (terms, request, probe, now);
         match &request.action {
-            Action::Get => self.read(terms, probe, request, now),
-            Action::Put { ttl_s, value, .. } => self.execute(
-                call,
-                #[inline(always)]
-                |txn| commands::put(value, *ttl_s, txn),
-            ),
-            Action::Delete { .. } => self.execute(call, commands::delete),
-            Action::Change(_) if !self.take_room(&terms.asker, request, now) => None,
-            Action::Change(change) => self.execute(
-                call,
-                #[inline(always)]
-                |txn| commands::change(change, txn),
-            ),
+            Action::Get => return self.read(terms, probe, request, now),
+            Action::Change(_) if !self.take_room(&terms.asker, request, now) => return None,
+            Action::Put { .. } | Action::Delete { .. } | Action::Change(_) => {}
         }
+        let must_confirm = self.must_confirm(true);
+        let mut txn = Txn::new(self, request, probe, now);
+        let mut reply = match txn.run() {
+            Ok(reply) => reply,
+            // A wrong type or a value that is no number is a finding about the key.
+            Err(failed) if failed.code == FailureCode::Invalid && must_confirm => {
+                Answer::Failed(failed)
+            }
+            Err(failed) => return Some(self.fail(terms, true, failed, now)),
+        };
+        let trace = txn.trace();
+        self.conclude((terms, request, true), &mut reply, trace, now)
     }
 
     /// The next job for the disk. Call this at the end of a turn until it returns `None`. All
@@ -492,9 +490,7 @@ impl Owner {
         if self.evictor.is_on() {
             self.handle_eviction_timeout(now);
         }
-        if self.sweep.begin(usize::MAX, now.mono) {
-            self.end_overdue(now);
-        }
+        self.end_overdue(now);
         stalled
     }
 
@@ -505,7 +501,7 @@ impl Owner {
 
         let due = [
             self.shard.poll_timeout(),
-            self.sweep.next,
+            self.sweep.next.map(|it| it.saturating_sub(self.margin)),
             copies,
             self.settling.due().or(self.settling.merged_at),
             self.marking.poll_timeout(),
@@ -546,16 +542,15 @@ impl Owner {
     /// Whether another request that holds `bytes` of a value may wait for the disk.
     #[must_use]
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.replies.len + self.held.len < self.config.waits_max
-            && self.replies.held_bytes + self.held.bytes + bytes <= self.config.waits_bytes_max
+        self.replies.len < self.config.waits_max
+            && self.replies.held_bytes + bytes <= self.config.waits_bytes_max
     }
 
     /// The number of requests that wait for the disk: those of this node's clients, and all.
     #[must_use]
     pub fn waits_len(&self) -> (usize, usize) {
-        let terms = self.replies.terms().chain(self.held.terms());
-        let clients = terms.filter(|it| it.asker.is_client()).count();
-        (clients, self.replies.len + self.held.len)
+        let clients = self.replies.terms().filter(|it| it.asker.is_client());
+        (clients.count(), self.replies.len)
     }
 }
 
@@ -603,30 +598,6 @@ impl Owner {
                     .renew(&record.key, delta.base, record.version);
             }
         }
-    }
-
-    /// Runs a command. Its reply waits for all that it has read or written.
-    #[inline(always)]
-    fn execute(
-        &mut self,
-        (terms, request, probe, now): (&Terms, &Request<&[u8]>, Probe, Now),
-        command: impl FnOnce(&mut Txn<'_>) -> commands::Reply,
-    ) -> Option<Answer<&[u8]>> {
-        let must_confirm = self.must_confirm(true);
-        let mut txn = Txn::new(self, request, probe, now);
-        let mut reply = match txn.in_progress() {
-            Some(version) => commands::stored(version),
-            None => match command(&mut txn) {
-                Ok(reply) => reply,
-                // A wrong type or a value that is no number is a finding about the key.
-                Err(failed) if failed.code == FailureCode::Invalid && must_confirm => {
-                    Answer::Failed(failed)
-                }
-                Err(failed) => return Some(self.fail(terms, true, failed, now)),
-            },
-        };
-        let trace = txn.trace();
-        self.conclude((terms, request, true), &mut reply, trace, now)
     }
 }
 

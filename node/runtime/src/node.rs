@@ -43,7 +43,7 @@ use super::shell::Ports;
 
 pub(crate) mod aliases;
 mod certificate_watch;
-mod connections;
+pub(crate) mod connections;
 pub(crate) mod control;
 pub(crate) mod disk_log;
 mod doubt_log;

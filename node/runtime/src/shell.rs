@@ -10,13 +10,12 @@ pub(crate) mod slices;
 mod turns;
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{iter, thread};
 
 use engine::core::effect::Effect;
 use engine::core::mail::Parcel;
@@ -24,7 +23,6 @@ use engine::core::room::RoomEvent;
 use engine::core::{Core, OPERATIONS_MAX};
 use engine::latency::Histogram;
 use files::config::Config;
-use proto::peer::NodeName;
 use proto::time::Now;
 use smallvec::SmallVec;
 use storage::wal::cipher::MasterKey;
@@ -42,6 +40,7 @@ use super::fair_queue::Supply;
 use super::limits::{MAILS_PER_TURN, OFFER_BYTES_MAX, SLICES_PER_PASS, TIMEOUT_REST, WINDOW_BYTES};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
+use super::node::connections::Connections;
 use super::notify::{First, Gate, Notify, race};
 use super::rate_limits::RateLimits;
 use super::ready_queue::{LoopWaker, ReadyQueue};
@@ -58,6 +57,8 @@ pub(crate) struct Shell {
     /// A copy of the core's correction of the wall clock, for callers that have borrowed the core.
     correction_ms: Cell<i64>,
     mail: MailPort<Parcel>,
+    /// The mails that this turn has handled.
+    mails_taken: Cell<usize>,
     pub(crate) turn: Notify,
     alarm: Alarm,
     /// A core that does not run for longer may count as dead.
@@ -79,9 +80,9 @@ pub(crate) struct Shell {
     /// Shared by all cores.
     pub(crate) rate_limits: Arc<RateLimits>,
     /// Tasks that live as long as a connection, a link or a listener.
-    pub(crate) sessions: Tasks,
+    pub(crate) sessions: Rc<Tasks>,
     /// Tasks that live as long as the worker.
-    pub(crate) loops: Tasks,
+    pub(crate) loops: Rc<Tasks>,
     /// Notified at the end of every turn, for `busy_poll`.
     pub(crate) busy: Notify,
     turned: Notify,
@@ -100,25 +101,9 @@ pub(crate) struct Shell {
     refusal: RefCell<Option<AppendError>>,
     /// The warnings of the last moments, which are not repeated.
     pub(crate) log_limit: RefCell<LogLimit>,
-    transport: OnceCell<Weak<dyn Transport>>,
+    connections: OnceCell<Weak<Connections>>,
     /// Opened when the worker ends, so that all loops end.
     pub(crate) ending: Gate,
-}
-
-/// The connections of a core, which carry answers and messages. A trait, because connections need
-/// the shell as well.
-pub(crate) trait Transport {
-    /// Sends an answer or a message, or closes a link.
-    fn carry_out(&self, output: Effect);
-
-    /// Peers that a send found unreachable since the last call.
-    fn take_unreachable(&self) -> Vec<NodeName>;
-
-    /// Sends the messages of a turn, as soon as there are no more.
-    fn flush(&self);
-
-    /// Called at the end of every turn.
-    fn end_turn(&self);
 }
 
 /// The parts of the node that a shell is connected to.
@@ -163,6 +148,7 @@ impl Shell {
             clock,
             correction_ms: Cell::default(),
             mail: ports.mail,
+            mails_taken: Cell::default(),
             turn: Notify::default(),
             alarm: Alarm::default(),
             is_watched: Cell::default(),
@@ -175,8 +161,8 @@ impl Shell {
             first_sends: Rc::default(),
             connections_max: ports.connections_max,
             rate_limits: ports.rate_limits,
-            sessions: Tasks::default(),
-            loops: Tasks::default(),
+            sessions: Rc::default(),
+            loops: Rc::default(),
             busy: Notify::default(),
             turned: Notify::default(),
             turns: Cell::default(),
@@ -184,19 +170,19 @@ impl Shell {
             gather: RefCell::default(),
             logged_format: Cell::new(0),
             log_limit: RefCell::default(),
-            transport: OnceCell::new(),
+            connections: OnceCell::new(),
             ending: Gate::default(),
         })
     }
 
     /// Connects the core to its connections. Without them, or when they have ended, answers and
     /// messages are dropped.
-    pub(crate) fn connect(&self, transport: Weak<dyn Transport>) {
-        let _ = self.transport.set(transport);
+    pub(crate) fn connect(&self, connections: Weak<Connections>) {
+        let _ = self.connections.set(connections);
     }
 
-    fn transport(&self) -> Option<Rc<dyn Transport>> {
-        self.transport.get().and_then(Weak::upgrade)
+    fn connections(&self) -> Option<Rc<Connections>> {
+        self.connections.get().and_then(Weak::upgrade)
     }
 
     pub(crate) fn renew(&self, config: &Config) {
@@ -298,11 +284,6 @@ impl Shell {
         self.timing.borrow().lengths
     }
 
-    /// Unlike an input, this reads no clock. At the end of a turn that would begin the next one, for ever.
-    pub(crate) fn tell_congestion(&self, peers: BTreeMap<NodeName, usize>) {
-        self.core.borrow_mut().handle_congestion(peers);
-    }
-
     /// Carries out the core's outputs at once, without waiting for the end of the turn.
     pub(crate) fn settle(self: &Rc<Self>) {
         self.carry_out_all(Core::poll_effect);
@@ -354,7 +335,7 @@ impl Shell {
 
     /// Lets the mail that has arrived share the write and the sends of this turn.
     fn take_ready_mail(&self) {
-        if let Some(first) = self.mail.try_recv() {
+        if let Some(first) = self.next_parcel() {
             self.timed(MAIL, || self.take_mail(first));
         }
     }
@@ -397,18 +378,19 @@ impl Shell {
     }
 
     fn take_mail(&self, first: Parcel) {
-        let (mut next, mut budget) = (Some(first), MAILS_PER_TURN);
-        let mut parcels = SmallVec::<[_; 4]>::new();
+        let parcels = iter::once(first).chain(iter::from_fn(|| self.next_parcel()));
         // All parcels are prefetched first, so that their cache misses overlap.
-        while let Some(parcel) = next {
+        let parcels = SmallVec::<[_; 4]>::from_iter(parcels.inspect(|parcel| {
             parcel.prefetch();
-            budget = budget.saturating_sub(parcel.len());
-            parcels.push(parcel);
-            next = (budget > 0).then(|| self.mail.try_recv()).flatten();
-        }
+            self.mails_taken.update(|it| it + parcel.len());
+        }));
         for parcel in parcels {
             self.input(|core, now| core.handle_parcel(parcel, now));
         }
+    }
+
+    fn next_parcel(&self) -> Option<Parcel> {
+        (self.mails_taken.get() < MAILS_PER_TURN).then(|| self.mail.try_recv())?
     }
 
     /// Serves the queue of waiting connections until the worker ends.
@@ -425,23 +407,8 @@ impl Shell {
     }
 
     /// Starts a task that ends with its connection, link or listener.
-    pub(crate) fn spawn(self: &Rc<Self>, task: impl Future<Output = ()> + 'static) {
-        let shell = Rc::clone(self);
-        self.sessions.start();
-        drop(monoio::spawn(async move {
-            task.await;
-            shell.sessions.end();
-        }));
-    }
-
-    /// Starts a task that ends when the worker does.
-    pub(crate) fn spawn_loop(self: &Rc<Self>, task: impl Future<Output = ()> + 'static) {
-        let shell = Rc::clone(self);
-        self.loops.start();
-        drop(monoio::spawn(async move {
-            task.await;
-            shell.loops.end();
-        }));
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.sessions.spawn(task);
     }
 
     /// Logs a warning of this kind, unless one was logged a moment ago. `log` gets the number of
@@ -521,18 +488,23 @@ impl Shell {
     fn end_turn(self: &Rc<Self>) {
         self.switch_to("answers, messages and the log");
         self.settle();
-        let transport = self.transport();
-        let unreachable = transport.as_ref().map(|it| it.take_unreachable());
-        for name in unreachable.unwrap_or_default() {
+        let connections = self.connections();
+        let links = connections.as_ref().map(|it| &it.links);
+        for name in links.iter().flat_map(|it| it.take_unreachable()) {
             self.input(|core, now| core.handle_unreachable(&name, false, now));
             self.settle();
         }
         self.mail.flush();
-        transport.iter().for_each(|transport| transport.flush());
+        links.inspect(|it| it.flush());
+        if let Some(peers) = links.and_then(|it| it.poll_congestion()) {
+            // An input would read the clock, and so begin the next turn, for ever.
+            self.core.borrow_mut().handle_congestion(peers);
+        }
         self.disk.iter().for_each(Disk::end_turn);
         self.set_alarm();
         self.stop_clock(self.read_clock());
         self.mail.may_sleep();
+        self.mails_taken.set(0);
         self.buffers.balance();
         // All cores offer the same memory, each to its shard and to other nodes.
         let offer = self.spare_bytes() / (2 * self.buffers.cores);
@@ -540,8 +512,8 @@ impl Shell {
             .borrow_mut()
             .offer_room(offer.min(OFFER_BYTES_MAX));
         self.ready.end_turn(|| self.supply());
-        if let Some(transport) = transport {
-            transport.end_turn();
+        if let Some(connections) = connections {
+            connections.end_turn();
         }
         self.turns.set(self.turns.get() + 1);
         self.busy.notify();
@@ -598,22 +570,12 @@ impl Shell {
     }
 
     fn carry_out(self: &Rc<Self>, output: Effect) {
-        match output {
-            Effect::Mail { to, parcel } => self.post(to, parcel),
-            Effect::Disk(job) => self.begin_job(job),
-            Effect::Level(level) => self.store_level(level),
-            Effect::Send { .. }
-            | Effect::EndIfStuck { .. }
-            | Effect::Reply { .. }
-            | Effect::Close { .. }
-            | Effect::Answers(_)
-            | Effect::Later(_)
-            | Effect::Push(_)
-            | Effect::Admin { .. } => {
-                if let Some(transport) = self.transport() {
-                    transport.carry_out(output);
-                }
-            }
+        match (output, self.connections()) {
+            (Effect::Mail { to, parcel }, _) => self.post(to, parcel),
+            (Effect::Disk(job), _) => self.begin_job(job),
+            (Effect::Level(level), _) => self.store_level(level),
+            (output, Some(connections)) => connections.carry_out(output),
+            (_, None) => {}
         }
     }
 

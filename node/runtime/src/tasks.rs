@@ -2,6 +2,7 @@
 //! dropped with operations in flight, sockets would stay behind that still accept connections.
 
 use std::cell::Cell;
+use std::rc::Rc;
 
 use super::notify::Notify;
 
@@ -12,6 +13,15 @@ pub(crate) struct Tasks {
 }
 
 impl Tasks {
+    pub(crate) fn spawn(self: &Rc<Self>, task: impl Future<Output = ()> + 'static) {
+        let tasks = Rc::clone(self);
+        self.start();
+        drop(monoio::spawn(async move {
+            task.await;
+            tasks.end();
+        }));
+    }
+
     pub(crate) fn start(&self) {
         self.live.set(self.live.get() + 1);
     }

@@ -7,6 +7,7 @@ use proto::time::Now;
 use crate::shard::Shard;
 use crate::slice::Slice;
 use crate::store::Store;
+use crate::wal::buffer::{BLOCK_BYTES, Buffer};
 use crate::wal::log::{Fate, Log};
 
 impl Log {
@@ -38,5 +39,12 @@ impl Shard {
     /// in the last step, so a restart before it may bring back any of the records.
     pub fn drop_step(&mut self, slot: Slot) {
         self.take_step(slot, &mut { Slice::DROP }, |_| {});
+    }
+}
+
+impl Buffer {
+    /// Fills with zeros up to the end of the block.
+    pub fn pad(&mut self) {
+        self.resize(self.len().next_multiple_of(BLOCK_BYTES));
     }
 }

@@ -68,7 +68,6 @@ pub struct Shard {
     /// Whether the log was compacted in this turn.
     has_compacted: bool,
     keeps_expired: bool,
-    has_disk_room: bool,
 }
 
 /// The log of a shard, and its state.
@@ -186,7 +185,6 @@ impl Shard {
             counters: ShardCounters::default(),
             has_compacted: false,
             keeps_expired: false,
-            has_disk_room: false,
         }
     }
 
@@ -399,10 +397,12 @@ impl Shard {
         self.store.set_eviction(policy);
     }
 
-    /// Lets a small store be compacted late, if the disk `has_room`. Call this before the log is open.
+    /// The disk has much room, so the open log of a small store may be compacted late.
     #[doc(hidden)]
-    pub const fn set_disk_room(&mut self, has_room: bool) {
-        self.has_disk_room = has_room;
+    pub fn note_disk_room(&mut self) {
+        if let Backing::Open(log) = &mut self.backing {
+            log.has_disk_room = true;
+        }
     }
 
     /// Changes the memory cap. It removes no records.

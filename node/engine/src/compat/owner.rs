@@ -2,7 +2,7 @@
 
 use proto::key::Key;
 use proto::message::copies::{Ask, Reply};
-use proto::message::{ReplyTo, RequestId};
+use proto::message::{Answer, ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -11,8 +11,14 @@ use replication::{Effect, ReplicaOutput};
 use storage::wal::recovery::FoundFile;
 
 use crate::owner::{LocalRead, Located, Owner, Prepared};
+use crate::request::Asker;
 
 impl Owner {
+    /// The next answer that had to wait, and where it goes.
+    pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
+        self.pass_answer(now, |asker, answer| (asker, answer))
+    }
+
     /// Call this at the time given by [`Owner::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Now) {
         for host in self.run_timers(now) {

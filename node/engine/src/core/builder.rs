@@ -45,8 +45,6 @@ pub struct Builder {
     /// The log may lack writes that this host has acknowledged, so its copies count for no majority
     /// until they are mirrored. Set this at each start until [`Core::has_distrusted`] is true.
     pub is_distrusted: bool,
-    /// Whether the disk has room for compacting a small store late.
-    pub has_disk_room: bool,
     /// The rule by which the node may found a ring, if it has never met one.
     pub founding_rule: Option<FoundingRule>,
     /// The number of other hosts that the successor lists should have.
@@ -96,7 +94,6 @@ impl Builder {
             has_local_reads: false,
             leases: Leases::Off,
             is_distrusted: false,
-            has_disk_room: false,
             founding_rule: None,
             hosts_wanted: None,
             config,
@@ -127,7 +124,6 @@ impl Builder {
             core.owner.replica.trust_clock(self.leases == Leases::Used);
         }
         core.owner.marking.distrusts = self.is_distrusted;
-        core.owner.has_disk_room = self.has_disk_room;
         if let Some(ring) = &mut core.ring {
             match self.founding_rule {
                 Some(rule) if stored.names == Level::Joining => drop(ring.set_founding_rule(rule)),

@@ -23,9 +23,9 @@ use storage::shard::Shard;
 use storage::store::{Probe, to_warm};
 use storage::wal::names::Lsn;
 
-use super::replies::{Until, Wanted};
+use super::Owner;
+use super::replies::Until;
 use super::settling::Change;
-use super::{Owner, answers};
 use crate::request::Terms;
 
 impl Owner {
@@ -329,11 +329,7 @@ impl Owner {
         loop {
             let output = self.replica.pop_output()?;
             match output {
-                Output::Unknown { lsn } => {
-                    while let Some(place) = self.replies.pop_unconfirmed(lsn) {
-                        self.displace(place);
-                    }
-                }
+                Output::Unknown { lsn } => self.take_unknown(lsn),
                 Output::Drop { slot } => self.shard.take_step(slot, &mut self.drops, |_| {}),
                 Output::SetAside { records } => self.set_aside.extend(records),
                 _ => {
@@ -360,28 +356,6 @@ impl Owner {
     pub(super) fn update_is_alone(&mut self) {
         let view = &self.view;
         self.is_alone = view.hops.is_empty() && view.is_serving() && self.replica.is_plain();
-    }
-
-    /// Ends a wait because too few hosts have confirmed a write, or another host has claimed the
-    /// slot.
-    fn displace(&mut self, place: usize) {
-        let waiter = self.replies.get(place);
-        self.held.abandon(waiter.ticket);
-        match waiter.wanted {
-            Wanted::Read(key) | Wanted::Seen(key, _) => {
-                self.displaced.push((waiter.terms, key));
-            }
-            Wanted::Queried(_) => {
-                self.failed
-                    .push_back((waiter.terms, false, answers::unsettled()));
-            }
-            // The gateway of another node repeats the write by itself. A client of this node hears
-            // that the outcome is unknown: its next write of the key may be on the way already.
-            Wanted::Written(_) => {
-                self.failed
-                    .push_back((waiter.terms, true, answers::unconfirmed()));
-            }
-        }
     }
 
     /// The event that makes the newest record of a key visible, if that is pending.

@@ -14,6 +14,7 @@ use proto::message::stream::Evict;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
+use redis_commands::change::Target as _;
 use storage::store::record::Record;
 use storage::store::{Eviction, ScanCursor, Store};
 use storage::wal::names::Lsn;

@@ -6,11 +6,9 @@ use proto::label::Kind;
 use proto::message::{Answer, FailureCode, Request};
 use proto::slot::Slot;
 use proto::time::Now;
-use storage::ShortValue;
 use storage::store::Probe;
 
-use super::held::Unwritten;
-use super::replies::{Until, Wanted};
+use super::replies::{Asked, Waiter};
 use super::{LocalRead, Located, Owner, Prepared};
 use crate::request::{Terms, failure};
 
@@ -84,33 +82,35 @@ impl Owner {
         if !self.has_room(0) {
             return Some(self.fail(terms, false, failure(FailureCode::Overloaded), now));
         }
-        // This may find that the pending write has its majority. The wait for it then ends in this turn.
-        let ticket = needs_round.then(|| self.join_round(terms, true, slot(), now));
+        let place = self.replies.push(terms, Asked::Read(*key), needs_round, 0);
+        self.sweep.expect(terms.deadline);
+        if needs_round {
+            // This may find that the pending write has its majority. The wait for it then ends in this turn.
+            self.join_round(place, true, slot(), now);
+        }
         self.counters.waited_reads += u64::from(until.is_some());
-        match until.filter(|_| self.shard.pending().last_write(probe, key).is_some()) {
-            Some(until) => self.wait((until, ticket), terms, || Wanted::Read(*key), 0),
-            None => self.hold_value((until, ticket), terms, probe, key, now),
+        let is_in_flight = until.is_some() && self.shard.pending().last_write(probe, key).is_some();
+        if is_in_flight || self.hold_value(place, probe, key, now) {
+            self.replies.wait(place, until);
         }
         None
     }
 
     /// Goes on with a read whose key has had a write on its way to the disk.
-    pub(super) fn resume_read(&mut self, terms: &Terms, key: &Key, ticket: Option<u32>, now: Now) {
+    pub(super) fn resume_read(&mut self, place: usize, now: Now) {
+        let &Waiter { terms, asked, .. } = self.replies.get(place);
+        let Asked::Read(key) = asked else {
+            unreachable!("only a read waits without an answer")
+        };
         let serves_in_doubt =
             || self.replica.protocol().serves_in_doubt() && self.replica.is_in_doubt(|| key.slot());
-        if !self.is_known(key) && !serves_in_doubt() {
-            self.held.abandon(ticket);
-            return self.displaced.push((*terms, *key));
-        }
-        self.hold_value(
-            (self.unconfirmed(key, None), ticket),
-            terms,
-            self.shard.prepare(key),
-            key,
-            now,
-        );
-        if let Some(bytes) = self.room.lacked.take() {
-            self.long_reads.push_back((*terms, *key, bytes));
+        if !self.is_known(&key) && !serves_in_doubt() {
+            self.replies.end(place);
+            self.displaced.push((terms, key));
+        } else if self.hold_value(place, self.shard.prepare(&key), &key, now) {
+            self.replies.wait(place, self.unconfirmed(&key, None));
+        } else if let Some(bytes) = self.room.lacked.take() {
+            self.long_reads.push_back((terms, key, bytes));
         }
     }
 
@@ -128,51 +128,29 @@ impl Owner {
         is_leased
     }
 
-    /// Asks the copies to confirm a request, and returns its ticket.
+    /// Asks the copies to confirm the request in this place.
     #[inline]
-    pub(super) fn join_round(
-        &mut self,
-        terms: &Terms,
-        may_use_lease: bool,
-        slot: Slot,
-        now: Now,
-    ) -> u32 {
-        let ticket = self.held.begin();
+    pub(super) fn join_round(&mut self, place: usize, may_use_lease: bool, slot: Slot, now: Now) {
+        let ticket = u32::try_from(place).expect("the requests that wait are bounded");
         self.read_counts.confirmed += 1;
-        self.sweep
-            .expect(terms.deadline.saturating_sub(self.margin));
         self.replica.join_round(slot, ticket, may_use_lease, now);
         self.replica.hurry_read(slot, &mut self.shard, now);
-        ticket
     }
 
-    /// Copies the present value of a key for a later answer, unless it has no room. A later value would
-    /// have to wait longer, and a key that is always being written could never be read.
+    /// Copies the present value of a key for a later answer. A later value would have to wait longer, and a key
+    /// that is always being written could never be read. Without room, it ends the wait and returns false.
     #[inline(always)]
-    fn hold_value(
-        &mut self,
-        (until, ticket): (Option<Until>, Option<u32>),
-        terms: &Terms,
-        probe: Probe,
-        key: &Key,
-        now: Now,
-    ) {
-        let mut found = self.shard.read(probe, key, now);
-        if !self.room.take_found(&terms.asker, &mut found) {
-            return self.held.abandon(ticket);
+    fn hold_value(&mut self, place: usize, probe: Probe, key: &Key, now: Now) -> bool {
+        let (waiter, mut found) = (self.replies.get(place), self.shard.read(probe, key, now));
+        if !self.room.take_found(&waiter.terms.asker, &mut found) {
+            self.replies.end(place);
+            return false;
         }
         self.evictor.recency.touch(probe, now);
-        // A ticket is confirmed only in a slot that is known.
-        let answer = self.show_found(key, found, ticket.is_some() || self.is_known(key));
-        let Some(until) = until else {
-            let ticket = ticket.unwrap_or_else(|| self.held.begin_confirmed());
-            return self.held.hold(ticket, terms, Unwritten::Read(*key), answer);
-        };
-        let (answer, bytes) = (
-            Box::new(answer.map(ShortValue::from_slice)),
-            found.map_or(0, |it| it.value.len()),
-        );
-        self.wait((until, ticket), terms, || Wanted::Seen(*key, answer), bytes);
+        // A round confirms a read only in a slot that is known.
+        let answer = self.show_found(key, found, waiter.verdict.is_none() || self.is_known(key));
+        self.replies.set_answer(place, answer);
+        true
     }
 
     #[inline(always)]

@@ -1,19 +1,20 @@
-//! The queue of replies that wait for disks. A reply waits for the last write that its request has
-//! read or written: until that is committed, or until enough hosts have it.
+//! The table of the replies that wait. A reply waits for the last write that its request has read or
+//! written. If the request has written nothing, it may also wait for the verdict of a round, in which a
+//! majority confirms that this host still serves the slot. The two events come in any order.
+//!
+//! A reply stays in its place, because to move it would cost as much as its request. The place is its
+//! ticket in the round, and keeps its buffer for the next reply, so that a short value allocates nothing.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use proto::key::Key;
-use proto::message::Answer;
-use storage::ShortValue;
+use proto::message::{Answer, Changed, Stored};
 use storage::wal::names::Lsn;
 
 use crate::request::Terms;
 
 #[derive(Debug, Default)]
 pub(super) struct Replies {
-    /// A reply stays in its place, because to move it would cost as much as to store its write.
     waiters: Vec<Waiter>,
     free: Vec<usize>,
     /// The places of the replies that wait for the commit, and of those that wait for other hosts.
@@ -21,8 +22,8 @@ pub(super) struct Replies {
     for_quorum: Line,
     /// The write whose replies leave now, and the number of hosts that have it.
     stored: Option<(Lsn, usize)>,
-    /// The place of the last reply that has left. It is read until the next one leaves.
-    left: Option<usize>,
+    /// The value of the last reply whose place does not keep its buffer.
+    leaving: Vec<u8>,
     pub(super) len: usize,
     pub(super) held_bytes: usize,
 }
@@ -32,13 +33,27 @@ type Line = VecDeque<(Lsn, usize)>;
 
 #[derive(Debug)]
 pub(super) struct Waiter {
-    pub(super) until: Until,
-    /// Its ticket, if the answer has to be confirmed too.
-    pub(super) ticket: Option<u32>,
     pub(super) terms: Terms,
-    pub(super) wanted: Wanted,
-    /// Bytes of its value, which the log keeps in memory, and of the value in the answer.
-    held_bytes: u32,
+    pub(super) asked: Asked,
+    pub(super) until: Option<Until>,
+    /// Whether the reply may leave; `None` until the end of its round.
+    pub(super) verdict: Option<bool>,
+    /// A read has none while a write of its key is on its way to the disk.
+    pub(super) answer: Option<Answer<()>>,
+    value: Vec<u8>,
+    /// Bytes of the request's value, which the log keeps in memory.
+    logged_bytes: usize,
+    /// The place of a request that has ended stays taken until its verdict.
+    pub(super) has_ended: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Asked {
+    /// A read of this key, which another host can answer too.
+    Read(Key),
+    /// A program that only reads.
+    Query,
+    Write,
 }
 
 /// The event that a request waits for.
@@ -50,19 +65,6 @@ pub(super) enum Until {
     Confirmed(Lsn),
 }
 
-/// The answer that a request gets at the end of its wait.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Wanted {
-    /// This answer to a write.
-    Written(Answer<ShortValue>),
-    /// The answer to a read of this key: the value that the store has at the end of the wait.
-    Read(Key),
-    /// This answer to a read of this key.
-    Seen(Key, Box<Answer<ShortValue>>),
-    /// This answer to a program that only reads.
-    Queried(Box<Answer<ShortValue>>),
-}
-
 impl Until {
     pub(super) const fn lsn(self) -> Lsn {
         let (Self::Committed(lsn) | Self::Confirmed(lsn)) = self;
@@ -71,24 +73,54 @@ impl Until {
 }
 
 impl Replies {
+    /// Adds a request, and returns its place.
     #[inline(always)]
     pub(super) fn push(
         &mut self,
-        (until, ticket): (Until, Option<u32>),
         terms: &Terms,
-        wanted: impl FnOnce() -> Wanted,
-        held_bytes: usize,
-    ) {
+        asked: Asked,
+        needs_round: bool,
+        logged_bytes: usize,
+    ) -> usize {
+        let waiter = |value| Waiter {
+            terms: *terms,
+            asked,
+            until: None,
+            verdict: (!needs_round).then_some(true),
+            answer: None,
+            value,
+            logged_bytes,
+            has_ended: false,
+        };
         self.len += 1;
-        self.held_bytes += held_bytes;
-        let place = self.free.pop().unwrap_or_else(|| self.grow(terms));
+        self.held_bytes += logged_bytes;
+        let Some(place) = self.free.pop() else {
+            self.waiters.push(waiter(Vec::new()));
+            return self.waiters.len() - 1;
+        };
+        let former = &mut self.waiters[place];
+        former.value.clear();
+        *former = waiter(std::mem::take(&mut former.value));
+        place
+    }
+
+    #[inline(always)]
+    pub(super) fn set_answer(&mut self, place: usize, answer: Answer<&[u8]>) {
         let waiter = &mut self.waiters[place];
-        (waiter.until, waiter.ticket, waiter.terms, waiter.held_bytes) =
-            (until, ticket, *terms, held_bytes as u32);
-        waiter.wanted = wanted();
+        waiter.answer = Some(answer.map(|value| {
+            waiter.value.extend_from_slice(value);
+            self.held_bytes += value.len();
+        }));
+    }
+
+    /// Lets a request that is in no line wait for a write.
+    #[inline(always)]
+    pub(super) fn wait(&mut self, place: usize, until: Option<Until>) {
+        self.waiters[place].until = until;
         let (line, lsn) = match until {
-            Until::Committed(lsn) => (&mut self.for_commit, lsn),
-            Until::Confirmed(lsn) => (&mut self.for_quorum, lsn),
+            Some(Until::Committed(lsn)) => (&mut self.for_commit, lsn),
+            Some(Until::Confirmed(lsn)) => (&mut self.for_quorum, lsn),
+            None => return,
         };
         match line.back() {
             Some(last) if last.0 > lsn => {
@@ -98,32 +130,49 @@ impl Replies {
         }
     }
 
-    /// Ends the next wait that is over. Returns its place, and the number of hosts that have its write.
-    /// `pop_stored` returns the next write that enough hosts have.
+    /// Notes the verdict on a ticket, and returns its place.
+    pub(super) fn judge(&mut self, ticket: u32, is_confirmed: bool) -> usize {
+        let place = ticket as usize;
+        self.waiters[place].verdict = Some(is_confirmed);
+        if self.waiters[place].has_ended {
+            self.free.push(place);
+        }
+        place
+    }
+
+    /// The place of the next request whose wait for a write is over. `pop_stored` returns the next write that
+    /// enough hosts have, and their number.
     #[inline]
     pub(super) fn pop(
         &mut self,
         committed: Lsn,
         mut pop_stored: impl FnMut() -> Option<(Lsn, usize)>,
-    ) -> Option<(usize, u8)> {
-        while let Some((lsn, hosts)) = self.stored.take().or_else(&mut pop_stored) {
-            if let Some(place) = self.pop_unconfirmed(lsn) {
-                self.stored = self
-                    .for_quorum
-                    .front()
-                    .is_some_and(|it| it.0 <= lsn)
-                    .then_some((lsn, hosts));
-                return Some((place, u8::try_from(hosts).unwrap_or(u8::MAX)));
+    ) -> Option<usize> {
+        while let Some(stored @ (lsn, count)) = self.stored.take().or_else(&mut pop_stored) {
+            let Some(place) = self.pop_unconfirmed(lsn) else {
+                continue;
+            };
+            let has_more = self.for_quorum.front().is_some_and(|it| it.0 <= lsn);
+            self.stored = has_more.then_some(stored);
+            let waiter = &mut self.waiters[place];
+            if let Some(
+                Answer::Stored(Stored { hosts, .. }) | Answer::Changed(Changed { hosts, .. }),
+            ) = &mut waiter.answer
+                && waiter.asked == Asked::Write
+            {
+                *hosts = u8::try_from(count).unwrap_or(u8::MAX);
             }
+            return Some(place);
         }
-        self.vacate();
+        self.leaving = Vec::new();
         let &(_, place) = self.for_commit.front().filter(|it| it.0 <= committed)?;
         self.for_commit.pop_front();
-        Some((self.end(place), 1))
+        self.waiters[place].until = None;
+        Some(place)
     }
 
     /// Ends the first wait for other hosts to have the record with this lsn, and returns its place.
-    #[inline]
+    #[inline(always)]
     pub(super) fn pop_unconfirmed(&mut self, lsn: Lsn) -> Option<usize> {
         let line = &mut self.for_quorum;
         let (_, place) = if line.front()?.0 == lsn {
@@ -133,121 +182,89 @@ impl Replies {
             line.get(at).filter(|it| it.0 == lsn)?;
             line.remove(at)
         }?;
-        Some(self.end(place))
+        self.waiters[place].until = None;
+        Some(place)
     }
 
-    #[inline]
+    /// Takes some requests out of the lines, and returns their places in the order of their lsns.
+    pub(super) fn extract(&mut self, is_meant: impl Fn(&Waiter) -> bool) -> Vec<usize> {
+        // After a burst, the places with buffers have to come first again.
+        self.free.sort_unstable_by_key(|it| std::cmp::Reverse(*it));
+        let is_meant =
+            |place: &usize| !self.waiters[*place].has_ended && is_meant(&self.waiters[*place]);
+        self.for_quorum.retain(|it| !is_meant(&it.1));
+        self.for_commit.retain(|it| !is_meant(&it.1));
+        let mut places = Vec::from_iter((0..self.waiters.len()).filter(is_meant));
+        places.sort_by_key(|it| self.waiters[*it].until.map(Until::lsn));
+        places
+    }
+
+    /// Ends a request that is in no line. Returns it with the value of its answer.
+    #[inline(always)]
+    pub(super) fn end(&mut self, place: usize) -> (&Waiter, &[u8]) {
+        let waiter = &mut self.waiters[place];
+        waiter.has_ended = true;
+        self.len -= 1;
+        self.held_bytes -= waiter.logged_bytes + waiter.value.len();
+        if waiter.verdict.is_some() {
+            self.free.push(place);
+        }
+        if place < BUFFERS_KEPT && waiter.value.capacity() <= BUFFER_BYTES_KEPT {
+            return (waiter, &waiter.value);
+        }
+        self.leaving = std::mem::take(&mut waiter.value);
+        (waiter, &self.leaving)
+    }
+
     pub(super) fn get(&self, place: usize) -> &Waiter {
         &self.waiters[place]
     }
 
-    pub(super) fn take_dropped(&mut self, from: Lsn) -> Vec<Waiter> {
-        self.extract(|it| it.until.lsn() >= from)
-    }
-
-    pub(super) fn take_overdue(&mut self, by: Duration) -> Vec<Waiter> {
-        self.extract(|it| it.terms.deadline <= by)
-    }
-
     pub(super) fn terms(&self) -> impl Iterator<Item = &Terms> {
-        self.for_commit
-            .iter()
-            .chain(&self.for_quorum)
-            .map(|it| &self.waiters[it.1].terms)
-    }
-
-    #[cold]
-    fn grow(&mut self, terms: &Terms) -> usize {
-        self.waiters.push(Waiter {
-            until: Until::Committed(Lsn(0)),
-            ticket: None,
-            terms: *terms,
-            wanted: VACANT,
-            held_bytes: 0,
-        });
-        self.waiters.len() - 1
-    }
-
-    #[inline]
-    fn end(&mut self, place: usize) -> usize {
-        self.vacate();
-        self.len -= 1;
-        self.held_bytes -= self.waiters[place].held_bytes as usize;
-        *self.left.insert(place)
-    }
-
-    #[inline]
-    fn vacate(&mut self) {
-        if let Some(place) = self.left.take() {
-            let wanted = &mut self.waiters[place].wanted;
-            // Any other reply may hold a long value.
-            if !matches!(wanted, Wanted::Written(Answer::Stored(_))) {
-                *wanted = VACANT;
-            }
-            self.free.push(place);
-        }
-    }
-
-    /// Removes some replies, and returns them in the order of their lsns.
-    fn extract(&mut self, is_meant: impl Fn(&Waiter) -> bool) -> Vec<Waiter> {
-        let is_meant = |it: &(Lsn, usize)| is_meant(&self.waiters[it.1]);
-        let mut meant = Vec::new();
-        for line in [&mut self.for_quorum, &mut self.for_commit] {
-            meant.extend(line.iter().copied().filter(is_meant));
-            line.retain(|it| !is_meant(it));
-        }
-        meant.sort_by_key(|it| it.0);
-        let take = |(_, place)| {
-            self.end(place);
-            let waiter = &mut self.waiters[place];
-            Waiter {
-                wanted: std::mem::replace(&mut waiter.wanted, VACANT),
-                ..*waiter
-            }
-        };
-        meant.into_iter().map(take).collect()
+        let waiting = self.waiters.iter().filter(|it| !it.has_ended);
+        waiting.map(|it| &it.terms)
     }
 }
 
-const VACANT: Wanted = Wanted::Read(Key::from_bytes([0; _]));
+/// So many places keep buffers of up to so many bytes.
+const BUFFERS_KEPT: usize = 4_096;
+const BUFFER_BYTES_KEPT: usize = 2_048;
 
 #[cfg(test)]
 mod tests {
-
     use std::iter;
+    use std::time::Duration;
 
     use super::Until::{Committed, Confirmed};
     use super::*;
     use crate::request::{Asker, Ticket};
 
+    fn terms(deadline_s: usize) -> Terms {
+        Terms {
+            asker: Asker::Front {
+                core: 0,
+                ticket: Ticket(0),
+            },
+            since: Duration::ZERO,
+            deadline: Duration::from_secs(deadline_s as u64),
+            is_doubtful: false,
+        }
+    }
+
     /// Request `n` holds `n` bytes, and has its deadline after `n` seconds.
     fn replies(events: impl IntoIterator<Item = Until>) -> Replies {
         let mut replies = Replies::default();
         for (number, until) in events.into_iter().enumerate() {
-            let terms = Terms {
-                asker: Asker::Front {
-                    core: 0,
-                    ticket: Ticket(0),
-                },
-                since: Duration::ZERO,
-                deadline: Duration::from_secs(number as u64),
-                is_doubtful: false,
-            };
-            replies.push(
-                (until, None),
-                &terms,
-                || Wanted::Read(Key::from_name("key")),
-                number,
-            );
+            let place = replies.push(&terms(number), Asked::Write, false, number);
+            replies.wait(place, Some(until));
         }
         replies
     }
 
-    fn ended(replies: &mut Replies, committed: u64, mut stored: Option<u64>) -> Vec<u32> {
+    fn ended(replies: &mut Replies, committed: u64, mut stored: Option<u64>) -> Vec<usize> {
         iter::from_fn(|| {
-            replies
-                .pop(Lsn(committed), || Some((Lsn(stored.take()?), 2)))
-                .map(|(place, _)| replies.get(place).held_bytes)
+            let place = replies.pop(Lsn(committed), || Some((Lsn(stored.take()?), 2)))?;
+            Some(replies.end(place).0.logged_bytes)
         })
         .collect()
     }
@@ -278,14 +295,18 @@ mod tests {
     #[test]
     fn a_dropped_record_or_a_deadline_ends_them_too() {
         let mut replies = mixed();
-        let taken = |all: Vec<Waiter>| all.iter().map(|it| it.held_bytes).collect::<Vec<_>>();
-        assert_eq!(taken(replies.take_dropped(Lsn(3))), [4, 2]);
-        assert_eq!(taken(replies.take_overdue(Duration::from_secs(1))), [0, 1]);
+        let mut taken = |is_meant: fn(&Waiter) -> bool| {
+            let places = replies.extract(is_meant).into_iter();
+            Vec::from_iter(places.map(|it| replies.end(it).0.logged_bytes))
+        };
+        assert_eq!(taken(|it| it.until.map(Until::lsn) >= Some(Lsn(3))), [4, 2]);
+        assert_eq!(taken(|it| it.terms.deadline.as_secs() <= 1), [0, 1]);
         assert_eq!(
             replies.terms().map(|it| it.deadline).min(),
             Some(Duration::from_secs(3))
         );
         assert_eq!((replies.len, replies.held_bytes), (2, 3 + 5));
+        assert_eq!(ended(&mut replies, 4, Some(1)), [5, 3]);
     }
 
     #[test]
@@ -295,5 +316,16 @@ mod tests {
         );
         assert_eq!(ended(&mut replies, 9_000, None), Vec::from_iter(1..=9_000));
         assert_eq!(replies.free.len(), 9_000);
+    }
+
+    #[test]
+    fn a_late_verdict_never_confirms_another_request() {
+        let mut replies = Replies::default();
+        let overdue = replies.push(&terms(0), Asked::Query, true, 0);
+        replies.end(overdue);
+        let next = replies.push(&terms(1), Asked::Query, true, 0);
+        replies.judge(overdue as u32, true);
+        assert_eq!(replies.get(next).verdict, None);
+        assert_eq!(replies.free, [overdue]);
     }
 }

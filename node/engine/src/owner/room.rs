@@ -128,8 +128,7 @@ impl Room {
 impl Owner {
     /// Sets the room of the next turn. The answers that wait here use a part of it.
     pub(crate) const fn offer_room(&mut self, bytes: usize) {
-        let held_bytes = self.replies.held_bytes + self.held.bytes;
-        self.room.of_turn = Some(bytes.saturating_sub(held_bytes));
+        self.room.of_turn = Some(bytes.saturating_sub(self.replies.held_bytes));
     }
 
     /// The length of the answer to a request, if it is known in advance and has no room.

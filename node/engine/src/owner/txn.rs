@@ -3,12 +3,12 @@
 //! goes to the log and to the replicas.
 
 use proto::label::Kind;
-use proto::message::{Action, Failed, FailureCode, Request};
+use proto::message::{Action, Answer, Failed, FailureCode, Request, Returned, Route, Stored};
 use proto::payload::Payload;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{Version, WriteId};
-use redis_commands::change::Target;
+use redis_commands::change::{self, Target};
 use redis_commands::view::Used;
 use smallvec::SmallVec;
 use storage::ShortValue;
@@ -19,7 +19,7 @@ use storage::store::record::Record;
 use storage::store::{Newest, Probe};
 
 use super::Owner;
-use super::answers::refusal;
+use super::answers::{expiry_ms, refusal};
 use super::replies::Until;
 use crate::request::failure;
 
@@ -60,47 +60,42 @@ impl<'a> Txn<'a> {
         }
     }
 
-    pub(super) const fn wall_ms(&self) -> u64 {
-        self.now.wall_ms
+    /// Runs the request's command, and returns its reply.
+    #[inline(always)]
+    pub(super) fn run(&mut self) -> Result<Answer<ShortValue>, Failed> {
+        let (wall_ms, route) = (self.now.wall_ms, Route::default());
+        let version = match (self.in_progress(), &self.request.action) {
+            (Some(version), _) => version,
+            (_, Action::Put { ttl_s, value, .. }) => {
+                self.put(Kind::String, value, expiry_ms(*ttl_s, wall_ms))?
+            }
+            (_, Action::Delete { .. }) if self.needs_tombstone() => self.delete()?,
+            (_, Action::Delete { .. }) => return Ok(Answer::Absent(route)),
+            (_, Action::Change(change)) => {
+                if change.returned == Returned::Old {
+                    let is_hit = self.get()?.is_some();
+                    self.owner.counters.count_get(is_hit);
+                }
+                let value_max = self.owner.config.value_max as usize;
+                return change::apply(change, self, value_max, wall_ms);
+            }
+            (_, Action::Get) => unreachable!("a read is no transaction"),
+        };
+        Ok(Answer::Stored(Stored {
+            version,
+            hosts: 1,
+            route,
+        }))
     }
 
-    pub(super) const fn value_max(&self) -> usize {
-        self.owner.config.value_max as usize
-    }
-
-    /// Counts a hit or a miss, for a write that returns the old value.
-    #[cold]
-    pub(super) fn count_get(&mut self) -> Result<(), Failed> {
-        let is_hit = self.get()?.is_some();
-        self.owner.counters.count_get(is_hit);
-        Ok(())
-    }
-
-    pub(super) fn exists(&self) -> bool {
+    fn needs_tombstone(&self) -> bool {
         let (shard, key) = (&self.owner.shard, &self.request.key);
-        shard
-            .pending()
-            .last_write(self.found.probe, key)
-            .map_or_else(
-                || shard.read(self.found.probe, key, self.now).is_some(),
-                |last| !last.is_delete,
-            )
-    }
-
-    /// The shard computes how long the tombstone is needed, which depends on the record before it.
-    pub(super) fn delete(&mut self) -> Result<Version, Failed> {
-        let key = &self.request.key;
-        let version = self.next_version();
-        let mut record = Record::tombstone(*key, version, 0);
-        if self.is_flush() {
-            record = self.hiding(&record, 0);
-        }
-        self.write(&mut record)?;
-        Ok(version)
-    }
-
-    pub(super) fn is_flush(&self) -> bool {
-        self.request.key.flushed_database().is_some()
+        let exists = match self.found.last {
+            Some(last) => !last.is_delete,
+            None => shard.read(self.found.probe, key, self.now).is_some(),
+        };
+        // The same delete again has to reach the hosts with copies: perhaps only this one has it.
+        exists || self.own_version().is_some() || key.flushed_database().is_some()
     }
 
     /// Adds bytes to the present value, if any, and sets its expiry. A long value gets a delta.
@@ -131,7 +126,7 @@ impl<'a> Txn<'a> {
     /// a write when an owner does not answer. One that is no longer in progress is applied again,
     /// because perhaps only this host has it.
     #[inline(always)]
-    pub(super) fn in_progress(&mut self) -> Option<Version> {
+    fn in_progress(&mut self) -> Option<Version> {
         let version = self
             .own_version()
             .filter(|_| self.request.is_repeatable())?;
@@ -143,7 +138,7 @@ impl<'a> Txn<'a> {
 
     /// The version of the newest record, if that comes from an earlier attempt of this write.
     #[inline(always)]
-    pub(super) fn own_version(&self) -> Option<Version> {
+    fn own_version(&self) -> Option<Version> {
         let write = self
             .request
             .write_id()
@@ -165,11 +160,12 @@ impl<'a> Txn<'a> {
         let mut records = SmallVec::<[_; 2]>::new();
         for Used { key, probe, write } in &*used {
             self.owner.evictor.recency.touch(*probe, self.now);
-            if self.owner.shard.pending().last_write(*probe, key).is_some() {
+            let found = self.owner.shard.pending().find(*probe, key);
+            if found.last.is_some() {
                 self.owner.watch(*probe, self.now);
             }
             let Some(write) = write else { continue };
-            self.found = self.owner.shard.pending().find(*probe, key);
+            self.found = found;
             let version = self.next_version();
             let mut record = match &write.value {
                 Some((kind, value)) => Record {
@@ -220,12 +216,13 @@ impl<'a> Txn<'a> {
     }
 
     #[inline(always)]
-    fn write(&mut self, record: &mut Record<'_>) -> Result<(), Failed> {
+    fn write(&mut self, record: &mut Record<'_>) -> Result<Version, Failed> {
         // A value without an end hides the older records for good.
         if record.value.is_none() || record.end_ms != 0 {
             self.make_lasting(record);
         }
-        self.commit(std::slice::from_mut(record))
+        self.commit(std::slice::from_mut(record))?;
+        Ok(record.version)
     }
 
     /// Writes records of different keys: all of them, or none.
@@ -270,8 +267,15 @@ impl<'a> Txn<'a> {
             }
             until = Some(Until::Committed(lsn));
         }
-        if !owner.is_alone && applied != Applied::Stale {
-            until = self.replicate(record, until);
+        if !owner.is_alone
+            && applied != Applied::Stale
+            && let slot = self.slot()
+            && self.owner.replica.is_replicated(slot)
+        {
+            let Owner { replica, shard, .. } = &mut *self.owner;
+            let lsn = until.map_or(shard.committed(), Until::lsn);
+            replica.write(slot, record, lsn, shard, self.now);
+            until = Some(Until::Confirmed(lsn));
         }
         Ok(until)
     }
@@ -291,20 +295,6 @@ impl<'a> Txn<'a> {
             .replica
             .write_group(slot, &records, &lsns, &owner.shard, now);
         Ok(last.map(Until::Confirmed))
-    }
-
-    /// Sends a record that was just applied to the hosts that should have a copy, if there are any.
-    /// `until` is the event that it waits for so far.
-    #[inline]
-    fn replicate(&mut self, record: &Record<'_>, until: Option<Until>) -> Option<Until> {
-        let slot = self.slot();
-        if !self.owner.replica.is_replicated(slot) {
-            return until;
-        }
-        let Owner { replica, shard, .. } = &mut *self.owner;
-        let lsn = until.map_or(shard.committed(), Until::lsn);
-        replica.write(slot, record, lsn, shard, self.now);
-        Some(Until::Confirmed(lsn))
     }
 
     /// A version above all that this core has seen, or else with a stamp that a majority has allowed.
@@ -377,11 +367,8 @@ impl Target for Txn<'_> {
     /// See [`Owner::can_run`] for the error.
     #[inline]
     fn get(&self) -> Result<Option<PatchedRecord<'_>>, Failed> {
-        let found =
-            self.owner
-                .shard
-                .pending()
-                .read_newest(self.found.probe, &self.request.key, self.now);
+        let (pending, Found { probe, last, .. }) = (self.owner.shard.pending(), self.found);
+        let found = pending.read_after(last, probe, &self.request.key, self.now);
         found.ok_or_else(|| failure(FailureCode::Overloaded))
     }
 
@@ -409,8 +396,7 @@ impl Target for Txn<'_> {
         if record.is_delta() {
             self.owner.send_base(self.slot(), &key, name, self.now);
         }
-        self.write(&mut record)?;
-        Ok(version)
+        self.write(&mut record)
     }
 
     fn expire(&mut self, expiry_ms: u64) -> Result<Version, Failed> {
@@ -421,7 +407,12 @@ impl Target for Txn<'_> {
         self.extend(bytes, expiry_ms)
     }
 
+    /// The shard computes how long the tombstone is needed, which depends on the record before it.
     fn delete(&mut self) -> Result<Version, Failed> {
-        Txn::delete(self)
+        let mut record = Record::tombstone(self.request.key, self.next_version(), 0);
+        if record.key.flushed_database().is_some() {
+            record = self.hiding(&record, 0);
+        }
+        self.write(&mut record)
     }
 }

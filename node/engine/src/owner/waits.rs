@@ -1,25 +1,18 @@
-//! The requests that wait: for a write to reach its disks (`replies`), and for a majority to confirm an
-//! answer that has written nothing (`held`).
+//! Begins and ends the waits of requests in the table of `replies`.
 
-use proto::message::{Answer, Changed, Failed, FailureCode, Request, Route, Stored};
+use proto::message::{Answer, Failed, FailureCode, Request, Route};
 use proto::time::Now;
 use storage::ShortValue;
+use storage::wal::names::Lsn;
 
 use super::Owner;
 use super::answers::{self, given_up};
-use super::held::Unwritten;
-use super::replies::{Until, Wanted};
+use super::replies::{Asked, Until, Waiter};
 use super::txn::Trace;
 use crate::request::{Asker, Terms};
 
 impl Owner {
-    /// The next answer that had to wait, and where it goes.
-    #[inline(always)]
-    pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
-        self.pass_answer(now, |asker, answer| (asker, answer))
-    }
-
-    /// Gives that answer to `take`. Each kind of answer has its own call, which saves several copies.
+    /// Gives `take` the next answer that had to wait, and where it goes.
     #[inline(always)]
     pub(crate) fn pass_answer<'a, T>(
         &'a mut self,
@@ -30,22 +23,21 @@ impl Owner {
             if let Some((terms, is_write, failed)) = self.failed.pop_front() {
                 return Some(take(terms.asker, self.fail(&terms, is_write, failed, now)));
             }
-            if let Some((ticket, is_confirmed)) = self.held.poll(|| self.replica.poll_verdict()) {
-                if is_confirmed {
-                    return Some(self.release(ticket, now, take));
+            let committed = self.shard.committed();
+            let place = match self.replica.poll_verdict() {
+                Some((ticket, is_confirmed)) => self.replies.judge(ticket, is_confirmed),
+                None => self.replies.pop(committed, || self.replica.pop_stored())?,
+            };
+            loop {
+                let waiter = self.replies.get(place);
+                match (&waiter.answer, waiter.verdict) {
+                    _ if waiter.has_ended || waiter.until.is_some() => break,
+                    (None, _) => self.resume_read(place, now),
+                    (_, None) => break,
+                    // Another host may have served the slot when the request arrived.
+                    (_, Some(false)) => self.displace(place, answers::replaced()),
+                    (_, Some(true)) => return Some(self.release(place, now, take)),
                 }
-                self.reject(ticket);
-                continue;
-            }
-            let (place, hosts) = self
-                .replies
-                .pop(self.shard.committed(), || self.replica.pop_stored())?;
-            let waiter = self.replies.get(place);
-            let (terms, ticket) = (waiter.terms, waiter.ticket);
-            match (&waiter.wanted, ticket) {
-                (&Wanted::Read(key), _) => self.resume_read(&terms, &key, ticket, now),
-                (_, Some(ticket)) => self.hold_waiter(ticket, place),
-                (_, None) => return Some(take(terms.asker, self.answer_waiter(place, hosts, now))),
             }
         }
     }
@@ -68,126 +60,75 @@ impl Owner {
         let needs_round = !trace.has_written
             && self.must_confirm(is_write)
             && !(may_use_lease && self.use_lease(slot(), now));
-        let ticket = needs_round.then(|| self.join_round(terms, may_use_lease, slot(), now));
-        let Some(until) = trace.until else {
-            if let Some(ticket) = ticket {
-                let kind = match is_write {
-                    true => Unwritten::Write,
-                    false => Unwritten::Query,
-                };
-                self.held.hold(ticket, terms, kind, reply.as_deref());
-                return None;
-            }
+        if trace.until.is_none() && !needs_round {
             self.counters.count_answer(terms, is_write, false, now);
-            return Some(terms.settle(self.seen.insert(take(reply)).as_deref()));
-        };
-        let returned_bytes = match &*reply {
-            Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
-            _ => 0,
-        };
-        let (event, held_bytes) = ((until, ticket), request.held_bytes() + returned_bytes);
-        if is_write {
-            self.wait(event, terms, || Wanted::Written(take(reply)), held_bytes);
-        } else {
-            let wanted = || Wanted::Queried(Box::new(take(reply)));
-            self.wait(event, terms, wanted, held_bytes);
+            let reply = std::mem::replace(reply, Answer::Absent(Route::default()));
+            return Some(terms.settle(self.seen.insert(reply).as_deref()));
+        }
+        let asked = if is_write { Asked::Write } else { Asked::Query };
+        let logged_bytes = trace.until.map_or(0, |_| request.held_bytes());
+        let place = self.replies.push(terms, asked, needs_round, logged_bytes);
+        match reply {
+            // The most frequent reply saves its conversions.
+            Answer::Stored(stored) => self.replies.set_answer(place, Answer::Stored(*stored)),
+            _ => self.replies.set_answer(place, reply.as_deref()),
+        }
+        self.replies.wait(place, trace.until);
+        self.sweep.expect(terms.deadline);
+        if needs_round {
+            self.join_round(place, may_use_lease, slot(), now);
         }
         None
     }
 
-    /// Lets a request wait for a write, and then for the verdict on its ticket if it has one.
-    #[inline(always)]
-    pub(super) fn wait(
-        &mut self,
-        (until, ticket): (Until, Option<u32>),
-        terms: &Terms,
-        wanted: impl FnOnce() -> Wanted,
-        held_bytes: usize,
-    ) {
-        self.sweep
-            .expect(terms.deadline.saturating_sub(self.margin));
-        self.replies
-            .push((until, ticket), terms, wanted, held_bytes);
-    }
-
-    /// Lets the answer of a request whose wait for a write is over wait for the verdict on its ticket.
-    fn hold_waiter(&mut self, ticket: u32, place: usize) {
-        let waiter = self.replies.get(place);
-        let (request, answer) = match &waiter.wanted {
-            Wanted::Written(answer) => (Unwritten::Write, answer),
-            Wanted::Queried(answer) => (Unwritten::Query, &**answer),
-            Wanted::Seen(key, answer) => (Unwritten::Read(*key), &**answer),
-            Wanted::Read(_) => unreachable!("it has no answer yet"),
-        };
-        self.held
-            .hold(ticket, &waiter.terms, request, answer.as_deref());
-    }
-
-    /// Counts an answer that is confirmed, and gives it to `take`.
+    /// Counts an answer, and gives it to `take`. The frequent kinds have calls of their own, which saves copies.
     #[inline(always)]
     fn release<'a, T>(
         &'a mut self,
-        ticket: u32,
+        place: usize,
         now: Now,
         take: impl FnOnce(Asker, Answer<&'a [u8]>) -> T,
     ) -> T {
-        let (held, value) = self.held.end(ticket);
-        if let (Answer::Value(found), false) = (&held.answer, held.terms.is_doubtful) {
-            self.counters.count_get(true);
-            self.counters.count_answer(&held.terms, false, false, now);
-            return take(held.terms.asker, Answer::Value(found.with(value)));
-        }
-        let answer = held.answer.clone().map(|()| value);
-        if let Unwritten::Read(_) = held.request {
+        let (waiter, value) = self.replies.end(place);
+        let (terms, is_write) = (&waiter.terms, waiter.asked == Asked::Write);
+        let answer = waiter.answer.as_ref().expect("the request has its answer");
+        if let Asked::Read(_) = waiter.asked {
             self.counters
                 .count_get(matches!(answer, Answer::Value(_)) || answer.is_hash());
         }
-        self.counters.count_answer(
-            &held.terms,
-            held.request == Unwritten::Write,
-            answer.is_failed(),
-            now,
-        );
-        take(held.terms.asker, held.terms.settle(answer))
-    }
-
-    /// Another host may have served the slot when the request arrived.
-    #[cold]
-    fn reject(&mut self, ticket: u32) {
-        let (held, _) = self.held.end(ticket);
-        match held.request {
-            Unwritten::Read(key) => self.displaced.push((held.terms, key)),
-            request => self.failed.push_back((
-                held.terms,
-                request == Unwritten::Write,
-                answers::replaced(),
-            )),
+        self.counters
+            .count_answer(terms, is_write, answer.is_failed(), now);
+        match (answer, terms.is_doubtful) {
+            (Answer::Value(found), false) => take(terms.asker, Answer::Value(found.with(value))),
+            (Answer::Stored(stored), false) => take(terms.asker, Answer::Stored(*stored)),
+            _ => take(terms.asker, terms.settle(answer.clone().map(|()| value))),
         }
     }
 
-    /// The answer of a request whose wait is over. So many `hosts` have its write.
-    #[inline(always)]
-    fn answer_waiter(&mut self, place: usize, hosts: u8, now: Now) -> Answer<&[u8]> {
-        let waiter = self.replies.get(place);
-        let is_write = matches!(waiter.wanted, Wanted::Written(_));
-        let answer = match &waiter.wanted {
-            Wanted::Written(Answer::Stored(stored)) => Answer::Stored(Stored { hosts, ..*stored }),
-            Wanted::Written(Answer::Changed(changed)) => Answer::Changed(Changed {
-                hosts,
-                ..changed.with(changed.value.as_deref())
-            }),
-            Wanted::Written(other) => other.as_deref(),
-            Wanted::Queried(answer) => answer.as_deref(),
-            Wanted::Seen(_, answer) => {
-                self.counters
-                    .count_get(matches!(**answer, Answer::Value(_)) || answer.is_hash());
-                answer.as_deref()
+    /// Ends a wait in a slot that another host may serve now. A read goes there, and other requests fail.
+    pub(super) fn displace(&mut self, place: usize, failed: Failed) {
+        match self.replies.get(place).asked {
+            Asked::Read(key) => self.displaced.push((self.replies.end(place).0.terms, key)),
+            Asked::Query | Asked::Write => self.give_up(place, failed),
+        }
+    }
+
+    fn give_up(&mut self, place: usize, failed: Failed) {
+        let (waiter, _) = self.replies.end(place);
+        let is_write = waiter.asked == Asked::Write;
+        self.failed.push_back((waiter.terms, is_write, failed));
+    }
+
+    /// Ends the waits for a write that too few hosts have confirmed.
+    pub(super) fn take_unknown(&mut self, lsn: Lsn) {
+        while let Some(place) = self.replies.pop_unconfirmed(lsn) {
+            match self.replies.get(place).asked {
+                // The gateway of another node repeats the write by itself. A client of this node hears
+                // that the outcome is unknown: its next write of the key may be on the way already.
+                Asked::Write => self.give_up(place, answers::unconfirmed()),
+                Asked::Read(_) | Asked::Query => self.displace(place, answers::unsettled()),
             }
-            Wanted::Read(_) => unreachable!("it has no answer yet"),
-        };
-        self.counters
-            .count_answer(&waiter.terms, is_write, false, now);
-        waiter.terms.settle(answer)
+        }
     }
 
     /// Ends the waits for records that the log has dropped.
@@ -195,60 +136,51 @@ impl Owner {
         while let Some(dropped) = self.shard.poll_dropped() {
             self.replica
                 .handle_dropped(dropped.from, &mut self.shard, now);
-            for waiter in self.replies.take_dropped(dropped.from) {
-                let was_sent = matches!(waiter.until, Until::Confirmed(_));
-                let (is_write, failed) = match waiter.wanted {
-                    Wanted::Written(_) => (true, given_up(&dropped, was_sent)),
-                    Wanted::Queried(_) => (false, answers::unsettled()),
+            let is_dropped = |it: &Waiter| it.until.is_some_and(|it| it.lsn() >= dropped.from);
+            let at_once = Some(Until::Committed(self.shard.committed()));
+            for place in self.replies.extract(is_dropped) {
+                let waiter = self.replies.get(place);
+                let was_sent = matches!(waiter.until, Some(Until::Confirmed(_)));
+                match waiter.asked {
+                    Asked::Write => self.give_up(place, given_up(&dropped, was_sent)),
+                    Asked::Query => self.give_up(place, answers::unsettled()),
                     // A read gets the old value, because the new one was dropped.
-                    wanted => {
-                        let until = Until::Committed(self.shard.committed());
-                        self.wait((until, waiter.ticket), &waiter.terms, || wanted, 0);
-                        continue;
-                    }
-                };
-                self.held.abandon(waiter.ticket);
-                self.failed.push_back((waiter.terms, is_write, failed));
+                    Asked::Read(_) => self.replies.wait(place, at_once),
+                }
             }
         }
     }
 
     /// Ends the waits that have reached their deadlines, and plans the next look.
     pub(super) fn end_overdue(&mut self, now: Now) {
-        for waiter in self.replies.take_overdue(now.mono + self.margin) {
-            let silent = match waiter.until {
-                Until::Committed(_) => "the disk does",
-                Until::Confirmed(_) => "the disk or the hosts with copies do",
-            };
-            self.counters.disk_timeouts += u64::from(matches!(waiter.until, Until::Committed(_)));
-            let (code, effect) = match waiter.wanted {
-                Wanted::Written(_) => (FailureCode::Unknown, ": the write may still be applied"),
-                Wanted::Read(_) | Wanted::Seen(..) | Wanted::Queried(_) => (
-                    FailureCode::Overloaded,
-                    ", and a write of this key waits for that: try again",
-                ),
-            };
-            let reason = format!("{silent} not answer{effect}");
-            let is_write = matches!(waiter.wanted, Wanted::Written(_));
-            self.held.abandon(waiter.ticket);
-            self.failed
-                .push_back((waiter.terms, is_write, Failed { code, reason }));
+        let by = now.mono + self.margin;
+        if !self.sweep.begin(usize::MAX, by) {
+            return;
         }
-        for held in self.held.take_overdue(now.mono + self.margin) {
-            self.failed.push_back((
-                held.terms,
-                held.request == Unwritten::Write,
-                answers::replaced(),
-            ));
+        for place in self.replies.extract(|it| it.terms.deadline <= by) {
+            let &Waiter { until, asked, .. } = self.replies.get(place);
+            self.counters.disk_timeouts += u64::from(matches!(until, Some(Until::Committed(_))));
+            self.give_up(place, overdue(until, asked));
         }
-        let terms = self.held.terms().chain(self.replies.terms());
-        if let Some(due) = terms.map(|it| it.deadline).min() {
-            self.sweep.expect(due.saturating_sub(self.margin));
+        if let Some(first) = self.replies.terms().map(|it| it.deadline).min() {
+            self.sweep.expect(first);
         }
     }
 }
 
-#[inline]
-fn take(reply: &mut Answer<ShortValue>) -> Answer<ShortValue> {
-    std::mem::replace(reply, Answer::Absent(Route::default()))
+fn overdue(until: Option<Until>, asked: Asked) -> Failed {
+    let silent = match until {
+        Some(Until::Committed(_)) => "the disk does",
+        Some(Until::Confirmed(_)) => "the disk or the hosts with copies do",
+        None => return answers::replaced(),
+    };
+    let (code, effect) = match asked {
+        Asked::Write => (FailureCode::Unknown, ": the write may still be applied"),
+        Asked::Read(_) | Asked::Query => (
+            FailureCode::Overloaded,
+            ", and a write of this key waits for that: try again",
+        ),
+    };
+    let reason = format!("{silent} not answer{effect}");
+    Failed { code, reason }
 }

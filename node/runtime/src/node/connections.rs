@@ -6,7 +6,6 @@ use std::sync::Arc;
 use engine::core::effect::Effect;
 use engine::request::Asker;
 use files::trust::Identity;
-use proto::peer::NodeName;
 use proto::server_tls::ServerTls;
 
 use super::pending::Pending;
@@ -22,7 +21,7 @@ use crate::front::ticket::Front;
 use crate::link::Links;
 use crate::link::home::Homes;
 use crate::long_answers::{LongAnswers, Recipient};
-use crate::shell::{Shell, Transport};
+use crate::shell::Shell;
 
 pub(crate) struct Connections {
     pub(crate) shell: Rc<Shell>,
@@ -58,8 +57,7 @@ impl Connections {
             ring_log: RingLog::default(),
             lookout: Lookout::default(),
         });
-        let transport: Rc<dyn Transport> = Rc::clone(&connections) as _;
-        shell.connect(Rc::downgrade(&transport));
+        shell.connect(Rc::downgrade(&connections));
         connections
     }
 
@@ -85,14 +83,9 @@ impl Connections {
             Asker::Client(reply) | Asker::Gateway(reply) => self.links.recipient(reply.link),
         }
     }
-}
 
-fn client_tls(identity: &Identity) -> Option<ServerTls> {
-    identity.clients.as_ref().map(|clients| clients.tls.clone())
-}
-
-impl Transport for Connections {
-    fn carry_out(&self, output: Effect) {
+    /// Sends an answer or a message, or closes a link.
+    pub(crate) fn carry_out(&self, output: Effect) {
         self.long_answers.note_output(&output);
         match output {
             Effect::Send { to, frames } => self.links.send(to, frames),
@@ -123,18 +116,7 @@ impl Transport for Connections {
         }
     }
 
-    fn take_unreachable(&self) -> Vec<NodeName> {
-        self.links.take_unreachable()
-    }
-
-    fn flush(&self) {
-        self.links.flush();
-        if let Some(peers) = self.links.poll_congestion() {
-            self.shell.tell_congestion(peers);
-        }
-    }
-
-    fn end_turn(&self) {
+    pub(crate) fn end_turn(&self) {
         self.shell.look(|core| {
             self.lookout.look(core, &self.api.cluster.aside);
             if let Some(ring) = core.ring() {
@@ -152,4 +134,8 @@ impl Transport for Connections {
             self.shell.turn.notify();
         }
     }
+}
+
+fn client_tls(identity: &Identity) -> Option<ServerTls> {
+    identity.clients.as_ref().map(|clients| clients.tls.clone())
 }

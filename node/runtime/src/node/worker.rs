@@ -114,10 +114,8 @@ impl Worker {
     async fn live(self, go: Go, driver: Driver) -> bool {
         let (number, is_uring) = (self.core.core, driver.is_uring());
         let access = access(self.current.config.fsync);
-        let has_disk_room = go
-            .folder
-            .as_deref()
-            .is_some_and(|it| has_room(it, &self.current.config));
+        let config = &self.current.config;
+        let has_disk_room = go.folder.as_deref().is_some_and(|it| has_room(it, config));
         let (disk, files) = match go
             .folder
             .map(|path| open_disk(path, access, number, is_uring))
@@ -136,7 +134,6 @@ impl Worker {
         let core = Builder {
             reads_strings: Some(|ticket| matches!(Front::of(ticket), Front::Api(_))),
             stored: go.stored,
-            has_disk_room,
             is_distrusted: go.is_distrusted,
             ..builder(self.core, &self.current.config)
         }
@@ -150,20 +147,22 @@ impl Worker {
             self.questions,
             self.homes,
         );
-        shell.spawn_loop(Rc::clone(&shell).run_turns());
-        shell.spawn_loop(Rc::clone(&shell).run_alarm());
-        shell.spawn_loop(Rc::clone(&shell).run_mail());
-        shell.spawn_loop(Rc::clone(&shell).run_disk());
-        shell.spawn_loop(Rc::clone(&shell).run_ready_queue());
-        shell.spawn_loop(Rc::clone(&connections.links).run_closer());
-        shell.spawn_loop(return_memory::run(Rc::clone(&shell)));
+        let loops = &shell.loops;
+        loops.spawn(Rc::clone(&shell).run_turns());
+        loops.spawn(Rc::clone(&shell).run_alarm());
+        loops.spawn(Rc::clone(&shell).run_mail());
+        loops.spawn(Rc::clone(&shell).run_disk());
+        loops.spawn(Rc::clone(&shell).run_ready_queue());
+        loops.spawn(Rc::clone(&connections.links).run_closer());
+        loops.spawn(return_memory::run(Rc::clone(&shell)));
         if is_uring && !self.busy_poll.is_zero() {
-            shell.spawn_loop(busy_poll::run(Rc::clone(&shell), self.busy_poll));
+            loops.spawn(busy_poll::run(Rc::clone(&shell), self.busy_poll));
         }
-        shell.spawn_loop(recover(
+        loops.spawn(recover(
             Rc::clone(&shell),
             files,
             go.encryption,
+            has_disk_room,
             self.recovered,
         ));
         control::serve(&connections, self.calls, self.listeners).await;
@@ -263,6 +262,7 @@ async fn recover(
     shell: Rc<Shell>,
     files: Vec<FoundFile>,
     encryption: Option<Encryption>,
+    has_disk_room: bool,
     recovered: flume::Sender<Recovered>,
 ) {
     shell.input(|core, now| core.recover_with(&files, encryption, now));
@@ -274,6 +274,9 @@ async fn recover(
             return;
         }
     };
+    if has_disk_room {
+        shell.input(|core, _| core.note_disk_room());
+    }
     let shard = shell.number;
     let _ = recovered.send(Recovered { shard, outcome });
 }

@@ -14,7 +14,7 @@ use super::{Applied, Backing, Found, Shard, ShardCounters, WriteError, extended,
 use crate::store::delta::Delta;
 use crate::store::record::Record;
 use crate::store::{
-    Before, Newest, Origin, Place, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
+    Before, Newest, Origin, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
 };
 use crate::store::{flushes, replay};
 use crate::wal::disk::DiskDone;
@@ -87,7 +87,7 @@ impl Shard {
             self.append(probe, record, slot, Some(promise))
         } else {
             let before = *expired;
-            self.take(place, record, slot, now, (expired, end_ms))
+            self.take(found, record, slot, now, (expired, end_ms))
                 .inspect_err(|_| *expired = before)
         };
         if let Err(error) = &applied {
@@ -230,15 +230,8 @@ impl Shard {
     ) -> Result<Option<Promise>, PutError> {
         check_length(record)?;
         let probe = self.store.probe(&record.key);
-        let last = || {
-            self.pending()
-                .last_write(probe, &record.key)
-                .map_or(Before::Held, |last| last.before)
-        };
-        let (place, before) = (
-            self.store.place(probe, &record.key),
-            before.unwrap_or_else(last),
-        );
+        let Found { place, last, .. } = self.pending().find(probe, &record.key);
+        let before = before.unwrap_or_else(|| last.map_or(Before::Held, |it| it.before));
         let promise = |_| {
             self.store.with_room(&record.key, place, |store, place| {
                 store.promise_for(place, record, before)
@@ -270,11 +263,11 @@ impl Shard {
             && !self.in_flight.contains(probe.hash(), key)
     }
 
-    /// Applies any record. Its key is at `place`.
+    /// Applies any record.
     #[inline(never)]
     fn take(
         &mut self,
-        place: Place,
+        &Found { probe, place, last }: &Found,
         record: &Record<'_>,
         slot: Option<Slot>,
         now: Now,
@@ -287,8 +280,6 @@ impl Shard {
         if self.pending().is_flushed(record) {
             return Ok(Applied::Stale);
         }
-        let probe = self.store.probe_of(&place);
-        let last = self.pending().last_write(probe, &record.key);
         let newest = match last {
             Some(last) => last.record(),
             None => {
@@ -567,7 +558,6 @@ impl Shard {
                 let mut log =
                     Log::new(reading.config, start, now).with_encryption(reading.encryption.take());
                 log.set_demands(self.standings.demands());
-                log.has_disk_room = self.has_disk_room;
                 Backing::Open(Box::new(log))
             }
             Err(error) => Backing::Failed(error),

@@ -141,6 +141,7 @@ impl InFlight {
     /// Adds a write that was appended. Its lsn must be higher than all others.
     #[inline(always)]
     pub(super) fn push(&mut self, write: Write) {
+        assert!(self.last_lsn() < Some(write.lsn), "lsns ascend");
         if self.writes.len() * BUCKETS_PER_WRITE >= self.buckets.len() {
             self.rebuild(self.buckets.len() * 2);
         }

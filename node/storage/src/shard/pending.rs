@@ -26,7 +26,7 @@ pub struct Found {
     /// It finds the committed record again without a search.
     pub probe: Probe,
     pub(super) place: Place,
-    pub(super) last: Option<Last>,
+    pub last: Option<Last>,
 }
 
 impl<'a> Pending<'a> {
@@ -112,8 +112,19 @@ impl<'a> Pending<'a> {
         key: &Key,
         now: Now,
     ) -> Option<Option<PatchedRecord<'a>>> {
-        let (Some(last), Backing::Open(log)) = (self.last_write(probe, key), &self.shard.backing)
-        else {
+        self.read_after(self.last_write(probe, key), probe, key, now)
+    }
+
+    /// Reads the newest value of a key whose `last` write is known.
+    #[inline]
+    pub fn read_after(
+        self,
+        last: Option<Last>,
+        probe: Probe,
+        key: &Key,
+        now: Now,
+    ) -> Option<Option<PatchedRecord<'a>>> {
+        let (Some(last), Backing::Open(log)) = (last, &self.shard.backing) else {
             return Some(self.shard.read(probe, key, now).map(Into::into));
         };
         if last.is_delete {

@@ -132,11 +132,6 @@ impl Buffer {
         }
     }
 
-    /// Fills with zeros up to the end of the block.
-    pub fn pad(&mut self) {
-        self.resize(self.len().next_multiple_of(BLOCK_BYTES));
-    }
-
     /// The contents.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {

@@ -35,6 +35,12 @@ struct Item {
     is_written: bool,
 }
 
+impl Item {
+    const fn needs_job(&self) -> bool {
+        self.job.is_none() && !self.is_written
+    }
+}
+
 impl Flight {
     pub(super) fn len(&self) -> usize {
         self.items.len()
@@ -60,16 +66,12 @@ impl Flight {
     /// Whether a batch waits for a job.
     #[inline]
     pub(super) fn has_unwritten(&self) -> bool {
-        !self.items.is_empty()
-            && self
-                .items
-                .iter()
-                .any(|it| it.job.is_none() && !it.is_written)
+        !self.items.is_empty() && self.items.iter().any(Item::needs_job)
     }
 
     /// The next write, as job `id`.
     pub(super) fn poll_write(&mut self, id: JobId, is_durable: bool) -> Option<DiskOp> {
-        let idle = |item: &&mut Item| item.job.is_none() && !item.is_written;
+        let idle = |item: &&mut Item| item.needs_job();
         // Void batches go one by one from the last. Otherwise a crash could leave a dropped write
         // behind a void one, and so a gap in the history of a slot.
         let mut voided = self.items.range(..self.voided);

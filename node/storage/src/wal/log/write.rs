@@ -331,11 +331,7 @@ impl Log {
             return None;
         }
         let is_durable = self.config.sync == SyncPolicy::Always && !planted::is(Bug::AckBeforeSync);
-        let again = self
-            .flight
-            .has_unwritten()
-            .then(|| self.flight.poll_write(id, is_durable))
-            .flatten();
+        let again = self.flight.poll_write(id, is_durable);
         if again.is_some() || !self.flight.has_room() {
             return again;
         }
