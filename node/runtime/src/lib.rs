@@ -40,7 +40,6 @@ mod receive_buffer;
 mod return_memory;
 mod share;
 mod shell;
-mod slots;
 mod socket;
 mod tasks;
 mod timer;

@@ -30,7 +30,6 @@ use super::long_answers::Recipient;
 use super::notify::{First, Gate, Notify, race};
 use super::ready_queue::Want;
 use super::shell::Shell;
-use super::slots::Slots;
 use super::socket::{self, Purpose};
 
 mod delay;
@@ -49,7 +48,9 @@ pub(crate) struct Links {
     config: RefCell<Arc<LinkConfig>>,
     /// The lifetimes for clients of protocol 1 that connect from now on.
     pub(crate) lifetimes: Cell<Lifetimes>,
-    accepted: RefCell<Slots<Rc<PeerLink>>>,
+    /// The links that others have dialled. Their numbers ascend, and are never reused.
+    accepted: RefCell<BTreeMap<u64, Rc<PeerLink>>>,
+    next_number: Cell<u64>,
     /// Accepted links in order of arrival, with the time. A link that has finished its handshake is
     /// removed when it comes to the front.
     strangers: RefCell<VecDeque<(u64, Duration)>>,
@@ -109,6 +110,7 @@ impl Links {
             shell,
             config: RefCell::new(config),
             accepted: RefCell::default(),
+            next_number: Cell::default(),
             strangers: RefCell::default(),
             filled: RefCell::default(),
             gone: Notify::default(),
@@ -215,13 +217,13 @@ impl Links {
 
     /// Sends answers on an accepted link, if it still exists.
     pub(crate) fn reply(&self, number: u64, frames: Vec<u8>) {
-        if let Some(link) = self.accepted.borrow().get(number) {
+        if let Some(link) = self.accepted.borrow().get(&number) {
             link.answer(self, frames);
         }
     }
 
     pub(crate) fn recipient(&self, number: u64) -> Option<Rc<dyn Recipient>> {
-        Some(Rc::clone(self.accepted.borrow().get(number)?) as _)
+        Some(Rc::clone(self.accepted.borrow().get(&number)?) as _)
     }
 
     /// The peers whose links lag behind; `None` if there were none at the last call either.
@@ -245,7 +247,7 @@ impl Links {
 
     /// Closes an accepted link whose peer broke the protocol.
     pub(crate) fn refuse(&self, number: u64, reason: &str) {
-        if let Some(link) = self.accepted.borrow().get(number) {
+        if let Some(link) = self.accepted.borrow().get(&number) {
             link.refuse(reason);
         }
     }
@@ -268,12 +270,10 @@ impl Links {
                 });
             }
         };
-        let side = |number| Side::Accepted { number, from };
-        let make = |number| Rc::new(PeerLink::new(shell, side(number), machine));
-        let number = self.accepted.borrow_mut().insert(make);
-        let Some(link) = self.accepted.borrow().get(number).map(Rc::clone) else {
-            return;
-        };
+        let number = self.next_number.replace(self.next_number.get() + 1);
+        let side = Side::Accepted { number, from };
+        let link = Rc::new(PeerLink::new(shell, side, machine));
+        self.accepted.borrow_mut().insert(number, Rc::clone(&link));
         let now = shell.now().mono;
         self.strangers.borrow_mut().push_back((number, now));
         bump(&self.counts.accepted, u64::from(!has_moved));
@@ -293,7 +293,7 @@ impl Links {
         let oldest = self.oldest_stranger();
         let accepted = self.accepted.borrow();
         oldest
-            .and_then(|(number, _)| accepted.get(number))
+            .and_then(|(number, _)| accepted.get(&number))
             .inspect(|link| link.displace())
             .is_some()
     }
@@ -306,7 +306,7 @@ impl Links {
     /// Removes links that are up or have ended from the front of `strangers`.
     fn forget_known(&self) {
         let accepted = self.accepted.borrow();
-        let is_known = |number| accepted.get(number).is_none_or(|link| link.is_up());
+        let is_known = |number| accepted.get(&number).is_none_or(|link| link.is_up());
         let mut strangers = self.strangers.borrow_mut();
         while strangers
             .front()
@@ -317,7 +317,7 @@ impl Links {
     }
 
     fn remove_accepted(&self, number: u64) {
-        self.accepted.borrow_mut().remove(number);
+        self.accepted.borrow_mut().remove(&number);
         self.forget_known();
         self.gone.notify();
     }
@@ -338,7 +338,7 @@ impl Links {
         let is_meant = |link: &&Rc<PeerLink>| what == Drain::All || link.is_of_client();
         let accepted = self.accepted.borrow();
         accepted
-            .iter()
+            .values()
             .filter(is_meant)
             .all(|link| link.is_flushed())
     }
@@ -349,7 +349,7 @@ impl Links {
     }
 
     fn for_each(&self, act: impl Fn(&PeerLink)) {
-        for link in self.accepted.borrow().iter() {
+        for link in self.accepted.borrow().values() {
             act(link);
         }
         for link in self.dialled.borrow().values() {
@@ -397,7 +397,7 @@ impl Acceptor for Links {
                 time::sleep(rest).await;
             }
             let accepted = self.accepted.borrow();
-            if let Some(link) = accepted.get(number).filter(|link| !link.is_up()) {
+            if let Some(link) = accepted.get(&number).filter(|link| !link.is_up()) {
                 link.displace();
                 left -= 1;
             }

@@ -46,7 +46,7 @@ impl ApiConnections {
         {
             self.end_answers(answered);
             self.figures.set_time(self.shell.now());
-            answered.0 = self.places.borrow().get_place(ticket.place).map(Rc::clone);
+            answered.0 = self.get(ticket.place);
         }
         let Some(connection) = &answered.0 else {
             return;
@@ -103,7 +103,7 @@ impl ApiConnections {
 
     /// The answer to a GET that another core serves has to wait for that core's disk.
     pub(crate) fn wait(&self, ticket: ApiTicket) {
-        let connection = self.places.borrow().get_place(ticket.place).map(Rc::clone);
+        let connection = self.get(ticket.place);
         if let (Some(connection), Number::Asked(number)) = (connection, ticket.number) {
             connection.queue.borrow_mut().wait(number);
             connection.writer.notify();

@@ -14,6 +14,7 @@ use proto::peer::NodeName;
 use proto::resp::Words;
 use proto::server_tls::ServerTls;
 use redis_commands::lua::Interpreter;
+use slab::Slab;
 use storage::store::Eviction;
 
 use super::asks::Asks;
@@ -30,11 +31,9 @@ use crate::count::bump;
 use crate::deadlines::Watchdog;
 use crate::descriptors::accepts_per_turn;
 use crate::limits::{API_USER_TIMEOUT, MEMORY_ALLOWANCE, REST_MIN};
-use crate::long_answers::Recipient;
 use crate::notify::{Gate, Notify, race};
 use crate::rate_limits::Client;
 use crate::shell::Shell;
-use crate::slots::Slots;
 
 pub(crate) struct ApiConnections {
     pub(crate) shell: Rc<Shell>,
@@ -54,7 +53,9 @@ pub(crate) struct ApiConnections {
     users: RefCell<Users>,
     /// If it is set, these clients have to use TLS.
     tls: RefCell<Option<ServerTls>>,
-    pub(super) places: RefCell<Slots<Rc<ApiConnection>>>,
+    pub(super) places: RefCell<Slab<Rc<ApiConnection>>>,
+    /// The number of places that were ever in use.
+    span: Cell<usize>,
     /// The place at which the next search for an idle connection begins.
     next_look: Cell<usize>,
     /// A search that frees no memory is not repeated before this time.
@@ -128,6 +129,7 @@ impl ApiConnections {
             users: RefCell::new(Users::of(config)),
             tls: RefCell::new(tls),
             places: RefCell::default(),
+            span: Cell::default(),
             next_look: Cell::default(),
             next_relief: Cell::default(),
             closed: Notify::default(),
@@ -150,7 +152,7 @@ impl ApiConnections {
     pub(crate) fn renew(&self, config: &Config, tls: Option<ServerTls>) {
         self.lifetimes.set(config.lifetimes());
         self.users.replace(Users::of(config));
-        for connection in self.places.borrow().iter() {
+        for (_, connection) in self.places.borrow().iter() {
             if connection.has_lost_rights(&self.users()) {
                 connection.end();
             }
@@ -161,7 +163,7 @@ impl ApiConnections {
         if let Some(trust) = tls.as_ref().and_then(ServerTls::trust)
             && self.tls.borrow().as_ref().and_then(ServerTls::trust) != Some(trust)
         {
-            for connection in self.places.borrow().iter() {
+            for (_, connection) in self.places.borrow().iter() {
                 if connection.speaks_resp() && !trust.accepts(&connection.chain.borrow()) {
                     connection.end();
                 }
@@ -192,8 +194,8 @@ impl ApiConnections {
         )
     }
 
-    pub(crate) fn recipient(&self, place: u32) -> Option<Rc<dyn Recipient>> {
-        Some(Rc::clone(self.places.borrow().get_place(place)?) as _)
+    pub(crate) fn get(&self, place: u32) -> Option<Rc<ApiConnection>> {
+        self.places.borrow().get(place as usize).cloned()
     }
 
     pub(crate) fn insert(
@@ -204,20 +206,18 @@ impl ApiConnections {
     ) -> Rc<ApiConnection> {
         let shell = &self.shell;
         let mut places = self.places.borrow_mut();
-        let make = |number| {
-            let place = number as u32;
-            Rc::new(ApiConnection::new(shell, place, watchdog, client, protocol))
-        };
-        let number = places.insert(make);
+        let place = places.vacant_key() as u32;
+        let connection = Rc::new(ApiConnection::new(shell, place, watchdog, client, protocol));
+        places.insert(Rc::clone(&connection));
+        self.span.update(|it| it.max(places.len()));
         bump(&self.counts.connections, 1);
-        let connection = places.get(number).expect("the place was just taken");
         if places.len() > shell.connections_max.api / 2 {
             // Silence in the kernel's queue counts. Otherwise a new client would wait there until
             // all silent connections before it have had their time.
             let silence = connection.watchdog.closer().silence();
             connection.moved(connection.moved.get().saturating_sub(silence));
         }
-        Rc::clone(connection)
+        connection
     }
 
     /// Call this when a connection has ended. Its place stays in use until the core has answered
@@ -275,9 +275,8 @@ impl ApiConnections {
         if wanted > 0 && now > stall.since + API_USER_TIMEOUT {
             // A trickle of bytes must not keep the overdraft from the others.
             let places = self.places.borrow();
-            let holder = places
-                .iter()
-                .find(|it| it.account.has_overdraft() && it.is_owing());
+            let mut all = places.iter().map(|(_, it)| it);
+            let holder = all.find(|it| it.account.has_overdraft() && it.is_owing());
             holder.inspect(|it| it.end());
             return buffers.end_stall();
         }
@@ -298,15 +297,14 @@ impl ApiConnections {
 
     fn idle_bytes(&self, now: Duration) -> usize {
         let places = self.places.borrow();
-        let idle = places
-            .iter()
-            .filter(|it| it.has_rested(now) && !it.is_owing());
+        let all = places.iter().map(|(_, it)| it);
+        let idle = all.filter(|it| it.has_rested(now) && !it.is_owing());
         idle.map(|it| it.account.memory.held()).sum()
     }
 
     /// Closes an idle connection. Returns false if it finds none.
     fn displace(&self, now: Duration, is_meant: &dyn Fn(&ApiConnection) -> bool) -> bool {
-        let windows = self.places.borrow().span().div_ceil(LOOKS_MAX);
+        let windows = self.span.get().div_ceil(LOOKS_MAX);
         (0..windows.min(WINDOWS_MAX)).any(|_| self.displace_in_window(now, is_meant))
     }
 
@@ -314,12 +312,11 @@ impl ApiConnections {
     /// Returns false if none of them is idle.
     fn displace_in_window(&self, now: Duration, is_meant: &dyn Fn(&ApiConnection) -> bool) -> bool {
         let places = self.places.borrow();
-        let start = self.next_look.get();
-        self.next_look
-            .set((start + LOOKS_MAX) % places.span().max(1));
-        let looked_at = (start..start + LOOKS_MAX.min(places.span())).map(|at| at % places.span());
+        let (start, span) = (self.next_look.get(), self.span.get());
+        self.next_look.set((start + LOOKS_MAX) % span.max(1));
+        let looked_at = (start..start + LOOKS_MAX.min(span)).map(|at| at % span);
         let resting = looked_at
-            .filter_map(|at| places.get_place(at as u32))
+            .filter_map(|at| places.get(at))
             .filter(|it| it.has_rested(now) && is_meant(it));
         let Some(longest) = resting.min_by_key(|it| it.moved.get()) else {
             return false;
@@ -337,20 +334,22 @@ impl ApiConnections {
 
     /// Stops reading on every connection. Requests that were already received are still answered.
     pub(crate) fn stop_reading(&self) {
-        for connection in self.places.borrow().iter() {
+        for (_, connection) in self.places.borrow().iter() {
             connection.watchdog.closer().stop_reading();
         }
     }
 
     pub(crate) fn end_all(&self) {
-        for connection in self.places.borrow().iter() {
+        for (_, connection) in self.places.borrow().iter() {
             connection.end();
         }
     }
 
     pub(super) fn release(&self, connection: &ApiConnection) {
         if connection.is_closed.get() && connection.queue.borrow().in_flight() == 0 {
-            self.places.borrow_mut().remove_place(connection.place);
+            self.places
+                .borrow_mut()
+                .try_remove(connection.place as usize);
             self.closed.notify();
         }
     }

@@ -1,28 +1,23 @@
 //! Groups of requests that have one answer together, such as those of a DEL with several keys.
 
-use std::collections::VecDeque;
-
 use proto::cause::is_outcome_unknown;
 use redis_commands::reply;
 use redis_commands::reply::Shape;
-
-use crate::slots::Slots;
+use slab::Slab;
 
 /// The groups of a connection that have not ended.
 #[derive(Default)]
 pub(super) struct Groups {
-    groups: VecDeque<Option<Group>>,
-    /// The number of the first one.
-    first: u32,
-    /// Whether further parts of the last group may start.
-    is_open: bool,
-    parts: Slots<Part>,
+    groups: Slab<Group>,
+    /// The group of which further parts may start.
+    open: Option<u32>,
+    parts: Slab<Part>,
     reading: usize,
     held_bytes: usize,
 }
 
 /// Requests that have one answer together.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Group {
     /// The number of the answer.
     pub(super) answer: u32,
@@ -31,7 +26,6 @@ pub(crate) struct Group {
     pub(crate) failure: Option<Vec<u8>>,
     has_written: bool,
     waiting: usize,
-    is_closed: bool,
 }
 
 /// A request of a group. It frees its bytes at its own end, because later parts may wait for them.
@@ -72,29 +66,23 @@ impl Groups {
 
     /// Whether a group has begun and is not closed.
     pub(super) const fn is_open(&self) -> bool {
-        self.is_open
+        self.open.is_some()
     }
 
     pub(super) fn begin(&mut self, answer: u32) -> u32 {
-        let offset = u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
-        self.groups.push_back(Some(Group {
+        let group = Group {
             answer,
-            sum: 0,
-            failure: None,
-            has_written: false,
-            waiting: 0,
-            is_closed: false,
-        }));
-        self.is_open = true;
-        self.first.wrapping_add(offset)
+            ..Group::default()
+        };
+        *self.open.insert(self.groups.insert(group) as u32)
     }
 
     /// Adds a part that holds `held_bytes` of a value. Returns the number of the part.
     pub(super) fn start_part(&mut self, group: u32, is_read: bool, held_bytes: usize) -> u32 {
-        self.get_mut(group).expect("the group is open").waiting += 1;
+        self.groups[group as usize].waiting += 1;
         self.reading += usize::from(is_read);
         self.held_bytes += held_bytes;
-        self.parts.insert(|_| Part {
+        self.parts.insert(Part {
             group,
             is_read,
             held_bytes,
@@ -103,20 +91,17 @@ impl Groups {
 
     /// Adds to the sum of a group without a request.
     pub(super) fn count(&mut self, number: u32, count: u64) {
-        if let Some(group) = self.get_mut(number) {
-            group.sum += count;
-        }
+        self.groups[number as usize].sum += count;
     }
 
     /// Handles the end of a part. Returns the group if this was the last one.
     pub(super) fn end_part(&mut self, part: u32, counted: Result<u64, Vec<u8>>) -> Option<Group> {
-        let ended = self.parts.get_place(part)?;
+        let ended = self.parts.try_remove(part as usize)?;
         let (number, is_write) = (ended.group, !ended.is_read);
         self.reading -= usize::from(ended.is_read);
         self.held_bytes -= ended.held_bytes;
-        self.parts.remove_place(part);
-        let group = self.get_mut(number)?;
-        group.waiting = group.waiting.checked_sub(1)?;
+        let group = &mut self.groups[number as usize];
+        group.waiting -= 1;
         match counted {
             Ok(count) => {
                 group.sum += count;
@@ -136,25 +121,13 @@ impl Groups {
 
     /// Notes that no more parts start. Returns the group if all of them have ended.
     pub(super) fn close(&mut self, number: u32) -> Option<Group> {
-        self.get_mut(number)?.is_closed = true;
-        self.is_open = false;
+        self.open = None;
         self.take_ended(number)
     }
 
-    fn get_mut(&mut self, number: u32) -> Option<&mut Group> {
-        let index = number.wrapping_sub(self.first) as usize;
-        self.groups.get_mut(index)?.as_mut()
-    }
-
     fn take_ended(&mut self, number: u32) -> Option<Group> {
-        let index = number.wrapping_sub(self.first) as usize;
-        let place = self.groups.get_mut(index)?;
-        let ended = place.take_if(|group| group.is_closed && group.waiting == 0);
-        while let Some(None) = self.groups.front() {
-            self.groups.pop_front();
-            self.first = self.first.wrapping_add(1);
-        }
-        ended
+        let has_ended = self.open != Some(number) && self.groups[number as usize].waiting == 0;
+        has_ended.then(|| self.groups.remove(number as usize))
     }
 }
 

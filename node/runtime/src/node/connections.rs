@@ -77,7 +77,7 @@ impl Connections {
     fn recipient(&self, asker: Asker) -> Option<Rc<dyn Recipient>> {
         match asker {
             Asker::Front { ticket, .. } => match Front::of(ticket) {
-                Front::Api(ticket) => self.api.recipient(ticket.place),
+                Front::Api(ticket) => Some(self.api.get(ticket.place)? as _),
                 Front::Operator(_) => Some(Rc::clone(&self.operators) as _),
             },
             Asker::Client(reply) | Asker::Gateway(reply) => self.links.recipient(reply.link),

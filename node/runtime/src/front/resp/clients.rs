@@ -88,6 +88,7 @@ pub(crate) fn list(api: &ApiConnections, filter: &Filter) -> String {
     api.places
         .borrow()
         .iter()
+        .map(|(_, it)| it)
         .filter(|it| is_meant(it))
         .filter_map(|it| line(it, &it.session(), &it.queue.borrow(), now))
         .collect()

@@ -33,7 +33,7 @@ pub(super) fn refuse(turn: &mut Turn<'_>, command: &Command) -> bool {
 pub(crate) fn close(api: &ApiConnections, has_just: bool) {
     let now = api.shell.read_clock();
     let is_overdue = |session: &Session| session.refused_at.is_some_and(|at| at + GRACE <= now);
-    for connection in api.places.borrow().iter().filter(|it| it.speaks_resp()) {
+    for (_, connection) in api.places.borrow().iter().filter(|it| it.1.speaks_resp()) {
         let is_due = match has_just {
             true => connection.is_subscriber() || connection.session().redirects.is_none(),
             false => is_overdue(&connection.session()),

@@ -75,10 +75,8 @@ impl Turn<'_> {
 
     /// A task for the next answer of the connection.
     pub(super) fn task(&self) -> Task {
-        let places = self.connections.places.borrow();
-        let connection = places
-            .get_place(self.connection.place)
-            .expect("the connection is served");
+        let connection = self.connections.get(self.connection.place);
+        let connection = &connection.expect("the connection is served");
         Task::new(self.connections, connection, self.queue.next_asked())
     }
 }
