@@ -4,18 +4,17 @@
 //! the turn after the others, and there the outputs are carried out. So all frames for one peer
 //! leave in one send. The clock is read for each input.
 
-mod gather;
 mod persistence;
 pub(crate) mod slices;
 mod turns;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
+use std::iter;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{iter, thread};
 
 use engine::core::effect::Effect;
 use engine::core::mail::Parcel;
@@ -28,7 +27,6 @@ use smallvec::SmallVec;
 use storage::wal::cipher::MasterKey;
 use storage::wal::log::AppendError;
 
-use self::gather::{Gather, YIELD_MIN};
 use self::slices::Slices;
 use self::turns::{Cause, LONG_TURN, LONG_WAIT, LongTurn, MAIL, REQUESTS, Turns};
 use super::buffer_pool::{BufferPool, Claims};
@@ -88,7 +86,6 @@ pub(crate) struct Shell {
     turned: Notify,
     turns: Cell<u64>,
     timing: RefCell<Turns>,
-    gather: RefCell<Gather>,
     /// The format that the diagnostic log has named last.
     logged_format: Cell<u8>,
     /// The disk of the core's log; `None` without a log.
@@ -167,7 +164,6 @@ impl Shell {
             turned: Notify::default(),
             turns: Cell::default(),
             timing: RefCell::default(),
-            gather: RefCell::default(),
             logged_format: Cell::new(0),
             log_limit: RefCell::default(),
             connections: OnceCell::new(),
@@ -297,46 +293,16 @@ impl Shell {
 
     /// Ends turns until the worker ends.
     pub(crate) async fn run_turns(self: Rc<Self>) {
-        let mut waker = LoopWaker::new();
         loop {
             self.turn.notified().await;
-            if self.gather.borrow_mut().is_due(self.last_turn()) && !self.ready.is_turn_over() {
-                self.gather_input(&mut waker).await;
-            }
             if self.ending.is_open() {
                 return;
             }
-            self.take_ready_mail();
+            // The mail that has arrived shares the write and the sends of this turn.
+            if let Some(first) = self.next_parcel() {
+                self.timed(MAIL, || self.take_mail(first));
+            }
             self.end_turn();
-        }
-    }
-
-    /// Lets other threads run, and handles the input that arrives meanwhile.
-    async fn gather_input(&self, waker: &mut LoopWaker) {
-        let start = self.read_clock();
-        thread::yield_now();
-        let time = self.read_clock().saturating_sub(start);
-        let mut has_input = false;
-        if time >= YIELD_MIN {
-            // The new input counts as a turn of its own, so that a pause is noticed before it.
-            self.stop_clock(start);
-            waker.wake().await;
-            // This task goes on after those that the sockets have woken.
-            monoio::spawn(async {}).await;
-            self.take_ready_mail();
-            has_input = self.clock.is_read();
-            self.now();
-            self.turn.notified().await;
-        }
-        self.gather
-            .borrow_mut()
-            .note_yield(time, has_input, start + time);
-    }
-
-    /// Lets the mail that has arrived share the write and the sends of this turn.
-    fn take_ready_mail(&self) {
-        if let Some(first) = self.next_parcel() {
-            self.timed(MAIL, || self.take_mail(first));
         }
     }
 
@@ -502,7 +468,10 @@ impl Shell {
         }
         self.disk.iter().for_each(Disk::end_turn);
         self.set_alarm();
-        self.stop_clock(self.read_clock());
+        let end = self.read_clock();
+        let long = self.timing.borrow_mut().end(end, clock::thread_time);
+        long.inspect(|it| self.tell_long_turn(it));
+        self.clock.end_turn();
         self.mail.may_sleep();
         self.mails_taken.set(0);
         self.buffers.balance();
@@ -518,13 +487,6 @@ impl Shell {
         self.turns.set(self.turns.get() + 1);
         self.busy.notify();
         self.turned.notify();
-    }
-
-    /// Measures the turn up to its `end`. The next input begins another one.
-    fn stop_clock(&self, end: Duration) {
-        let long = self.timing.borrow_mut().end(end, clock::thread_time);
-        long.inspect(|it| self.tell_long_turn(it));
-        self.clock.end_turn();
     }
 
     #[cold]

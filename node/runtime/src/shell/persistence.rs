@@ -8,7 +8,7 @@ use data::{manifest, set_aside};
 use engine::cluster::levels::Levels;
 use engine::core::Core;
 use proto::message::level::Level;
-use storage::wal::disk::{DiskDone, DiskJob, DiskOp};
+use storage::wal::disk::{DiskDone, DiskJob};
 
 use super::Shell;
 use crate::disk::{ChoreResult, Disk, DiskNews, Submitted};
@@ -83,15 +83,6 @@ impl Shell {
         let disk = self.disk.as_ref().expect("a core with a log has a disk");
         self.save_set_aside(disk);
         let has_partners = self.look(|core| core.replica().has_partners());
-        if has_partners
-            && let DiskOp::Write {
-                buffer,
-                is_durable: false,
-                ..
-            } = &job.op
-        {
-            self.gather.borrow_mut().note_write(buffer.len());
-        }
         // A core that blocks on a hanging disk could not hand its slots to other hosts.
         let job = match disk.submit(job, !has_partners) {
             Submitted::Done(done) => return self.take_done(done),

@@ -340,7 +340,8 @@ impl Log {
         if is_due && self.open_batch(0).is_ok() {
             self.seal = Seal::Done;
         }
-        if self.closed.is_empty() {
+        // Writes into the page cache do not overlap, so the open batch may as well grow meanwhile.
+        if self.closed.is_empty() && (is_durable || self.flight.len() == 0) {
             self.close_batch();
         }
         let batch = self.closed.front()?;
