@@ -56,8 +56,6 @@ pub(crate) struct Links {
     strangers: RefCell<VecDeque<(u64, Duration)>>,
     /// This core's own links, which are up or being dialled.
     dialled: RefCell<HashMap<NodeName, Rc<PeerLink>>>,
-    /// Links whose empty queues have got frames in this turn.
-    filled: RefCell<Vec<Rc<PeerLink>>>,
     /// Notified when an accepted link has ended.
     gone: Notify,
     homes: Homes,
@@ -112,7 +110,6 @@ impl Links {
             accepted: RefCell::default(),
             next_number: Cell::default(),
             strangers: RefCell::default(),
-            filled: RefCell::default(),
             gone: Notify::default(),
             dialled: RefCell::default(),
             unreachable: RefCell::default(),
@@ -236,13 +233,6 @@ impl Links {
             self.is_congested.set(!peers.is_empty());
             peers
         })
-    }
-
-    /// Sends the frames of this turn. Call this at its end.
-    pub(crate) fn flush(&self) {
-        for link in self.filled.borrow_mut().drain(..) {
-            link.begin_sending(self);
-        }
     }
 
     /// Closes an accepted link whose peer broke the protocol.

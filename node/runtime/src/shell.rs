@@ -461,7 +461,6 @@ impl Shell {
             self.settle();
         }
         self.mail.flush();
-        links.inspect(|it| it.flush());
         if let Some(peers) = links.and_then(|it| it.poll_congestion()) {
             // An input would read the clock, and so begin the next turn, for ever.
             self.core.borrow_mut().handle_congestion(peers);

@@ -52,8 +52,6 @@ pub(crate) struct PeerLink {
     queue: RefCell<SendQueue>,
     writer: Notify,
     is_paused: Cell<bool>,
-    /// Encrypted bytes that wait for the writer.
-    sealed: Cell<Vec<u8>>,
     /// Whether the kernel has not taken all encrypted bytes yet.
     is_sending: Cell<bool>,
     watchdog: RefCell<Option<Rc<Watchdog>>>,
@@ -101,7 +99,6 @@ impl PeerLink {
             queue: RefCell::default(),
             writer: Notify::default(),
             is_paused: Cell::new(false),
-            sealed: Cell::default(),
             is_sending: Cell::new(false),
             watchdog: RefCell::default(),
             ending: RefCell::default(),

@@ -1,7 +1,5 @@
-//! The sending side of a link. Frames wait in a queue until the turn ends. The first links of a
-//! turn then send them at once; for the others, a writer task does that.
+//! The sending side of a link. Frames wait in a queue, and a writer task sends them after the turn.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use engine::broker::BACKLOG_BYTES_MAX;
@@ -24,7 +22,7 @@ impl PeerLink {
     /// Queues whole frames. If more than `limit` bytes are queued, the link has to make progress:
     /// if no send was finished lately, the peer counts as stuck and the link ends. A link that is
     /// not up yet drops the frames instead.
-    pub(crate) fn send(self: &Rc<Self>, links: &Links, frames: Vec<u8>, limit: usize) {
+    pub(crate) fn send(&self, links: &Links, frames: Vec<u8>, limit: usize) {
         let (now, queued) = (links.shell.now().mono, self.queue.borrow().bytes());
         if let Some(spare) = links.spare.filter(|_| !self.is_pinned()) {
             let mut frames = codec::frames(&frames).flatten();
@@ -33,7 +31,7 @@ impl PeerLink {
         }
         if queued == 0 {
             self.progress.set(now);
-            links.filled.borrow_mut().push(Rc::clone(self));
+            self.writer.notify();
         }
         let moves = self.is_up() && now.saturating_sub(self.progress.get()) <= LINK_USER_TIMEOUT;
         if moves || queued + frames.len().min(FRAME_BODY_BYTES_MAX) <= limit {
@@ -60,7 +58,7 @@ impl PeerLink {
     }
 
     /// Sends answers, one frame for each request.
-    pub(crate) fn answer(self: &Rc<Self>, links: &Links, mut frames: Vec<u8>) {
+    pub(crate) fn answer(&self, links: &Links, mut frames: Vec<u8>) {
         if self.is_of_client() {
             if frames.len() > VALUE_BYTES_MAX
                 && let Some(hello) = self.machine.borrow().peer_hello()
@@ -76,34 +74,8 @@ impl PeerLink {
         }
     }
 
-    /// Begins to send the queued frames. The writer is needed only for those that cannot leave at
-    /// once, and sends until the queue is empty.
-    pub(crate) fn begin_sending(&self, links: &Links) {
-        let first_sends = &links.shell.first_sends;
-        let is_idle = self.is_up() && !self.is_ending() && !self.is_sending.get();
-        if is_idle
-            && first_sends.is_any_left()
-            && let Some(watchdog) = &*self.watchdog.borrow()
-        {
-            let mut out = self.seal(links);
-            // If this fails, the writer tries again and reports the error.
-            if let Some(Ok(sent)) = first_sends.send(watchdog.closer(), &out) {
-                out.drain(..sent);
-            }
-            self.is_sending.set(!out.is_empty());
-            self.sealed.set(out);
-        }
-        if !self.is_flushed() {
-            self.writer.notify();
-        }
-    }
-
-    /// The next bytes to send: the rest of the last chunk, or else the next one, encrypted.
-    fn seal(&self, links: &Links) -> Vec<u8> {
-        let mut out = self.sealed.take();
-        if !out.is_empty() {
-            return out;
-        }
+    /// Encrypts the next chunk into an empty buffer.
+    fn seal(&self, links: &Links, mut out: Vec<u8>) -> Vec<u8> {
         let (mut machine, mut queue) = (self.machine.borrow_mut(), self.queue.borrow_mut());
         if self.is_up()
             && let Some(chunk) = queue.pop()
@@ -182,14 +154,13 @@ fn without_long_values(frames: &[u8], params: &RingParams) -> Vec<u8> {
 
 /// The writer task of a link.
 pub(super) async fn write_frames(links: &Links, link: &PeerLink, writer: &mut Writer) {
-    let shell = &links.shell;
+    let (shell, mut out) = (&links.shell, Vec::new());
     loop {
         if link.home.get().is_some() {
             return;
         }
-        let out = link.seal(links);
+        out = link.seal(links, out);
         if out.is_empty() {
-            link.sealed.set(out);
             if link.is_ending() {
                 break;
             }
@@ -199,7 +170,7 @@ pub(super) async fn write_frames(links: &Links, link: &PeerLink, writer: &mut Wr
         link.is_sending.set(true);
         let (result, emptied) = writer.send(out, || {}).await;
         link.is_sending.set(false);
-        link.sealed.set(emptied);
+        out = emptied;
         if let Err(error) = result {
             link.set_end(LinkEnd::Broken(error.to_string()));
             link.cut();
