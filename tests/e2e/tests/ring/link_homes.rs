@@ -1,10 +1,17 @@
 //! A link between two hosts ends at the shard that stores its records.
 
 use harness::builder::RingBuilder;
+use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
+use harness::native::{Native, Own};
 use harness::resp::{Client, Pipeline, Reply};
+use harness::serve::Plan;
+use harness::skip;
 use proto::key::Key;
+use proto::message::stream::{dialling_core, feature_streams};
+use proto::message::{Message, Role};
+use proto::peer::NodeName;
 
 #[test]
 fn among_hosts_with_equal_shards_no_append_is_mailed() {
@@ -42,6 +49,43 @@ fn hosts_with_unequal_shards_store_all_copies() {
         }
         Client::dial(hosts.resp(host)).check(&pipeline);
     }
+}
+
+#[test]
+fn a_link_whose_home_is_full_stays_on_another_shard() {
+    /// The links of a shard whose process may open few files.
+    const LINKS_MAX: usize = 32;
+    let Some(prlimit) = &skip::find("prlimit") else {
+        return;
+    };
+    let (authority, mut plan) = (Authority::create("homes"), Plan::local("homes"));
+    plan.settings = vec!["shards = 2".into()];
+    plan.write(&authority);
+    let mut node = plan.start_under(prlimit, &["--nofile=400:400"]);
+    node.wait_ready();
+
+    let name = NodeName::parse("127.0.0.1:1").unwrap();
+    let pems = authority.issue(&Subject::node("homes", &name));
+    let mut own = Own::new(pems, "homes", &name, Role::Node);
+    let of_shard_0 = (0..64)
+        .map(|bit| 1 << bit)
+        .find(|it| dialling_core(*it) == Some(0));
+    own.hello.features |= feature_streams(2) | of_shard_0.unwrap();
+    let address = node.plan.name().as_str().parse().unwrap();
+    let mut links = Vec::new();
+    // The full shard refuses the links that the kernel gives to it.
+    deadline::until(
+        "the node has more links than their home takes",
+        secs(30),
+        || {
+            links.extend(Native::dial(address, &own, None));
+            links.retain_mut(|link| {
+                let ping = link.send(&Message::Ping);
+                link.receive(|id, _| (id == ping).then_some(())).is_ok()
+            });
+            (links.len() > LINKS_MAX).then_some(())
+        },
+    );
 }
 
 /// A write is acknowledged only when all hosts have it. One of them uses epoll.
