@@ -383,7 +383,8 @@ fn write_zeros(file: &File, zeros: &[u8], offset: u64, bytes: u64) -> io::Result
 pub const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
 
 /// Files kept open: the segment being written, the next ones being made, and some being read.
-const OPEN_FILES_MAX: usize = 16;
+#[doc(hidden)]
+pub const OPEN_FILES_MAX: usize = 16;
 
 /// Bytes of zeros in one write.
 const ZEROS_BYTES: usize = 1024 * 1024;

@@ -208,9 +208,9 @@ pub(crate) const DISK_QUEUE: usize = 256;
 /// Segments that a worker's ring has open: the last ones that were written or recovered.
 pub(crate) const RING_FILES_MAX: usize = 8;
 
-/// Files that the log of one core has open: two handles for each on its ring, as many on its disk
+/// Files that the log of one core has open: two handles for each on its ring, those of its disk
 /// thread, and some on the way from one to the other.
-pub(crate) const DISK_FILES_MAX: usize = 4 * RING_FILES_MAX + 5;
+pub(crate) const DISK_FILES_MAX: usize = 2 * RING_FILES_MAX + data::segments::OPEN_FILES_MAX + 5;
 
 /// Connections to each HTTP server; more wait in the kernel's queue.
 pub(crate) const ADMIN_CONNECTIONS_MAX: usize = 64;

@@ -29,7 +29,7 @@ pub struct MailPort<M = engine::mail::Parcel> {
     /// The inbox to look into first. It changes, so that every inbox has its turn.
     turn: Cell<usize>,
     /// So many mails in a channel are no backlog yet.
-    slots: usize,
+    usual: usize,
     sleep_states: Arc<[SleepState]>,
     /// The number of mails received since the mailboxes were last empty.
     streak: Cell<usize>,
@@ -56,17 +56,17 @@ impl Mailboxes {
     #[must_use]
     #[expect(clippy::new_ret_no_self, reason = "the ports are the mailboxes")]
     pub fn new<M: Send>(cores: u8) -> Vec<MailPort<M>> {
-        Self::with_slots(cores, SLOTS)
+        Self::with_usual(cores, USUAL_MAILS)
     }
 
-    fn with_slots<M: Send>(cores: u8, slots: usize) -> Vec<MailPort<M>> {
+    fn with_usual<M: Send>(cores: u8, usual: usize) -> Vec<MailPort<M>> {
         let sleep_states: Arc<[SleepState]> = (0..cores).map(|_| SleepState::default()).collect();
         let mut ports = Vec::from_iter((0..cores).map(|core| MailPort {
             core,
             outboxes: Vec::new(),
             inboxes: Vec::new(),
             turn: Cell::new(0),
-            slots,
+            usual,
             sleep_states: Arc::clone(&sleep_states),
             streak: Cell::new(0),
             sent: Cell::new(0),
@@ -88,7 +88,7 @@ impl<M> MailPort<M> {
     /// mail after [`MailPort::flush`].
     pub fn send(&self, to: u8, mail: M) -> Result<(), Undelivered<M>> {
         assert_ne!(to, self.core, "a core does not write to itself");
-        if self.outboxes[usize::from(to)].0.len() >= self.slots + BACKLOG_MAX {
+        if self.outboxes[usize::from(to)].0.len() >= self.usual + BACKLOG_MAX {
             return Err(Undelivered(mail));
         }
         self.insist(to, mail);
@@ -161,19 +161,18 @@ impl<M> MailPort<M> {
         self.streak.set(streak);
         self.turn
             .set(from + usize::from(streak.is_multiple_of(TURN_MAILS)));
-        if self.inboxes[from].len() == self.slots {
+        if self.inboxes[from].len() == self.usual {
             // The sender may wait for the end of its backlog.
             self.sleep_states[from].wake();
         }
         Some(mail)
     }
 
-    /// The number of mails by which other cores are far behind. While there are any, a core should not
-    /// begin more work that needs other cores.
+    /// The number of mails by which other cores are far behind. A waiting task is woken when one catches up.
     #[must_use]
     pub fn backlog(&self) -> usize {
         let waiting = self.outboxes.iter().map(|(it, _)| it.len());
-        waiting.map(|it| it.saturating_sub(self.slots)).sum()
+        waiting.map(|it| it.saturating_sub(self.usual)).sum()
     }
 
     /// The numbers of mails that this core has sent, and of times that it woke another core for them.
@@ -212,7 +211,7 @@ impl SleepState {
 }
 
 /// The mails of several turns.
-const SLOTS: usize = 1024;
+const USUAL_MAILS: usize = 1024;
 /// The most mails beyond these that wait in one channel.
 const BACKLOG_MAX: usize = 64 * 1024;
 /// Items received from one core before the next one has its turn.
@@ -242,8 +241,8 @@ mod tests {
         }
     }
 
-    fn pair(slots: usize) -> (MailPort<u32>, MailPort<u32>) {
-        let mut ports = Mailboxes::with_slots(2, slots);
+    fn pair(usual: usize) -> (MailPort<u32>, MailPort<u32>) {
+        let mut ports = Mailboxes::with_usual(2, usual);
         let second = ports.pop().unwrap();
         (ports.pop().unwrap(), second)
     }
@@ -314,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_flood_lets_others_have_their_turn() {
-        let mut ports = Mailboxes::with_slots(3, 1024);
+        let mut ports = Mailboxes::with_usual(3, 1024);
         for mail in 0..1000 {
             ports[1].send(0, (1, mail)).unwrap();
             ports[2].send(0, (2, mail)).unwrap();
@@ -339,7 +338,7 @@ mod tests {
     #[test]
     fn nothing_is_lost_between_runtimes_that_sleep_and_wake() {
         let (done, all_done) = mpsc::channel();
-        for port in Mailboxes::with_slots(3, 4) {
+        for port in Mailboxes::with_usual(3, 4) {
             let done = done.clone();
             thread::spawn(move || {
                 run(exchange(&port));

@@ -69,8 +69,12 @@ impl Queue {
     /// Adds a write that was sent to the targets of `quorum`. Returns its place, which is above 0.
     #[inline]
     pub(crate) fn push(&mut self, write: Write, quorum: &Arc<WriteQuorum>) -> u64 {
-        let is_last = self.writes.back().is_none_or(|it| it.lsn < write.lsn);
-        assert!(is_last, "writes are sent in the order of the log");
+        let is_last = self.writes.back().is_none_or(|it| it.lsn < write.lsn)
+            || self
+                .writes
+                .iter()
+                .all(|it| it.slot != write.slot || it.lsn < write.lsn);
+        assert!(is_last, "the writes of a slot have ascending lsns");
         if !Arc::ptr_eq(&self.quorum, quorum) {
             self.retarget(quorum);
         }
