@@ -105,7 +105,6 @@ impl Slice<'_> {
         served
     }
 
-    #[inline(always)]
     fn admit(&self, dialect: &impl Dialect) -> Result<(), Served> {
         if dialect.must_pause(self) {
             return Err(Served::Paused);

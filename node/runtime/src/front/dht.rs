@@ -26,7 +26,6 @@ pub(super) struct Dht {
 impl Dialect for Dht {
     type Gap = Option<Violation>;
 
-    #[inline(always)]
     fn parse(&mut self, _: usize, bytes: &[u8]) -> Result<(Key, usize), Self::Gap> {
         match dht_api::parse(bytes) {
             Parse::Message {
@@ -45,7 +44,6 @@ impl Dialect for Dht {
             || slice.connection.is_scarce(slice.queue)
     }
 
-    #[inline(always)]
     fn serve(
         &mut self,
         slice: &mut Slice<'_>,
@@ -111,7 +109,6 @@ fn put(
 
 /// Answers a GET at once if this core has the key and no write of it waits for the disk.
 /// Otherwise passes the GET to the core. The error says why the GET may not start yet.
-#[inline(always)]
 fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> Result<(), Served> {
     let queue = &mut *slice.queue;
     if queue.must_read_wait(key) {

@@ -72,7 +72,6 @@ impl Figures {
 
 impl Meter {
     /// Counts the last command. `has_ended` is asked only if all commands are slow.
-    #[inline(always)]
     pub(super) fn count(&self, key: &Key, has_ended: impl FnOnce() -> bool) {
         bump(&self.figures.commands[usize::from(self.command)][0], 1);
         if self.figures.slow_us.get() == 0 && has_ended() {
@@ -80,12 +79,10 @@ impl Meter {
         }
     }
 
-    #[inline(always)]
     pub(super) fn start(&self) -> Start {
         Start(self.command, self.figures.now_us.get())
     }
 
-    #[inline(always)]
     pub(super) fn end(&self, Start(command, since_us): Start, key: &Key) {
         let us = self
             .figures

@@ -155,7 +155,6 @@ struct Write {
 
 impl ApiQueue {
     /// Whether the node should stop reading requests of this connection for now.
-    #[inline(always)]
     pub(crate) fn is_full(&self) -> bool {
         self.under_way() >= API_IN_FLIGHT_MAX
             || self.output.len() >= API_OUTPUT_BYTES_PAUSE
@@ -169,7 +168,6 @@ impl ApiQueue {
         self.under_way() > API_IN_FLIGHT_MAX / 2
     }
 
-    #[inline(always)]
     fn under_way(&self) -> usize {
         let writes = self.writes.len() + self.shard_writes.len();
         self.asked.len()
@@ -441,7 +439,6 @@ impl ApiQueue {
     }
 
     /// Adds a PUT with a value of `held_bytes`. `taker` has it.
-    #[inline(always)]
     pub(crate) fn start_write(&mut self, number: u32, key: Key, held_bytes: usize, taker: Taker) {
         let write = Write {
             number,
@@ -500,7 +497,6 @@ impl ApiQueue {
         }
     }
 
-    #[inline(always)]
     pub(crate) fn end_write(&mut self, number: u32) {
         let ended = match self.shard_writes.front() {
             // Most PUTs end in their order.
@@ -637,7 +633,6 @@ impl ApiQueue {
 
     /// Removes the first request, whose answer is in the output. The known answers that follow it
     /// go there too.
-    #[inline(always)]
     fn pop_asked(&mut self) {
         let run = pop_and_rewind(&mut self.asked).map_or_else(Run::default, |it| it.known);
         self.first_asked = self.first_asked.wrapping_add(1);

@@ -324,7 +324,6 @@ impl Dialect for Resp<'_> {
     /// The received length of a command and its least one, or the reason why it is refused.
     type Gap = Result<[usize; 2], resp::Violation>;
 
-    #[inline(always)]
     fn parse(&mut self, at: usize, bytes: &[u8]) -> Result<(Key, usize), Self::Gap> {
         let words = &mut self.words[at];
         let length = match self.session.begun.take_if(|_| at == 0) {
@@ -358,7 +357,6 @@ impl Dialect for Resp<'_> {
             || self.session.group.is_none() && slice.connection.is_scarce(slice.queue)
     }
 
-    #[inline(always)]
     fn serve(
         &mut self,
         slice: &mut Slice<'_>,
@@ -447,7 +445,6 @@ impl<'a> Turn<'a> {
     }
 
     /// The command, if the client may run it now.
-    #[inline(always)]
     fn command(&self) -> Result<&'static Command, String> {
         let command = commands::find(self.word(0)).ok_or_else(|| self.unknown(self.word(0)))?;
         let name = command.name;
@@ -489,7 +486,6 @@ impl<'a> Turn<'a> {
     }
 
     /// Whether the connection is only for messages now.
-    #[inline(always)]
     fn is_listening(&self) -> bool {
         !self.session.subscriptions.is_empty() && !self.session.is_resp3
     }
@@ -501,7 +497,6 @@ impl<'a> Turn<'a> {
         }
     }
 
-    #[inline(always)]
     fn all_words(&self) -> SmallVec<[&'a [u8]; 8]> {
         (0..self.words.len())
             .map(|index| self.word(index))
@@ -527,7 +522,6 @@ impl<'a> Turn<'a> {
         }
     }
 
-    #[inline(always)]
     fn run(&mut self, command: &Command) -> Done {
         if self.connections.cluster.aside.is_on() && dismissal::refuse(self, command) {
             return Ok(());
@@ -790,7 +784,6 @@ impl<'a> Turn<'a> {
     }
 
     /// Waits for the plain reads that could see a write of a slot.
-    #[inline(always)]
     fn await_reads(&self, slot: impl FnOnce() -> Slot) -> Done {
         if self.queue.is_reading(slot) || self.queue.groups.are_reading() {
             return Err(Stop::Wait(Served::Paused));
@@ -799,7 +792,6 @@ impl<'a> Turn<'a> {
     }
 
     /// Takes the room for so many requests, which together hold `bytes` and add `load`.
-    #[inline(always)]
     fn take_room(&mut self, requests: usize, bytes: usize, load: usize) -> Done {
         if !self.core.has_room_for(requests, bytes) {
             return Err(Stop::Wait(Served::Full));
@@ -813,7 +805,6 @@ impl<'a> Turn<'a> {
     }
 
     /// Checks the length of a value. The node has room for any value that passes.
-    #[inline(always)]
     fn check_length(&self, bytes: usize) -> Done {
         let value_max = self.connections.value_max;
         if bytes > value_max {

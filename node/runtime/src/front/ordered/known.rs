@@ -22,7 +22,6 @@ pub(super) struct Run {
 
 impl KnownAnswers {
     /// Adds an answer to `run`, which is the last one. `encode` writes the answer.
-    #[inline(always)]
     pub(super) fn add(&mut self, run: &mut Run, encode: impl FnOnce(&mut Vec<u8>)) {
         let before = self.bytes.len();
         encode(&mut self.bytes);
@@ -32,7 +31,6 @@ impl KnownAnswers {
     }
 
     /// Removes `run`, which is the first one, and passes its bytes to `send`.
-    #[inline(always)]
     pub(super) fn release(&mut self, run: Run, send: impl FnOnce(&[u8])) {
         if run.count == 0 {
             return;

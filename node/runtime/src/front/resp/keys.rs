@@ -19,7 +19,6 @@ use super::{Done, Served, Stop, Turn, error};
 use crate::front::ordered::Access;
 use crate::limits::REQUESTS_PER_SLICE;
 
-#[inline(always)]
 pub(super) fn run(turn: &mut Turn<'_>, command: &Command) -> Done {
     if command.name == "set" && turn.words.len() == 3 {
         return put(turn, 0, turn.word(2));
