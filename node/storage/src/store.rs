@@ -64,16 +64,18 @@ use crate::slice::Slice;
 /// Bytes of memory that an empty store takes: the first record of each slot.
 pub const SLOT_TABLE_BYTES: u64 = SLOTS as u64 * 4;
 
-/// A loop prefetches the record that it needs so many steps later. By then the record has arrived,
-/// and few prefetches are in progress at the same time.
-pub(crate) const WARM_DISTANCE: usize = 8;
+/// So many records are prefetched in a loop of their own. A prefetch waits for the translation of its
+/// address, and these waits overlap only if little other work lies between them.
+pub(crate) const WARM_RECORDS: usize = 32;
 
 /// The items whose records a loop over `items` prefetches before it handles item `at`.
 #[inline(always)]
 pub fn to_warm<T>(items: &mut [T], at: usize) -> &mut [T] {
-    let start = if at == 0 { 0 } else { at + WARM_DISTANCE };
-    let end = items.len().min(at + WARM_DISTANCE + 1);
-    items.get_mut(start..end).unwrap_or_default()
+    let end = items.len().min(at + WARM_RECORDS);
+    let next = at
+        .is_multiple_of(WARM_RECORDS)
+        .then(|| items.get_mut(at..end));
+    next.flatten().unwrap_or_default()
 }
 
 /// The limits of a store.

@@ -12,7 +12,7 @@ use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
 use smallvec::SmallVec;
-use storage::store::{Probe, to_warm};
+use storage::store::Probe;
 
 use super::Core;
 use super::mail::Mail;
@@ -44,12 +44,9 @@ impl Core {
                 }
                 places.push(located);
             }
-            let places = places.as_mut_slice();
-            for (at, request) in requests.iter_mut().enumerate() {
-                to_warm(places, at)
-                    .iter_mut()
-                    .for_each(|it| self.warm(&mut it.prepared));
-                serve(self, request, &places[at])?;
+            places.iter_mut().for_each(|it| self.warm(&mut it.prepared));
+            for (request, located) in requests.iter_mut().zip(&places) {
+                serve(self, request, located)?;
             }
         }
         Ok(())
@@ -167,11 +164,10 @@ impl Core {
             }
             let entries = ahead.as_mut_slice();
             self.counters.owner_requests += peer.map_or(0, |_| entries.len() as u64);
-            for at in 0..entries.len() {
-                for (located, ..) in to_warm(entries, at) {
-                    self.warm(&mut located.prepared);
-                }
-                let (located, entry, terms) = &entries[at];
+            for (located, ..) in &mut *entries {
+                self.warm(&mut located.prepared);
+            }
+            for (located, entry, terms) in &*entries {
                 let follows =
                     entry.flags & batch::FOLLOWS != 0 && !planted::takes(Shortcut::FollowerRuns);
                 if follows && refused.contains(&entry.slot) {

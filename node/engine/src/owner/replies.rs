@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 
 use proto::key::Key;
 use proto::message::{Answer, Changed, Stored};
+use storage::store::prefetch_whole;
 use storage::wal::names::Lsn;
 
 use crate::request::Terms;
@@ -98,6 +99,9 @@ impl Replies {
             self.waiters.push(waiter(Vec::new()));
             return self.waiters.len() - 1;
         };
+        self.free
+            .last()
+            .inspect(|next| prefetch_whole(&self.waiters[**next]));
         let former = &mut self.waiters[place];
         former.value.clear();
         *former = waiter(std::mem::take(&mut former.value));

@@ -14,7 +14,7 @@ use super::{Applied, Backing, Found, Shard, ShardCounters, WriteError, extended,
 use crate::store::delta::Delta;
 use crate::store::record::Record;
 use crate::store::{
-    Before, Newest, Origin, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
+    Before, Newest, Origin, Probe, Promise, PutError, Store, WARM_RECORDS, check_length,
 };
 use crate::store::{flushes, replay};
 use crate::wal::disk::DiskDone;
@@ -392,19 +392,11 @@ impl Shard {
             return;
         };
         while let Some(batch) = log.poll_committed() {
-            // Two cursors run ahead of the write, for the two passes of prefetches.
             let (mut writes, count) = (self.in_flight.iter(), batch.entries().len());
-            let (mut first_pass, mut second_pass) =
-                (writes.clone(), writes.clone().skip(WARM_DISTANCE / 2));
-            for write in first_pass.by_ref().take(WARM_DISTANCE) {
-                warm(&self.store, &self.standings, write);
-            }
-            for placed in batch.entries() {
-                if let Some(later) = second_pass.next() {
-                    self.store.warm_link(later.probe, later.slot);
-                    if let Some(later) = first_pass.next() {
-                        warm(&self.store, &self.standings, later);
-                    }
+            for (at, placed) in batch.entries().enumerate() {
+                if at.is_multiple_of(WARM_RECORDS) {
+                    let next = writes.clone().take(WARM_RECORDS.min(count - at));
+                    warm(&self.store, &self.standings, next);
                 }
                 let write = writes.next().expect("a committed write was in flight");
                 assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
@@ -443,7 +435,7 @@ impl Shard {
                     }
                 }
             }
-            drop((writes, first_pass, second_pass));
+            drop(writes);
             self.in_flight.commit(count, batch.last());
             self.committed = batch.last();
             log.recycle(batch);
@@ -571,11 +563,14 @@ fn is_stale(record: &Record<'_>, old: Newest) -> bool {
     old.outranks(&Newest::of(record)) || old.version == record.version && record.is_delta()
 }
 
-/// Prefetches all that the commit of a write changes.
-#[inline(always)]
-fn warm(store: &Store, standings: &Standings, write: &Write) {
-    store.warm_again(write.probe, &write.key, write.slot);
-    standings.warm(write.slot);
+/// Prefetches all that the commit of these writes changes.
+#[inline(never)]
+fn warm<'a>(store: &Store, standings: &Standings, writes: impl Iterator<Item = &'a Write> + Clone) {
+    for write in writes.clone() {
+        store.warm_again(write.probe, &write.key, write.slot);
+        standings.warm(write.slot);
+    }
+    writes.for_each(|it| store.warm_link(it.probe, it.slot));
 }
 
 #[inline(never)]

@@ -28,20 +28,20 @@ impl Written {
             request.slot.unwrap_or_else(|| request.key.slot()),
             &mut *self.0.borrow_mut(),
         );
-        match many {
-            Some(many) => many.set(slot, true),
-            None if few.contains(&slot) => {}
-            None if few.len() < FEW_MAX => few.push(slot),
-            None => *many = Some(Box::new(few.drain(..).chain([slot]).collect())),
+        if !few.contains(&slot) {
+            if few.len() == FEW_MAX {
+                // The set is seldom in the processor's cache, and misses in a row overlap.
+                let many = many.get_or_insert_with(|| Box::new(SlotSet::from_iter([])));
+                few.drain(..).for_each(|it| many.set(it, true));
+            }
+            few.push(slot);
         }
     }
 
-    fn slots(&self) -> Vec<Slot> {
+    fn slots(&self) -> SlotSet {
         let (few, many) = &*self.0.borrow();
-        few.iter()
-            .copied()
-            .chain(many.iter().flat_map(|it| it.iter()))
-            .collect()
+        let older = many.iter().flat_map(|it| it.iter());
+        older.chain(few.iter().copied()).collect()
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) fn wait(turn: &mut Turn<'_>) -> Done {
             task.connection
                 .written
                 .slots()
-                .into_iter()
+                .iter()
                 .map(|it| (it, None, 0)),
         );
         // Without writes, the answer is the number of copies that any write would get.
@@ -114,3 +114,17 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Every request ends. A later WAIT goes on.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_written_slot_is_named_once() {
+        let written = Written::default();
+        for slot in Slot::all().chain(Slot::all()) {
+            written.note(&Request::<&[u8]>::delete(Key::flush_mark(slot, 0)));
+        }
+        assert!(written.slots().iter().eq(Slot::all()));
+    }
+}
