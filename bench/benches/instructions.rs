@@ -60,32 +60,32 @@ const PATHS: [Path; 14] = [
     },
     Path {
         name: "put with a log",
-        bound: 1_380,
+        bound: 1_365,
         run: put_logged,
     },
     Path {
         name: "get across cores",
-        bound: 1_395,
+        bound: 1_335,
         run: || across_cores(Request::get),
     },
     Path {
         name: "put across cores",
-        bound: 2_180,
+        bound: 2_120,
         run: || across_cores(put_request),
     },
     Path {
         name: "local get",
-        bound: 1_105,
+        bound: 1_070,
         run: || get_in_ring("local", TURN),
     },
     Path {
         name: "leased get",
-        bound: 1_230,
+        bound: 1_200,
         run: || get_in_ring("leased", TURN),
     },
     Path {
         name: "confirmed get",
-        bound: 2_105,
+        bound: 2_060,
         run: || get_in_ring("confirmed", TURN),
     },
     Path {
@@ -95,22 +95,22 @@ const PATHS: [Path; 14] = [
     },
     Path {
         name: "forwarded get",
-        bound: 2_520,
+        bound: 2_475,
         run: get_forwarded,
     },
     Path {
         name: REPLICATED,
-        bound: 8_715,
+        bound: 8_615,
         run: || put_in_ring(true, TURN),
     },
     Path {
         name: "replicated put, alone",
-        bound: 34_475,
+        bound: 34_190,
         run: || put_in_ring(true, 1),
     },
     Path {
         name: FORWARDED,
-        bound: 11_230,
+        bound: 11_095,
         run: || put_in_ring(false, TURN),
     },
 ];
