@@ -43,7 +43,7 @@ use super::shell::Ports;
 
 pub(crate) mod aliases;
 mod certificate_watch;
-pub(crate) mod connections;
+mod connections;
 pub(crate) mod control;
 pub(crate) mod disk_log;
 mod doubt_log;

@@ -9,6 +9,7 @@ pub(crate) mod slices;
 mod turns;
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::iter;
 use std::path::PathBuf;
@@ -22,6 +23,7 @@ use engine::core::room::RoomEvent;
 use engine::core::{Core, OPERATIONS_MAX};
 use engine::latency::Histogram;
 use files::config::Config;
+use proto::peer::NodeName;
 use proto::time::Now;
 use smallvec::SmallVec;
 use storage::wal::cipher::MasterKey;
@@ -38,7 +40,6 @@ use super::fair_queue::Supply;
 use super::limits::{MAILS_PER_TURN, OFFER_BYTES_MAX, SLICES_PER_PASS, TIMEOUT_REST, WINDOW_BYTES};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
-use super::node::connections::Connections;
 use super::notify::{First, Gate, Notify, race};
 use super::rate_limits::RateLimits;
 use super::ready_queue::{LoopWaker, ReadyQueue};
@@ -98,9 +99,21 @@ pub(crate) struct Shell {
     refusal: RefCell<Option<AppendError>>,
     /// The warnings of the last moments, which are not repeated.
     pub(crate) log_limit: RefCell<LogLimit>,
-    connections: OnceCell<Weak<Connections>>,
+    connections: OnceCell<Weak<dyn Transport>>,
     /// Opened when the worker ends, so that all loops end.
     pub(crate) ending: Gate,
+}
+
+/// The connections of a core, which carry answers and messages. A trait, because connections need
+/// the shell as well.
+pub(crate) trait Transport {
+    /// Sends an answer or a message, or closes a link.
+    fn carry_out(&self, output: Effect);
+    /// Peers that a send found unreachable since the last call.
+    fn take_unreachable(&self) -> Vec<NodeName>;
+    /// The peers whose links lag behind; `None` if there were none at the last call either.
+    fn poll_congestion(&self) -> Option<BTreeMap<NodeName, usize>>;
+    fn end_turn(&self);
 }
 
 /// The parts of the node that a shell is connected to.
@@ -173,11 +186,11 @@ impl Shell {
 
     /// Connects the core to its connections. Without them, or when they have ended, answers and
     /// messages are dropped.
-    pub(crate) fn connect(&self, connections: Weak<Connections>) {
+    pub(crate) fn connect(&self, connections: Weak<dyn Transport>) {
         let _ = self.connections.set(connections);
     }
 
-    fn connections(&self) -> Option<Rc<Connections>> {
+    fn connections(&self) -> Option<Rc<dyn Transport>> {
         self.connections.get().and_then(Weak::upgrade)
     }
 
@@ -455,13 +468,12 @@ impl Shell {
         self.switch_to("answers, messages and the log");
         self.settle();
         let connections = self.connections();
-        let links = connections.as_ref().map(|it| &it.links);
-        for name in links.iter().flat_map(|it| it.take_unreachable()) {
+        for name in connections.iter().flat_map(|it| it.take_unreachable()) {
             self.input(|core, now| core.handle_unreachable(&name, false, now));
             self.settle();
         }
         self.mail.flush();
-        if let Some(peers) = links.and_then(|it| it.poll_congestion()) {
+        if let Some(peers) = connections.as_ref().and_then(|it| it.poll_congestion()) {
             // An input would read the clock, and so begin the next turn, for ever.
             self.core.borrow_mut().handle_congestion(peers);
         }

@@ -1,11 +1,13 @@
 //! All connections of one core: clients, links, and the callers in the admin thread.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use engine::core::effect::Effect;
 use engine::request::Asker;
 use files::trust::Identity;
+use proto::peer::NodeName;
 use proto::server_tls::ServerTls;
 
 use super::pending::Pending;
@@ -21,7 +23,7 @@ use crate::front::ticket::Front;
 use crate::link::Links;
 use crate::link::home::Homes;
 use crate::long_answers::{LongAnswers, Recipient};
-use crate::shell::Shell;
+use crate::shell::{Shell, Transport};
 
 pub(crate) struct Connections {
     pub(crate) shell: Rc<Shell>,
@@ -57,7 +59,7 @@ impl Connections {
             ring_log: RingLog::default(),
             lookout: Lookout::default(),
         });
-        shell.connect(Rc::downgrade(&connections));
+        shell.connect(Rc::<Self>::downgrade(&connections));
         connections
     }
 
@@ -83,9 +85,10 @@ impl Connections {
             Asker::Client(reply) | Asker::Gateway(reply) => self.links.recipient(reply.link),
         }
     }
+}
 
-    /// Sends an answer or a message, or closes a link.
-    pub(crate) fn carry_out(&self, output: Effect) {
+impl Transport for Connections {
+    fn carry_out(&self, output: Effect) {
         self.long_answers.note_output(&output);
         match output {
             Effect::Send { to, frames } => self.links.send(to, frames),
@@ -116,7 +119,15 @@ impl Connections {
         }
     }
 
-    pub(crate) fn end_turn(&self) {
+    fn take_unreachable(&self) -> Vec<NodeName> {
+        self.links.take_unreachable()
+    }
+
+    fn poll_congestion(&self) -> Option<BTreeMap<NodeName, usize>> {
+        self.links.poll_congestion()
+    }
+
+    fn end_turn(&self) {
         self.shell.look(|core| {
             self.lookout.look(core, &self.api.cluster.aside);
             if let Some(ring) = core.ring() {
