@@ -1,13 +1,16 @@
 //! The load generator's commands that work on the results of earlier runs.
 
 use std::fs;
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
+use std::thread;
+use std::time::Duration;
 
 use harness::binaries;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
-use harness::serve::Serve;
 use harness::{skip, workdir};
 use serde_json::Value;
 
@@ -15,8 +18,14 @@ use serde_json::Value;
 fn runs_against_a_node_are_compared() {
     let node = RingBuilder::new(1).single();
     let dir = workdir::create("compare");
-    run(&node, &dir, "alone", 2, &[]);
-    run(&node, &dir, "crowded", 2, &["--depth", "64"]);
+    run(node.plan.api(), &dir, "alone", 2, &[]);
+    run(
+        delayed(node.plan.api()),
+        &dir,
+        "crowded",
+        2,
+        &["--depth", "64"],
+    );
 
     let same = results(&dir, &["compare", "alone", "alone"]);
     assert_eq!(same.code, Some(0), "{}{}", same.stdout, same.stderr);
@@ -35,8 +44,7 @@ fn runs_against_a_node_are_compared() {
         refused.stderr
     );
 
-    // With 64 requests at once on the same connection, each one waits for many others. Two equal
-    // turns leave no doubt.
+    // The delay makes the second run slower, however busy the machine is. Two equal turns leave no doubt.
     let turns = ["alone,alone", "crowded,crowded"];
     let slower = results(&dir, &["compare", "--anyway", turns[0], turns[1]]);
     assert_eq!(slower.code, Some(1), "{}{}", slower.stdout, slower.stderr);
@@ -68,10 +76,10 @@ fn generators_that_ran_together_become_one_result() {
     // On a busy machine one generator may start too late.
     let (dir, merged) = deadline::until("two runs overlap", secs(90), || {
         let dir = workdir::create("merge");
-        std::thread::scope(|threads| {
+        thread::scope(|threads| {
             for name in ["one", "two"] {
                 let (node, dir) = (&node, &dir);
-                threads.spawn(move || run(node, dir, name, 2, &["--rate", "300"]));
+                threads.spawn(move || run(node.plan.api(), dir, name, 2, &["--rate", "300"]));
             }
         });
         let merged = results(&dir, &["merge", "both", "one", "two"]);
@@ -102,7 +110,7 @@ fn generators_that_ran_together_become_one_result() {
     assert_eq!(again.code, Some(0), "{}", again.stderr);
     assert!(fs::read(&page).expect("a page") == written, "the same page");
 
-    run(&node, &dir, "later", 1, &["--rate", "300"]);
+    run(node.plan.api(), &dir, "later", 1, &["--rate", "300"]);
     let refused = results(&dir, &["merge", "all", "one", "later"]);
     assert_eq!(refused.code, Some(2), "{}", refused.stdout);
     assert!(
@@ -148,9 +156,9 @@ fn summary(run: &Path) -> Value {
     serde_json::from_slice(&text).expect("JSON")
 }
 
-/// Measures `node` for some seconds. The result is the folder `name` in `dir`.
-fn run(node: &Serve, dir: &Path, name: &str, seconds: u64, more: &[&str]) {
-    let (api, out) = (node.plan.api().to_string(), dir.join(name));
+/// Measures a target for some seconds. The result is the folder `name` in `dir`.
+fn run(api: SocketAddr, dir: &Path, name: &str, seconds: u64, more: &[&str]) {
+    let (api, out) = (api.to_string(), dir.join(name));
     let (out, duration) = (out.display().to_string(), format!("{seconds}s"));
     let args = [
         "run",
@@ -173,4 +181,27 @@ fn results(dir: &Path, args: &[&str]) -> Finished {
         command.current_dir(dir);
     };
     Process::start_with(&binaries::loadgen(), args, start).wait(secs(30))
+}
+
+/// An address that passes requests on to `target` after a tenth of a second.
+fn delayed(target: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let relay = move |mut client: TcpStream| {
+        let mut node = TcpStream::connect(target)?;
+        let (mut answers, mut back) = (node.try_clone()?, client.try_clone()?);
+        thread::spawn(move || io::copy(&mut answers, &mut back));
+        let mut bytes = vec![0; 65_536];
+        while let count @ 1.. = client.read(&mut bytes)? {
+            deadline::pass(Duration::from_millis(100));
+            node.write_all(&bytes[..count])?;
+        }
+        node.shutdown(Shutdown::Both)
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            thread::spawn(move || relay(client));
+        }
+    });
+    address
 }
