@@ -463,7 +463,7 @@ impl Gateway {
         Some(self.operations.insert(operation))
     }
 
-    /// The same for a request on a key. Returns its index only if the caller has to begin it now.
+    /// Adds an operation for a request on a key. Returns its index only if the caller has to begin it now.
     #[inline(never)]
     fn admit_request(
         &mut self,

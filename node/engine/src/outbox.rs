@@ -72,7 +72,7 @@ impl Outbox {
         codec::encode(self.frames_to(to), request, message);
     }
 
-    /// The same for whole frames, which are not copied.
+    /// Sends whole frames to a peer. They are not copied.
     pub(crate) fn send_frame(&mut self, to: NodeName, frames: Vec<u8>) {
         self.sends.push_back((to, frames));
     }
@@ -137,7 +137,7 @@ impl Outbox {
         codec::encode(self.frames_on(reply), reply.request, message);
     }
 
-    /// The same for whole frames.
+    /// Answers a peer with whole frames.
     pub(crate) fn reply_frame(&mut self, reply: ReplyTo, frames: Vec<u8>) {
         self.relay((reply.core, reply.link), frames);
     }
