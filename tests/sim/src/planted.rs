@@ -130,8 +130,13 @@ pub fn expose(shortcut: Shortcut, story: fn() -> Outcome) -> Option<String> {
 /// Whether a seed has the load and the faults that a bug needs.
 fn may_show(bug: Bug, swarm: &Swarm) -> bool {
     match bug {
-        // Short lifetimes must be common, and tombstones must outlast them.
-        Bug::ShortLifeForgotten => swarm.load.short_one_in < 10 && swarm.profile != Profile::Log,
+        // Short lifetimes must be common, and tombstones must outlast them. An owner that needs a
+        // majority prolongs the record before the shard does.
+        Bug::ShortLifeForgotten => {
+            swarm.load.short_one_in < 10
+                && swarm.profile != Profile::Log
+                && !swarm.setup.doubt.needs_majority
+        }
         _ => !Bug::OF_LOG.contains(&bug) || swarm.profile == Profile::Log,
     }
 }
