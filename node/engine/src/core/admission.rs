@@ -59,7 +59,7 @@ impl Core {
         self.owner.locate(key)
     }
 
-    /// The second pass: see [`Owner::warm`].
+    /// The second pass: see [`crate::owner::Owner::warm`].
     #[inline]
     pub fn warm(&self, prepared: &mut Prepared) {
         self.owner.warm(prepared);
