@@ -245,7 +245,9 @@ impl Disk {
     }
 
     fn keep(&self, name: FileName, opened: OpenFile) {
-        let cached = opened.file.try_clone().ok().filter(|_| !opened.is_durable);
+        let cached = (!opened.is_durable)
+            .then(|| opened.file.try_clone().ok())
+            .flatten();
         // If the event loop cannot take the file, the disk thread keeps doing its jobs.
         let Ok(file) = File::from_std(opened.file) else {
             return;

@@ -33,6 +33,9 @@ pub const FEATURE_RUNS: u64 = 1 << 27;
 
 /// The length of the shortest entry.
 pub const HEAD_BYTES: usize = 16 + KEY_BYTES;
+/// The fields of fixed length that every write adds, and those that a Change adds to these.
+const WRITE_BYTES: usize = 16;
+const CHANGE_BYTES: usize = 28;
 
 /// A request in a run, which is read in place.
 #[derive(Clone, Copy, Debug)]
@@ -130,7 +133,7 @@ pub fn begin(out: &mut Vec<u8>, id: RequestId) {
 #[inline(always)]
 pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[u8]>) {
     let slot = request.slot.unwrap_or_else(|| request.key.slot());
-    let mut head = [0; HEAD_BYTES + 16];
+    let mut head = [0; HEAD_BYTES + WRITE_BYTES];
     head[..8].copy_from_slice(&id.0.to_le_bytes());
     head[8..10].copy_from_slice(&slot.number().to_le_bytes());
     (head[10], head[11]) = (kind::GET, flags as u8);
@@ -146,7 +149,12 @@ pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[
         Action::Change(it) => (kind::CHANGE, &it.write, 0, it.operand),
     };
     let name = request.name.unwrap_or_default();
-    let fixed_bytes = if kind == kind::CHANGE { 44 } else { 16 };
+    let fixed_bytes = WRITE_BYTES
+        + if kind == kind::CHANGE {
+            CHANGE_BYTES
+        } else {
+            0
+        };
     let len: usize = [fixed_bytes, name.len(), value.len()].iter().sum();
     head[10] = kind;
     head[12..16].copy_from_slice(&(len as u32).to_le_bytes());

@@ -77,7 +77,10 @@ impl Gateway {
         {
             self.operations.at(index).end_queue(cx.now);
             let operation = self.attempt(index, host, cx.router, cx.now);
-            (operation.route.cached, operation.route.rpcs) = (true, 1);
+            operation.route = Route {
+                timeouts: operation.route.timeouts,
+                ..FIRST_ROUTE
+            };
             operation.chain();
             self.join_run(index, run, batch::FOLLOWS);
             for earlier in self.order.earlier(line, index) {

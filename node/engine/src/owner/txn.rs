@@ -160,12 +160,18 @@ impl<'a> Txn<'a> {
         let mut records = SmallVec::<[_; 2]>::new();
         for Used { key, probe, write } in &*used {
             self.owner.evictor.recency.touch(*probe, self.now);
-            let found = self.owner.shard.pending().find(*probe, key);
-            if found.last.is_some() {
+            let pending = self.owner.shard.pending();
+            let last = match write {
+                Some(_) => {
+                    self.found = pending.find(*probe, key);
+                    self.found.last
+                }
+                None => pending.last_write(*probe, key),
+            };
+            if last.is_some() {
                 self.owner.watch(*probe, self.now);
             }
             let Some(write) = write else { continue };
-            self.found = found;
             let version = self.next_version();
             let mut record = match &write.value {
                 Some((kind, value)) => Record {

@@ -35,7 +35,7 @@ impl Owner {
                     (None, _) => self.resume_read(place, now),
                     (_, None) => break,
                     // Another host may have served the slot when the request arrived.
-                    (_, Some(false)) => self.displace(place, answers::replaced()),
+                    (_, Some(false)) => self.displace(place, answers::replaced),
                     (_, Some(true)) => return Some(self.release(place, now, take)),
                 }
             }
@@ -106,10 +106,10 @@ impl Owner {
     }
 
     /// Ends a wait in a slot that another host may serve now. A read goes there, and other requests fail.
-    pub(super) fn displace(&mut self, place: usize, failed: Failed) {
+    pub(super) fn displace(&mut self, place: usize, failure: fn() -> Failed) {
         match self.replies.get(place).asked {
             Asked::Read(key) => self.displaced.push((self.replies.end(place).0.terms, key)),
-            Asked::Query | Asked::Write => self.give_up(place, failed),
+            Asked::Query | Asked::Write => self.give_up(place, failure()),
         }
     }
 
@@ -126,7 +126,7 @@ impl Owner {
                 // The gateway of another node repeats the write by itself. A client of this node hears
                 // that the outcome is unknown: its next write of the key may be on the way already.
                 Asked::Write => self.give_up(place, answers::unconfirmed()),
-                Asked::Read(_) | Asked::Query => self.displace(place, answers::unsettled()),
+                Asked::Read(_) | Asked::Query => self.displace(place, answers::unsettled),
             }
         }
     }
