@@ -42,6 +42,7 @@ pub mod budget;
 pub mod bulks;
 mod call;
 pub mod change;
+pub mod channels;
 pub(crate) mod collection;
 mod combination;
 mod compat;

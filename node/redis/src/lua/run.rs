@@ -6,7 +6,7 @@ use crate::abort::Abort;
 use crate::args::{Args, wrong_count};
 use crate::call::{Done, Mode, READ_ONLY};
 use crate::view::View;
-use crate::{bulks, call, reply};
+use crate::{bulks, call, channels, reply};
 
 pub(super) struct Run<'r, 's> {
     pub(super) view: &'r mut View<'s>,
@@ -81,6 +81,7 @@ impl<'r, 's> Run<'r, 's> {
                 if words[1].len() > NAME_BYTES_MAX || words[2].len() > value_max {
                     return Err(format!("ERR a channel has at most {NAME_BYTES_MAX} bytes, and a message {value_max} (value_max)").into());
                 }
+                channels::check(words[1])?;
                 bulks::extend(self.messages, words.iter().copied());
                 self.view.reply_limit().check(self.messages.len())?;
                 reply::integer(out, 0);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use files::config::Config;
 use proto::peer::NodeName;
+use redis_commands::channels::SWITCH_MASTER;
 use redis_commands::{bulks, reply};
 
 use super::{cluster, serving};
@@ -64,7 +65,7 @@ pub(super) async fn announce(node: &Node, lost: &NodeName) {
         let told = node.run_all(move |it| {
             it.api
                 .subscribers
-                .announce(&it.shell, b"+switch-master", text.as_bytes());
+                .announce(&it.shell, SWITCH_MASTER, text.as_bytes());
         });
         let _ = told.await;
     }

@@ -10,6 +10,7 @@ use monoio::time;
 use proto::key::Key;
 use proto::message::Answer;
 use redis_commands::bulks::Bulks;
+use redis_commands::channels::SWITCH_MASTER;
 use redis_commands::reply;
 use tokio::sync::{mpsc, oneshot};
 
@@ -62,7 +63,10 @@ impl Subscribers {
         {
             return;
         }
-        self.push(shell, &topic, text);
+        // A node of an older release lets its clients publish there.
+        if topic.name() != SWITCH_MASTER {
+            self.push(shell, &topic, text);
+        }
     }
 
     /// Sends a message of this node to its own subscribers only.

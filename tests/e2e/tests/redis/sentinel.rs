@@ -62,6 +62,18 @@ fn a_node_announces_a_lost_host_and_closes_plain_clients_when_it_is_the_last() {
     let mut subscriber = send(resp, "SUBSCRIBE +switch-master");
     subscriber.expect(b"*3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:1\r\n");
     let idle = send(resp, "PING");
+    for forged in [
+        "PUBLISH +switch-master forged",
+        "EVAL return(redis.call('publish','+switch-master','forged')) 0",
+    ] {
+        let said = run(&mut connect(resp), forged);
+        assert!(said.starts_with("NOPERM only nodes publish"), "{said}");
+    }
+    let mut queued = send(
+        resp,
+        "MULTI\r\nPUBLISH +switch-master \"mymaster a 1 b 2\"\r\nEXEC",
+    );
+    queued.expect(b"+OK\r\n+QUEUED\r\n*1\r\n-NOPERM");
     let mut of_cluster = connect(ring.nodes[0].cluster);
 
     ring.kill(2);

@@ -12,7 +12,7 @@ use proto::time::Now;
 use redis_commands::bulks::Bulks;
 use redis_commands::program::Outcome;
 use redis_commands::reply::Shape;
-use redis_commands::{bulks, reply};
+use redis_commands::{bulks, channels, reply};
 
 use super::transaction::{self, Step};
 use super::{Done, Served, Stop, Turn};
@@ -198,6 +198,7 @@ impl Task {
                 ..
             },
         ) = (Topic::of_command(command, channel)?, &*self.connections);
+        channels::check(channel)?;
         if text.len() > *value_max {
             return Err(format!(
                 "ERR a message has at most {value_max} bytes (value_max)"
