@@ -7,7 +7,7 @@
 
 mod dialects;
 pub mod edit;
-mod error;
+pub(crate) mod error;
 mod ini;
 pub mod keys;
 mod layers;

@@ -21,13 +21,14 @@ use thiserror::Error;
 
 use crate::ca;
 use crate::config::Config;
+use crate::config::error::way_to;
 
 pub use expiry::{Expiry, NOTICE};
 
 /// A key or certificate that the operator has to replace.
 #[derive(Debug, Error)]
 pub enum TrustError {
-    #[error("{at}: {key} = {}: cannot read the file: {error}", path.display())]
+    #[error("{at}: {key} = {}: cannot read the file: {error}{}", path.display(), remedy(key, error))]
     Unreadable {
         /// File and line of the setting, a variable or a flag.
         at: String,
@@ -44,6 +45,13 @@ pub enum TrustError {
         path: PathBuf,
         error: Box<IdentityError>,
     },
+}
+
+fn remedy(key: &str, error: &io::Error) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::NotFound => way_to(key),
+        _ => "",
+    }
 }
 
 /// The paths of an identity's files, and the setting or flag that names each.
@@ -452,7 +460,12 @@ mod tests {
         issue(dir, "ca", "ring", "127.0.0.1:7501", Role::Node, "other");
         for ([key, cert, ca], want) in WRONG {
             let found = check(dir, key, cert, ca).expect_err(want);
-            assert_eq!(found, format!("node.ini:{want}"));
+            let way = if want.contains("No such file") {
+                way_to("hostkey")
+            } else {
+                ""
+            };
+            assert_eq!(found, format!("node.ini:{want}{way}"));
         }
     }
 

@@ -45,6 +45,15 @@ pub(super) fn without_effect(key: &str) -> Option<&'static str> {
     }
 }
 
+/// The key that takes the place of a key of other modules, with an address and a port in one value.
+pub(super) fn address_key(key: &str) -> Option<&'static str> {
+    match key.split_once('_')? {
+        ("listen" | "p2p", "address" | "host" | "hostname" | "ip" | "port") => Some("p2p_address"),
+        ("api", "host" | "hostname" | "ip" | "port") => Some("api_address"),
+        _ => None,
+    }
+}
+
 const OTHER_NAMES: &[(&str, Section)] = &[
     ("global", Section::Global),
     ("default", Section::Global),

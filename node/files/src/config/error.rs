@@ -58,7 +58,10 @@ pub enum ConfigError {
         allowed: String,
     },
     /// A key without default is not set anywhere.
-    #[error("{at}: `{key}` is not set ({doc}); set it {place}, or {variable}")]
+    #[error(
+        "{at}: `{key}` is not set ({doc}); set it {place}, or {variable}{}",
+        way_to(key)
+    )]
     Missing {
         /// The file, or `configuration` if there is no file.
         at: String,
@@ -89,6 +92,17 @@ impl ConfigError {
             return Err(Self::Several(errors));
         }
         errors.pop().map_or(Ok(()), Err)
+    }
+}
+
+/// The end of an error about a missing file of a node's identity: the commands that make it.
+pub(crate) fn way_to(key: &str) -> &'static str {
+    match key {
+        "hostkey" | "hostcert" | "ca_cert" => {
+            "; for a new ring, `chordite ca init ca` and `chordite ca issue ca --advertise HOST:PORT --out DIR` \
+             make the files for hostkey, hostcert and ca_cert"
+        }
+        _ => "",
     }
 }
 

@@ -271,9 +271,11 @@ fn up_to_comment(text: &str) -> &str {
 fn find(name: &str, at: &str) -> Result<&'static Key, ConfigError> {
     keys::find(name).ok_or_else(|| {
         let name = keys::first_word(name);
-        let hint = match nearest(name, keys::KEYS.iter().map(|key| key.name)) {
-            Some(near) => format!("; did you mean `{near}`?"),
-            None => "; `chordite serve --help-config` lists all keys".to_owned(),
+        let near = nearest(name, keys::KEYS.iter().map(|key| key.name));
+        let hint = match (dialects::address_key(name), near) {
+            (Some(own), _) => format!("; write `{own} = HOST:PORT` in its place"),
+            (None, Some(near)) => format!("; did you mean `{near}`?"),
+            (None, None) => "; `chordite serve --help-config` lists all keys".to_owned(),
         };
         ConfigError::UnknownKey {
             at: at.into(),

@@ -638,6 +638,8 @@ fn what_is_missing_or_blank_is_named() {
         error("[dht]\nhostcert = a\nca_cert = b\n", &[], &[]),
         "node.ini: `hostkey` is not set (The node's private key (PEM: PKCS#8, SEC1 or \
          PKCS#1)); set it before the first section, or CHORDITE_HOSTKEY"
+            .to_owned()
+            + super::error::way_to("hostkey")
     );
     assert_eq!(
         error("hostkey = a\n[dht]\nhostcert =\nca_cert = b\n", &[], &[]),
