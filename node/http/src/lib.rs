@@ -1,13 +1,13 @@
 //! The HTTP client of all programs: hyper, with limits of time and size.
 //!
-//! Each request has its own connection and is sent once, so a write is never repeated. The client
+//! Each request has its own connection, and a write that may be applied is never repeated. The client
 //! uses no proxy and follows no redirect, so a password goes only to the given address.
 
 mod error;
 pub mod password;
 mod tls;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use std::{panic, thread};
 
@@ -30,6 +30,8 @@ pub use tls::{FileError, Tls};
 #[derive(Clone, Debug)]
 pub struct Client {
     server: SocketAddr,
+    /// The host that the user has named, if that is no address.
+    host: Option<String>,
     limit: Duration,
     tls: Option<(Tls, String)>,
     password: Option<password::Bearer>,
@@ -41,6 +43,7 @@ impl Client {
     pub const fn new(server: SocketAddr, limit: Duration) -> Self {
         Self {
             server,
+            host: None,
             limit,
             tls: None,
             password: None,
@@ -51,6 +54,14 @@ impl Client {
     #[must_use]
     pub fn with_tls(mut self, tls: Tls, host: &str) -> Self {
         self.tls = Some((tls, host.to_owned()));
+        self.with_host(host)
+    }
+
+    /// Names this host in the requests, because a proxy may choose the server by it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_host(mut self, host: &str) -> Self {
+        self.host = host.parse::<IpAddr>().is_err().then(|| host.to_owned());
         self
     }
 
@@ -82,13 +93,31 @@ impl Client {
 
     /// Sends a request, and reads the whole response.
     pub async fn send(&self, request: Builder, body: Bytes) -> Result<Response<Bytes>, Error> {
-        let mut request = request
-            .header(header::HOST, self.server.to_string())
-            .header(header::CONNECTION, "close");
+        let mut request = request.header(header::CONNECTION, "close");
         if let Some(password) = &self.password {
             request = request.header(header::AUTHORIZATION, &password.0);
         }
         let request = request.body(Full::new(body)).map_err(Error::Request)?;
+        if let Some(host) = &self.host {
+            let name = format!("{host}:{}", self.server.port());
+            let response = self.send_as(name, request.clone()).await?;
+            // A node refuses a name that it does not know, to protect browsers. It takes every address.
+            let is_unknown = response.status() == StatusCode::FORBIDDEN
+                && String::from_utf8_lossy(response.body()).contains("`admin_hosts`");
+            if !is_unknown {
+                return Ok(response);
+            }
+        }
+        self.send_as(self.server.to_string(), request).await
+    }
+
+    async fn send_as(
+        &self,
+        host: String,
+        mut request: Request<Full<Bytes>>,
+    ) -> Result<Response<Bytes>, Error> {
+        let host = header::HeaderValue::try_from(host).map_err(|it| Error::Request(it.into()))?;
+        request.headers_mut().insert(header::HOST, host);
         let mut is_connected = false;
         let response = timeout(self.limit, async {
             let stream = TcpStream::connect(self.server).await;
@@ -139,7 +168,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 #[cfg(test)]
 mod tests {
-    use std::io::{self, Read};
+    use std::io::{self, BufRead as _, BufReader, Read};
     use std::net::TcpListener;
 
     use super::*;
@@ -179,6 +208,30 @@ mod tests {
         }
         let endless = b"HTTP/1.0 200 OK\r\n\r\n".chain(io::repeat(0));
         assert!(matches!(ask(endless), Err(Error::TooLong)));
+    }
+
+    #[test]
+    fn a_request_names_its_host_and_then_the_address_if_the_node_refuses_the_name() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = thread::spawn(move || {
+            [
+                "HTTP/1.0 403 No\r\n\r\n`admin_hosts` may add names",
+                "HTTP/1.0 200 OK\r\n\r\n",
+            ]
+            .map(|answer| {
+                let (mut stream, _) = listener.accept().unwrap();
+                let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+                let head = Vec::from_iter(lines.take_while(|it| !it.is_empty()));
+                io::copy(&mut answer.as_bytes(), &mut stream).unwrap();
+                head
+            })
+        });
+        let client = Client::new(address, Duration::from_secs(60)).with_host("ring.example");
+        assert_eq!(client.ask("GET", "/", &[]).unwrap().status(), 200);
+        let [first, second] = server.join().unwrap();
+        assert!(first.contains(&format!("host: ring.example:{}", address.port())));
+        assert!(second.contains(&format!("host: {address}")));
     }
 
     #[test]

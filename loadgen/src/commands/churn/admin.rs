@@ -36,7 +36,7 @@ impl Server {
     pub(super) fn at(place: &str, tls: Option<&Tls>) -> io::Result<Self> {
         let name = NodeName::parse(place).map_err(io::Error::other)?;
         let target = Target::parse(place, false).map_err(io::Error::other)?;
-        let client = Client::new(target.address, ANSWER_MAX);
+        let client = Client::new(target.address, ANSWER_MAX).with_host(name.host());
         let (client, scheme) = match tls {
             Some(tls) => (client.with_tls(tls.clone(), name.host()), "https"),
             None => (client, "http"),
