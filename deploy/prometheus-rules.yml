@@ -13,7 +13,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "a host of the ring is down, and its copies are not replaced: chordite ring names it"
+          summary: "a host of the ring is down, or runs outside the ring: chordite ring names it"
       - alert: ChorditeLinkBroken
         expr: chordite_peers_relayed > 0
         for: 5m
@@ -43,7 +43,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} waits for the hosts that /readyz?level names: start them, or run chordite accept-loss"
+          summary: "{{ $labels.instance }} has slots in doubt: chordite ring on that host names the cause"
       - alert: ChorditeValuesMayBeLost
         expr: increase(chordite_slots_presumed_total[15m]) + increase(chordite_slots_given_up_total[15m]) > 0
         labels: {severity: warn}

@@ -2,7 +2,8 @@
 //! without it. Times are milliseconds since 1970.
 //!
 //! ```text
-//! {"members": {"HOST:PORT": known since, …}, "gone": {"HOST:PORT": left or forgotten at, …}}
+//! {"members": {"HOST:PORT": known since, …}, "gone": {"HOST:PORT": left or forgotten at, …},
+//!  "zones": {"HOST:PORT": "zone", …}}
 //! ```
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use std::io;
 use std::path::Path;
 
 use files::whole_file;
+use proto::copy_rules::Zone;
 use proto::peer::NodeName;
 use proto::roster::Remembered;
 use serde::{Deserialize, Serialize};
@@ -20,6 +22,8 @@ pub const FILE: &str = "peers.json";
 struct Stored {
     members: BTreeMap<String, u64>,
     gone: BTreeMap<String, u64>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    zones: BTreeMap<String, String>,
 }
 
 /// Reads the file of the data folder `dir`; `None` when it has none.
@@ -36,6 +40,11 @@ pub fn read(dir: &Path) -> io::Result<Option<Remembered>> {
     };
     let mut remembered = Remembered::default();
     (remembered.members, remembered.gone) = (parse(stored.members)?, parse(stored.gone)?);
+    for (host, zone) in &stored.zones {
+        remembered
+            .zones
+            .extend(NodeName::parse(host).ok().zip(Zone::parse(zone)));
+    }
     Ok(Some(remembered))
 }
 
@@ -47,7 +56,16 @@ pub fn write(dir: &Path, remembered: &Remembered) -> io::Result<()> {
             .map(|(host, at)| (host.to_string(), *at))
             .collect()
     });
-    let text = serde_json::to_string_pretty(&Stored { members, gone })? + "\n";
+    let zones = remembered
+        .zones
+        .iter()
+        .map(|(host, zone)| (host.to_string(), zone.as_str().into()))
+        .collect();
+    let text = serde_json::to_string_pretty(&Stored {
+        members,
+        gone,
+        zones,
+    })? + "\n";
     let path = dir.join(FILE);
     whole_file::replace(&path, text.as_bytes(), whole_file::PRIVATE)?;
     files::disk::inherit_owner(&path)

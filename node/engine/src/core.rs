@@ -345,6 +345,9 @@ impl Core {
     pub fn handle_zone(&mut self, name: &NodeName, zone: Zone, now: Now) {
         self.now = now;
         self.owner.handle_zone(name, zone, now);
+        if let Some(roster) = &mut self.roster {
+            roster.handle_zone(name, zone);
+        }
     }
 
     /// This core did not run for longer than [`ReplicaConfig::pause_max`], for example because the

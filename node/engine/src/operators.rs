@@ -3,6 +3,8 @@
 
 pub(crate) mod crawl;
 pub mod inquiries;
+#[doc(hidden)]
+pub mod layout;
 pub mod member;
 mod summaries;
 pub mod traces;

@@ -114,6 +114,19 @@ fn is_exhausted(error: &io::Error) -> bool {
     matches!(errno, Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
 
+/// The warning about a data folder on a file system that keeps its files only in memory.
+pub fn volatility(folder: &Path) -> Option<String> {
+    // The numbers are those of statfs(2).
+    let kind = match rustix::fs::statfs(folder).ok()?.f_type as u32 {
+        0x0102_1994 => "tmpfs",
+        0x8584_58f6 => "ramfs",
+        _ => return None,
+    };
+    Some(format!(
+        "data_dir is on {kind}: nothing in it survives a reboot, whatever fsync says; choose a folder on a disk"
+    ))
+}
+
 /// The device and inode in `metadata`.
 pub fn place(metadata: &Metadata) -> Place {
     (metadata.dev(), metadata.ino())

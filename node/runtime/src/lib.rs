@@ -51,6 +51,7 @@ pub use admin::own_hosts::OwnHosts;
 pub use admin::page;
 pub use driver::check_io_uring;
 pub use error::ServeError;
+pub use listen::retry_while_in_use;
 pub use node::aliases::nodes_behind;
 pub use node::reload::ReadConfig;
 use node::reload::Reloader;

@@ -18,18 +18,20 @@ use super::shell::Shell;
 
 /// Binds `count` sockets to one address. They do not listen yet, but no other program can take the
 /// address.
-///
-/// Retries while the address is in use. The kernel removes an io_uring ring some time after its
-/// process has ended, and until then the sockets polled on that ring still listen: a node that is
-/// restarted at once has to wait for them.
 pub(crate) fn bind(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
+    retry_while_in_use(|| try_bind(address, count))
+}
+
+/// The kernel removes an io_uring ring some time after its process has ended, and until then the
+/// sockets polled on that ring still listen: a node that is restarted at once has to wait for them.
+pub fn retry_while_in_use<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
     for _ in 0..IN_USE_RETRIES {
-        match try_bind(address, count) {
+        match bind() {
             Err(error) if error.kind() == ErrorKind::AddrInUse => thread::sleep(IN_USE_PAUSE),
             result => return result,
         }
     }
-    try_bind(address, count)
+    bind()
 }
 
 fn try_bind(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {

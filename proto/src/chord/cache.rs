@@ -70,6 +70,10 @@ impl MemberCache {
         self.nodes.insert(node.clone(), Seen { at, failures });
     }
 
+    pub(super) fn forget(&mut self, node: &NodeName) {
+        self.nodes.remove(node);
+    }
+
     /// A lookup through `node` failed, or `node` is dead.
     pub(super) fn failed(&mut self, node: &NodeName) {
         if let Some(seen) = self.nodes.get_mut(node) {

@@ -23,6 +23,7 @@ use crate::message::{
     Answer, Failed, FailureCode, GetNeighbours, LookupFailure, Message, RequestId,
 };
 use crate::peer::NodeName;
+use crate::roster::CANNOT_DIAL;
 
 use super::bounds::CACHED_NODES_MAX;
 use super::join::FOUNDING_PAUSE;
@@ -109,6 +110,8 @@ pub(super) struct Founding {
     vote: Option<(NodeName, Duration)>,
     /// Whether other hosts can dial this one, if that is known.
     is_reached: Option<bool>,
+    /// The hosts that have sent requests since their last answer, each with the times of the first and the last.
+    callers: BTreeMap<NodeName, [Duration; 2]>,
     waiting: Option<Waiting>,
 }
 
@@ -137,6 +140,7 @@ impl Founding {
             obstacles: BTreeMap::new(),
             vote: None,
             is_reached: None,
+            callers: BTreeMap::new(),
             waiting: None,
         }
     }
@@ -190,6 +194,19 @@ impl Founding {
 
     /// The reason to wait, with the operator's next step if the rule is the reason.
     pub(super) fn explain(&self, bootstrappers: &[NodeName]) -> Option<String> {
+        let is_one_way = |host: &&NodeName| {
+            self.callers
+                .get(*host)
+                .is_some_and(|[first, last]| *last >= *first + OBSTACLE_AGE)
+        };
+        if self.obstacles.is_empty()
+            && let Some(host) = bootstrappers
+                .iter()
+                .chain(&self.remembered)
+                .find(is_one_way)
+        {
+            return Some(format!("{host} runs, but {CANNOT_DIAL}"));
+        }
         let silent = bootstrappers.iter().filter(|it| !self.met.contains(it));
         let silent = Vec::from_iter(silent.map(NodeName::as_str)).join(", ");
         match self.rule.filter(|_| self.obstacles.is_empty()) {
@@ -218,6 +235,9 @@ impl Founding {
         now: Duration,
     ) -> Option<Message<'static>> {
         self.is_reached = Some(true);
+        if self.callers.len() < CACHED_NODES_MAX {
+            self.callers.entry(from.clone()).or_insert([now; 2])[1] = now;
+        }
         if !self.is_immediate() {
             // The sender may be of a ring that has grown since the bootstrappers were listed.
             self.remember(from);
@@ -248,6 +268,7 @@ impl Founding {
         now: Duration,
     ) {
         self.obstacles.remove(from);
+        self.callers.remove(from);
         if matches!(message, Message::Neighbours(_)) {
             self.note_obstacle(from, Waiting::Member(from.clone()), now);
         }
@@ -298,6 +319,8 @@ impl Founding {
             return false;
         };
         self.obstacles.retain(|_, (_, until)| *until > now);
+        self.callers
+            .retain(|_, [_, last]| *last + OBSTACLE_AGE > now);
         self.waiting = self
             .obstacle()
             .or_else(|| self.lack_of_votes(&poll, bootstrappers, now));

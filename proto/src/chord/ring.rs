@@ -184,6 +184,14 @@ impl Ring {
         }
     }
 
+    /// Stops looking for another ring through a host that is gone for good, unless it is a bootstrapper.
+    #[doc(hidden)]
+    pub fn forget_host(&mut self, host: &NodeName) {
+        for member in &mut self.members {
+            member.cache.forget(host);
+        }
+    }
+
     /// Joins a ring with virtual node 0, and then with the others. A host that knows no other one
     /// starts a ring at once. A bootstrapper, or a host without any, does if it finds none. A blank
     /// host also obeys its [`FoundingRule`].

@@ -362,6 +362,10 @@ impl Peers {
         if reply.is_none() && !self.table.contains_key(&host) && !self.neighbours.contains(&host) {
             return;
         }
+        let is_rumoured = self
+            .table
+            .get(&host)
+            .is_none_or(|it| it.is_rumoured || it.is_unused(now));
         let peer = self.entry(&host, now);
         if peer.askers.len() < ASKERS_MAX {
             peer.askers.extend(reply);
@@ -369,7 +373,9 @@ impl Peers {
         if peer.path != Path::Direct {
             return self.testify(&host);
         }
-        let silence = self.expect(&host, now).owe_answer(now);
+        let peer = self.expect(&host, now);
+        peer.is_rumoured = is_rumoured;
+        let silence = peer.owe_answer(now);
         silence.is_confirmed |= finding == Finding::Down;
         silence.is_mutual |= finding == Finding::Unreached;
         if silence.pinged_at.is_none() {
@@ -455,7 +461,7 @@ impl Peers {
         self.heard = None;
         self.tick_by(now + self.reach_timeout / PING_PART);
         let peer = self.entry(host, now);
-        peer.used_at = now;
+        (peer.used_at, peer.is_rumoured) = (now, false);
         peer.owe_answer(now);
         peer
     }
@@ -581,13 +587,15 @@ impl Peers {
     fn look_after(&mut self, host: &NodeName, now: Duration) {
         let peer = self.entry(host, now);
         let (path, is_slow) = (peer.path.clone(), peer.is_probed_seldom());
+        // Otherwise two witnesses would make each other dial a lost host without end.
+        let may_ask = !peer.is_rumoured;
         self.report_dropped(host);
         let is_probed = path != Path::Direct && self.probe(host, now);
         if path != Path::Down {
             return self.judge(host, now);
         }
         // The own link has had a whole pause since the witness answered.
-        if is_probed && is_slow && !self.open_tunnel(host, now) {
+        if is_probed && is_slow && !self.open_tunnel(host, now) && may_ask {
             self.entry(host, now).owe_answer(now).asked.clear();
             self.ask_witnesses(host, now);
         }

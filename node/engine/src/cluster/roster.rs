@@ -3,19 +3,27 @@
 //!
 //! A neighbour in the ring is remembered once it has answered as a member. While the ring does not
 //! list it, or it cannot be dialled, it gets a probe in each round. It stays until it leaves for
-//! good, an operator forgets it, or the ring has all copies without it. A quiet ring has no rounds.
+//! good, an operator forgets it, or it does not run and the ring has all copies without it. A
+//! bootstrapper that has not joined gets probes while it answers them. A quiet ring has no rounds.
 //!
 //! After any call that takes `&mut self`, call `Roster::poll_output` until it returns `None`.
 
+mod membership;
+mod missing;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 use std::time::Duration;
 
+use proto::copy_rules::Zone;
 use proto::limits::PEERS_IN_MESSAGE_MAX;
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS, Report, Vitals};
 use proto::peer::NodeName;
 pub use proto::roster::Remembered;
 use proto::time::Now;
+
+pub(crate) use self::membership::Membership;
+pub use self::missing::Fault;
+use self::missing::{Missing, PROBES_MAX, ROUND};
 
 /// The roster of a node. Core 0 has it.
 #[derive(Debug)]
@@ -26,7 +34,7 @@ pub struct Roster {
     remembered: Remembered,
     /// The other hosts in the lists of this node's members; `None` while it is in no ring.
     listed: Option<BTreeSet<NodeName>>,
-    /// The remembered hosts that get probes.
+    /// The hosts that should be listed, and get probes.
     missing: BTreeMap<NodeName, Missing>,
     /// The linked hosts that take reports, each with its last answer and the time of that.
     reports: BTreeMap<NodeName, Option<(Duration, Report)>>,
@@ -38,37 +46,8 @@ pub struct Roster {
     is_in_doubt: bool,
     round_at: Option<Duration>,
     rounds: usize,
+
     outputs: VecDeque<RosterOutput>,
-}
-
-#[derive(Debug)]
-struct Missing {
-    since: Duration,
-    /// The probes since its last answer.
-    unanswered: u32,
-    fault: Option<Fault>,
-}
-
-/// Why a host counts as down.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum Fault {
-    /// It cannot be dialled, or answers no probe.
-    Unreachable,
-    /// It answers that it is no member.
-    Outside,
-    /// It runs, but settings or certificates allow no link, for this reason.
-    Refused(String),
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreachable => f.write_str("it does not answer"),
-            Self::Outside => f.write_str("it runs, but is not in the ring"),
-            Self::Refused(why) => write!(f, "it runs, but {why}"),
-        }
-    }
 }
 
 #[derive(Debug)]
@@ -97,6 +76,7 @@ impl Roster {
             is_in_doubt: false,
             round_at: None,
             rounds: 0,
+
             outputs: VecDeque::new(),
         }
     }
@@ -111,7 +91,7 @@ impl Roster {
     pub fn down(&self) -> impl Iterator<Item = (&NodeName, &Fault)> {
         self.missing
             .iter()
-            .filter_map(|(host, it)| Some((host, it.fault.as_ref()?)))
+            .filter_map(|(host, it)| Some((host, it.fault()?)))
     }
 
     /// Whether a host stays only until [`crate::core::Core::handle_in_sync`].
@@ -120,19 +100,40 @@ impl Roster {
         !self.missing.is_empty()
     }
 
+    /// Whether a host has left for good, or was forgotten.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_gone(&self, host: &NodeName) -> bool {
+        self.remembered.gone.contains_key(host)
+    }
+
+    /// Whether a host should answer. The ring also dials former members, in case they have formed another ring.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn expects(&self, host: &NodeName) -> bool {
+        let is_listed = self.listed.as_ref().is_none_or(|it| it.contains(host));
+        !self.is_gone(host) && (is_listed || self.remembered.members.contains_key(host))
+    }
+
     /// The reason why hosts that run may serve without this one.
     #[must_use]
     pub fn exclusion(&self, now: Duration) -> Option<String> {
-        let refused = self.down().find_map(|(host, fault)| match fault {
-            Fault::Refused(why) => Some(format!("{host} runs, but {why}")),
-            _ => None,
-        });
-        refused.or_else(|| {
+        let running = || self.down().filter(|(_, fault)| fault.obstacle().is_some());
+        let is_outnumbered = running().count() > self.listed.as_ref().map_or(0, BTreeSet::len);
+        let explain = |is_meant: fn(&Fault) -> bool| {
+            let (host, fault) = running().find(|(_, fault)| is_outnumbered && is_meant(fault))?;
+            Some(format!("{host} runs, but {}", fault.obstacle()?))
+        };
+        let unreached = || {
             let (host, since) = self.unreached_by.as_ref()?;
-            (now >= *since + ROUND * PROBES_MAX).then(|| {
-                format!("{host} runs, but cannot dial {}: the name does not lead here, or the port is closed", self.name)
-            })
-        })
+            let why = "the name does not lead here, or the port is closed";
+            (now >= *since + ROUND * PROBES_MAX)
+                .then(|| format!("{host} runs, but cannot dial {}: {why}", self.name))
+        };
+        // That a host is outside this ring may only be the effect of another reason.
+        explain(|it| *it != Fault::Outside)
+            .or_else(unreached)
+            .or_else(|| explain(|_| true))
     }
 
     /// The report of this node, as all versions read it.
@@ -187,9 +188,7 @@ impl Roster {
     /// A dial has failed. `refusal` is the reason if the host runs.
     pub fn handle_dial_failed(&mut self, host: &NodeName, refusal: Option<String>, now: Now) {
         if let Some(missing) = self.miss(host, now) {
-            // The peer has chosen a part of this text, and terminals show it.
-            let refusal = refusal.map(|it| it.replace(char::is_control, " "));
-            missing.fault = Some(refusal.map_or(Fault::Unreachable, Fault::Refused));
+            missing.handle_dial_failed(refusal);
         }
         self.plan(now);
     }
@@ -213,6 +212,18 @@ impl Roster {
         }
     }
 
+    pub(crate) fn handle_zone(&mut self, host: &NodeName, zone: Zone) {
+        let Remembered { members, zones, .. } = &mut self.remembered;
+        // A host tells its zone before it is remembered as a member.
+        if zones.len() >= 2 * HOSTS_MAX {
+            zones.retain(|it, _| members.contains_key(it));
+        }
+        match zone.is_blank() {
+            true => zones.remove(host),
+            false => zones.insert(host.clone(), zone),
+        };
+    }
+
     pub(crate) fn handle_listed(&mut self, listed: Option<BTreeSet<NodeName>>, now: Now) {
         let before = std::mem::replace(&mut self.listed, listed);
         let Some(listed) = self.listed.as_ref().filter(|_| self.listed != before) else {
@@ -230,8 +241,10 @@ impl Roster {
         self.plan(now);
     }
 
-    pub(crate) fn handle_probed(&mut self, host: &NodeName, is_member: bool, now: Now) {
-        if is_member && self.listed.as_ref().is_some_and(|it| it.contains(host)) {
+    pub(crate) fn handle_probed(&mut self, host: &NodeName, membership: Membership, now: Now) {
+        if membership != Membership::None
+            && self.listed.as_ref().is_some_and(|it| it.contains(host))
+        {
             self.missing.remove(host);
             let Remembered { members, gone, .. } = &mut self.remembered;
             let after_ms = gone.remove(host).map_or(0, |it| it.saturating_add(1));
@@ -241,16 +254,40 @@ impl Roster {
                     .or_insert(now.wall_ms.max(after_ms));
             }
         } else if let Some(missing) = self.missing.get_mut(host) {
-            (missing.unanswered, missing.fault) = (0, (!is_member).then_some(Fault::Outside));
+            match (
+                self.remembered.members.contains_key(host),
+                membership == Membership::Here,
+            ) {
+                (true, is_here) => missing.handle_probed(is_here, STRAY_ROUNDS),
+                (false, false) => missing.handle_probed(false, JOIN_ROUNDS),
+                (false, true) => drop(self.missing.remove(host)),
+            }
+        }
+    }
+
+    /// This core has dialled a bootstrapper, which should be a member since it runs.
+    pub(crate) fn handle_bootstrapper(&mut self, host: &NodeName, now: Now) {
+        if !self.is_gone(host)
+            && !self.remembered.members.contains_key(host)
+            && self.missing.len() < HOSTS_MAX
+        {
+            self.missing
+                .entry(host.clone())
+                .or_insert(Missing::new(now.mono));
+            self.plan(now);
+        }
+    }
+
+    /// A host has asked for this one's neighbours, as it does in each round while it misses this one.
+    pub(crate) fn handle_heard(&mut self, from: &NodeName, now: Now) {
+        if let Some(missing) = self.missing.get_mut(from) {
+            missing.handle_heard(now.mono);
         }
     }
 
     /// Takes the report of a host that asks for this one's.
     pub(crate) fn handle_request(&mut self, from: &NodeName, report: &Report, now: Now) {
-        // A host that runs and cannot be dialled stays, so that the answers tell it its fault.
-        if let Some(missing) = self.missing.get_mut(from).filter(|it| it.fault.is_some()) {
-            missing.since = now.mono;
-        }
+        self.handle_heard(from, now);
         self.take_gone(from, report, now);
     }
 
@@ -266,15 +303,16 @@ impl Roster {
     }
 
     /// All slots of this node have their copies on the listed hosts. Drops the hosts that have been
-    /// missing for `delay`, unless fewer than `copies` hosts are left.
+    /// missing for `delay`, unless they run outside the ring, or fewer than `copies` hosts are left.
     pub(crate) fn handle_in_sync(&mut self, copies: usize, delay: Duration, now: Now) {
         let Some(listed) = self.listed.as_ref().filter(|it| it.len() + 1 >= copies) else {
             return;
         };
         self.missing.retain(|host, it| {
-            let stays = listed.contains(host) || now.mono < it.since + delay;
+            let stays = listed.contains(host) || !it.may_be_dropped(delay, now.mono);
             if !stays {
                 self.remembered.members.remove(host);
+                self.remembered.zones.remove(host);
             }
             stays
         });
@@ -284,13 +322,10 @@ impl Roster {
         if self.round_at.take_if(|at| *at <= now.mono).is_none() || self.listed.is_none() {
             return;
         }
-        for missing in self.missing.values_mut() {
-            let is_refused = matches!(missing.fault, Some(Fault::Refused(_)));
-            if missing.unanswered >= PROBES_MAX && !is_refused {
-                missing.fault = Some(Fault::Unreachable);
-            }
-            missing.unanswered = missing.unanswered.saturating_add(1);
-        }
+        self.missing.retain(|host, it| {
+            it.begin_round(now.mono);
+            self.remembered.members.contains_key(host) || it.fault() != Some(&Fault::Unreachable)
+        });
         let probed = Vec::from_iter(self.probed().cloned());
         self.outputs
             .extend(probed.into_iter().map(RosterOutput::Probe));
@@ -324,7 +359,7 @@ impl Roster {
             .listed
             .iter()
             .flatten()
-            .filter(|it| !members.contains_key(*it));
+            .filter(|it| !members.contains_key(*it) && !self.missing.contains_key(*it));
         self.missing
             .keys()
             .chain(new.take(HOSTS_MAX - members.len()))
@@ -332,11 +367,7 @@ impl Roster {
 
     fn miss(&mut self, host: &NodeName, now: Now) -> Option<&mut Missing> {
         self.remembered.members.get(host)?;
-        let missing = Missing {
-            since: now.mono,
-            unanswered: 0,
-            fault: None,
-        };
+        let missing = Missing::new(now.mono);
         Some(self.missing.entry(host.clone()).or_insert(missing))
     }
 
@@ -359,7 +390,12 @@ impl Roster {
 
     /// Ignores the news if the host has been a member since.
     fn note_gone(&mut self, host: &NodeName, at_ms: u64) {
-        let Remembered { members, gone, .. } = &mut self.remembered;
+        let Remembered {
+            members,
+            gone,
+            zones,
+            ..
+        } = &mut self.remembered;
         if members
             .get(host)
             .or(gone.get(host))
@@ -368,6 +404,7 @@ impl Roster {
             return;
         }
         members.remove(host);
+        zones.remove(host);
         self.missing.remove(host);
         gone.insert(host.clone(), at_ms);
         if gone.len() > GONE_MAX
@@ -383,6 +420,7 @@ pub const HOSTS_MAX: usize = PEERS_IN_MESSAGE_MAX;
 /// The most hosts that it remembers as gone.
 const GONE_MAX: usize = 64;
 
-const ROUND: Duration = Duration::from_secs(1);
-/// A host is down after so many probes without an answer.
-const PROBES_MAX: u32 = 2;
+/// A host is down after so many answers from outside the ring: successor lists need a moment to follow
+/// a change, and a new host needs longer to join.
+const STRAY_ROUNDS: u32 = 3;
+const JOIN_ROUNDS: u32 = 10;

@@ -30,6 +30,7 @@ use super::inbound::{self, Home, Needs};
 use super::mail::{Mail, Run};
 use crate::cluster::formats::Format;
 use crate::cluster::levels::TooOld;
+use crate::cluster::roster::Membership;
 use crate::ids::{
     self, Origin, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_PEERS, TAG_RING, TAG_ROSTER,
     TAG_ROUTER, TAG_SCAN,
@@ -323,8 +324,8 @@ impl Core {
                 }
             }
             TAG_ROSTER => {
-                if let Some(roster) = &mut self.roster {
-                    roster.handle_probed(from, matches!(message, Message::Neighbours(_)), now);
+                if let (Some(roster), Some(ring)) = (&mut self.roster, &self.ring) {
+                    roster.handle_probed(from, Membership::of(&message, ring), now);
                 }
             }
             TAG_PEERS => {}
@@ -460,6 +461,9 @@ impl Core {
         message: Message<'_>,
     ) -> Result<(), BrokenRule> {
         let (reply, from, now) = (sender.reply, sender.name, self.now);
+        if let (Message::GetNeighbours(_), Some(roster)) = (&message, &mut self.roster) {
+            roster.handle_heard(from, now);
+        }
         match message {
             Message::Ping => self.outbox.reply(reply, &Message::Pong),
 

@@ -301,6 +301,13 @@ impl Core {
             .handle_link(host, cores, features & FEATURE_ROUNDS != 0);
         if let Some(roster) = &mut self.roster {
             roster.handle_hello(host, features);
+            if self
+                .ring
+                .iter()
+                .any(|it| it.members()[0].bootstrappers().contains(host))
+            {
+                roster.handle_bootstrapper(host, self.now);
+            }
         }
     }
 
@@ -324,6 +331,9 @@ impl Core {
         self.tell_levels(|levels| levels.handle_unreachable(host));
         if let Some(roster) = &mut self.roster {
             roster.handle_unreachable(host);
+            if let Some(ring) = self.ring.as_mut().filter(|_| roster.is_gone(host)) {
+                ring.forget_host(host);
+            }
         }
         self.scans.handle_unreachable(host, now);
         self.router.handle_unreachable(host, now);

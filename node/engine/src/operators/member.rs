@@ -1,6 +1,8 @@
 //! Members of the ring as operators see them: in `/status`, `/ring` and the commands that show
 //! these.
 
+use std::collections::BTreeMap;
+
 use proto::message::health::{ClockState, Doubt};
 use proto::message::report::Report;
 use proto::message::{LATENCY_BOUNDS_US, Summary};
@@ -110,6 +112,19 @@ pub struct HostReport {
     pub warnings: Vec<String>,
     /// Why running hosts may serve without it. Only the asked node tells that.
     pub exclusion: Option<String>,
+    /// The facts about the hosts in `down`. Only the asked node tells them.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub missed: BTreeMap<String, MissedHost>,
+}
+
+/// A host that is down, as the asked node knows it.
+#[doc(hidden)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MissedHost {
+    pub zone: Option<String>,
+    /// Why it is no member although it runs; `None` if it shows no sign of life.
+    pub obstacle: Option<String>,
 }
 
 impl From<&Report> for HostReport {
@@ -121,6 +136,7 @@ impl From<&Report> for HostReport {
             down: report.down.iter().map(ToString::to_string).collect(),
             warnings: Vec::new(),
             exclusion: None,
+            missed: BTreeMap::new(),
         }
     }
 }
@@ -145,19 +161,26 @@ impl HostStatus {
 /// Tells an operator about slots in doubt: the hosts that they wait for, and the way out.
 #[must_use]
 pub fn explain_doubt(slots: u64, awaited: impl IntoIterator<Item = impl ToString>) -> String {
+    format!(
+        "{}; only if their data is gone for good, run `chordite accept-loss`",
+        name_awaited(slots, awaited)
+    )
+}
+
+/// The safe step for slots in doubt.
+fn name_awaited(slots: u64, awaited: impl IntoIterator<Item = impl ToString>) -> String {
     let mut hosts: Vec<_> = awaited.into_iter().map(|it| it.to_string()).collect();
     if hosts.is_empty() {
         hosts.push("the hosts that have the records".into());
     }
     let subject = if slots == 1 { "slot is" } else { "slots are" };
     format!(
-        "{slots} {subject} in doubt: start or reconnect {}; if their data is gone for good, run \
-         `chordite accept-loss`",
+        "{slots} {subject} in doubt: start or reconnect {}",
         hosts.join(", ")
     )
 }
 
-/// The same, unless running hosts exclude this one. They may serve the slots, so that nothing is lost.
+/// Explains a doubt, unless running hosts exclude this one. They may serve the slots, so that nothing is lost.
 #[must_use]
 pub fn advise_on_doubt(
     slots: u64,
@@ -170,6 +193,21 @@ pub fn advise_on_doubt(
             "slots in doubt: {slots}, because {why}; the ring may serve without this host, so \
              correct that and give up no data"
         ),
+    }
+}
+
+/// Like [`advise_on_doubt`], but it names only safe steps unless the data `may_be_lost`.
+#[doc(hidden)]
+#[must_use]
+pub fn advise_safely(
+    slots: u64,
+    awaited: impl IntoIterator<Item = impl ToString>,
+    exclusion: Option<&str>,
+    may_be_lost: bool,
+) -> String {
+    match exclusion.is_some() || may_be_lost {
+        true => advise_on_doubt(slots, awaited, exclusion),
+        false => name_awaited(slots, awaited) + "; `chordite ring` shows their state",
     }
 }
 

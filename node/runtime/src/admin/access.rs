@@ -78,9 +78,15 @@ pub(super) fn check(
     config: &Config,
     asked: &Asked<'_>,
 ) -> Result<Option<Grant>, Refusal> {
-    let (users, sender) = (&config.requirepass, Sender::of(service, asked));
+    let (users, mut sender) = (&config.requirepass, Sender::of(service, asked));
     // The unit of systemd reloads without the password.
     let is_reload = asked.path == "/reload";
+    if is_reload && sender.is_local && service == Service::Admin {
+        // The operator may already have the password that this reload brings.
+        sender
+            .password
+            .take_if(|it| users.iter().all(|user| user.password != *it));
+    }
     let role = sender.role(config, config.trusts_local_clients || is_reload);
     // No page of another site knows a password.
     if sender.password.is_none() || users.is_empty() {

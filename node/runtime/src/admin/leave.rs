@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use engine::operators::layout::Layout;
 use files::config::{Config, Minority};
 use proto::peer::NodeName;
-use replication::choose_hosts;
 use serde::Deserialize;
 use storage::store::{Eviction, SLOT_TABLE_BYTES};
 
@@ -81,7 +81,7 @@ fn obstacle(survey: &Survey, absent: &[NodeName], config: &Config) -> Option<Str
     let bytes = own
         .store_bytes
         .saturating_sub(SLOT_TABLE_BYTES * u64::from(config.shards));
-    let shares = shares(survey);
+    let shares = shares(survey, config);
     let keep_all = others.len() < survey.replication();
     others.iter().find_map(|(name, host)| {
         let records = match keep_all {
@@ -107,39 +107,24 @@ fn obstacle(survey: &Survey, absent: &[NodeName], config: &Config) -> Option<Str
 }
 
 /// The part of this host's copies that each other host would get, if keys are spread evenly.
-fn shares(survey: &Survey) -> BTreeMap<&str, f64> {
-    let (hosts, copies) = (survey.hosts(), survey.replication());
-    let members = survey
-        .members
-        .iter()
-        .filter(|it| hosts.contains_key(it.node.as_str()));
-    let place = |id: &str| u32::from_str_radix(id.get(..8)?, 16).ok();
-    let ring = Vec::from_iter(members.filter_map(|it| Some((place(&it.id)?, it.node.as_str()))));
+fn shares<'a>(survey: &'a Survey, config: &Config) -> BTreeMap<&'a str, f64> {
+    let hosts = survey.hosts();
+    let mut layout = Layout::of(
+        &survey.members,
+        survey.replication(),
+        config.successors.into(),
+    );
+    layout.members.retain(|_, it| hosts.contains_key(it));
+    let before = layout.groups();
+    layout.members.retain(|_, it| *it != survey.own);
     let mut shares = BTreeMap::<_, f64>::new();
-    for (at, (end, _)) in ring.iter().enumerate() {
-        let mut after = Vec::new();
-        for (_, host) in ring[at..].iter().chain(&ring[..at]) {
-            if after.len() > copies * HOSTS_PER_COPY {
-                break;
-            }
-            after.extend((!after.contains(host)).then_some(*host));
-        }
-        let choose = |after: &[_]| {
-            choose_hosts(after.iter().copied(), copies, |it: &str| {
-                hosts[it].zone.as_ref()
-            })
-        };
-        let before = choose(&after);
-        after.retain(|it| *it != survey.own);
-        let length = end.wrapping_sub(ring[at.checked_sub(1).unwrap_or(ring.len() - 1)].0);
-        for heir in choose(&after).into_iter().filter(|it| !before.contains(it)) {
-            *shares.entry(heir).or_default() += f64::from(length);
+    for group in before {
+        let after = layout.hosts_of(group.first).into_iter();
+        for heir in after.filter(|it| !group.hosts.contains(it)) {
+            *shares.entry(heir).or_default() += group.slots as f64;
         }
     }
     let total: f64 = shares.values().sum();
     shares.values_mut().for_each(|it| *it /= total);
     shares
 }
-
-/// The estimate looks so far along the ring for a host of another zone.
-const HOSTS_PER_COPY: usize = 5;

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use engine::operators::member::{HostReport, HostStatus, RingMember};
+use engine::cluster::roster::{Fault, Roster};
+use engine::operators::member::{HostReport, HostStatus, MissedHost, RingMember};
 use files::trust::NOTICE;
 use files::utc::{self, wall_clock};
 use proto::message::report::Report;
@@ -20,6 +21,7 @@ pub(super) struct Survey {
     /// The reports by host. Silent hosts and older versions have none.
     pub(super) reports: BTreeMap<String, Report>,
     exclusion: Option<String>,
+    missed: BTreeMap<String, MissedHost>,
 }
 
 /// An entry of `/ring`.
@@ -60,12 +62,14 @@ impl Survey {
                 host.state = DISK_HANGS.into();
             }
         }
-        let exclusion = roster::with(node, |it, now| it.exclusion(now.mono)).await;
+        let facts = roster::with(node, |it, now| (it.exclusion(now.mono), missed(it)));
+        let (exclusion, missed) = facts.await.unwrap_or_default();
         Ok(Self {
             own,
             members,
             reports,
-            exclusion: exclusion.unwrap_or_default(),
+            exclusion,
+            missed,
         })
     }
 
@@ -118,7 +122,9 @@ impl Survey {
             shown
                 .warnings
                 .extend(unreached.map(|it| format!("{host} does not reach {it}")));
-            shown.exclusion = self.exclusion.clone().filter(|_| *host == self.own);
+            if *host == self.own {
+                (shown.exclusion, shown.missed) = (self.exclusion.clone(), self.missed.clone());
+            }
             Some(shown)
         };
         let show = |mut member: RingMember| ShownMember {
@@ -130,6 +136,19 @@ impl Survey {
         };
         self.members.iter().cloned().map(show).collect()
     }
+}
+
+fn missed(roster: &Roster) -> BTreeMap<String, MissedHost> {
+    let describe = |(host, fault): (&NodeName, &Fault)| {
+        let zone = roster
+            .remembered()
+            .zones
+            .get(host)
+            .map(|it| it.as_str().into());
+        let obstacle = fault.obstacle().map(String::from);
+        (host.to_string(), MissedHost { zone, obstacle })
+    };
+    roster.down().map(describe).collect()
 }
 
 fn warnings(host: &str, Report { vitals, .. }: &Report, replication: usize) -> Vec<String> {

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::rc::Rc;
 use std::{io, thread};
 
+use engine::core::Core;
 use proto::peer::NodeName;
 use socket2::{Domain, Protocol, Socket, Type};
 
@@ -33,7 +34,11 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>) {
     }
     let was_up = link.is_up();
     links.remove_dialled(&name);
-    report(&links, &link, &end);
+    if was_up || shell.look(|core| is_alarming(core, &name, &end)) {
+        report(&links, &link, &end);
+    } else {
+        tracing::debug!("no link {link}: {end}");
+    }
     shell.input(|core, now| {
         if end.is_refusal() {
             core.handle_refusal(&name, end.to_string(), now);
@@ -43,6 +48,15 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>) {
         }
         core.handle_unreachable(&name, was_up, now);
     });
+}
+
+/// Whether a failed dial needs an operator. Only core 0 knows which hosts should answer, and it tries
+/// each neighbour that another core does not reach.
+fn is_alarming(core: &Core, name: &NodeName, end: &LinkEnd) -> bool {
+    match end {
+        LinkEnd::Unreachable(_) => core.roster().is_some_and(|it| it.expects(name)),
+        _ => !core.roster().is_some_and(|it| it.is_gone(name)),
+    }
 }
 
 async fn session(links: &Rc<Links>, link: &Rc<PeerLink>, stream: TcpStream) -> LinkEnd {

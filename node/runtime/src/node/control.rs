@@ -11,7 +11,7 @@ use engine::core::Core;
 use engine::counters::Counters;
 use engine::latency::Histogram;
 use engine::operators::inquiries::Inquiry;
-use engine::operators::member::advise_on_doubt;
+use engine::operators::member::advise_safely;
 use engine::operators::{AdminAnswer, AdminRequest};
 use engine::owner::ReadCounts;
 use engine::scan::ScanRequest;
@@ -125,6 +125,8 @@ pub(crate) struct CoreReport {
     pub(crate) hosts_down: BTreeMap<String, String>,
     /// Why running hosts may serve without this one, if core 0 knows.
     pub(crate) exclusion: Option<String>,
+    /// Whether a host runs although it counts as down.
+    pub(super) misses_running_host: bool,
     /// Whether the node and its neighbours agree. Only core 0, which holds the ring, knows it.
     pub(crate) is_settled: bool,
     pub(crate) level: Level,
@@ -226,6 +228,9 @@ impl CoreReport {
                 is_member: core.is_member(),
                 waiting: core.ring().and_then(Ring::explain_waiting),
                 hosts_down: core.roster().map(super::roster::down).unwrap_or_default(),
+                misses_running_host: core
+                    .roster()
+                    .is_some_and(|it| it.down().any(|(_, fault)| fault.obstacle().is_some())),
                 exclusion: core.roster().and_then(|it| it.exclusion(shell.last_turn())),
                 is_settled: core.ring().is_some_and(Ring::is_settled),
                 level: core.levels().own(),
@@ -284,7 +289,9 @@ impl CoreReport {
 pub(crate) fn doubt_advice(cores: &[CoreReport]) -> Option<String> {
     let doubt = total_doubt(cores.iter().map(|core| &core.doubt));
     let exclusion = cores.first()?.exclusion.as_deref();
-    (doubt.in_doubt > 0).then(|| advise_on_doubt(doubt.in_doubt, &doubt.awaited, exclusion))
+    let may_be_lost = !cores.first()?.misses_running_host;
+    (doubt.in_doubt > 0)
+        .then(|| advise_safely(doubt.in_doubt, &doubt.awaited, exclusion, may_be_lost))
 }
 
 pub(crate) fn total_doubt<'a>(cores: impl IntoIterator<Item = &'a DoubtReport>) -> DoubtReport {

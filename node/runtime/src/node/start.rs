@@ -31,6 +31,13 @@ impl Startup {
         if self.data.is_none() {
             tracing::warn!("data_dir is not set: all records are lost when this process ends");
         }
+        if let Some(warning) = self
+            .data
+            .as_ref()
+            .and_then(|it| files::disk::volatility(it.path()))
+        {
+            tracing::warn!("{warning}");
+        }
         let api = node.current().config.open_api_address();
         if let Some(api) = api.filter(|api| !api.ip().is_loopback()) {
             tracing::warn!(

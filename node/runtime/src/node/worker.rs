@@ -12,6 +12,7 @@ use std::time::Duration;
 use core_affinity::CoreId;
 use data::segments::{Access, Listing, is_in_user_space};
 use engine::core::{Builder, Core, CoreConfig, Leases, StoredLevels};
+use engine::operators::layout;
 use files::config::{Config, Routing};
 use monoio::{FusionRuntime, time};
 use storage::shard::Phase;
@@ -197,8 +198,6 @@ impl Listeners {
 
 /// The settings of a core that has stored nothing yet.
 pub fn builder(core: CoreConfig, config: &Config) -> Builder {
-    // The other replicas, and two hosts to replace them. The next zone may be further away.
-    let hosts = usize::from(config.replication) + 1;
     Builder {
         kademlia: (config.routing == Routing::Kademlia).then_some(config.kademlia),
         has_proximity: config.has_proximity(),
@@ -214,7 +213,7 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
             Leases::Granted
         },
         founding_rule: Some(config.founding_rule()),
-        hosts_wanted: config.zone.is_blank().then_some(hosts),
+        hosts_wanted: layout::hosts_wanted(config.replication.into(), !config.zone.is_blank()),
         ..Builder::new(core)
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Peer {
     pub(super) dropped_at: Option<Duration>,
     pub(super) has_dropped: bool,
     pub(super) used_at: Duration,
+    /// Whether this core tries it only because of a rumour, and has no use for it.
+    pub(super) is_rumoured: bool,
     /// The next probe leaves no earlier, and the pause after it.
     pub(super) probe_at: Duration,
     probe_pause: Duration,

@@ -105,14 +105,17 @@ fn every_report_names_the_awaited_hosts_and_the_way_out() {
         hosts.wait_page(0, "/readyz?level", 503, "16384 slots are in doubt"),
         hosts.command(0, &["status"]),
         hosts.command(0, &["ring"]),
-        hosts.running[&0].wait_log(&["WARN", "in doubt"]),
     ];
+    let awaited = [1, 2].map(|it| hosts.plans[it].at(1));
+    hosts.running[&0].wait_log(&[
+        "WARN",
+        "in doubt",
+        &awaited[0],
+        &awaited[1],
+        "chordite ring",
+    ]);
     for report in reports {
-        let words = [
-            &hosts.plans[1].at(1),
-            &hosts.plans[2].at(1),
-            "chordite accept-loss",
-        ];
+        let words = [&awaited[0], &awaited[1], "chordite accept-loss"];
         assert!(
             report
                 .lines()

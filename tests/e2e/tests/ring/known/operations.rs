@@ -58,6 +58,34 @@ fn a_dead_host_shows_everywhere_until_it_returns_or_is_forgotten() {
     wait_down(&hosts, 1);
 }
 
+/// Regression: the others warned of such a host every five seconds, without end.
+#[test]
+fn no_host_warns_of_one_that_has_left_or_is_forgotten() {
+    let mut hosts = RingBuilder::new(4)
+        .set(&["stabilize_interval = 200ms"])
+        .start();
+    let gone = [2, 3].map(|it| hosts.plans[it].at(1));
+    hosts.command(3, &["leave"]);
+    hosts.running.remove(&3).unwrap().process.wait(secs(60));
+    hosts.wait_level();
+    hosts.kill([2]);
+    for node in hosts.running.values() {
+        node.wait_log(&["WARN", &format!("{} is down", gone[0])]);
+    }
+    hosts.command(0, &["forget", &gone[0]]);
+    for node in hosts.running.values() {
+        node.wait_log(&[&gone[0], "no longer counts as down"]);
+    }
+    let before = [0, 1].map(|it| hosts.running[&it].log().len());
+    deadline::pass(secs(7));
+    for (node, from) in hosts.running.values().zip(before) {
+        let log = node.log();
+        let is_warning =
+            |line: &str| line.contains("WARN") && gone.iter().any(|it| line.contains(it));
+        assert!(!log[from..].lines().any(is_warning), "{log}");
+    }
+}
+
 #[test]
 fn two_emptied_hosts_wait_for_the_third() {
     let mut hosts = RingBuilder::new(3).start();
