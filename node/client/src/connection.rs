@@ -1,25 +1,23 @@
 //! A connection to one node, without timeouts or retries. Most programs use [`crate::Client`] instead.
 
 use std::io;
-use std::mem::MaybeUninit;
 use std::sync::Arc;
 
 use proto::cause::{self, Cause};
 use proto::codec;
 use proto::link::{Link, LinkConfig, LinkError};
 use proto::message::level::FEATURE_FORMAT_3;
-use proto::message::{Answer, Hello, Message, RequestId, RequestIds};
+use proto::message::{Answer, Failed, Hello, Message, RequestId, RequestIds};
 use proto::peer::NodeName;
-use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// An authenticated connection.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
-    link: Link,
-    node: NodeName,
+    pub(crate) stream: TcpStream,
+    pub(crate) link: Link,
+    pub(crate) node: NodeName,
     requests: RequestIds,
 }
 
@@ -109,16 +107,8 @@ impl Connection {
         &mut self,
         mut message: Message<'_>,
     ) -> Result<Answer<Vec<u8>>, ConnectionError> {
-        let params = &self.hello().params;
-        // A frame above the ring's limit would end the connection, and leave the outcome unknown.
-        if let Message::Request(request) = &message
-            && request.value_bytes() > params.value_max as usize
-        {
-            let failed = cause::value_too_long(params.value_max as usize, request.value_bytes());
+        if let Err(failed) = fit(&mut message, self.hello()) {
             return Ok(Answer::Failed(failed));
-        }
-        if self.hello().features & FEATURE_FORMAT_3 == 0 {
-            message.remove_names();
         }
         let request = self.requests.issue();
         codec::encode(self.link.outbox(), request, &message);
@@ -144,26 +134,28 @@ impl Connection {
         &mut self,
         mut pick: impl FnMut(RequestId, &Message<'_>) -> Option<T>,
     ) -> Result<T, ConnectionError> {
-        let params = self.hello().params.clone();
         loop {
-            while let Some(frame) = self.link.poll_frame() {
-                let message =
-                    codec::decode(&params, frame.header.kind, frame.body).map_err(|error| {
-                        ConnectionError::Protocol(self.node.clone(), error.to_string())
-                    })?;
-                if let Some(picked) = pick(frame.header.request, &message) {
-                    return Ok(picked);
-                }
+            if let Some(picked) = self.pick(&mut pick)? {
+                return Ok(picked);
             }
             self.turn().await?;
         }
     }
 
-    /// Whether an idle connection is still open. A write on a closed one would end as unknown.
-    pub(crate) fn is_open(&self) -> bool {
-        // The runtime may not have noticed the end yet, so this asks the kernel.
-        let read = SockRef::from(&self.stream).peek(&mut [MaybeUninit::uninit()]);
-        read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    /// Like [`Self::receive`], for the messages that have arrived.
+    pub(crate) fn pick<T>(
+        &mut self,
+        mut pick: impl FnMut(RequestId, &Message<'_>) -> Option<T>,
+    ) -> Result<Option<T>, ConnectionError> {
+        let params = self.hello().params.clone();
+        while let Some(frame) = self.link.poll_frame() {
+            let message = codec::decode(&params, frame.header.kind, frame.body)
+                .map_err(|error| ConnectionError::Protocol(self.node.clone(), error.to_string()))?;
+            if let Some(picked) = pick(frame.header.request, &message) {
+                return Ok(Some(picked));
+            }
+        }
+        Ok(None)
     }
 
     /// Sends pending data, then waits for the next bytes from the node.
@@ -203,6 +195,21 @@ impl Drop for Connection {
         self.link.transmit(&mut out);
         let _ = self.stream.try_write(&out);
     }
+}
+
+/// Adapts a message to the node with this Hello, or refuses it in the node's place.
+pub(crate) fn fit(message: &mut Message<'_>, hello: &Hello) -> Result<(), Failed> {
+    let value_max = hello.params.value_max as usize;
+    // A frame above the ring's limit would end the connection, and leave the outcome unknown.
+    if let Message::Request(request) = message
+        && request.value_bytes() > value_max
+    {
+        return Err(cause::value_too_long(value_max, request.value_bytes()));
+    }
+    if hello.features & FEATURE_FORMAT_3 == 0 {
+        message.remove_names();
+    }
+    Ok(())
 }
 
 const READ_BYTES: usize = 16 * 1024;

@@ -3,10 +3,13 @@
 #![doc = include_str!("../README.md")]
 #![warn(missing_docs)]
 
+mod channel;
 mod client;
 pub mod connection;
 mod error;
 mod identity;
+mod outcome;
+mod router;
 mod routes;
 
 pub use proto::message::{FailureCode, LookupAnswer};
@@ -16,3 +19,4 @@ pub use proto::version::Version;
 pub use self::client::{Client, Found};
 pub use self::error::{Error, SetupError};
 pub use self::identity::Identity;
+pub use self::outcome::Outcome;

@@ -1,12 +1,20 @@
-//! A client's knowledge of the ring: the nodes, the arcs that they own, and idle connections.
+//! A client's knowledge of the ring: the nodes, the arcs that they own, and the connections to them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use proto::id::Id;
 use proto::message::LookupAnswer;
 use proto::peer::NodeName;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
 
-use crate::connection::Connection;
+use crate::Error;
+use crate::channel::Channel;
+
+/// One attempt to connect, whose result all waiting requests share.
+pub(crate) type Dial = Arc<OnceCell<Result<Channel, Error>>>;
 
 #[derive(Debug)]
 pub(crate) struct Routes {
@@ -14,7 +22,9 @@ pub(crate) struct Routes {
     nodes: Vec<NodeName>,
     /// For the last position of each arc, the position before its first one, and its owner.
     arcs: BTreeMap<Id, (Id, NodeName)>,
-    idle: BTreeMap<NodeName, Vec<Connection>>,
+    dials: BTreeMap<NodeName, Dial>,
+    /// The nodes that have failed, each with the time until which other nodes get the requests for its keys.
+    avoided: BTreeMap<NodeName, Instant>,
     /// The nodes whose last handshake ended in a rejection, such as that of a certificate.
     rejecting: BTreeSet<NodeName>,
 }
@@ -24,7 +34,8 @@ impl Routes {
         (!nodes.is_empty()).then(|| Self {
             nodes,
             arcs: BTreeMap::new(),
-            idle: BTreeMap::new(),
+            dials: BTreeMap::new(),
+            avoided: BTreeMap::new(),
             rejecting: BTreeSet::new(),
         })
     }
@@ -46,7 +57,11 @@ impl Routes {
             .predecessor
             .as_ref()
             .map_or(last, proto::peer::Peer::id);
-        self.arcs.insert(last, (after, owner.clone()));
+        // The ring may name a silent host for a moment longer.
+        self.avoided.retain(|_, until| *until > Instant::now());
+        if !self.avoided.contains_key(owner) {
+            self.arcs.insert(last, (after, owner.clone()));
+        }
         for member in found
             .path
             .iter()
@@ -64,11 +79,19 @@ impl Routes {
         self.arcs.retain(|_, (_, owner)| owner != node);
     }
 
-    /// A connection to a node has failed, so the idle ones are probably dead too.
-    pub(crate) fn avoid(&mut self, node: &NodeName) {
+    /// A request on this connection has got no answer.
+    pub(crate) fn note_failure(&mut self, node: &NodeName, dial: &Dial) {
         self.forget_arcs(node);
-        self.idle.remove(node);
         self.ask_last(node);
+        if has_ended(dial) {
+            self.dials.retain(|_, it| !has_ended(it));
+            self.avoided
+                .insert(node.clone(), Instant::now() + AVOIDANCE);
+        }
+    }
+
+    pub(crate) const fn has_several(&self) -> bool {
+        self.nodes.len() > 1
     }
 
     pub(crate) fn ask_last(&mut self, node: &NodeName) {
@@ -87,18 +110,18 @@ impl Routes {
         self.nodes.iter().all(|it| self.rejecting.contains(it))
     }
 
-    pub(crate) fn take_idle(&mut self, node: &NodeName) -> Option<Connection> {
-        let idle = self.idle.get_mut(node)?;
-        std::iter::from_fn(|| idle.pop()).find(Connection::is_open)
-    }
-
-    pub(crate) fn keep_idle(&mut self, node: &NodeName, connection: Connection) {
-        let idle = self.idle.entry(node.clone()).or_default();
-        if idle.len() < IDLE_MAX {
-            idle.push(connection);
+    pub(crate) fn dial(&mut self, node: &NodeName) -> Dial {
+        let dial = self.dials.entry(node.clone()).or_default();
+        if has_ended(dial) {
+            *dial = Dial::default();
         }
+        Arc::clone(dial)
     }
 }
 
-/// The most idle connections to one node.
-const IDLE_MAX: usize = 64;
+fn has_ended(dial: &Dial) -> bool {
+    dial.get()
+        .is_some_and(|it| it.as_ref().map_or(true, Channel::has_ended))
+}
+
+const AVOIDANCE: Duration = Duration::from_secs(5);

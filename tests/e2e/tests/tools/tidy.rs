@@ -79,7 +79,7 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
         (
             "bench/benches",
             "",
-            &format!("{pure} bench files harness runtime"),
+            &format!("{pure} bench chordite-client files harness runtime"),
         ),
         ("tests/harness", "chordite-client http_client proto", ""),
         (
