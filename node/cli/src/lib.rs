@@ -26,6 +26,7 @@ mod signals;
 mod start;
 mod table;
 mod values;
+mod wait;
 
 use std::process::ExitCode;
 

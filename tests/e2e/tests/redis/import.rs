@@ -1,5 +1,7 @@
 //! `chordite import`, from Valkey and from another node.
 
+mod roles;
+
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 
@@ -15,6 +17,39 @@ use crate::redis::{connect, run};
 fn import(url: &str, admin: SocketAddr, flags: &[&str]) -> Finished {
     let args = ["import", url, "-a", &admin.to_string()];
     Process::finish(&binaries::chordite(), &[&args, flags].concat(), secs(600))
+}
+
+fn import_in_100_mb(time: &Path, source: SocketAddr, admin: SocketAddr) -> Finished {
+    let (program, url, admin) = (
+        binaries::chordite(),
+        format!("redis://{source}"),
+        admin.to_string(),
+    );
+    let args = [
+        "-f",
+        "%M",
+        program.to_str().expect("a path"),
+        "import",
+        &url,
+        "-a",
+        &admin,
+    ];
+    let ended = Process::finish(time, &args, secs(900));
+    let kib: u64 = ended
+        .stderr
+        .lines()
+        .last()
+        .and_then(|it| it.parse().ok())
+        .expect("the peak");
+    println!("the import took {kib} KiB");
+    assert!(kib << 10 < 100_000_000, "{kib} KiB");
+    ended
+}
+
+#[track_caller]
+fn expect(ended: &Finished, code: i32, words: &str) {
+    let has_words = ended.stdout.contains(words) || ended.stderr.contains(words);
+    assert!(ended.code == Some(code) && has_words, "{ended:?}");
 }
 
 /// Strings, hashes, sets and sorted sets in turn. Some are large, and some have a lifetime.
@@ -122,6 +157,91 @@ fn an_import_copies_types_lifetimes_and_databases_and_names_what_it_skips() {
     );
 }
 
+/// Regression: the import trusted INFO, in which a node counts only its own keys.
+#[test]
+fn each_port_of_each_node_gives_all_keys_of_a_ring_or_names_the_unlisted_ones() {
+    let ring = RingBuilder::new(3).dev();
+    let (mut client, admin) = (connect(ring.nodes[0].resp), ring.nodes[0].admin);
+    fill(&mut client, 50);
+    run(&mut client, "SELECT 16");
+    fill(&mut client, 99);
+    for address in ring.nodes.iter().flat_map(|it| [it.resp, it.cluster]) {
+        expect(
+            &import(&format!("redis://{address}/16"), admin, &["--check"]),
+            0,
+            "99 keys",
+        );
+        expect(
+            &import(&format!("redis://{address}"), admin, &["--check"]),
+            0,
+            "149 keys",
+        );
+    }
+    run(&mut client, &format!("SET {} unlisted", "n".repeat(5_000)));
+    let url = format!("redis://{}/16", ring.nodes[1].resp);
+    expect(
+        &import(&url, admin, &["--into-db", "17"]),
+        1,
+        "99 of the 100 keys",
+    );
+}
+
+#[test]
+#[ignore = "long: needs Valkey"]
+fn long_members_take_no_memory_and_types_without_commands_are_named() {
+    let (Some((_valkey, source)), Some(time)) = (valkey::start(), skip::find("time")) else {
+        return;
+    };
+    let (target, mut client) = (
+        RingBuilder::new(1).set(&["value_max = 8MiB"]).single(),
+        connect(source),
+    );
+    for command in [
+        "PFADD visitors a b",
+        "GEOADD places 13.4 52.5 a -70.6 -33.4 b",
+        "ZADD times 1790000000000 a",
+    ] {
+        run(&mut client, command);
+    }
+    let ended = import_in_100_mb(&time, source, target.plan.admin());
+    expect(&ended, 0, "\"visitors\" in database 0 is a HyperLogLog");
+    expect(
+        &ended,
+        0,
+        "\"places\" in database 0 looks like a geographic key",
+    );
+    assert!(!ended.stderr.contains("times"), "{ended:?}");
+
+    for (key, fields, bytes) in [
+        ("wide", 100, 3_000_000),
+        ("fits", 2, 3_000_000),
+        ("skewed", 500, 1),
+        ("skewed", 1, 200_000_000),
+    ] {
+        for field in 0..fields {
+            cmd("HSET")
+                .arg(key)
+                .arg(field)
+                .arg("v".repeat(bytes))
+                .exec(&mut client)
+                .unwrap();
+        }
+    }
+    for rule in ["+memory", "-memory"] {
+        assert_eq!(
+            run(&mut client, &format!("ACL SETUSER default {rule}")),
+            "OK"
+        );
+        let ended = import_in_100_mb(&time, source, target.plan.admin());
+        expect(&ended, 1, "\"wide\" in database 0: it has more than");
+        expect(
+            &ended,
+            1,
+            "imported 4 keys with 5.72 MiB of values, and skipped 2 keys",
+        );
+    }
+}
+
 #[test]
 #[ignore = "long: needs Valkey"]
 fn a_million_mixed_keys_are_imported_from_valkey_in_under_100_mb() {
@@ -132,40 +252,18 @@ fn a_million_mixed_keys_are_imported_from_valkey_in_under_100_mb() {
     let ring = RingBuilder::new(3).set(&LIKE_INIT).dev();
     let mut clients = [source, ring.nodes[1].resp].map(connect);
     fill(&mut clients[0], KEYS);
-    let (program, url, admin) = (
-        binaries::chordite(),
-        format!("redis://{source}"),
-        ring.nodes[0].admin.to_string(),
-    );
-    let args = [
-        "-f",
-        "%M",
-        program.to_str().expect("a path"),
-        "import",
-        &url,
-        "-a",
-        &admin,
-    ];
-    let ended = Process::finish(&time, &args, secs(900));
+    let ended = import_in_100_mb(&time, source, ring.nodes[0].admin);
     assert!(
         ended.code == Some(0) && ended.stderr.contains("imported so far"),
         "{}",
         ended.stderr
     );
-    let kib: u64 = ended
-        .stderr
-        .lines()
-        .last()
-        .and_then(|it| it.parse().ok())
-        .expect("the peak");
-    println!("the import took {kib} KiB");
-    assert!(kib << 10 < 100_000_000, "{kib} KiB");
     assert_equal(&mut clients, KEYS);
 }
 
 #[test]
 #[ignore = "long: needs Valkey"]
-fn a_cluster_of_valkey_is_imported_with_tls_and_a_password() {
+fn a_cluster_of_valkey_is_imported_with_tls_1_2_and_a_password() {
     let (Some(server), Some(cli), Some(openssl)) = (
         skip::find("valkey-server"),
         skip::find("valkey-cli"),
@@ -197,7 +295,7 @@ fn a_cluster_of_valkey_is_imported_with_tls_and_a_password() {
     );
     let ports = [(); 3].map(|()| ports::reserve(2));
     let _servers = ports.map(|port| {
-        let args = format!("--bind 127.0.0.1 --port 0 --tls-port {port} --cluster-port {} --tls-cluster yes --cluster-enabled yes --dir {dir} --cluster-config-file {port}.conf --requirepass secret --tls-cert-file {dir}/cert.pem --tls-key-file {dir}/key.pem --tls-ca-cert-file {dir}/ca.pem", port + 1);
+        let args = format!("--bind 127.0.0.1 --port 0 --tls-port {port} --cluster-port {} --tls-protocols TLSv1.2 --tls-cluster yes --cluster-enabled yes --dir {dir} --cluster-config-file {port}.conf --requirepass secret --tls-cert-file {dir}/cert.pem --tls-key-file {dir}/key.pem --tls-ca-cert-file {dir}/ca.pem", port + 1);
         let process = Process::start(&server, &Vec::from_iter(args.split(' ')));
         deadline::until("Valkey listens", secs(30), || TcpStream::connect(("127.0.0.1", port)).ok());
         process

@@ -1,17 +1,25 @@
 //! `chordite import`: copies a running Redis or Valkey into a ring, in blocks like those of a backup.
 
+mod cluster;
+mod connection;
+mod info;
 mod reading;
 mod source;
+mod survey;
+
+use std::ops::Range;
 
 use clap::Args;
 use data::backup::{BLOCK_BYTES, Block, Entry};
 use files::exit::Exit;
 use proto::key::{ALL_DATABASES, Key};
 use proto::limits::NAME_BYTES_MAX;
+use redis_commands::packed::{self, Type};
 use serde_json::json;
 
 use self::reading::Found;
 use self::source::SourceArgs;
+use self::survey::{Scanned, Survey};
 use super::progress::Progress;
 use super::ring::{RingArgs, garbled};
 use crate::failure::Failure;
@@ -20,7 +28,8 @@ use crate::print;
 /// Copy the keys of a running Redis or Valkey, or of a whole cluster, into a ring
 ///
 /// It copies strings, hashes, sets and sorted sets with their lifetimes and databases, and replaces
-/// present values of the same keys. It names each key that it skips on standard error, and then exits
+/// present values of the same keys. It asks the source for its role, its state and its slots before
+/// and after the copy. If it has skipped or may have missed keys, it says so on standard error, and exits
 /// with 1. It is no snapshot: stop the writers of the source first. The command needs the role
 /// admin, and may be repeated.
 #[derive(Args, Debug)]
@@ -45,12 +54,14 @@ struct Target<'a> {
     progress: Progress,
     stored: u64,
     skipped: u64,
+    warnings: u64,
 }
 
 impl Import {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
-        let (servers, value_max) = (self.source.servers()?, self.ring.value_max()?);
-        let databases = || servers.iter().flat_map(|it| &it.databases);
+        let named = self.source.server()?;
+        let (survey, value_max) = (Survey::take(&named)?, self.ring.value_max()?);
+        let databases = || survey.parts.iter().flat_map(|it| &it.databases);
         if self.into_db.is_some()
             && databases().any(|it| Some(it.number) != databases().next().map(|it| it.number))
         {
@@ -69,25 +80,33 @@ impl Import {
             progress: Progress::new(if self.check { "checked" } else { "imported" }, Some(total)),
             stored: 0,
             skipped: 0,
+            warnings: 0,
         };
-        let copied = servers.iter().try_for_each(|server| {
-            server.databases.iter().try_for_each(|database| {
-                reading::read(server, database, value_max, &mut |name, found| {
-                    target.add(database.number, name, found)
-                })
-            })
-        });
-        copied.and_then(|()| target.send()).map_err(|failure| {
+        let copied = target.copy(&survey, value_max);
+        let doubts = copied.and_then(|scanned| survey.verify(&named, &scanned, self.check));
+        let doubts = doubts.map_err(|failure| {
             failure.and(&format!(
-                "{} stored: mend that and run the command again",
+                "the import is incomplete, with {} stored: mend that and run the command again",
                 print::count(target.stored, "key")
             ))
         })?;
-        target.report()
+        target.report(&doubts)
     }
 }
 
 impl Target<'_> {
+    fn copy(&mut self, survey: &Survey, value_max: usize) -> Result<Scanned, Failure> {
+        let mut scanned = Scanned::new();
+        for part in &survey.parts {
+            for database in &part.databases {
+                let mut add = |name: &[u8], found| self.add(database.number, name, found);
+                let names = reading::read(&part.server, database, value_max, &mut add)?;
+                scanned.insert((part.server.address(), database.number), names);
+            }
+        }
+        self.send().map(|()| scanned)
+    }
+
     fn add(&mut self, source_database: u32, name: &[u8], found: Found) -> Result<(), Failure> {
         let database = self
             .import
@@ -108,6 +127,13 @@ impl Target<'_> {
                     return Ok(());
                 }
             };
+        if let Some(what) = without_commands(of, &value) {
+            eprintln!(
+                "warning: \"{}\" in database {source_database} {what}",
+                name.escape_ascii()
+            );
+            self.warnings += 1;
+        }
         let key = Key::in_database(database, name);
         let is_kept = key.is_hashed() && name.len() <= NAME_BYTES_MAX;
         let entry = Entry {
@@ -141,22 +167,49 @@ impl Target<'_> {
         Ok(())
     }
 
-    fn report(&self) -> Result<Exit, Failure> {
+    fn report(&self, doubts: &[String]) -> Result<Exit, Failure> {
+        for doubt in doubts {
+            eprintln!(
+                "keys may be missing or old, because {}, and import again",
+                print::harmless(doubt)
+            );
+        }
         let (amount, skipped) = (self.progress.amount(), print::count(self.skipped, "key"));
-        let said = match self.import.check {
+        let mut said = match self.import.check {
             true => format!("{amount} would be imported, and {skipped} skipped"),
             false => format!("imported {amount}, and skipped {skipped}"),
         };
-        let counts =
-            json!({ "keys": self.progress.keys, "stored": self.stored, "skipped": self.skipped });
-        print::done(&said, self.import.ring.json, counts)?;
-        Ok(if self.skipped == 0 {
-            Exit::Ok
-        } else {
-            Exit::Absent
-        })
+        if !doubts.is_empty() {
+            said += "; further keys may be missing";
+        }
+        let counts = json!({
+            "keys": self.progress.keys, "stored": self.stored, "skipped": self.skipped,
+            "warnings": self.warnings, "doubts": doubts,
+        });
+        let printed = print::done(&said, self.import.ring.json, counts);
+        // A closed output must not hide that keys are missing.
+        match self.skipped == 0 && doubts.is_empty() {
+            true => printed,
+            false => Ok(Exit::Absent),
+        }
     }
 }
 
+/// Recognises the types that Redis keeps in a string or a sorted set, and for which a ring has no commands.
+fn without_commands(of: Type, value: &[u8]) -> Option<&'static str> {
+    let is_place = |score: f64| GEOHASHES.contains(&score) && score.fract() == 0.0;
+    match of {
+        Type::String if matches!(value, [b'H', b'Y', b'L', b'L', 0 | 1, ..]) => {
+            Some("is a HyperLogLog: it arrives as a string, and a ring has no PFADD or PFCOUNT")
+        }
+        Type::SortedSet if of.pairs(value).all(|[_, it]| is_place(packed::score(it))) => Some(
+            "looks like a geographic key: it arrives as a sorted set, and a ring has no GEOSEARCH",
+        ),
+        _ => None,
+    }
+}
+
+/// The scores of places have 52 bits. Lower ones lie in a corner of Antarctica, and include all times in milliseconds.
+const GEOHASHES: Range<f64> = (1_u64 << 43) as f64..(1_u64 << 52) as f64;
 /// A request ends within its time limit on a slow ring too.
 const ENTRIES_MAX: usize = 4_096;

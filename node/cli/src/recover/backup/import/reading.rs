@@ -1,12 +1,15 @@
 //! Reads the keys of one database of a source. It asks for their types and sizes first, so that only
-//! a few megabytes are on their way at a time, and no value that is too long.
+//! a few megabytes are on their way at a time. The size of a collection is an estimate, so the
+//! connection drops a reply that is too long after all.
 
 use std::collections::BTreeSet;
 
-use redis::{Cmd, Connection, FromRedisValue, RedisResult, Value, cmd};
+use redis::{Cmd, FromRedisValue, cmd};
 use redis_commands::packed::{Pair, Type};
 
-use super::source::{Database, Server};
+use super::connection::{Connection, Refusal};
+use super::info::Database;
+use super::source::Server;
 use crate::failure::Failure;
 use crate::recover::backup::wall_ms;
 
@@ -16,7 +19,6 @@ pub(super) type Found = Result<(Type, Vec<u8>, u64), String>;
 type Sink<'a> = dyn FnMut(&[u8], Found) -> Result<(), Failure> + 'a;
 
 struct Reader<'a> {
-    server: &'a Server,
     database: &'a Database,
     connection: Connection,
     value_max: usize,
@@ -29,34 +31,39 @@ struct Listed {
     name: Vec<u8>,
     of: Type,
     len: usize,
+    /// About the bytes of its value.
+    bytes: usize,
 }
 
+/// Returns the number of names that the source has listed.
 pub(super) fn read(
     server: &Server,
     database: &Database,
     value_max: usize,
     sink: &mut Sink<'_>,
-) -> Result<(), Failure> {
+) -> Result<u64, Failure> {
     let mut reader = Reader {
-        server,
         database,
         connection: server.connect()?,
         value_max,
         tells_times: false,
     };
     if database.number != 0 {
-        reader.query::<()>(cmd("SELECT").arg(database.number))?;
+        reader
+            .connection
+            .query::<()>(cmd("SELECT").arg(database.number))?;
     }
-    let time = cmd("TIME").query::<(u64, u64)>(&mut reader.connection);
+    let time = reader.connection.ask::<(u64, u64)>(&cmd("TIME"))?;
     reader.tells_times = time.is_ok_and(|(seconds, _)| seconds.abs_diff(wall_ms() / 1000) <= 1)
-        && cmd("PEXPIRETIME")
-            .arg("")
-            .query::<i64>(&mut reader.connection)
+        && reader
+            .connection
+            .ask::<i64>(&on("PEXPIRETIME", b""))?
             .is_ok();
-    let mut cursor = 0_u64;
+    let (mut cursor, mut count) = (0, 0);
     loop {
         let names;
-        (cursor, names) = reader.query(cmd("SCAN").arg(cursor).arg("COUNT").arg(NAMES_AT_ONCE))?;
+        (cursor, names) = reader.list(cursor)?;
+        count += names.len() as u64;
         let listed = reader.measure(names, sink)?;
         let mut rest = &listed[..];
         while !rest.is_empty() {
@@ -70,25 +77,45 @@ pub(super) fn read(
             rest = later;
         }
         if cursor == 0 {
-            return Ok(());
+            return Ok(count);
         }
     }
 }
 
 impl Reader<'_> {
+    /// The next cursor, and some names. It asks for fewer if they are long.
+    fn list(&mut self, cursor: u64) -> Result<(u64, Vec<Vec<u8>>), Failure> {
+        let mut count = NAMES_AT_ONCE;
+        loop {
+            match self
+                .connection
+                .ask(cmd("SCAN").arg(cursor).arg("COUNT").arg(count))?
+            {
+                Err(Refusal::TooLong) if count > 1 => count /= 10,
+                page => return page.map_err(|refusal| self.connection.refused(&refusal)),
+            }
+        }
+    }
+
     /// The keys that may fit. The sink gets the reasons for the others.
     fn measure(
         &mut self,
         names: Vec<Vec<u8>>,
         sink: &mut Sink<'_>,
     ) -> Result<Vec<Listed>, Failure> {
-        self.send(names.iter().map(|name| on("TYPE", name)))?;
+        self.connection
+            .send(names.iter().map(|name| on("TYPE", name)))?;
         let mut listed = Vec::new();
         for name in names {
             let kind = self.receive::<String>()?;
             match kind.as_deref().map(|it| (it, Type::named(it.as_bytes()))) {
                 Ok(("none", _)) => {}
-                Ok((_, Some(of))) if of != Type::List => listed.push(Listed { name, of, len: 0 }),
+                Ok((_, Some(of))) if of != Type::List => listed.push(Listed {
+                    name,
+                    of,
+                    len: 0,
+                    bytes: 0,
+                }),
                 Ok((kind, _)) => sink(
                     &name,
                     Err(format!("a ring has no type {}", kind.escape_debug())),
@@ -96,14 +123,20 @@ impl Reader<'_> {
                 Err(why) => sink(&name, Err(why.clone()))?,
             }
         }
-        self.send(listed.iter().map(|it| on(it.commands()[0], &it.name)))?;
+        self.connection
+            .send(listed.iter().flat_map(Listed::measures))?;
         let mut fitting = Vec::new();
         for key in listed {
-            match self
-                .receive::<usize>()?
-                .and_then(|len| self.check(len).map(|()| len))
-            {
-                Ok(len) => fitting.push(Listed { len, ..key }),
+            let len = self.receive::<usize>()?;
+            let bytes = match key.of {
+                Type::String => len.clone(),
+                _ => self.receive()?,
+            };
+            match len.and_then(|len| self.check(len).map(|()| len)) {
+                Ok(len) => {
+                    let bytes = bytes.unwrap_or(len * MEMBER_BYTES);
+                    fitting.push(Listed { len, bytes, ..key });
+                }
                 Err(why) => sink(&key.name, Err(why))?,
             }
         }
@@ -120,7 +153,7 @@ impl Reader<'_> {
         let wholes = keys
             .iter()
             .map(|it| (!it.is_large()).then(|| it.read_whole()));
-        self.send(
+        self.connection.send(
             wholes
                 .zip(keys)
                 .flat_map(|(read, key)| read.into_iter().chain([on(lifetime, &key.name)])),
@@ -172,10 +205,10 @@ impl Reader<'_> {
     fn scan(&mut self, key: &Listed) -> Result<Result<Option<Vec<u8>>, String>, Failure> {
         let (mut value, mut seen, mut cursor) = (key.of.sign().to_vec(), BTreeSet::new(), 0_u64);
         loop {
-            self.send([on(key.commands()[2], &key.name)
+            self.connection.send([on(key.commands()[2], &key.name)
                 .arg(cursor)
                 .arg("COUNT")
-                .arg(MEMBERS_AT_ONCE)
+                .arg(key.page_len())
                 .clone()])?;
             let words: Vec<Vec<u8>>;
             (cursor, words) = match self.receive()? {
@@ -184,7 +217,7 @@ impl Reader<'_> {
             };
             if self.may_have_field_expiries(key) && !words.is_empty() {
                 let fields = Vec::from_iter(words.iter().step_by(2));
-                let lifetimes: Vec<i64> = self.query(
+                let lifetimes: Vec<i64> = self.connection.query(
                     on("HPTTL", &key.name)
                         .arg("FIELDS")
                         .arg(fields.len())
@@ -212,42 +245,31 @@ impl Reader<'_> {
 
     fn check(&self, bytes: usize) -> Result<(), String> {
         if bytes <= self.value_max {
-            return Ok(());
+            Ok(())
+        } else {
+            Err(self.explain(&Refusal::TooLong))
         }
-        Err(format!(
-            "it has more than the ring's value_max of {} bytes",
-            self.value_max
-        ))
-    }
-
-    fn query<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, Failure> {
-        command
-            .query(&mut self.connection)
-            .map_err(|error| self.server.failed(&error))
-    }
-
-    fn send(&mut self, commands: impl IntoIterator<Item = Cmd>) -> Result<(), Failure> {
-        let mut bytes = Vec::new();
-        for command in commands {
-            command.write_packed_command(&mut bytes);
-        }
-        self.connection
-            .send_packed_command(&bytes)
-            .map_err(|error| self.server.failed(&error))
     }
 
     /// The inner error concerns one key, as when it has changed its type or moved to another node.
     fn receive<T: FromRedisValue>(&mut self) -> Result<Result<T, String>, Failure> {
-        let reply = self
-            .connection
-            .recv_response()
-            .map_err(|error| self.server.failed(&error))?;
-        let found: RedisResult<T> =
-            Value::extract_error(reply).and_then(redis::from_owned_redis_value);
-        Ok(found.map_err(|error| match error.code() {
-            Some(code) => format!("the source answers {code}; import again"),
-            None => "the source's answer has an unknown form".into(),
-        }))
+        // A score takes more bytes as a text than in a ring.
+        let reply = self.connection.receive(2 * self.value_max + MEMBER_BYTES)?;
+        Ok(reply.map_err(|refusal| self.explain(&refusal)))
+    }
+
+    fn explain(&self, refusal: &Refusal) -> String {
+        match refusal {
+            Refusal::TooLong => format!(
+                "it has more than the ring's value_max of {} bytes",
+                self.value_max
+            ),
+            Refusal::Error(why) => format!(
+                "the source answers \"{:.120}\"; mend that, and import again",
+                why.escape_debug().to_string()
+            ),
+            Refusal::Form => "the source's answer has an unknown form".into(),
+        }
     }
 }
 
@@ -262,6 +284,15 @@ impl Listed {
         }
     }
 
+    /// The commands for its length and, for a collection, its bytes.
+    fn measures(&self) -> impl Iterator<Item = Cmd> {
+        let usage =
+            (self.of != Type::String).then(|| on("MEMORY", b"USAGE").arg(&self.name[..]).clone());
+        [on(self.commands()[0], &self.name)]
+            .into_iter()
+            .chain(usage)
+    }
+
     fn read_whole(&self) -> Cmd {
         let mut read = on(self.commands()[1], &self.name);
         if self.of == Type::SortedSet {
@@ -271,16 +302,17 @@ impl Listed {
     }
 
     fn is_large(&self) -> bool {
-        self.of != Type::String && self.len > MEMBERS_AT_ONCE
+        self.of != Type::String && self.len > self.page_len()
     }
 
-    /// About the bytes of its reply.
+    /// The number of its members to ask for at a time.
+    fn page_len(&self) -> usize {
+        (BYTES_AT_ONCE * self.len / self.bytes.max(1)).clamp(1, MEMBERS_AT_ONCE)
+    }
+
+    /// About the bytes of its reply in a pipeline.
     fn weight(&self) -> usize {
-        if self.of == Type::String {
-            self.len
-        } else {
-            self.len.min(MEMBERS_AT_ONCE) * MEMBER_BYTES
-        }
+        if self.is_large() { 0 } else { self.bytes }
     }
 }
 
@@ -320,5 +352,5 @@ fn digest(member: &[u8]) -> [u8; 12] {
 const NAMES_AT_ONCE: usize = 1_000;
 const BYTES_AT_ONCE: usize = 4 << 20;
 const MEMBERS_AT_ONCE: usize = 128;
-/// A guess: the source does not tell the length of members.
+/// The guess for a source that refuses `MEMORY USAGE`.
 const MEMBER_BYTES: usize = 1_024;

@@ -1,15 +1,20 @@
-//! The servers that an import reads: the one in the URL, or all primaries of its cluster.
+//! The address, the login and the certificates of an import's source.
 
-use std::path::PathBuf;
+use std::error::Error;
+use std::io;
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use files::exit::Exit;
-use redis::{
-    Client, ClientTlsConfig, Connection, ConnectionAddr, ConnectionInfo, ErrorKind,
-    IntoConnectionInfo as _, RedisError, TlsCertificates, cmd,
-};
+use redis::{ConnectionAddr, ConnectionInfo, IntoConnectionInfo as _, cmd};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
+use super::connection::{Connection, Refusal, Stream, broken};
 use crate::failure::Failure;
 use crate::start::bundle;
 
@@ -30,178 +35,168 @@ pub(super) struct SourceArgs {
     source_key: Option<PathBuf>,
 }
 
+/// One server of the source.
+#[derive(Clone)]
 pub(super) struct Server {
-    client: Client,
-    pub(super) databases: Vec<Database>,
-}
-
-pub(super) struct Database {
-    pub(super) number: u32,
-    pub(super) keys: u64,
-    /// Whether some of its hashes have fields with lifetimes of their own.
-    pub(super) has_field_expiries: bool,
+    info: ConnectionInfo,
+    tls: Option<Arc<ClientConfig>>,
+    /// The only database to copy, if the URL names one.
+    pub(super) database: Option<u32>,
 }
 
 impl SourceArgs {
-    pub(super) fn servers(&self) -> Result<Vec<Server>, Failure> {
+    /// The server in the URL.
+    pub(super) fn server(&self) -> Result<Server, Failure> {
         // The message must not repeat the URL, which may have a password.
-        let wrong = |_| {
+        let wrong = || {
             Failure::usage(
                 "the source must be a URL such as redis://HOST:6379; write special characters of a password as %XX",
             )
         };
-        let mut info = self.source.as_str().into_connection_info().map_err(wrong)?;
-        let password = || {
-            std::env::var("REDISCLI_AUTH")
-                .ok()
-                .filter(|it| !it.is_empty())
-        };
-        info.redis.password = info.redis.password.or_else(password);
-        let has_database = redis::parse_redis_url(&self.source)
+        let mut info = self
+            .source
+            .as_str()
+            .into_connection_info()
+            .map_err(|_| wrong())?;
+        let password = std::env::var("REDISCLI_AUTH")
+            .ok()
+            .filter(|it| !it.is_empty());
+        info.redis.password = info.redis.password.or(password);
+        let has_path = redis::parse_redis_url(&self.source)
             .is_some_and(|it| it.path().len() > 1 && it.has_host());
-        let only = has_database.then_some(std::mem::take(&mut info.redis.db));
-        let first = self.server(info.clone())?;
-        let mut servers = Vec::new();
-        for (host, port) in first.primaries()? {
-            let mut info = info.clone();
-            if let ConnectionAddr::Tcp(own_host, own_port)
-            | ConnectionAddr::TcpTls {
-                host: own_host,
-                port: own_port,
-                ..
-            } = &mut info.addr
-            {
-                *own_port = port;
-                if !host.is_empty() {
-                    *own_host = host;
-                }
+        let database = u32::try_from(info.redis.db).map_err(|_| wrong())?;
+        let tls = match info.addr {
+            ConnectionAddr::TcpTls { .. } => Some(Arc::new(self.tls()?)),
+            _ if self.source_ca.is_none() && self.source_cert.is_none() => None,
+            _ => {
+                return Err(Failure::usage(
+                    "the source's certificates need a URL with rediss://",
+                ));
             }
-            servers.push(self.server(info)?);
-        }
-        if servers.is_empty() {
-            servers.push(first);
-        }
-        for server in &mut servers {
-            let listed = server.info("keyspace")?;
-            let all = listed.lines().filter_map(Database::parse);
-            server.databases = all
-                .filter(|it| only.is_none_or(|only| only == i64::from(it.number)))
-                .collect();
-        }
-        Ok(servers)
-    }
-
-    fn server(&self, info: ConnectionInfo) -> Result<Server, Failure> {
-        let read = |file: &Option<PathBuf>| {
-            let text = file.as_deref().map(bundle::read).transpose();
-            text.map(|it| it.map(String::into_bytes))
-        };
-        let own = read(&self.source_cert)?.zip(read(&self.source_key)?);
-        let certificates = TlsCertificates {
-            client_tls: own.map(|(client_cert, client_key)| ClientTlsConfig {
-                client_cert,
-                client_key,
-            }),
-            root_cert: read(&self.source_ca)?,
-        };
-        let client = match (&certificates.client_tls, &certificates.root_cert) {
-            (None, None) => Client::open(info),
-            _ => Client::build_with_tls(info, certificates),
-        };
-        let unusable = |error| {
-            Failure::usage(format!(
-                "the source's certificates need PEM files and a URL with rediss://: {error}"
-            ))
         };
         Ok(Server {
-            client: client.map_err(unusable)?,
-            databases: Vec::new(),
+            info,
+            tls,
+            database: (has_path || database != 0).then_some(database),
+        })
+    }
+
+    /// Unlike all other connections, these may use TLS 1.2.
+    fn tls(&self) -> Result<ClientConfig, Failure> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(match &self.source_ca {
+            Some(file) => certificates(file)?,
+            None => rustls_native_certs::load_native_certs().certs,
+        });
+        let config = ClientConfig::builder().with_root_certificates(roots);
+        let Some((cert, key)) = self.source_cert.as_ref().zip(self.source_key.as_ref()) else {
+            return Ok(config.with_no_client_auth());
+        };
+        let chain = certificates(cert)?;
+        read_pem(key, |pem| {
+            Ok(config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(pem)?)?)
         })
     }
 }
 
 impl Server {
+    /// Another server with the same login. An empty host is that of this one.
+    pub(super) fn at(&self, host: &str, port: u16) -> Self {
+        let host = match (&self.info.addr, host) {
+            (ConnectionAddr::Tcp(own, _) | ConnectionAddr::TcpTls { host: own, .. }, "") => own,
+            (ConnectionAddr::Unix(_), "") => "localhost",
+            _ => host,
+        };
+        let mut other = self.clone();
+        other.info.addr = ConnectionAddr::Tcp(host.into(), port);
+        other
+    }
+
+    pub(super) fn address(&self) -> String {
+        self.info.addr.to_string()
+    }
+
     pub(super) fn connect(&self) -> Result<Connection, Failure> {
-        let connect = || {
-            let connection = self.client.get_connection_with_timeout(CONNECT_TIME_MAX)?;
-            connection.set_read_timeout(Some(REPLY_TIME_MAX))?;
-            connection.set_write_timeout(Some(REPLY_TIME_MAX))?;
-            Ok(connection)
-        };
-        connect().map_err(|error| self.failed(&error))
-    }
-
-    pub(super) fn failed(&self, error: &RedisError) -> Failure {
-        let hint = match (error.kind(), error.code()) {
-            (ErrorKind::AuthenticationFailed, _) | (_, Some("NOAUTH")) => {
-                "; put its password into the URL or into REDISCLI_AUTH"
-            }
-            (ErrorKind::IoError, _) if error.to_string().contains("certificate") => {
-                "; name its authority with --source-ca, and a client certificate with --source-cert"
-            }
-            (ErrorKind::IoError, _) => "; check its address, and whether it needs rediss://",
-            _ => "",
-        };
-        let address = &self.client.get_connection_info().addr;
-        Failure::new(
-            Exit::Network,
-            format!("cannot read the source {address}: {error}{hint}"),
-        )
-    }
-
-    fn info(&self, section: &str) -> Result<String, Failure> {
-        cmd("INFO")
-            .arg(section)
-            .query(&mut self.connect()?)
-            .map_err(|error| self.failed(&error))
-    }
-
-    /// The hosts and ports of the nodes with slots; none if the server is in no cluster.
-    fn primaries(&self) -> Result<Vec<(String, u16)>, Failure> {
-        if !self.info("cluster")?.contains("cluster_enabled:1") {
-            return Ok(Vec::new());
+        let stream = self
+            .dial()
+            .map_err(|error| broken(&self.address(), &error))?;
+        let mut connection = Connection::new(self.address(), stream);
+        if let Some(password) = &self.info.redis.password {
+            log_in(
+                &mut connection,
+                self.info.redis.username.as_deref(),
+                password,
+            )?;
         }
-        let ranges: Vec<Vec<redis::Value>> = cmd("CLUSTER")
-            .arg("SLOTS")
-            .query(&mut self.connect()?)
-            .map_err(|error| self.failed(&error))?;
-        let primary = |range: &Vec<redis::Value>| {
-            let [host, port, ..] = range.get(2)?.as_sequence()? else {
-                return None;
-            };
-            let host: Option<String> = redis::from_redis_value(host).ok()?;
-            Some((
-                host.unwrap_or_default(),
-                redis::from_redis_value(port).ok()?,
-            ))
+        Ok(connection)
+    }
+
+    fn dial(&self) -> io::Result<Box<dyn Stream>> {
+        let (host, port) = match &self.info.addr {
+            ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
+                (host, *port)
+            }
+            ConnectionAddr::Unix(path) => {
+                let stream = UnixStream::connect(path)?;
+                stream.set_read_timeout(Some(REPLY_TIME_MAX))?;
+                stream.set_write_timeout(Some(REPLY_TIME_MAX))?;
+                return Ok(Box::new(stream));
+            }
         };
-        let all: Option<std::collections::BTreeSet<_>> = ranges.iter().map(primary).collect();
-        let unknown = || {
-            Failure::new(
-                Exit::Network,
-                "cannot parse the source's answer to CLUSTER SLOTS",
-            )
+        let mut stream = Err(io::Error::other("its name has no address"));
+        for address in (host.as_str(), port).to_socket_addrs()? {
+            stream = stream.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIME_MAX));
+        }
+        let stream = stream?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(REPLY_TIME_MAX))?;
+        stream.set_write_timeout(Some(REPLY_TIME_MAX))?;
+        let Some(tls) = &self.tls else {
+            return Ok(Box::new(stream));
         };
-        Ok(all.ok_or_else(unknown)?.into_iter().collect())
+        let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
+        let session = ClientConnection::new(Arc::clone(tls), name).map_err(io::Error::other)?;
+        Ok(Box::new(StreamOwned::new(session, stream)))
     }
 }
 
-impl Database {
-    /// Reads a line such as `db0:keys=5,expires=1,subexpiry=0`.
-    fn parse(line: &str) -> Option<Self> {
-        let (number, fields) = line.trim().strip_prefix("db")?.split_once(':')?;
-        let field = |name: &str| {
-            fields
-                .split(',')
-                .find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok())
-        };
-        Some(Self {
-            number: number.parse().ok()?,
-            keys: field("keys=")?,
-            has_field_expiries: field("subexpiry=").or_else(|| field("keys_with_volatile_items="))
-                > Some(0),
-        })
+fn log_in(connection: &mut Connection, user: Option<&str>, password: &str) -> Result<(), Failure> {
+    let Err(Refusal::Error(why)) = connection.ask::<()>(cmd("AUTH").arg(user).arg(password))?
+    else {
+        return Ok(());
+    };
+    // Before version 6, Redis has no users.
+    if user.is_some() && why.contains("wrong number of arguments") {
+        return log_in(connection, None, password);
     }
+    // A sentinel often has no password, although its primary has one.
+    if why.contains("without any password") {
+        return Ok(());
+    }
+    // The error of an unknown command quotes its arguments.
+    let why = why.split(", with args").next().unwrap_or_default();
+    Err(connection.refused(&Refusal::Error(why.into())))
+}
+
+fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    read_pem(file, |pem| {
+        let all: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>()?;
+        Ok(Some(all)
+            .filter(|it| !it.is_empty())
+            .ok_or("it has no certificate")?)
+    })
+}
+
+fn read_pem<T>(
+    file: &Path,
+    parse: impl FnOnce(&[u8]) -> Result<T, Box<dyn Error>>,
+) -> Result<T, Failure> {
+    parse(bundle::read(file)?.as_bytes()).map_err(|error| {
+        Failure::usage(format!(
+            "cannot use {} as a PEM file for the source: {error}",
+            file.display()
+        ))
+    })
 }
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
