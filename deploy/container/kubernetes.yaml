@@ -84,7 +84,7 @@ spec:
             # In an update, this waits until the pod that restarted before has caught up.
             preStop:
               exec:
-                command: [chordite, ready, --to-stop, --wait, 5m]
+                command: [chordite, ready, --to-stop, --or-outside, --wait, 5m]
           livenessProbe:
             httpGet: {path: /livez, port: admin}
             timeoutSeconds: 5

@@ -83,7 +83,9 @@ impl AdminArgs {
         let password = Bearer::from_environment().map_err(|it| Failure::usage(it.to_string()))?;
         let (name, tls) = (&self.address.name(), self.address.tls()?);
         let ask = |address| {
-            let client = Client::new(address, self.timeout).with_password(password.clone());
+            let client = Client::new(address, self.timeout)
+                .with_host(name.host())
+                .with_password(password.clone());
             let send = |client: &Client| http::ask(client, method, path, body);
             if let Some(tls) = &tls {
                 return send(&client.with_tls(tls.clone(), name.host()));
@@ -100,7 +102,11 @@ impl AdminArgs {
             }
             Ok(answer)
         };
-        Ok(self.ask_any(address::resolve(name)?, ask))
+        let addresses = match self.address.url.found_at {
+            Some(address) => vec![address],
+            None => address::resolve(name)?,
+        };
+        Ok(self.ask_any(addresses, ask))
     }
 
     fn ask_any(
@@ -134,10 +140,11 @@ impl AdminArgs {
         Ok(self.clone().found_at(address))
     }
 
-    /// Skips the search for the server in later requests. TLS has no search, and needs the name.
+    /// Skips the search for the server in later requests.
     pub(crate) fn found_at(mut self, address: SocketAddr) -> Self {
-        if !self.address.has_tls() {
-            self.address = address::of_own(address);
+        match address.port() == self.address.name().port() {
+            true => self.address.url.found_at = Some(address),
+            false => self.address = address::of_own(address),
         }
         self
     }
@@ -150,21 +157,24 @@ impl AdminArgs {
     }
 
     pub(crate) fn name(&self) -> Result<NodeName, Failure> {
-        let name = parse::<Parameters>(&self.get("/status")?)?.name;
+        let name = self.parameters()?.name;
         address::parse(&name).map_err(|error| Failure::new(Exit::Network, error))
     }
 
-    /// The length of the ring's successor lists, from the node's status.
-    pub(crate) fn successors(&self) -> Result<usize, Failure> {
-        Ok(parse::<Parameters>(&self.get("/status")?)?.successors)
+    pub(crate) fn parameters(&self) -> Result<Parameters, Failure> {
+        parse(&self.get("/status")?)
     }
 }
 
 /// The fields of `/status` that commands need.
 #[derive(Deserialize, Debug)]
-struct Parameters {
+pub(crate) struct Parameters {
     name: String,
-    successors: usize,
+    /// The length of the ring's successor lists.
+    pub(crate) successors: usize,
+    /// The first release does not tell it.
+    #[serde(default)]
+    pub(crate) replication: u8,
 }
 
 /// Asks the usual TLS port once without the password, which a forgotten `https://` would otherwise

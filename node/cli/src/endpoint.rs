@@ -1,5 +1,6 @@
 //! The HTTP server that a command talks to: its address, and the files for TLS.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::{env, fmt};
@@ -30,6 +31,8 @@ pub(crate) struct Url {
     pub(crate) is_https: bool,
     /// Without one, `name` has the usual port of the scheme.
     has_port: bool,
+    /// The address of `name` at which the node has answered.
+    pub(crate) found_at: Option<SocketAddr>,
 }
 
 #[derive(Args, Clone, Debug, Default)]
@@ -73,6 +76,7 @@ impl From<NodeName> for Endpoint {
             name,
             is_https,
             has_port: true,
+            found_at: None,
         };
         Self { url, tls }
     }
@@ -113,6 +117,7 @@ impl Url {
             name,
             is_https,
             has_port,
+            found_at: None,
         })
     }
 

@@ -1,8 +1,10 @@
-//! The first page of the help, which groups the commands by task.
+//! The first page of the help, which groups the commands by task, and the hint for an unknown command.
 
+use std::env;
 use std::fmt::Write as _;
 
 use clap::Command;
+use clap::error::{ContextKind, ContextValue};
 
 pub(super) fn grouped(command: Command) -> Command {
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
@@ -19,6 +21,27 @@ pub(super) fn grouped(command: Command) -> Command {
         }
     }
     command.help_template(template + "\nOptions:\n{options}{after-help}")
+}
+
+/// Suggests the command that a word of other stores means. clap goes by spelling, and would offer `get` for `set`.
+pub(super) fn with_synonym(mut error: clap::Error) -> clap::Error {
+    let word = error
+        .get(ContextKind::InvalidSubcommand)
+        .map(ToString::to_string);
+    // Groups such as `ca` have other commands.
+    let word = word.filter(|it| env::args_os().nth(1).is_some_and(|first| first == **it));
+    let meant = match word.unwrap_or_default().to_lowercase().as_str() {
+        "set" | "write" | "store" => "put",
+        "read" => "get",
+        "delete" | "remove" | "rm" => "del",
+        "scan" | "list" | "ls" => "keys",
+        _ => return error,
+    };
+    error.insert(
+        ContextKind::SuggestedSubcommand,
+        ContextValue::String(meant.into()),
+    );
+    error
 }
 
 const GROUPS: [(&str, &[&str]); 7] = [

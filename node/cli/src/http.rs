@@ -70,7 +70,12 @@ impl From<HttpError> for Failure {
             HttpError::NoResponse(_, Error::Request(_)) => Exit::Usage,
             _ => Exit::Network,
         };
-        Self::new(exit, error.to_string())
+        let failure = Self::new(exit, error.to_string());
+        if error.is_unreachable() {
+            failure.and(OTHER_NODE)
+        } else {
+            failure
+        }
     }
 }
 
@@ -112,3 +117,6 @@ const fn remedy(error: &Error) -> &'static str {
         _ => "",
     }
 }
+
+/// The remedy when a command cannot connect.
+pub(crate) const OTHER_NODE: &str = "start that node, or give --node if you mean another one";

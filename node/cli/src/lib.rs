@@ -25,6 +25,7 @@ mod recover;
 mod signals;
 mod start;
 mod table;
+mod tolerance;
 mod values;
 mod wait;
 
@@ -44,7 +45,8 @@ use values::{access, keys, shell};
 /// Runs the command that the arguments of the process name. `--version` shows `revision`.
 pub fn run(revision: &str) -> ExitCode {
     let command = Cli::command().long_version(long_version(revision));
-    let matches = help::grouped(command.clone()).get_matches();
+    let matches = help::grouped(command.clone()).try_get_matches();
+    let matches = matches.unwrap_or_else(|error| help::with_synonym(error).exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     match cli.command.run(command) {
         Ok(exit) => exit.into(),

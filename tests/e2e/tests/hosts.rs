@@ -11,6 +11,8 @@ mod kubernetes;
 mod measuring;
 mod memory;
 mod procedures;
+mod remedies;
 mod remote;
 pub(crate) mod shells;
 mod systemd;
+mod zones;

@@ -1,7 +1,6 @@
 //! `chordite ready`: `/readyz` for scripts and containers.
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use files::exit::Exit;
@@ -9,6 +8,7 @@ use files::exit::Exit;
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
 use crate::http::Response;
+use crate::wait::repeat;
 use crate::{duration, print};
 
 /// Tell whether a node serves. Exit 1 when it does not, or does not answer
@@ -20,6 +20,9 @@ pub(crate) struct Ready {
     /// Tell instead whether the ring serves all keys if this host stops now
     #[arg(long)]
     to_stop: bool,
+    /// With --to-stop: also succeed if the node is outside the ring, where it serves no key
+    #[arg(long, requires = "to_stop")]
+    or_outside: bool,
     /// Tell instead whether it can serve or relay any key, as a load balancer asks
     #[arg(long, conflicts_with_all = ["level", "to_stop"])]
     serving: bool,
@@ -35,16 +38,26 @@ pub(crate) struct Ready {
 
 impl Ready {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
-        let answer = match self.to_stop {
-            true => wait_for(
-                &self.admin,
-                &format!("/readyz?to-stop&level={}", self.level),
-                self.wait,
-            ),
-            false if self.serving => wait_for(&self.admin, "/readyz?serving", self.wait),
-            false => wait(&self.admin, self.level, self.wait),
+        let (is_ready, said) = repeat(
+            self.wait,
+            || self.ask(),
+            |(is_ready, said)| *is_ready || said == TOO_OLD,
+        );
+        print::done(&said, self.json, serde_json::json!({ "ready": is_ready }))?;
+        Ok(if is_ready { Exit::Ok } else { Exit::Absent })
+    }
+
+    /// Whether the node is ready now, and the words for that.
+    fn ask(&self) -> (bool, String) {
+        if self.or_outside && readyz(&self.admin, "serving").is_ok_and(|it| is_outside(&it)) {
+            return (true, "ready to stop: this node is outside the ring".into());
+        }
+        let query = match self.to_stop {
+            true => format!("to-stop&level={}", self.level),
+            false if self.serving => "serving".into(),
+            false => format!("level={}", self.level),
         };
-        let (is_ready, said) = match answer {
+        match readyz(&self.admin, &query) {
             // An older node ignores the question.
             Ok(answer)
                 if self.to_stop
@@ -55,9 +68,7 @@ impl Ready {
             }
             Ok(answer) => (answer.status == 200, answer.text().trim_end().to_owned()),
             Err(failure) => (false, failure.message),
-        };
-        print::done(&said, self.json, serde_json::json!({ "ready": is_ready }))?;
-        Ok(if is_ready { Exit::Ok } else { Exit::Absent })
+        }
     }
 }
 
@@ -67,18 +78,21 @@ pub(crate) fn wait(
     is_level: bool,
     limit: Duration,
 ) -> Result<Response, Failure> {
-    wait_for(admin, &format!("/readyz?level={is_level}"), limit)
+    let ask = || readyz(admin, &format!("level={is_level}"));
+    repeat(limit, ask, |answer| {
+        answer.as_ref().is_ok_and(|it| it.status == 200)
+    })
 }
 
-fn wait_for(admin: &AdminArgs, path: &str, limit: Duration) -> Result<Response, Failure> {
-    let start = Instant::now();
-    loop {
-        let answer = admin.ask("GET", path, &[]).map(|(_, answer)| answer);
-        if answer.as_ref().is_ok_and(|it| it.status == 200) || start.elapsed() >= limit {
-            return answer;
-        }
-        thread::sleep(Duration::from_millis(200));
-    }
+fn readyz(admin: &AdminArgs, query: &str) -> Result<Response, Failure> {
+    Ok(admin.ask("GET", &format!("/readyz?{query}"), &[])?.1)
+}
+
+/// Reads the answer of `/readyz?serving`. A node that stops may still hand over its values, and one
+/// whose cores are late cannot tell.
+fn is_outside(answer: &Response) -> bool {
+    let lacks = |check| answer.text().contains(&format!("[-] {check}"));
+    answer.status == 503 && !lacks("not stopping") && !lacks("cores answer")
 }
 
 const TOO_OLD: &str = "the node runs an older version, and cannot tell: use `chordite ready \

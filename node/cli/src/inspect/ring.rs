@@ -10,7 +10,8 @@ mod svg;
 use std::collections::BTreeSet;
 
 use clap::Args;
-use engine::operators::member::{MemberName, RingMember, advise_on_doubt};
+use engine::operators::layout::Layout;
+use engine::operators::member::{HostStatus, MemberName, RingMember, advise_safely};
 use files::exit::Exit;
 
 pub(crate) use check::{check, is_inside};
@@ -23,9 +24,9 @@ pub(crate) use check::tests::member;
 
 use self::reports::Reports;
 use crate::admin;
-use crate::admin::AdminArgs;
+use crate::admin::{AdminArgs, Parameters};
 use crate::failure::Failure;
-use crate::{print, table};
+use crate::{print, table, tolerance};
 
 /// Show the hosts of the ring and their members
 #[derive(Args, Debug)]
@@ -41,7 +42,7 @@ pub(crate) struct Ring {
     /// Print a picture: `chordite ring --svg > ring.svg`
     #[arg(long, group = "form")]
     svg: bool,
-    /// Check the ring's invariant: exit 0 when it holds, 1 otherwise
+    /// Check the ring's invariant: exit 0 when it holds, 1 otherwise. Also tell which single host or zone may fail
     #[arg(long, group = "form")]
     check: bool,
     /// Show each member in the table or the graph, also if the hosts have many
@@ -58,8 +59,13 @@ impl Ring {
         }
         let (members, reports) = survey(&self.admin)?;
         if self.check {
-            let verdict = check(&members, self.admin.successors()?)?;
-            print::text(&format!("{}{verdict}", reports.warnings(&members)))?;
+            let parameters = self.admin.parameters()?;
+            let verdict = check(&members, parameters.successors)?;
+            let tolerance = render_tolerance(&members, &reports, &parameters);
+            print::text(&format!(
+                "{}{tolerance}{verdict}",
+                reports.warnings(&members)
+            ))?;
             return Ok(if verdict.is_clean() {
                 Exit::Ok
             } else {
@@ -101,7 +107,12 @@ fn render(members: &[RingMember], reports: &Reports) -> String {
     if slots > 0 {
         text += &format!(
             "\n{}\n",
-            advise_on_doubt(slots, awaited, reports.exclusion())
+            advise_safely(
+                slots,
+                awaited,
+                reports.exclusion(),
+                reports.running().is_none()
+            )
         );
     }
     for RingMember { node, host, .. } in members {
@@ -110,6 +121,29 @@ fn render(members: &[RingMember], reports: &Reports) -> String {
         }
     }
     text
+}
+
+/// Tells which host or zone may fail. The places of the copies are known only while the ring is whole.
+fn render_tolerance(members: &[RingMember], reports: &Reports, parameters: &Parameters) -> String {
+    let is_whole = |it: &HostStatus| it.state == "ready" && it.slots_lacking == 0;
+    let settled = members
+        .iter()
+        .filter(|it| it.host.as_ref().is_some_and(is_whole));
+    let settled = BTreeSet::from_iter(settled.map(|it| &it.node));
+    let is_settled = |it: &RingMember| it.phase == "member" && settled.contains(&it.node);
+    if !members.iter().all(is_settled) || !reports.down(members).is_empty() {
+        return "Until all hosts are ready and in sync, assume that no further host or zone may fail.\n".into();
+    }
+    let replication = reports
+        .0
+        .values()
+        .map(|it| it.replication)
+        .fold(parameters.replication.max(1), u8::max);
+    tolerance::render(&Layout::of(
+        members,
+        replication.into(),
+        parameters.successors,
+    ))
 }
 
 /// The members of one node: as a table, or as a line if there are many.

@@ -94,7 +94,9 @@ fn summary(all: &Value, status: &RingStatus) -> String {
         lines.extend((slots > 0).then(|| format!("Slots {what}: {slots}.")));
     }
     let down = all["hosts_down"].as_object().into_iter().flatten();
-    lines.extend(down.map(|(host, _)| format!("{host} is down.")));
+    lines.extend(
+        down.map(|(host, why)| format!("{host} is down: {}.", why.as_str().unwrap_or("?"))),
+    );
     lines.join("\n") + "\n\n"
 }
 

@@ -52,6 +52,10 @@ impl AcceptLoss {
             eprintln!(
                 "chordite: the ring may serve without this host, and then nothing is lost: {why}"
             );
+        } else if let Some(host) = reports.running() {
+            eprintln!(
+                "chordite: {host} runs outside the ring, and may have the data: reconnect it first"
+            );
         }
         if self.dry_run || slots == 0 {
             return print::done(&format!("{plan}; nothing was changed"), self.json, facts);

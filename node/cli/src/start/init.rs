@@ -6,12 +6,14 @@ mod passwords;
 mod plan;
 mod report;
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use files::ca;
 use files::exit::Exit;
+use proto::copy_rules::{ZONE_BYTES_MAX, Zone};
 use proto::peer::NodeName;
 
 use self::change::{Change, Draft, Mode};
@@ -38,9 +40,9 @@ pub(crate) struct Init {
     #[arg(long)]
     add: bool,
     /// Take hosts out of all bundles, after `chordite leave` or their loss
-    #[arg(long, conflicts_with_all = ["add", "cache", "set", "san", "days"])]
+    #[arg(long, conflicts_with_all = ["add", "cache", "set", "san", "days", "zone"])]
     remove: bool,
-    /// Bring all bundles of an existing ring up to date, and apply --set and --san to them
+    /// Bring all bundles of an existing ring up to date, and apply --set, --san and --zone to them
     #[arg(long, group = "all_bundles")]
     update: bool,
     /// Give all bundles a new password. The old one works too, until --drop-old-password
@@ -69,6 +71,9 @@ pub(crate) struct Init {
     /// A setting of all hosts; with --add, of the named ones
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
+    /// The zone of a host: a rack or site whose hosts can fail together. Repeat the flag, or use commas
+    #[arg(long, value_name = "HOST=ZONE", value_parser = parse_zone, value_delimiter = ',')]
+    zone: Vec<(NodeName, Zone)>,
     /// Days until new certificates expire
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
@@ -149,6 +154,7 @@ impl Init {
         }
         plan.set_hosts(&hosts, &gone);
         Ok(Change {
+            zones: self.zones(mode, &hosts)?,
             mode,
             folder,
             plan,
@@ -191,6 +197,34 @@ impl Init {
         .filter(|_| self.cache);
         let all = cache.chain(flags.iter().map(|it| (it.key(), it.value())));
         Ok(all.map(|(key, value)| (key.into(), value.into())).collect())
+    }
+
+    fn zones(&self, mode: Mode, hosts: &[NodeName]) -> Result<BTreeMap<NodeName, Zone>, Failure> {
+        let (folder, mut zones) = (Folder(&self.dir), BTreeMap::new());
+        for (name, zone) in &self.zone {
+            let wrong = |why: &str| Failure::usage(format!("flag --zone: {} {why}", name.host()));
+            let Some(host) = hosts.iter().find(|it| it.host() == name.host()) else {
+                return Err(wrong(&format!(
+                    "is not among the hosts {}",
+                    plan::list(hosts)
+                )));
+            };
+            if zones
+                .insert(host.clone(), *zone)
+                .is_some_and(|it| it != *zone)
+            {
+                return Err(wrong("is given two zones"));
+            }
+            if mode == Mode::Repeat
+                && folder.has_bundle(host)
+                && bundle::config(&folder.bundle(host))?.zone != *zone
+            {
+                return Err(wrong(
+                    "has a bundle without this zone: change it with --update",
+                ));
+            }
+        }
+        Ok(zones)
     }
 
     fn check_hosts(&self, mode: Mode, known: &[NodeName]) -> Result<(), Failure> {
@@ -287,6 +321,16 @@ fn parse_host(text: &str) -> Result<NodeName, String> {
         );
     }
     Ok(name)
+}
+
+fn parse_zone(text: &str) -> Result<(NodeName, Zone), String> {
+    let (host, zone) = text
+        .split_once('=')
+        .ok_or("write HOST=ZONE, as in 10.0.0.1=rack-a")?;
+    let zone = Zone::parse(zone.trim()).ok_or_else(|| {
+        format!("a zone has up to {ZONE_BYTES_MAX} letters, digits, `-`, `_` and `.`")
+    })?;
+    Ok((parse_host(host.trim())?, zone))
 }
 
 const PORT: u16 = 7501;

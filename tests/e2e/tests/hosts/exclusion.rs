@@ -5,15 +5,16 @@ use harness::test_slots::Permit;
 
 use super::shells::Hosts;
 
-/// Runs `fault` on the first of three hosts, and waits until that host names the `cause`.
-fn exclude(fault: &str, cause: &str) {
+/// Runs `fault` on the first of three hosts, and waits until that host names the `cause`, and the
+/// others tell what they have `seen` of it.
+fn exclude(fault: &str, cause: &str, seen: &str) {
     if !namespace::are_available() {
         return;
     }
     let _permit = Permit::take(3);
     let hosts = Hosts::new("exclusion", 3);
     hosts.sh("chordite init 10.77.0.1 10.77.0.2 10.77.0.3 --days 9");
-    let _nodes = [0, 1, 2].map(|host| hosts.serve(host, &hosts.switch.address(host)));
+    let nodes = [0, 1, 2].map(|host| hosts.serve(host, &hosts.switch.address(host)));
     hosts.sh(r"
         chordite ready --to-stop --wait 90s
         same $(chordite ring | grep -c '^warning: a certificate of .* renew it') 3
@@ -25,9 +26,21 @@ fn exclude(fault: &str, cause: &str) {
     ));
     for command in ["ring", "status", "ready --level"] {
         let said = hosts.sh(&format!("chordite {command} || true"));
+        assert!(said.contains(cause) && !has_risky_advice(&said), "{said}");
+    }
+    assert!(!has_risky_advice(&nodes[0].stderr()));
+    for other in [1, 2] {
+        let wait = format!(
+            "timeout 60 sh -c \"until chordite ring --check | grep '10.77.0.1:7501 is down: it runs, but .*{seen}'; do sleep 0.2; done\""
+        );
+        let said = hosts.run(
+            other,
+            &hosts.dir,
+            &format!("{wait}; chordite ring --check || true; chordite status"),
+        );
         assert!(
-            said.contains(cause) && !said.contains("accept-loss"),
-            "{said}"
+            !has_risky_advice(&said.stdout) && said.stdout.contains("no further host"),
+            "{said:?}"
         );
     }
     let said = hosts.run(1, &hosts.dir, "chordite ready --level --wait 60s");
@@ -41,12 +54,23 @@ fn a_revoked_host_names_its_certificate() {
         chordite ca revoke ca 10.77.0.1
         for host in 2 3; do cp ca/ca.pem 10.77.0.$host; done
     ";
-    exclude(revoke, "is revoked");
+    exclude(revoke, "is revoked", "is revoked");
 }
 
 #[test]
 #[ignore = "long: silent hosts"]
 fn a_moved_host_names_its_address() {
     let change = "ip addr del 10.77.0.1/24 dev eth0; ip addr add 10.77.0.9/24 dev eth0";
-    exclude(change, "the name does not lead here");
+    exclude(change, "the name does not lead here", "cannot dial it");
+}
+
+/// Regression: it answered as the member of a ring of its own, so the others did not count it as down.
+#[test]
+fn a_host_that_cannot_dial_says_so_and_the_others_name_it() {
+    let block = "ip rule add ipproto tcp dport 7501 blackhole";
+    exclude(block, "this node cannot dial it", "is not in this");
+}
+
+fn has_risky_advice(text: &str) -> bool {
+    text.contains("accept-loss") || text.contains("chordite forget")
 }

@@ -26,6 +26,7 @@ pub(super) fn examine(config: &Config, dir: &Path, node: Option<&Process>) -> Ve
     let mut findings = vec![folder(config, dir, &nearest, node)];
     findings.extend(format(config, dir).or_else(|| format_5(config, dir)));
     findings.extend(room(config, &nearest));
+    findings.extend(files::disk::volatility(&nearest).map(|it| Finding::warn("disk", it, "")));
     findings
 }
 

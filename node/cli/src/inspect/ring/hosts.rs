@@ -13,15 +13,8 @@ pub(super) fn render(members: &[RingMember], reports: &Reports) -> String {
     let down = reports.down(members);
     let mut seen = down.clone();
     let first = members.iter().filter(|member| seen.insert(&member.node));
-    let rows = first.map(|it| {
-        row(
-            &it.node,
-            it.host_state(),
-            it.host.as_ref(),
-            reports.0.get(&it.node),
-        )
-    });
-    let rows = rows.chain(down.iter().map(|host| row(host, "down", None, None)));
+    let rows = first.map(|it| row(&it.node, it.host_state(), it.host.as_ref(), reports));
+    let rows = rows.chain(down.iter().map(|host| row(host, "down", None, reports)));
     let head = [
         "HOST",
         "STATE",
@@ -80,20 +73,15 @@ pub(crate) fn doubt(members: &[RingMember]) -> (u64, Vec<&str>) {
     (slots, Vec::from_iter(awaited))
 }
 
-fn row(
-    name: &str,
-    state: &str,
-    host: Option<&HostStatus>,
-    report: Option<&HostReport>,
-) -> [String; 14] {
+fn row(name: &str, state: &str, host: Option<&HostStatus>, reports: &Reports) -> [String; 14] {
     let figure = |field: fn(&HostStatus) -> u64| {
         host.map_or_else(|| "-".to_owned(), |host| field(host).to_string())
     };
     let reported = |show: fn(&HostStatus, &HostReport) -> String| {
-        host.zip(report)
+        host.zip(reports.0.get(name))
             .map_or_else(|| "-".to_owned(), |(host, report)| show(host, report))
     };
-    let zone = host.and_then(|host| host.zone.clone());
+    let zone = host.map_or_else(|| reports.missed(name)?.zone.clone(), |it| it.zone.clone());
     [
         name.to_owned(),
         state.to_owned(),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::operators::member::{HostReport, RingMember};
+use engine::operators::member::{HostReport, MissedHost, RingMember};
 use serde::Deserialize;
 
 use crate::admin;
@@ -49,17 +49,33 @@ impl Reports {
         self.0.values().find_map(|it| it.exclusion.as_deref())
     }
 
+    /// The asked node's facts about a host that is down.
+    pub(super) fn missed(&self, host: &str) -> Option<&MissedHost> {
+        self.0.values().find_map(|it| it.missed.get(host))
+    }
+
+    /// A host that runs although it counts as down.
+    pub(crate) fn running(&self) -> Option<&String> {
+        let mut missed = self.0.values().flat_map(|it| &it.missed);
+        Some(missed.find(|(_, it)| it.obstacle.is_some())?.0)
+    }
+
+    fn advise(&self, host: &str) -> String {
+        let obstacle = self.missed(host).and_then(|it| it.obstacle.as_ref());
+        match (obstacle, self.exclusion()) {
+            (_, Some(_)) => format!("{host} is down for this node"),
+            (Some(why), None) => {
+                format!("{host} is down: it runs, but {why}; see `chordite status` on that host")
+            }
+            (None, None) => format!(
+                "{host} is down: start or reconnect it; if it is gone for good, run `chordite forget {host}` and add a new host"
+            ),
+        }
+    }
+
     /// A line for each host that is down, and for each warning.
     pub(super) fn warnings(&self, members: &[RingMember]) -> String {
-        let down = self
-            .down(members)
-            .into_iter()
-            .map(|host| match self.exclusion() {
-                Some(_) => format!("{host} is down for this node"),
-                None => format!(
-                    "{host} is down: start it; if it is gone for good, run `chordite forget {host}` and add a new host"
-                ),
-            });
+        let down = self.down(members).into_iter().map(|host| self.advise(host));
         let others = self
             .0
             .values()

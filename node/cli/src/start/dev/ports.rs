@@ -52,17 +52,19 @@ pub(super) fn assign(
 
 /// Listens on a port of this machine. If it is taken, the failure names the program that has it.
 pub(super) fn listen(port: u16) -> Result<TcpListener, Failure> {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| {
-        if error.kind() != io::ErrorKind::AddrInUse {
-            return Failure::new(Exit::Network, format!("cannot use port {port}: {error}"));
-        }
-        let who = listener::of(port).unwrap_or_else(|| "another program".into());
-        let why = format!(
-            "port {port} is taken by {who}; stop it, or choose others with --api-port, \
+    runtime::retry_while_in_use(|| TcpListener::bind((Ipv4Addr::LOCALHOST, port))).map_err(
+        |error| {
+            if error.kind() != io::ErrorKind::AddrInUse {
+                return Failure::new(Exit::Network, format!("cannot use port {port}: {error}"));
+            }
+            let who = listener::of(port).unwrap_or_else(|| "another program".into());
+            let why = format!(
+                "port {port} is taken by {who}; stop it, or choose others with --api-port, \
              --p2p-port, --admin-port, --resp-port, --cluster-port and --page-port"
-        );
-        Failure::new(Exit::Network, why)
-    })
+            );
+            Failure::new(Exit::Network, why)
+        },
+    )
 }
 
 fn too_high(first: u16, nodes: u16) -> Failure {

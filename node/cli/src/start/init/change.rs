@@ -1,6 +1,7 @@
 //! The effect of one run of `chordite init` on the bundles. All configurations are drafted and
 //! checked before the first file is written.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, SystemTime};
@@ -11,6 +12,7 @@ use files::config::{Config, edit, keys};
 use files::trust::Identity;
 use files::whole_file::PUBLIC;
 use proto::chord::FoundingRule;
+use proto::copy_rules::Zone;
 use proto::identity;
 use proto::message::Role;
 use proto::peer::NodeName;
@@ -43,9 +45,10 @@ pub(super) struct Change<'a> {
     pub(super) gone: Vec<NodeName>,
     /// The hosts that get a bundle if they have none.
     pub(super) named: &'a [NodeName],
-    /// The flags `--set` and `--san`.
+    /// The flags `--set`, `--san` and `--zone`.
     pub(super) settings: Settings,
     pub(super) san: Vec<String>,
+    pub(super) zones: BTreeMap<NodeName, Zone>,
     pub(super) expires: SystemTime,
     pub(super) passwords: Passwords,
 }
@@ -93,6 +96,7 @@ impl Change<'_> {
             .settings_of(name, &self.passwords.hashes().join(", "));
         settings.extend(shared.clone());
         settings.extend(self.settings.clone());
+        settings.extend(self.zone_of(name));
         self.set_founding(name, &mut settings, |it| plan::load(None, it))?;
         Ok(Draft {
             name: name.clone(),
@@ -109,6 +113,7 @@ impl Change<'_> {
             settings.extend(self.settings.clone());
         }
         if self.mode != Mode::Repeat {
+            settings.extend(self.zone_of(name));
             self.set_founding(name, &mut settings, |it| plan::load(Some(&file), it))?;
         }
         if let Some(listed) = edit::value(&text, "requirepass") {
@@ -130,6 +135,10 @@ impl Change<'_> {
             config,
             text,
         })
+    }
+
+    fn zone_of(&self, name: &NodeName) -> Option<(String, String)> {
+        Some(("zone".into(), self.zones.get(name)?.as_str().into()))
     }
 
     fn takes_flags(&self, name: &NodeName) -> bool {

@@ -3,17 +3,18 @@
 
 use std::{fs, path};
 
+use engine::operators::layout::Layout;
 use files::ca;
 use files::config::{Config, Minority};
 use files::exit::Exit;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::chord::FoundingRule;
-use proto::peer::NodeName;
+use proto::peer::{NodeName, Peer};
 
 use super::change::{Change, Draft, Mode};
 use super::{passwords, plan};
 use crate::failure::Failure;
-use crate::print;
+use crate::{print, tolerance};
 
 pub(super) struct Report<'a> {
     pub(super) change: &'a Change<'a>,
@@ -36,8 +37,9 @@ impl Report<'_> {
                 .to_string()
         });
         let url = url(&self.drafts[0].config, &change.passwords.current, &app_file);
+        let tolerance = self.tolerance();
         let said = format!(
-            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{}\
+            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{tolerance}{}\
              Applications use any host, and need the authority's certificate:\n\n  {url}",
             change.folder.0.display(),
             self.installed_again(),
@@ -49,7 +51,10 @@ impl Report<'_> {
         );
         let bundles: Vec<_> = change.named.iter().map(|it| self.bundle(it)).collect();
         let again: Vec<_> = self.changed.iter().map(|it| self.bundle(it)).collect();
-        let fields = serde_json::json!({ "bundles": bundles, "install_again": again, "url": url, "ca_cert": ca_file, "app_ca_cert": app_file });
+        let fields = serde_json::json!({
+            "bundles": bundles, "install_again": again, "url": url, "ca_cert": ca_file,
+            "app_ca_cert": app_file, "tolerance": Vec::from_iter(tolerance.lines()),
+        });
         print::done(&said, is_json, fields)
     }
 
@@ -216,6 +221,28 @@ impl Report<'_> {
             }
             (Minority::Refuse, _) => String::new(),
         }
+    }
+
+    /// Tells which host or zone may fail, if the settings of all hosts are known.
+    fn tolerance(&self) -> String {
+        if self.drafts.len() < self.change.hosts.len() {
+            return String::new();
+        }
+        let mut layout = Layout::default();
+        for Draft { name, config, .. } in self.drafts {
+            let (host, params) = (name.as_str(), config.ring_params());
+            let members =
+                (0..config.virtual_nodes).filter_map(|it| Peer::derive(&params, name, it));
+            layout
+                .members
+                .extend(members.map(|it| (it.id().high(), host)));
+            layout
+                .zones
+                .extend((!config.zone.is_blank()).then(|| (host, config.zone.as_str())));
+            layout.replication = layout.replication.max(config.replication.into());
+            layout.successors = config.successors.into();
+        }
+        tolerance::render(&layout)
     }
 
     fn measuring(&self) -> String {

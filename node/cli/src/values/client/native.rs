@@ -18,6 +18,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::{Got, NewValue, refused, shown_route};
 use crate::failure::Failure;
+use crate::http::OTHER_NODE;
 
 #[derive(Debug)]
 pub(crate) struct NativeClient {
@@ -110,6 +111,7 @@ async fn within<T>(
     let message = match tokio::time::timeout(limit, work).await {
         Ok(Ok(done)) => return Ok(done),
         Ok(Err(ConnectionError::Link(error))) => return Err(error.into()),
+        Ok(Err(error @ ConnectionError::Connect(..))) => format!("{error}; {OTHER_NODE}"),
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("{name} did not answer within {limit:?}"),
     };
