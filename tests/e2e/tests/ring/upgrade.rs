@@ -231,7 +231,8 @@ fn a_ring_of_98e18177_is_updated_node_by_node_with_exact_counts() {
     update_node_by_node("98e18177");
 }
 
-/// Each mix of the two programs also gets a kill, after which they have to agree on new owners.
+/// Each mix of the two programs also gets a kill, after which they have to agree on new owners. In the
+/// end, all hosts go back to the release.
 fn update_node_by_node(release: &str) {
     let Some(old) = released::chordite(release) else {
         return;
@@ -260,6 +261,10 @@ fn update_node_by_node(release: &str) {
             hosts.wait_whole();
             expect_served(&format!("host {victim} was killed after upgrade {host}"));
         }
+    }
+    for host in 0..3 {
+        hosts.replace(host, &old);
+        expect_served(&format!("host {host} has gone back"));
     }
 }
 
