@@ -63,7 +63,7 @@ impl Ring {
             let verdict = check(&members, parameters.successors)?;
             let tolerance = render_tolerance(&members, &reports, &parameters);
             print::text(&format!(
-                "{}{tolerance}{verdict}",
+                "{}{verdict}{tolerance}",
                 reports.warnings(&members)
             ))?;
             return Ok(if verdict.is_clean() {
