@@ -82,7 +82,8 @@ impl Site {
             fs::write(home.join(name), rest.split("```").next().unwrap()).unwrap();
         }
 
-        let permit = Permit::take(4);
+        // The clients of the manual leave a node that takes a second, so the nodes need processor time.
+        let permit = Permit::take(12);
         hosts.sh(&format!(
             "chordite init 10.77.0.1 10.77.0.2 10.77.0.3 --san 10.77.0.4
              cp '{}'/tests/e2e/tests/hosts/failover/rounds.* chordite-ring/ca/app-ca.pem hosts/10.77.0.4",
