@@ -33,9 +33,9 @@ pub const FEATURE_RUNS: u64 = 1 << 27;
 
 /// The length of the shortest entry.
 pub const HEAD_BYTES: usize = 16 + KEY_BYTES;
-/// The fields of fixed length that every write adds, and those that a Change adds to these.
+/// The fields of fixed length behind the key: those of a Put or Delete, and those of a Change.
 const WRITE_BYTES: usize = 16;
-const CHANGE_BYTES: usize = 28;
+const CHANGE_BYTES: usize = WRITE_BYTES + 28;
 
 /// A request in a run, which is read in place.
 #[derive(Clone, Copy, Debug)]
@@ -149,12 +149,10 @@ pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[
         Action::Change(it) => (kind::CHANGE, &it.write, 0, it.operand),
     };
     let name = request.name.unwrap_or_default();
-    let fixed_bytes = WRITE_BYTES
-        + if kind == kind::CHANGE {
-            CHANGE_BYTES
-        } else {
-            0
-        };
+    let fixed_bytes = match kind {
+        kind::CHANGE => CHANGE_BYTES,
+        _ => WRITE_BYTES,
+    };
     let len: usize = [fixed_bytes, name.len(), value.len()].iter().sum();
     head[10] = kind;
     head[12..16].copy_from_slice(&(len as u32).to_le_bytes());

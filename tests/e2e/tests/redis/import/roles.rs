@@ -71,7 +71,7 @@ fn a_source_that_changes_or_loads_its_keys_gives_an_error() {
     let saved = copy_across(source, &target, || drop(ask(source, "SAVE")));
     expect(&saved, 0, "imported 2001 keys");
     let flushed = copy_across(source, &target, || {
-        drop(["FLUSHALL", "SAVE"].map(|it| ask(source, it)))
+        drop(["FLUSHALL", "SAVE"].map(|it| ask(source, it)));
     });
     expect(&flushed, 1, "listed 0 of the 2001 keys");
     fill(&mut connect(source), 2_000);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::Args;
 use redis::{ConnectionAddr, ConnectionInfo, IntoConnectionInfo as _, cmd};
+use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -88,7 +89,10 @@ impl SourceArgs {
             Some(file) => certificates(file)?,
             None => rustls_native_certs::load_native_certs().certs,
         });
-        let config = ClientConfig::builder().with_root_certificates(roots);
+        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("the provider has both versions")
+            .with_root_certificates(roots);
         let Some((cert, key)) = self.source_cert.as_ref().zip(self.source_key.as_ref()) else {
             return Ok(config.with_no_client_auth());
         };
