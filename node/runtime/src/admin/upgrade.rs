@@ -17,7 +17,7 @@ use proto::peer::NodeName;
 use serde::Deserialize;
 
 use super::{Query, Refusal, bad, hosts};
-use crate::node::{NoAnswer, Node, roster};
+use crate::node::{NoAnswer, Node};
 
 #[derive(Deserialize)]
 pub(super) struct UpgradeQuery {
@@ -49,8 +49,6 @@ pub(super) async fn post(
         .filter_map(|it| NodeName::parse(&it.node).ok());
     let others = Vec::from_iter(names.filter(|name| *name != own).collect::<BTreeSet<_>>());
     excused.push(own);
-    let gone = roster::with(&node, |it, _| it.remembered().gone.clone());
-    excused.extend(gone.await?.into_keys());
 
     let levels = answers(&node, Core::ask_levels, &others, Level::Joining).await?;
     let expected = node.current().config.bootstrapper.clone();
