@@ -5,6 +5,7 @@
 
 mod error;
 pub mod password;
+mod pem;
 mod tls;
 
 use std::net::{IpAddr, SocketAddr};
@@ -24,7 +25,10 @@ use tokio::time::timeout;
 pub use error::Error;
 pub use hyper::body::Bytes;
 pub use hyper::{HeaderMap, Method, Request, Response, StatusCode, header};
-pub use tls::{FileError, Tls};
+pub use pem::FileError;
+#[doc(hidden)]
+pub use pem::{client_config, read_authorities};
+pub use tls::Tls;
 
 /// A client of one server.
 #[derive(Clone, Debug)]

@@ -57,6 +57,10 @@ impl Info {
         self.0.contains_key("chordite_version")
     }
 
+    pub(super) fn is_cluster(&self) -> bool {
+        self.text("cluster_enabled") == "1"
+    }
+
     /// The host and the port that a replica follows.
     pub(super) fn primary(&self) -> Option<(&str, u16)> {
         Some((
@@ -104,7 +108,7 @@ impl Info {
         only: Option<u32>,
     ) -> Result<Vec<Database>, Failure> {
         // The INFO of a Chordite node counts only the node's own keys, and that of a proxy may count none.
-        let is_of_ring = self.is_chordite() && self.text("cluster_enabled") != "1";
+        let is_of_ring = self.is_chordite() && !self.is_cluster();
         let mut all = match is_of_ring || !self.0.contains_key("# Keyspace") {
             true => count(connection, only)?,
             false => self

@@ -1,23 +1,20 @@
 //! The address, the login and the certificates of an import's source.
 
-use std::error::Error;
 use std::io;
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use http_client::{FileError, client_config, read_authorities};
 use redis::{ConnectionAddr, ConnectionInfo, IntoConnectionInfo as _, cmd};
-use rustls::crypto::ring::default_provider;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, DEFAULT_VERSIONS, RootCertStore, StreamOwned};
 
 use super::connection::{Connection, Refusal, Stream, broken};
 use crate::failure::Failure;
-use crate::start::bundle;
 
 #[derive(Args, Debug)]
 pub(super) struct SourceArgs {
@@ -84,22 +81,14 @@ impl SourceArgs {
 
     /// Unlike all other connections, these may use TLS 1.2.
     fn tls(&self) -> Result<ClientConfig, Failure> {
+        let unusable = |error: FileError| Failure::usage(format!("cannot use {error}"));
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(match &self.source_ca {
-            Some(file) => certificates(file)?,
+            Some(file) => read_authorities(file).map_err(unusable)?,
             None => rustls_native_certs::load_native_certs().certs,
         });
-        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("the provider has both versions")
-            .with_root_certificates(roots);
-        let Some((cert, key)) = self.source_cert.as_ref().zip(self.source_key.as_ref()) else {
-            return Ok(config.with_no_client_auth());
-        };
-        let chain = certificates(cert)?;
-        read_pem(key, |pem| {
-            Ok(config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(pem)?)?)
-        })
+        let own = self.source_cert.clone().zip(self.source_key.clone());
+        client_config(DEFAULT_VERSIONS, roots, own.map(Into::into).as_ref()).map_err(unusable)
     }
 }
 
@@ -180,27 +169,6 @@ fn log_in(connection: &mut Connection, user: Option<&str>, password: &str) -> Re
     // The error of an unknown command quotes its arguments.
     let why = why.split(", with args").next().unwrap_or_default();
     Err(connection.refused(&Refusal::Error(why.into())))
-}
-
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    read_pem(file, |pem| {
-        let all: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>()?;
-        Ok(Some(all)
-            .filter(|it| !it.is_empty())
-            .ok_or("it has no certificate")?)
-    })
-}
-
-fn read_pem<T>(
-    file: &Path,
-    parse: impl FnOnce(&[u8]) -> Result<T, Box<dyn Error>>,
-) -> Result<T, Failure> {
-    parse(bundle::read(file)?.as_bytes()).map_err(|error| {
-        Failure::usage(format!(
-            "cannot use {} as a PEM file for the source: {error}",
-            file.display()
-        ))
-    })
 }
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);

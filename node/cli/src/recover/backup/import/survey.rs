@@ -37,9 +37,10 @@ impl Survey {
     pub(super) fn take(named: &Server) -> Result<Self, Failure> {
         let mut connection = named.connect()?;
         let info = Info::of(&mut connection)?;
-        if info.text("cluster_enabled") != "1" {
+        if !info.is_cluster() {
             info.check(&connection)?;
             let primary = await_sync(named, &info);
+            // The keys are counted anew, because a replica has caught up meanwhile.
             let mut part = Part::of(named.clone())?;
             if info.primary().is_some() {
                 // A replica also counts each expired key as a write.
@@ -87,9 +88,9 @@ impl Survey {
         )?;
         let (earlier, later) = (unlisted(self), unlisted(&after));
         let missed = match self.change(&after) {
-            Some(_) if may_change => Vec::new(),
-            Some(change) => vec![change],
-            None if may_change && earlier.is_empty() => earlier,
+            Some(change) => Vec::from_iter((!may_change).then_some(change)),
+            // The writers may have added the keys that only the later count has.
+            None if may_change && earlier.is_empty() => Vec::new(),
             None if is_ring || !later.is_empty() => later,
             None => earlier,
         };
@@ -129,7 +130,7 @@ impl Part {
         let mut connection = server.connect()?;
         let info = Info::of(&mut connection)?;
         info.check(&connection)?;
-        let claim = (info.text("cluster_enabled") == "1").then(|| Claim::of(&mut connection));
+        let claim = info.is_cluster().then(|| Claim::of(&mut connection));
         Ok(Self {
             claim: claim.transpose()?,
             writes: info.number(WRITES),
@@ -167,8 +168,7 @@ fn plain_port(named: &Server, connection: &mut Connection, info: &Info) -> Optio
         .query::<(String, u16)>(cmd("SENTINEL").arg(&["GET-MASTER-ADDR-BY-NAME", "mymaster"]));
     let plain = named.at("", own.ok()?.1);
     let theirs = Info::of(&mut plain.connect().ok()?).ok()?;
-    (theirs.text("process_id") == info.text("process_id") && theirs.text("cluster_enabled") == "0")
-        .then_some(plain)
+    (theirs.text("process_id") == info.text("process_id") && !theirs.is_cluster()).then_some(plain)
 }
 
 /// Waits until a replica has all that its primary has now. Returns the primary's count of writes, or
