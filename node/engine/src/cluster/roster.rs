@@ -14,14 +14,16 @@ mod missing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use proto::chord::Ring;
 use proto::copy_rules::Zone;
 use proto::limits::PEERS_IN_MESSAGE_MAX;
+use proto::message::Message;
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS, Report, Vitals};
 use proto::peer::NodeName;
 pub use proto::roster::Remembered;
 use proto::time::Now;
 
-pub(crate) use self::membership::Membership;
+use self::membership::is_in_ring;
 pub use self::missing::Fault;
 use self::missing::{Missing, PROBES_MAX, ROUND};
 
@@ -46,7 +48,6 @@ pub struct Roster {
     is_in_doubt: bool,
     round_at: Option<Duration>,
     rounds: usize,
-
     outputs: VecDeque<RosterOutput>,
 }
 
@@ -76,7 +77,6 @@ impl Roster {
             is_in_doubt: false,
             round_at: None,
             rounds: 0,
-
             outputs: VecDeque::new(),
         }
     }
@@ -241,8 +241,14 @@ impl Roster {
         self.plan(now);
     }
 
-    pub(crate) fn handle_probed(&mut self, host: &NodeName, membership: Membership, now: Now) {
-        if membership != Membership::None
+    pub(crate) fn handle_probed(
+        &mut self,
+        host: &NodeName,
+        answer: &Message<'_>,
+        ring: &Ring,
+        now: Now,
+    ) {
+        if matches!(answer, Message::Neighbours(_))
             && self.listed.as_ref().is_some_and(|it| it.contains(host))
         {
             self.missing.remove(host);
@@ -256,7 +262,7 @@ impl Roster {
         } else if let Some(missing) = self.missing.get_mut(host) {
             match (
                 self.remembered.members.contains_key(host),
-                membership == Membership::Here,
+                is_in_ring(answer, ring),
             ) {
                 (true, is_here) => missing.handle_probed(is_here, STRAY_ROUNDS),
                 (false, false) => missing.handle_probed(false, JOIN_ROUNDS),
@@ -311,8 +317,7 @@ impl Roster {
         self.missing.retain(|host, it| {
             let stays = listed.contains(host) || !it.may_be_dropped(delay, now.mono);
             if !stays {
-                self.remembered.members.remove(host);
-                self.remembered.zones.remove(host);
+                drop_member(&mut self.remembered, host);
             }
             stays
         });
@@ -390,12 +395,7 @@ impl Roster {
 
     /// Ignores the news if the host has been a member since.
     fn note_gone(&mut self, host: &NodeName, at_ms: u64) {
-        let Remembered {
-            members,
-            gone,
-            zones,
-            ..
-        } = &mut self.remembered;
+        let Remembered { members, gone, .. } = &self.remembered;
         if members
             .get(host)
             .or(gone.get(host))
@@ -403,9 +403,9 @@ impl Roster {
         {
             return;
         }
-        members.remove(host);
-        zones.remove(host);
+        drop_member(&mut self.remembered, host);
         self.missing.remove(host);
+        let gone = &mut self.remembered.gone;
         gone.insert(host.clone(), at_ms);
         if gone.len() > GONE_MAX
             && let Some((oldest, _)) = gone.iter().min_by_key(|(_, at_ms)| **at_ms)
@@ -413,6 +413,11 @@ impl Roster {
             gone.remove(&oldest.clone());
         }
     }
+}
+
+fn drop_member(remembered: &mut Remembered, host: &NodeName) {
+    remembered.members.remove(host);
+    remembered.zones.remove(host);
 }
 
 /// The most hosts that a node remembers as members.

@@ -30,7 +30,6 @@ use super::inbound::{self, Home, Needs};
 use super::mail::{Mail, Run};
 use crate::cluster::formats::Format;
 use crate::cluster::levels::TooOld;
-use crate::cluster::roster::Membership;
 use crate::ids::{
     self, Origin, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_PEERS, TAG_RING, TAG_ROSTER,
     TAG_ROUTER, TAG_SCAN,
@@ -325,7 +324,7 @@ impl Core {
             }
             TAG_ROSTER => {
                 if let (Some(roster), Some(ring)) = (&mut self.roster, &self.ring) {
-                    roster.handle_probed(from, Membership::of(&message, ring), now);
+                    roster.handle_probed(from, &message, ring, now);
                 }
             }
             TAG_PEERS => {}

@@ -5,44 +5,27 @@ use proto::chord::{MemberSnapshot, Phase, Ring};
 use proto::message::Message;
 use proto::peer::Peer;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Membership {
-    /// The host is in no ring.
-    None,
-    /// Its neighbours skip a member of this host, or the other way round. The two are in different
-    /// rings, unless one of them has just joined.
-    Elsewhere,
-    /// No pointer contradicts that it is in this ring.
-    Here,
-}
-
-impl Membership {
-    pub(crate) fn of(answer: &Message<'_>, ring: &Ring) -> Self {
-        let Message::Neighbours(theirs) = answer else {
-            return Self::None;
-        };
-        let contradicts = |own: MemberSnapshot| {
-            skips(
-                &own.me,
-                own.predecessor.as_ref(),
-                &own.successors,
-                &theirs.member,
-            ) || skips(
-                &theirs.member,
-                theirs.predecessor.as_ref(),
-                &theirs.successors,
-                &own.me,
-            )
-        };
-        match ring
-            .snapshots()
-            .filter(|it| it.phase == Phase::Member)
-            .any(contradicts)
-        {
-            true => Self::Elsewhere,
-            false => Self::Here,
-        }
-    }
+/// Whether the host is a member, and neither host's neighbours skip a member of the other.
+/// Otherwise the two are not in one ring, or one of them has just joined.
+pub(super) fn is_in_ring(answer: &Message<'_>, ring: &Ring) -> bool {
+    let Message::Neighbours(theirs) = answer else {
+        return false;
+    };
+    let contradicts = |own: MemberSnapshot| {
+        skips(
+            &own.me,
+            own.predecessor.as_ref(),
+            &own.successors,
+            &theirs.member,
+        ) || skips(
+            &theirs.member,
+            theirs.predecessor.as_ref(),
+            &theirs.successors,
+            &own.me,
+        )
+    };
+    let mut members = ring.snapshots().filter(|it| it.phase == Phase::Member);
+    !members.any(contradicts)
 }
 
 /// Whether `other` lies between the neighbours of `member`, and is none of them.
