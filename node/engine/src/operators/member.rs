@@ -1,6 +1,8 @@
 //! Members of the ring as operators see them: in `/status`, `/ring` and the commands that show
 //! these.
 
+mod compat;
+
 use std::collections::BTreeMap;
 
 use proto::message::health::{ClockState, Doubt};
@@ -8,6 +10,8 @@ use proto::message::report::Report;
 use proto::message::{LATENCY_BOUNDS_US, Summary};
 use proto::peer::Peer;
 use serde::{Deserialize, Serialize};
+
+pub use self::compat::{advise_on_doubt, explain_doubt};
 
 /// The ring as this node's own members see it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -158,45 +162,8 @@ impl HostStatus {
     }
 }
 
-/// Tells an operator about slots in doubt: the hosts that they wait for, and the way out.
-#[must_use]
-pub fn explain_doubt(slots: u64, awaited: impl IntoIterator<Item = impl ToString>) -> String {
-    format!(
-        "{}; only if their data is gone for good, run `chordite accept-loss`",
-        name_awaited(slots, awaited)
-    )
-}
-
-/// The safe step for slots in doubt.
-fn name_awaited(slots: u64, awaited: impl IntoIterator<Item = impl ToString>) -> String {
-    let mut hosts: Vec<_> = awaited.into_iter().map(|it| it.to_string()).collect();
-    if hosts.is_empty() {
-        hosts.push("the hosts that have the records".into());
-    }
-    let subject = if slots == 1 { "slot is" } else { "slots are" };
-    format!(
-        "{slots} {subject} in doubt: start or reconnect {}",
-        hosts.join(", ")
-    )
-}
-
-/// Explains a doubt, unless running hosts exclude this one. They may serve the slots, so that nothing is lost.
-#[must_use]
-pub fn advise_on_doubt(
-    slots: u64,
-    awaited: impl IntoIterator<Item = impl ToString>,
-    exclusion: Option<&str>,
-) -> String {
-    match exclusion {
-        None => explain_doubt(slots, awaited),
-        Some(why) => format!(
-            "slots in doubt: {slots}, because {why}; the ring may serve without this host, so \
-             correct that and give up no data"
-        ),
-    }
-}
-
-/// Like [`advise_on_doubt`], but it names only safe steps unless the data `may_be_lost`.
+/// Tells an operator about slots in doubt. It names only safe steps, unless the data `may_be_lost` and
+/// no running hosts exclude this one.
 #[doc(hidden)]
 #[must_use]
 pub fn advise_safely(
@@ -205,10 +172,25 @@ pub fn advise_safely(
     exclusion: Option<&str>,
     may_be_lost: bool,
 ) -> String {
-    match exclusion.is_some() || may_be_lost {
-        true => advise_on_doubt(slots, awaited, exclusion),
-        false => name_awaited(slots, awaited) + "; `chordite ring` shows their state",
+    if let Some(why) = exclusion {
+        return format!(
+            "slots in doubt: {slots}, because {why}; the ring may serve without this host, so \
+             correct that and give up no data"
+        );
     }
+    let mut hosts: Vec<_> = awaited.into_iter().map(|it| it.to_string()).collect();
+    if hosts.is_empty() {
+        hosts.push("the hosts that have the records".into());
+    }
+    let subject = if slots == 1 { "slot is" } else { "slots are" };
+    let next = match may_be_lost {
+        true => "only if their data is gone for good, run `chordite accept-loss`",
+        false => "`chordite ring` shows their state",
+    };
+    format!(
+        "{slots} {subject} in doubt: start or reconnect {}; {next}",
+        hosts.join(", ")
+    )
 }
 
 /// The number of requests up to a latency and above the next lower one.
