@@ -40,7 +40,7 @@ mod leave;
 mod metrics;
 pub(crate) mod own_hosts;
 mod questions;
-mod readiness;
+pub(crate) mod readiness;
 mod routing;
 mod sentinel;
 pub(crate) mod server;

@@ -49,6 +49,7 @@ use files::config::Config;
 pub use admin::kv::stored_line;
 pub use admin::own_hosts::OwnHosts;
 pub use admin::page;
+pub use admin::readiness::{CORES_ANSWER, NOT_STOPPING};
 pub use driver::check_io_uring;
 pub use error::ServeError;
 pub use listen::retry_while_in_use;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use files::exit::Exit;
+use runtime::{CORES_ANSWER, NOT_STOPPING};
 
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
@@ -92,7 +93,7 @@ fn readyz(admin: &AdminArgs, query: &str) -> Result<Response, Failure> {
 /// whose cores are late cannot tell.
 fn is_outside(answer: &Response) -> bool {
     let lacks = |check| answer.text().contains(&format!("[-] {check}"));
-    answer.status == 503 && !lacks("not stopping") && !lacks("cores answer")
+    answer.status == 503 && !lacks(NOT_STOPPING) && !lacks(CORES_ANSWER)
 }
 
 const TOO_OLD: &str = "the node runs an older version, and cannot tell: use `chordite ready \

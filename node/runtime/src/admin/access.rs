@@ -136,6 +136,7 @@ fn needed(asked: &Asked<'_>) -> Option<Role> {
 /// a DELETE to another site, and get no permission.
 fn refuse_other_sites(config: &Config, asked: &Asked<'_>) -> Result<(), Refusal> {
     if let Some(host) = OwnHosts::of(config).stranger(asked.headers) {
+        // Clients recognise this refusal by the name of the setting.
         let why = format!("{host:?} is not a name of this node; `admin_hosts` may add names");
         return Err(forbidden(&why));
     }

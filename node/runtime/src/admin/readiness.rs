@@ -25,6 +25,10 @@ pub(super) fn checks(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> 
     }
 }
 
+// `chordite ready` looks for these two checks.
+pub const CORES_ANSWER: &str = "cores answer";
+pub const NOT_STOPPING: &str = "not stopping";
+
 pub(super) fn is_ready(checks: &[Check]) -> bool {
     checks.iter().all(|(is_met, _)| *is_met)
 }
@@ -39,9 +43,9 @@ fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Che
         Some(notice) => format!("certificate: {notice}"),
     };
     let mut checks = vec![
-        (reports.is_ok(), "cores answer".into()),
+        (reports.is_ok(), CORES_ANSWER.into()),
         membership(cores),
-        (!node.is_stopping(), "not stopping".into()),
+        (!node.is_stopping(), NOT_STOPPING.into()),
         (!current.identity.expiry.has_passed(now), certificate),
     ];
     let for_clients = current

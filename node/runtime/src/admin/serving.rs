@@ -9,7 +9,7 @@ use proto::peer::NodeName;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::readiness::{self, Check};
+use super::readiness::{self, CORES_ANSWER, Check, NOT_STOPPING};
 use super::sentinel;
 use super::survey::Survey;
 use crate::aside::judge::Sight;
@@ -29,9 +29,9 @@ pub(super) async fn checks(node: &Node, reports: Result<&[CoreReport], &NoAnswer
         false => (true, "serves or relays".into()),
     };
     vec![
-        (has_answered, "cores answer".into()),
+        (has_answered, CORES_ANSWER.into()),
         readiness::membership(reports.unwrap_or_default()),
-        (!node.is_stopping(), "not stopping".into()),
+        (!node.is_stopping(), NOT_STOPPING.into()),
         reach,
     ]
 }
