@@ -17,7 +17,7 @@ use rustix::process::Signal;
 
 #[test]
 fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
-    // A start takes seconds of processor time, and has to end within ten.
+    // The nodes need processor time to find each other within the ten seconds of the manual.
     let _permit = Permit::take(12);
     let ring = RingBuilder::without_init(3).set(&["data_dir = data"]);
     let plans: [_; 3] = ring.plans(&Authority::create("same"));
@@ -25,6 +25,10 @@ fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
     for (round, order) in [[0, 1, 2], [2, 1, 0], [1, 2, 0]].into_iter().enumerate() {
         let nodes = order.map(|index| plans[index].clone().start());
         deadline::until("all three are one ring", secs(10), || {
+            nodes.iter().all(sees_all_members).then_some(())
+        });
+        // The claims of all slots take seconds of processor time, so their duration depends on the machine.
+        deadline::until("the ring serves all slots", secs(60), || {
             nodes.iter().all(is_ready_ring).then_some(())
         });
         if round == 0 {
@@ -156,6 +160,11 @@ fn is_ready_ring(node: &Serve) -> bool {
         let check = check();
         check.code == Some(0) && check.stdout.starts_with("96 members")
     }
+}
+
+fn sees_all_members(node: &Serve) -> bool {
+    http::get(node.plan.admin(), "/ring", secs(5))
+        .is_ok_and(|it| it.status == 200 && it.json().as_array().map(Vec::len) == Some(96))
 }
 
 #[test]

@@ -18,8 +18,20 @@ use rustix::process::Signal;
 
 #[test]
 fn a_node_told_to_stop_leaves_and_exits_with_0() {
-    let ring = RingBuilder::without_init(3).dev();
+    // The hand-over has to end before the node's own deadline, so neither the join nor another ring may compete with it.
+    let ring = RingBuilder::without_init(3).alone().dev();
     let node = newcomer(&ring);
+    for admin in ring
+        .nodes
+        .iter()
+        .map(|it| it.admin)
+        .chain([node.plan.admin()])
+    {
+        deadline::until("all copies are complete", secs(60), || {
+            let reply = harness::http::get(admin, "/readyz?level", secs(5)).ok()?;
+            (reply.status == 200).then_some(())
+        });
+    }
     let pid = node.process.pid();
     let key = harness::dht::key("while leaving");
     let mut client = ring.client(0);
