@@ -33,6 +33,31 @@ pub struct Node {
     pub dir: PathBuf,
 }
 
+impl Node {
+    /// Waits until the node calls its copies complete.
+    #[doc(hidden)]
+    pub fn wait_level(&self, limit: Duration) {
+        let ask = || http::get(self.admin, "/readyz?level=1&verbose=1", secs(5));
+        let level = deadline::slowly(limit, || ask().ok().filter(|it| it.status == 200));
+        assert!(
+            level.is_some(),
+            "node {} lacks copies after {limit:?}: {:?}",
+            self.index,
+            ask()
+        );
+    }
+
+    /// The number of virtual nodes that the node lists, if it answers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn member_count(&self) -> Option<usize> {
+        let reply = http::get(self.admin, "/ring", secs(5))
+            .ok()
+            .filter(|it| it.status == 200)?;
+        reply.json().as_array().map(Vec::len)
+    }
+}
+
 /// All nodes of a ring, dead ones included.
 #[derive(Clone, Default, Debug)]
 pub struct Circle {
@@ -61,15 +86,7 @@ impl Circle {
     /// Waits until all copies are there: those that node `index` has, and those of its values on
     /// other nodes.
     pub fn wait_level(&self, index: usize, limit: Duration) {
-        let admin = self.nodes[index].admin;
-        let reply = deadline::slowly(limit, || {
-            let reply = http::get(admin, "/readyz?level=1&verbose=1", secs(5)).ok()?;
-            (reply.status == 200).then_some(())
-        });
-        if reply.is_none() {
-            let last = http::get(admin, "/readyz?level=1&verbose=1", secs(5));
-            panic!("node {index} lacks copies after {limit:?}: {last:?}");
-        }
+        self.nodes[index].wait_level(limit);
     }
 
     /// Waits until the nodes `live` form an ideal ring in which all copies are complete.

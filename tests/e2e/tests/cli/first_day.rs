@@ -25,7 +25,11 @@ fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
     for (round, order) in [[0, 1, 2], [2, 1, 0], [1, 2, 0]].into_iter().enumerate() {
         let nodes = order.map(|index| plans[index].clone().start());
         deadline::until("all three are one ring", secs(10), || {
-            nodes.iter().all(sees_all_members).then_some(())
+            order
+                .iter()
+                .zip(&nodes)
+                .all(|(index, it)| it.node(*index).member_count() == Some(96))
+                .then_some(())
         });
         // The claims of all slots take seconds of processor time, so their duration depends on the machine.
         deadline::until("the ring serves all slots", secs(60), || {
@@ -160,11 +164,6 @@ fn is_ready_ring(node: &Serve) -> bool {
         let check = check();
         check.code == Some(0) && check.stdout.starts_with("96 members")
     }
-}
-
-fn sees_all_members(node: &Serve) -> bool {
-    http::get(node.plan.admin(), "/ring", secs(5))
-        .is_ok_and(|it| it.status == 200 && it.json().as_array().map(Vec::len) == Some(96))
 }
 
 #[test]

@@ -21,16 +21,8 @@ fn a_node_told_to_stop_leaves_and_exits_with_0() {
     // The hand-over has to end before the node's own deadline, so neither the join nor another ring may compete with it.
     let ring = RingBuilder::without_init(3).alone().dev();
     let node = newcomer(&ring);
-    for admin in ring
-        .nodes
-        .iter()
-        .map(|it| it.admin)
-        .chain([node.plan.admin()])
-    {
-        deadline::until("all copies are complete", secs(60), || {
-            let reply = harness::http::get(admin, "/readyz?level", secs(5)).ok()?;
-            (reply.status == 200).then_some(())
-        });
+    for member in ring.nodes.iter().chain([&node.node(3)]) {
+        member.wait_level(secs(60));
     }
     let pid = node.process.pid();
     let key = harness::dht::key("while leaving");
@@ -187,9 +179,7 @@ fn newcomer(ring: &Ring) -> Serve {
     let mut node = plan.start();
     node.wait_ready();
     deadline::until("the members of four nodes", secs(10), || {
-        let reply = harness::http::get(ring.nodes[2].admin, "/ring", secs(5)).ok()?;
-        let count = reply.json().as_array().map(Vec::len);
-        (count == Some(4 * usize::from(ring.places))).then_some(())
+        (ring.nodes[2].member_count() == Some(4 * usize::from(ring.places))).then_some(())
     });
     assert!(
         fs::metadata(node.plan.log_path()).is_ok(),
