@@ -205,7 +205,10 @@ impl SlotState {
         {
             cx.reply(to, Response::Elsewhere { host });
         }
-        if self.leadership.is_leading() {
+        // A host that has not caught up here may have served the slot itself. It then claims its other
+        // slots only after their reminders, which must not wait for it.
+        let is_taking_over = self.learners.contains(from) || !cx.protocol().catches_up_first();
+        if self.leadership.is_leading() && is_taking_over {
             cx.host.reach.note_claim(from, cx.now.mono);
         }
         if !self.leadership.is_replica() {

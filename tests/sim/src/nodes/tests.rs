@@ -2,6 +2,7 @@
 //! and a seed always gives the same run.
 
 mod applications;
+mod merge;
 mod rest;
 mod roster;
 mod set_aside;
