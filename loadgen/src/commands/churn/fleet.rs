@@ -219,12 +219,23 @@ impl Fleet {
                     return done;
                 }
             }
-            None => drop(self.post(&format!("/fleet/{}/{order}", node.index)).await?),
+            None => {
+                let done = self.post(&format!("/fleet/{}/{order}", node.index)).await;
+                // A node goes on leaving after the request has timed out, and refuses the next one.
+                if done.is_err() && !(order == "leave" && self.has_ended(&node).await?) {
+                    return done.map(drop);
+                }
+            }
         }
         if is_return(order) {
             self.away().remove(&number);
         }
         Ok(())
+    }
+
+    async fn has_ended(&self, node: &Node) -> io::Result<bool> {
+        let states: Vec<Node> = self.server.json("/fleet").await?;
+        Ok(states.get(node.index).is_some_and(|it| it.state == "ended"))
     }
 
     /// Starts one more node of `chordite dev`, and returns its name.
@@ -344,3 +355,47 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Time for all nodes to come back and to compare their copies.
 const BACK_MAX: Duration = Duration::from_secs(120);
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    const NODES: &str = r#"[
+        {"index": 0, "p2p": "a:1", "admin": "127.0.0.1:1", "state": "running"},
+        {"index": 1, "p2p": "b:1", "admin": "127.0.0.1:1", "state": "ended"}
+    ]"#;
+
+    /// A page of `chordite dev` that lists the nodes, and refuses all orders.
+    async fn refuse_orders(listener: TcpListener) -> io::Result<()> {
+        loop {
+            let (mut stream, mut head) =
+                (BufReader::new(listener.accept().await?.0), String::new());
+            while stream.read_line(&mut head).await? > "\r\n".len() {}
+            let status = if head.starts_with("GET") {
+                "200 OK"
+            } else {
+                "409 Conflict"
+            };
+            stream
+                .write_all(format!("HTTP/1.1 {status}\r\n\r\n{NODES}").as_bytes())
+                .await?;
+        }
+    }
+
+    /// Regression: a leave that outlasted its request was repeated until the run ended. The report
+    /// called it dropped, although the node was gone.
+    #[tokio::test]
+    async fn a_leave_is_done_when_the_node_has_ended() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = Server::from(listener.local_addr().unwrap());
+        tokio::spawn(refuse_orders(listener));
+        let nodes = server.json("/fleet").await.unwrap();
+        let fleet = Fleet::new(server, None, nodes, Stopped::default());
+        fleet.order(0, "leave").await.unwrap_err();
+        fleet.order(1, "leave").await.unwrap();
+        fleet.order(1, "pause").await.unwrap_err();
+    }
+}
