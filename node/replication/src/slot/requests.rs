@@ -205,10 +205,13 @@ impl SlotState {
         {
             cx.reply(to, Response::Elsewhere { host });
         }
-        // A host that has not caught up here may have served the slot itself. It then claims its other
-        // slots only after their reminders, which must not wait for it.
-        let is_taking_over = self.learners.contains(from) || !cx.protocol().catches_up_first();
-        if self.leadership.is_leading() && is_taking_over {
+        // A claimant that has skipped its catch-up may have served the slot itself. It then claims its
+        // other slots only after their reminders, which must not wait for it. Only a complete copy
+        // in a ring with catch-ups can tell such a rival from a host that joins.
+        let is_rival = cx.protocol().catches_up_first()
+            && self.leadership.is_complete()
+            && !self.learners.contains(from);
+        if self.leadership.is_leading() && !is_rival {
             cx.host.reach.note_claim(from, cx.now.mono);
         }
         if !self.leadership.is_replica() {

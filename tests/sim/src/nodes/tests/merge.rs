@@ -6,7 +6,7 @@ use proto::peer::Peer;
 use super::{Setup, World, ring, seconds, settle};
 
 /// Regression: each claim that answered a reminder held back the other reminders for seconds, so
-/// slots had two owners for minutes.
+/// slots had two owners for a minute.
 #[test]
 fn each_slot_has_one_owner_soon_after_a_partition() {
     let mut setup = Setup::new(1, 6);
