@@ -31,6 +31,8 @@ pub(super) struct Fleet {
     /// The nodes whose last order was to end, or whose order to come back has failed. Each has the
     /// order that brings it back.
     away: Mutex<BTreeMap<usize, &'static str>>,
+    /// The indexes of the nodes of `chordite dev` whose present order has timed out.
+    overdue: Mutex<BTreeSet<usize>>,
     stopped: Stopped,
 }
 
@@ -108,6 +110,7 @@ impl Fleet {
             remote,
             nodes: RwLock::new(nodes),
             away: Mutex::default(),
+            overdue: Mutex::default(),
             stopped,
         }
     }
@@ -221,10 +224,7 @@ impl Fleet {
             }
             None => {
                 let done = self.post(&format!("/fleet/{}/{order}", node.index)).await;
-                // A node goes on leaving after the request has timed out, and refuses the next one.
-                if done.is_err() && !(order == "leave" && self.has_ended(&node).await?) {
-                    return done.map(drop);
-                }
+                self.judge_answer(node.index, order, done).await?;
             }
         }
         if is_return(order) {
@@ -233,9 +233,32 @@ impl Fleet {
         Ok(())
     }
 
-    async fn has_ended(&self, node: &Node) -> io::Result<bool> {
-        let states: Vec<Node> = self.server.json("/fleet").await?;
-        Ok(states.get(node.index).is_some_and(|it| it.state == "ended"))
+    /// Decides whether `chordite dev` has carried out an order. A node goes on ending after the request
+    /// has timed out, and the repeated order is refused once the node has ended.
+    async fn judge_answer(
+        &self,
+        index: usize,
+        order: &str,
+        answer: io::Result<Bytes>,
+    ) -> io::Result<()> {
+        let overdue = || self.overdue.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Err(error) = answer {
+            if error.kind() == io::ErrorKind::TimedOut {
+                overdue().insert(index);
+            }
+            let is_ending =
+                matches!(order, "kill" | "stop" | "leave") && overdue().contains(&index);
+            if !is_ending || !self.has_ended(index).await {
+                return Err(error);
+            }
+        }
+        overdue().remove(&index);
+        Ok(())
+    }
+
+    async fn has_ended(&self, index: usize) -> bool {
+        let states = self.server.json::<Vec<Node>>("/fleet").await;
+        states.is_ok_and(|all| all.get(index).is_some_and(|it| it.state == "ended"))
     }
 
     /// Starts one more node of `chordite dev`, and returns its name.
@@ -369,18 +392,19 @@ mod tests {
     ]"#;
 
     /// A page of `chordite dev` that lists the nodes, and refuses all orders.
-    async fn refuse_orders(listener: TcpListener) -> io::Result<()> {
+    async fn refuse_orders(listener: TcpListener, listed: Arc<Mutex<String>>) -> io::Result<()> {
         loop {
             let (mut stream, mut head) =
                 (BufReader::new(listener.accept().await?.0), String::new());
             while stream.read_line(&mut head).await? > "\r\n".len() {}
+            let nodes = listed.lock().unwrap().clone();
             let status = if head.starts_with("GET") {
                 "200 OK"
             } else {
                 "409 Conflict"
             };
             stream
-                .write_all(format!("HTTP/1.1 {status}\r\n\r\n{NODES}").as_bytes())
+                .write_all(format!("HTTP/1.1 {status}\r\n\r\n{nodes}").as_bytes())
                 .await?;
         }
     }
@@ -391,11 +415,21 @@ mod tests {
     async fn a_leave_is_done_when_the_node_has_ended() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = Server::from(listener.local_addr().unwrap());
-        tokio::spawn(refuse_orders(listener));
+        let listed = Arc::new(Mutex::new(NODES.to_owned()));
+        tokio::spawn(refuse_orders(listener, listed.clone()));
         let nodes = server.json("/fleet").await.unwrap();
         let fleet = Fleet::new(server, None, nodes, Stopped::default());
-        fleet.order(0, "leave").await.unwrap_err();
-        fleet.order(1, "leave").await.unwrap();
-        fleet.order(1, "pause").await.unwrap_err();
+        let late = Err(io::ErrorKind::TimedOut.into());
+        fleet
+            .judge_answer(0, "leave", late)
+            .await
+            .expect_err("it still runs");
+        fleet.order(1, "leave").await.expect_err("it has crashed");
+        *listed.lock().unwrap() = NODES.replace("running", "ended");
+        fleet.order(0, "leave").await.unwrap();
+        fleet
+            .order(0, "leave")
+            .await
+            .expect_err("it has already left");
     }
 }
