@@ -28,6 +28,9 @@ pub(crate) struct Account {
     served: Cell<u64>,
     /// The bytes of requests that it had sent ahead at its last receive.
     pub(crate) backlog: Cell<usize>,
+    /// The bytes of its last turn, if that ended at a request which depends on an earlier one. It asks
+    /// for no more next time, or it would wait behind all pipelines for each of these requests.
+    pub(crate) short_turn: Cell<Option<usize>>,
     /// Its requests whose long answers have not arrived. It starts no others meanwhile.
     pub(crate) demands: RefCell<Vec<Demand>>,
     /// Wakes the task that reads its requests, and the one that fetches its long answers.
@@ -47,6 +50,7 @@ impl Account {
             loan: RefCell::default(),
             served: Cell::default(),
             backlog: Cell::default(),
+            short_turn: Cell::default(),
             demands: RefCell::default(),
             reader: Rc::default(),
             fetcher: Rc::default(),
@@ -143,7 +147,12 @@ impl Account {
     pub(crate) async fn wait(&self, shell: &Shell, need: Need, has_ended: impl Fn() -> bool) {
         let (bytes, task) = match need {
             Need::Time | Need::Requests => {
-                (self.backlog.get().min(RECEIVE_BYTES_MIN), &self.reader)
+                let wanted = self
+                    .short_turn
+                    .get()
+                    .unwrap_or(usize::MAX)
+                    .min(self.backlog.get());
+                (wanted.min(RECEIVE_BYTES_MIN), &self.reader)
             }
             Need::Buffer(bytes) => (bytes, &self.reader),
             Need::Answer(bytes) => (bytes, &self.fetcher),

@@ -315,10 +315,12 @@ impl ApiConnection {
         };
         let consumed = received - buffer.unread().len();
         if let Some(owed) = owed {
-            self.account.charge(
-                shell,
-                consumed + self.queue.borrow().owed_bytes().saturating_sub(owed),
-            );
+            let queue = self.queue.borrow();
+            let bytes = consumed + queue.owed_bytes().saturating_sub(owed);
+            self.account.charge(shell, bytes);
+            let is_dependent =
+                served == Served::Paused && !queue.is_full() && !self.is_scarce(&queue);
+            self.account.short_turn.set(is_dependent.then_some(bytes));
         }
         if consumed > 0 {
             self.end_request(shell, buffer);

@@ -28,7 +28,7 @@ use super::group::{Group, Groups};
 use super::meter::{Meter, Start};
 use crate::limits::{
     API_IN_FLIGHT_BYTES_MAX, API_IN_FLIGHT_MAX, API_OUTPUT_BYTES_PAUSE, BYTES_PER_REQUEST,
-    OUTPUT_BYTES_KEPT, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE,
+    OUTPUT_BYTES_KEPT, RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE,
 };
 
 /// The requests in progress, and the answers that the writer has not taken yet.
@@ -187,9 +187,11 @@ impl ApiQueue {
         self.values_waiting * self.answer_bytes.0.min(SHORT_ANSWER_BYTES)
     }
 
-    /// The bytes of the unsent answers, with an estimate for those that have not arrived.
+    /// The bytes of the unsent answers, with an estimate for those that have not arrived. A new client
+    /// must not pay for the longest possible one, or it would wait until all others have had as much.
     pub(crate) fn owed_bytes(&self) -> usize {
-        self.output.len() + self.answers_bytes() + self.values_waiting * self.answer_bytes.0
+        let answer_bytes = self.answer_bytes.known().unwrap_or(RECEIVE_BYTES_MIN);
+        self.output.len() + self.answers_bytes() + self.values_waiting * answer_bytes
     }
 
     /// The number of requests before this one; 0 if the first one may wait for it, because both have the

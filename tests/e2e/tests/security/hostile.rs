@@ -95,6 +95,8 @@ fn a_replayed_client_hello_does_not_take_the_core() {
     rig.judge_rest();
 }
 
+/// Regression: each read of the calm client's preload depends on the write before it, and waited
+/// behind all pipelines.
 #[test]
 #[ignore = "long: a flood takes the whole machine"]
 fn pipelines_make_no_value_wrong_or_absent() {

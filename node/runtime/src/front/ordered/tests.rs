@@ -200,6 +200,14 @@ fn an_abandoned_connection_drops_answers_and_counts_down() {
     assert!(queue.output.is_empty());
 }
 
+/// Regression: beside 2,000 pipelines, a new client waited for seconds after its first read.
+#[test]
+fn a_first_read_costs_no_more_than_a_turn() {
+    let mut queue = ApiQueue::default();
+    start_read(&mut queue, 1);
+    assert_eq!(queue.owed_bytes(), RECEIVE_BYTES_MIN);
+}
+
 #[test]
 fn every_bound_stops_reading() {
     let mut queue = ApiQueue::default();
