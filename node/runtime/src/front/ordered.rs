@@ -184,7 +184,7 @@ impl ApiQueue {
 
     /// The memory for the answers to requests in progress. Long ones get room of their own.
     pub(crate) fn expected_bytes(&self) -> usize {
-        self.values_waiting * self.answer_bytes.0.min(SHORT_ANSWER_BYTES)
+        self.values_waiting * self.answer_bytes.or_longest().min(SHORT_ANSWER_BYTES)
     }
 
     /// The bytes of the unsent answers, with an estimate for those that have not arrived. A new client
@@ -215,7 +215,7 @@ impl ApiQueue {
     }
 
     fn bytes_under_way(&self) -> usize {
-        self.held_bytes() + self.values_waiting * self.answer_bytes.0
+        self.held_bytes() + self.values_waiting * self.answer_bytes.or_longest()
     }
 
     /// Bytes of the values of PUTs in progress, and of answers that wait for an earlier one.

@@ -215,7 +215,7 @@ fn every_bound_stops_reading() {
     assert!(queue.is_full());
     queue.take_output(&mut Vec::new());
     assert!(!queue.is_full());
-    queue.answer_bytes = AnswerBytes(1);
+    queue.answer_bytes.learn(1);
     let numbers: Vec<u32> = (0..API_IN_FLIGHT_MAX)
         .map(|_| start_read(&mut queue, 1))
         .collect();
