@@ -31,7 +31,7 @@ pub(super) struct Fleet {
     /// The nodes whose last order was to end, or whose order to come back has failed. Each has the
     /// order that brings it back.
     away: Mutex<BTreeMap<usize, &'static str>>,
-    /// The indexes of the nodes of `chordite dev` whose present order has timed out.
+    /// The nodes of `chordite dev` whose present order has timed out.
     overdue: Mutex<BTreeSet<usize>>,
     stopped: Stopped,
 }
@@ -224,7 +224,7 @@ impl Fleet {
             }
             None => {
                 let done = self.post(&format!("/fleet/{}/{order}", node.index)).await;
-                self.judge_answer(node.index, order, done).await?;
+                self.judge_answer(number, order, done).await?;
             }
         }
         if is_return(order) {
@@ -237,28 +237,28 @@ impl Fleet {
     /// has timed out, and the repeated order is refused once the node has ended.
     async fn judge_answer(
         &self,
-        index: usize,
+        number: usize,
         order: &str,
         answer: io::Result<Bytes>,
     ) -> io::Result<()> {
         let overdue = || self.overdue.lock().unwrap_or_else(PoisonError::into_inner);
         if let Err(error) = answer {
             if error.kind() == io::ErrorKind::TimedOut {
-                overdue().insert(index);
+                overdue().insert(number);
             }
             let is_ending =
-                matches!(order, "kill" | "stop" | "leave") && overdue().contains(&index);
-            if !is_ending || !self.has_ended(index).await {
+                matches!(order, "kill" | "stop" | "leave") && overdue().contains(&number);
+            if !is_ending || !self.has_ended(number).await {
                 return Err(error);
             }
         }
-        overdue().remove(&index);
+        overdue().remove(&number);
         Ok(())
     }
 
-    async fn has_ended(&self, index: usize) -> bool {
-        let states = self.server.json::<Vec<Node>>("/fleet").await;
-        states.is_ok_and(|all| all.get(index).is_some_and(|it| it.state == "ended"))
+    async fn has_ended(&self, number: usize) -> bool {
+        let orders = self.return_orders().await;
+        orders.is_ok_and(|it| it.contains(&(number, "start")))
     }
 
     /// Starts one more node of `chordite dev`, and returns its name.
