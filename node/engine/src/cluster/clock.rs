@@ -245,9 +245,13 @@ impl RingClock {
                     ROUND
                 };
                 let has_waited = now >= self.joined_at? + wait;
-                votes
-                    .majority(host)
-                    .or_else(|| has_waited.then(|| votes.median(own)))
+                let majority = votes.majority(host);
+                if has_waited {
+                    return Some(majority.unwrap_or_else(|| votes.median(own)));
+                }
+                // An outvoted peer has to change its time first. If this node answered its claims
+                // earlier, it would take slots over with versions from its wrong clock.
+                majority.filter(|it| !votes.may_use_another(*it))
             });
         }
         let found = if !votes.has_any() {

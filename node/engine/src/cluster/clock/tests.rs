@@ -244,6 +244,25 @@ fn a_second_host_that_disagrees_waits_for_a_third_one() {
     });
 }
 
+/// Regression: the later hosts answered the claims of the first one while it still used its own clock.
+#[test]
+fn starting_hosts_wait_until_an_outvoted_one_has_taken_their_time() {
+    each_seed(0, |net, error_ms| {
+        net.start(&[error_ms]);
+        net.pass(3_000);
+        net.start(&[0, 0]);
+        for _ in 0..4_000 / STEP_MS {
+            net.step();
+            let states = net.states();
+            assert!(
+                states[0] == Wrong || states[1..] == [Comparing; 2],
+                "{states:?}"
+            );
+        }
+        assert_eq!(net.states(), [Wrong, Right, Right]);
+    });
+}
+
 #[test]
 fn without_a_third_host_the_second_one_follows_the_first() {
     each_seed(1, |net, error_ms| {

@@ -118,6 +118,12 @@ impl Votes {
         self.votes().any(|it| !agree(it.ring, host))
     }
 
+    /// Whether a peer goes by another time than this one, or has not answered yet.
+    pub(super) fn may_use_another(&self, time: i64) -> bool {
+        let differs = |it: Vote| it.state != ClockState::Comparing && !agree(it.ring, time);
+        !self.are_complete() || self.votes().any(differs)
+    }
+
     /// The time of the peers that have compared their clocks.
     pub(super) fn compared(&self) -> Option<i64> {
         let has_compared = |it: &Vote| matches!(it.state, ClockState::Right | ClockState::Wrong);
