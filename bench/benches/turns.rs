@@ -183,7 +183,7 @@ fn ask(client: &mut Client, words: &[&str]) -> Reply {
 
 const GAP_MAX: Duration = Duration::from_millis(30);
 const DEPTH: usize = 500;
-/// Longer than the writes take, so that all keys expire at once.
-const LIFE: Duration = Duration::from_secs(6);
+/// Longer than the writes take on a slow machine, so that all keys expire at once.
+const LIFE: Duration = Duration::from_secs(15);
 /// Covers the freeing of the keys, and the return of their memory to the system.
 const FREEING_TIME: Duration = Duration::from_millis(2_500);
