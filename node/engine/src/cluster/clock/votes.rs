@@ -118,7 +118,7 @@ impl Votes {
         self.votes().any(|it| !agree(it.ring, host))
     }
 
-    /// Whether a peer goes by another time than this one, or has not answered yet.
+    /// Whether a peer has not answered yet, or has settled on a time other than `time`.
     pub(super) fn may_use_another(&self, time: i64) -> bool {
         let differs = |it: Vote| it.state != ClockState::Comparing && !agree(it.ring, time);
         !self.are_complete() || self.votes().any(differs)
