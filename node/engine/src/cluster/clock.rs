@@ -5,8 +5,8 @@
 //! notices a jump by itself. The ring's time is the first of these that exists:
 //!
 //! 1. For a node that starts: the time of a peer that has compared.
-//! 2. The time on which the wall clocks of more than half of the hosts agree. A node that starts first
-//!    waits a while for peers that are silent or use another time.
+//! 2. The time on which the wall clocks of more than half of the hosts agree. Before it takes that time,
+//!    a starting node waits a while for peers that are silent or use another time.
 //! 3. The median of the times in use. Of two that is the earlier one, so that no value ends early.
 //! 4. For a node that gets no answers: the time in use, and after a wait its own wall clock.
 //!
