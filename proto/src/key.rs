@@ -1,5 +1,6 @@
 //! Keys: the 32 bytes that name a value, and how a name becomes a key.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use crate::id::Id;
@@ -35,9 +36,25 @@ pub const fn slot_of_database(database: u8) -> Option<Slot> {
 ///
 /// Without its alignment, a key in an enum is copied in overlapping pieces, and the processor
 /// stalls when it reads the copy.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(align(8))]
 pub struct Key([u8; KEY_BYTES]);
+
+/// Keys are ordered like their bytes. The derived order would call `memcmp` for each comparison.
+impl Ord for Key {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let numbers = |key: &Self| <(_, _)>::from(key.halves().map(u128::swap_bytes));
+        numbers(self).cmp(&numbers(other))
+    }
+}
+
+impl PartialOrd for Key {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl Key {
     /// The key with these 32 bytes.
@@ -243,6 +260,22 @@ mod tests {
     use super::*;
     use proptest::collection::vec;
     use proptest::prelude::*;
+
+    #[test]
+    fn keys_are_ordered_like_their_bytes() {
+        let all = Vec::from_iter((0..KEY_BYTES).flat_map(|at| {
+            [0, 0x80, 0xff].map(|byte| {
+                let mut bytes = [1; KEY_BYTES];
+                bytes[at] = byte;
+                bytes
+            })
+        }));
+        for one in &all {
+            for other in &all {
+                assert_eq!(Key(*one).cmp(&Key(*other)), one.cmp(other));
+            }
+        }
+    }
 
     #[test]
     fn a_name_of_each_length_is_padded() {

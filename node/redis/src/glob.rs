@@ -62,10 +62,20 @@ fn backtrack(
         let Some((after_star, [_, later @ ..])) = retry else {
             return Some(false);
         };
-        (pattern, text) = (after_star, later);
-        retry = Some((after_star, later));
+        let skipped = mismatches(after_star, later);
+        *steps += skipped;
+        (pattern, text) = (after_star, &later[skipped..]);
+        retry = Some((pattern, text));
     }
     None
+}
+
+/// The number of bytes before the first one at which a pattern may begin to match.
+fn mismatches(pattern: &[u8], text: &[u8]) -> usize {
+    match pattern {
+        [] | [b'*' | b'?' | b'[' | b'\\', ..] => 0,
+        [first, ..] => text.iter().take_while(|it| *it != first).count(),
+    }
 }
 
 /// The Shift-And algorithm: one pass over the text for every 64 elements of the pattern.

@@ -85,10 +85,11 @@ fn list(
     let next = keys.get(count).copied().or(after);
     let next = next.map(|it| cursor_of(&it).max(cursor.saturating_add(1)));
     let mut names = Vec::new();
-    for key in keys
-        .iter()
-        .take_while(|it| next.is_none_or(|next| cursor_of(it) < next))
-    {
+    keys.retain(|it| next.is_none_or(|next| cursor_of(it) < next));
+    for (at, key) in keys.iter().enumerate() {
+        if let Some(later) = keys.get(at + PREFETCH_DISTANCE) {
+            view.prefetch(later);
+        }
         // A key without a name has the empty one, or one that is too long to keep.
         let name = view.name_of(key).filter(|it| !it.is_empty() || *key == any);
         let mut steps = KEY_STEPS;
@@ -133,3 +134,5 @@ const CURSOR_MAX: u64 = u64::MAX >> CURSOR_SHIFT;
 /// The store lists up to so many keys at a time, so a smaller step saves nothing.
 const COUNT_MIN: usize = 1024;
 const KEY_STEPS: usize = 64;
+/// The lookups of so many keys overlap their cache misses.
+const PREFETCH_DISTANCE: usize = 8;

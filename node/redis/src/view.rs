@@ -297,6 +297,11 @@ impl<'s> View<'s> {
         Ok(last)
     }
 
+    /// Prefetches the index entry of a key that is looked up soon.
+    pub(super) fn prefetch(&self, key: &Key) {
+        let _ = self.shard.prepare(key);
+    }
+
     /// The name of a key in a database of one slot, if it has a value.
     pub(super) fn name_of(&self, key: &Key) -> Option<&[u8]> {
         match self
