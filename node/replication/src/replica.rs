@@ -279,7 +279,7 @@ impl Replica {
             state.handle_request((from, to), request, cx);
         });
         if is_back {
-            self.advance_all(copies, now);
+            self.advance_after_return(copies, now);
         }
     }
 
@@ -352,7 +352,7 @@ impl Replica {
             }),
         }
         if is_back {
-            self.advance_all(copies, now);
+            self.advance_after_return(copies, now);
         }
     }
 
@@ -372,7 +372,7 @@ impl Replica {
     #[doc(hidden)]
     pub fn handle_up(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         if self.host.reach.hear(host) {
-            self.advance_all(copies, now);
+            self.advance_after_return(copies, now);
         }
     }
 
@@ -623,14 +623,22 @@ impl Replica {
             // Without other hosts, one step makes a slot ready.
             return self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
         }
+        self.sweep_all(self.slots.doubtful.iter().collect(), copies, now);
+    }
+
+    /// A host is in reach again. The slots in doubt wait for the sweep too: after a partition all hosts
+    /// return at once, and a pass over these slots for each host would stall the core.
+    fn advance_after_return(&mut self, copies: &mut dyn Copies, now: Now) {
+        self.sweep_all(Vec::new(), copies, now);
+    }
+
+    /// Steps the `urgent` slots and those with requests now, and the others in a sweep.
+    fn sweep_all(&mut self, urgent: Vec<Slot>, copies: &mut dyn Copies, now: Now) {
         self.host.void_routes();
         self.host
             .scheduler
             .sweep(self.slots.active.iter(), now.mono);
-        let urgent = self
-            .busy_slots()
-            .into_iter()
-            .chain(self.slots.doubtful.iter());
+        let urgent = self.busy_slots().into_iter().chain(urgent);
         self.step_each(urgent.collect(), copies, now, |_, _| {});
         self.sweep(copies, now);
     }

@@ -591,6 +591,33 @@ fn a_claimant_that_gives_way_offers_its_copy_soon() {
     assert_eq!(node.pass(Duration::from_millis(1_100))[0].0, node.others[0]);
 }
 
+/// Regression: a host that had been alone stepped all its slots in one turn for each host that returned.
+#[test]
+fn a_lone_host_steps_its_slots_in_portions_when_others_return() {
+    let mut node = TestHost::new();
+    let slots = Vec::from_iter(Slot::all().take(1_000));
+    node.replica = Replica::new(no_copies(), &params(), node.me.name(), slots);
+    let own = OwnMember {
+        me: node.me.clone(),
+        predecessor: Some(node.me.clone()),
+        successors: vec![node.me.clone()],
+        serving: true,
+    };
+    let view = Arc::new(RoutingView::new(1, vec![own], Vec::new()));
+    node.replica.handle_view(&view, &mut node.records, node.now);
+    for host in &node.others {
+        node.replica
+            .handle_unreachable(host, &mut node.records, node.now);
+    }
+    let before = node.replica.steps();
+    for host in &node.others {
+        node.replica.handle_up(host, &mut node.records, node.now);
+    }
+    assert!(node.replica.steps() - before <= 128);
+    node.pass(Duration::from_millis(500));
+    assert!(node.replica.steps() - before >= 1_000);
+}
+
 /// The name of a node.
 fn name(node: usize) -> NodeName {
     let port = 9_000 + u16::try_from(node).expect("few nodes");
