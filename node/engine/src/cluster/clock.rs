@@ -240,19 +240,17 @@ impl RingClock {
         let (votes, own) = (&self.votes, Vote { host, ring, state });
         if state == ClockState::Comparing {
             return votes.compared().or_else(|| {
-                let wait = if votes.contradict(host) {
-                    DISPUTE_WAIT
-                } else {
-                    ROUND
-                };
-                let has_waited = now >= self.joined_at? + wait;
                 let majority = votes.majority(host);
-                if has_waited {
-                    return Some(majority.unwrap_or_else(|| votes.median(own)));
-                }
-                // An outvoted peer has to change its time first. If this node answered its claims
-                // earlier, the peer would take slots over with versions from its wrong clock.
-                majority.filter(|it| !votes.may_use_another(*it))
+                let wait = match majority {
+                    // An outvoted peer has to change its time first. If this node answered its claims
+                    // earlier, the peer would take slots over with versions from its wrong clock.
+                    Some(time) if votes.any_uses_another(time) => DISPUTE_WAIT,
+                    Some(_) if votes.are_complete() => Duration::ZERO,
+                    None if votes.contradict(host) => DISPUTE_WAIT,
+                    _ => ROUND,
+                };
+                (now >= self.joined_at? + wait)
+                    .then(|| majority.unwrap_or_else(|| votes.median(own)))
             });
         }
         let found = if !votes.has_any() {

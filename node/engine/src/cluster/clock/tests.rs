@@ -264,6 +264,16 @@ fn starting_hosts_wait_until_an_outvoted_one_has_taken_their_time() {
 }
 
 #[test]
+fn a_silent_host_and_a_wrong_clock_delay_a_start_by_only_one_round() {
+    each_seed(0, |net, error_ms| {
+        net.start(&[0, 0, 0, error_ms, 0]);
+        net.hosts[4].is_cut_off = true;
+        net.pass(2_000);
+        assert_eq!(net.states()[..4], [Right, Right, Right, Wrong]);
+    });
+}
+
+#[test]
 fn without_a_third_host_the_second_one_follows_the_first() {
     each_seed(1, |net, error_ms| {
         net.start(&[error_ms]);

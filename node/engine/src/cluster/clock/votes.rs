@@ -118,10 +118,10 @@ impl Votes {
         self.votes().any(|it| !agree(it.ring, host))
     }
 
-    /// Whether a peer has not answered yet, or has settled on a time other than `time`.
-    pub(super) fn may_use_another(&self, time: i64) -> bool {
-        let differs = |it: Vote| it.state != ClockState::Comparing && !agree(it.ring, time);
-        !self.are_complete() || self.votes().any(differs)
+    /// Whether a peer has settled on a time other than `time`.
+    pub(super) fn any_uses_another(&self, time: i64) -> bool {
+        self.votes()
+            .any(|it| it.state != ClockState::Comparing && !agree(it.ring, time))
     }
 
     /// The time of the peers that have compared their clocks.
