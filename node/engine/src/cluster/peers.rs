@@ -245,6 +245,13 @@ impl Peers {
                 .is_some_and(|it| it.knocked_at.is_some_and(is_over))
     }
 
+    /// Whether a peer has sent requests since it was down, and has not been reached again.
+    pub(crate) fn is_knocking(&self, host: &NodeName) -> bool {
+        self.table
+            .get(host)
+            .is_some_and(|it| it.knocked_at.is_some())
+    }
+
     /// The time by which this core's lateness and the slowest peer stretch the deadlines of progress.
     pub(crate) fn slack(&self, now: Duration) -> Duration {
         let slowest = self.table.values().map(|it| it.round_trip.get(now)).max();

@@ -53,6 +53,9 @@ impl Core {
                 },
                 _ => Response::Failed,
             }
+        } else if matches!(request, Request::Claim { .. }) && self.shields_owner(sender) {
+            let host = self.config.name.clone();
+            Response::Follows { host }
         } else if self.clock.state() != ClockState::Comparing {
             return self.take_ask(sender.name, sender.reply, request);
         } else if self.hold.push(sender.name, sender.reply, request, bytes) {
@@ -62,6 +65,17 @@ impl Core {
         };
         let refusal = Message::CopiesReply(refusal.into_wire().0);
         self.outbox.reply(sender.reply, &refusal);
+    }
+
+    /// Whether a slot stays with its owner, because the claimant was down and has not been reached again.
+    /// It may be shut out soon, and the term of its claim would fail the owner's next write. A host that
+    /// is cut off itself counts all others as down, and must not refuse their claims.
+    fn shields_owner(&self, claimant: &Sender<'_>) -> bool {
+        let (replica, slot) = (self.replica(), Slot::new(claimant.reply.request.instance()));
+        let followed = replica.share(slot).and_then(|it| it.followed());
+        self.peers.is_knocking(claimant.name)
+            && !replica.lacks_hosts()
+            && (replica.is_serving(slot) || followed.is_some_and(|it| it != claimant.name))
     }
 
     /// Handles a request of another host. A host that catches up, or whose claim is refused, forwards its

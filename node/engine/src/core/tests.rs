@@ -3,6 +3,7 @@
 
 use proto::codec;
 use proto::key::Key;
+use proto::message::copies::{Ask, Reply};
 use proto::message::{Answer, FailureCode, LookupMode, Message, Notify, Request, RequestId, Role};
 use proto::peer::Peer;
 use proto::time::Now;
@@ -12,6 +13,7 @@ use storage::wal::settings::SyncPolicy;
 
 use super::Core;
 use super::effect::Effect;
+use crate::ids::TAG_COPIES;
 use crate::operators::member::HostStatus;
 use crate::operators::{AdminAnswer, AdminRequest};
 use crate::request::Ticket;
@@ -351,6 +353,34 @@ fn a_notify_in_the_name_of_another_node_closes_the_link() {
     codec::encode(&mut frame, RequestId(1), &notify);
     net.inject((0, 1), &name(8), Role::Node, &frame);
     assert_eq!(net.closed().len(), 1, "{:?}", net.closed());
+}
+
+/// Regression: until it was shut out, a host that nobody could dial deposed the new owners of its slots.
+#[test]
+fn a_host_that_is_down_deposes_no_owner() {
+    let mut net = TestNet::new(3, 1);
+    net.run(20_000);
+    let key = (0..).map(key).find(|it| owns(&net, 1, it)).expect("a key");
+    let is_held = |net: &mut TestNet, node| {
+        let claim = Message::CopiesAsk(Ask::Claim {
+            member: 0,
+            clock: 0,
+            at_ms: net.now().wall_ms,
+        });
+        let id = RequestId::of(0, TAG_COPIES, key.slot().number(), 1);
+        let mut frame = Vec::new();
+        codec::encode(&mut frame, id, &claim);
+        net.inject((node, 0), &name(1), Role::Node, &frame);
+        match message(&net.take_replies()) {
+            Message::CopiesReply(Reply::Held { .. }) => true,
+            Message::CopiesReply(Reply::Follows { .. }) => false,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!([0, 2].map(|node| is_held(&mut net, node)), [true; 2]);
+    net.kill(1);
+    net.ask((0, 0), Request::get(key), 5_100);
+    assert_eq!([0, 2].map(|node| is_held(&mut net, node)), [false; 2]);
 }
 
 /// A native client's put of key 5 at core 1 of node 2, and the frames of the answer.
