@@ -287,7 +287,7 @@ impl Router {
         if let Some(path) = &mut sent.path {
             path.push(member);
         }
-        let timeout = now + self.rtt.timeout(&to);
+        let timeout = now + self.hop_timeout(&to);
         let late_at = self.hedges.late_at(self.rtt.expected(&to), timeout, now);
         let late_at = late_at.filter(|_| !way.forced);
         let due = late_at.unwrap_or(timeout);

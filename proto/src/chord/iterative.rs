@@ -319,7 +319,7 @@ impl Router {
 
     fn send_step(&mut self, lookup: RequestId, to: Peer, ask: NextHop, now: Duration) {
         let request = self.ids.issue();
-        let timeout = now + self.rtt.timeout(to.name());
+        let timeout = now + self.hop_timeout(to.name());
         let late_at = self
             .hedges
             .late_at(self.rtt.expected(to.name()), timeout, now);

@@ -110,6 +110,7 @@ pub struct Router {
     pub(super) ids: RequestIds,
     pub(super) arcs: ArcCache,
     pub(super) rtt: RttTable,
+    lateness: Duration,
     pub(super) hedges: Hedges,
     pub(super) has_proximity: bool,
     pub(super) suspects: BTreeMap<NodeName, Duration>,
@@ -140,6 +141,7 @@ impl Router {
             ids,
             arcs: ArcCache::new(config.arcs_max, seed),
             rtt: RttTable::new(RTT_BOUNDS),
+            lateness: Duration::ZERO,
             hedges: Hedges::new(config.direct && config.retry),
             has_proximity: false,
             suspects: BTreeMap::new(),
@@ -184,6 +186,17 @@ impl Router {
     /// Takes a round trip that the caller has measured.
     pub fn note_round_trip(&mut self, node: &NodeName, round_trip: Duration, now: Now) {
         self.rtt.measured(node, round_trip, now.mono);
+    }
+
+    /// Stretches the timeouts of hops, because this core is short of processor time. A hop that times out
+    /// may still arrive, so false timeouts would double the lookups at each hop of an overloaded ring.
+    #[doc(hidden)]
+    pub const fn set_lateness(&mut self, lateness: Duration) {
+        self.lateness = lateness;
+    }
+
+    pub(super) fn hop_timeout(&self, to: &NodeName) -> Duration {
+        self.rtt.timeout(to) + self.lateness
     }
 
     /// The buckets, unless the routing is Chord's.
@@ -542,7 +555,7 @@ impl Router {
 /// A node that has been silent for this long is not used as a detour.
 const SILENCE: Duration = Duration::from_millis(250);
 
-/// Short timeouts: giving up a hop too early costs only one message.
+/// Short timeouts: giving up a hop too early costs only a second copy of its lookup.
 const RTT_BOUNDS: RttBounds = RttBounds {
     initial: Duration::from_millis(500),
     min: Duration::from_millis(50),

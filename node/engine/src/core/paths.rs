@@ -189,6 +189,7 @@ impl Core {
             self.peers.handle_timeout(&awaited, self.now.mono);
             let slack = self.peers.slack(self.now.mono);
             self.owner.without_effects().replica.set_slack(slack);
+            self.router.set_lateness(self.peers.lateness(self.now.mono));
             self.drain_peers();
         }
     }

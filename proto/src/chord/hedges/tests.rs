@@ -77,6 +77,17 @@ fn without_hedges_the_lookup_waits_for_the_timeout() {
 }
 
 #[test]
+fn a_late_core_gives_its_hops_more_time() {
+    for mode in [LookupMode::Recursive, LookupMode::Iterative] {
+        let (mut router, peers) = router(false);
+        router.set_lateness(Duration::from_millis(300));
+        look(&mut router, &peers, mode);
+        assert_eq!(receivers(&mut router, 349), [peers[5].name().clone()]);
+        assert_eq!(receivers(&mut router, 350), [peers[4].name().clone()]);
+    }
+}
+
+#[test]
 fn hedges_are_a_tenth_of_the_hops() {
     let (mut router, peers) = router(true);
     (0..200).for_each(|_| look(&mut router, &peers, LookupMode::Recursive));
