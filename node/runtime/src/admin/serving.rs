@@ -56,11 +56,13 @@ pub(super) async fn watch(node: Arc<Node>) {
     let mut hosts = BTreeSet::new();
     loop {
         let sight = look(&node).await.ok();
-        if sight.is_some_and(Sight::depends_on_others)
-            && survey.as_ref().is_none_or(JoinHandle::is_finished)
-        {
-            // Silent hosts hold up a survey for seconds, so the looks go on meanwhile.
-            survey = Some(tokio::spawn(ask_others(Arc::clone(&node))));
+        match sight.map(Sight::depends_on_others) {
+            Some(true) if survey.as_ref().is_none_or(JoinHandle::is_finished) => {
+                // Silent hosts hold up a survey for seconds, so the looks go on meanwhile.
+                survey = Some(tokio::spawn(ask_others(Arc::clone(&node))));
+            }
+            Some(false) => survey.take().iter().for_each(JoinHandle::abort),
+            _ => {}
         }
         tell_losses(&node, &mut hosts).await;
         let news = node.cluster.aside.news.notified();
@@ -98,9 +100,14 @@ async fn look(node: &Node) -> Result<Sight, NoAnswer> {
 
 /// Finds out whether any host in reach serves a slot.
 async fn ask_others(node: Arc<Node>) {
+    let mut pause = SURVEY_PAUSE;
     if let Ok(survey) = Survey::take(&node).await {
-        let mut hosts = survey.hosts().into_values();
-        let do_serve = hosts.any(|it| it.slots_served > it.slots_in_doubt);
+        let hosts = survey.hosts();
+        let do_serve = hosts.values().any(|it| it.slots_served > it.slots_in_doubt);
+        if do_serve {
+            // While a ring forms, nearly all hosts wait like this one, and each survey asks all of them.
+            pause *= hosts.len().saturating_sub(1).max(1) as u32;
+        }
         node.cluster
             .aside
             .judge
@@ -109,7 +116,7 @@ async fn ask_others(node: Arc<Node>) {
             .handle_survey(do_serve);
         node.cluster.aside.news.notify_one();
     }
-    tokio::time::sleep(SURVEY_PAUSE).await;
+    tokio::time::sleep(pause).await;
 }
 
 /// Tells the clients of Sentinel about each of `hosts` that is no longer up, and renews the list.
@@ -133,4 +140,5 @@ async fn tell_losses(node: &Node, hosts: &mut BTreeSet<NodeName>) {
 const CUT_OFF: &str = "this node reaches no majority for any slot, and no host that serves one";
 
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
+/// The pause between two surveys. A node that can relay waits so long for each other host.
 const SURVEY_PAUSE: Duration = Duration::from_secs(1);
