@@ -71,7 +71,7 @@ fn list(
                 seen += 1;
                 let may_match =
                     name.is_none_or(|it| glob::matches_counting(pattern, it, &mut steps));
-                keys.extend(may_match.then_some(key));
+                keys.extend(may_match.then_some((key, name.is_some())));
             }
         })?;
         view.budget.spend(steps)?;
@@ -80,21 +80,23 @@ fn list(
             break;
         }
     }
+    // A key with a newer write is also listed without a name. That entry sorts first and is kept, so
+    // the newest name is matched below.
     keys.sort_unstable();
-    keys.dedup();
-    let next = keys.get(count).copied().or(after);
+    keys.dedup_by_key(|(key, _)| *key);
+    let next = keys.get(count).map(|(key, _)| *key).or(after);
     let next = next.map(|it| cursor_of(&it).max(cursor.saturating_add(1)));
     let mut names = Vec::new();
-    keys.retain(|it| next.is_none_or(|next| cursor_of(it) < next));
-    for (at, key) in keys.iter().enumerate() {
-        if let Some(later) = keys.get(at + PREFETCH_DISTANCE) {
+    keys.retain(|(key, _)| next.is_none_or(|next| cursor_of(key) < next));
+    for (at, (key, has_matched)) in keys.iter().enumerate() {
+        if let Some((later, _)) = keys.get(at + PREFETCH_DISTANCE) {
             view.prefetch(later);
         }
         // A key without a name has the empty one, or one that is too long to keep.
         let name = view.name_of(key).filter(|it| !it.is_empty() || *key == any);
         let mut steps = KEY_STEPS;
         names.extend(
-            name.filter(|it| glob::matches_counting(pattern, it, &mut steps))
+            name.filter(|it| *has_matched || glob::matches_counting(pattern, it, &mut steps))
                 .map(<[u8]>::to_vec),
         );
         view.budget.spend(steps)?;
