@@ -75,7 +75,7 @@ pub(super) async fn accept_loss(State(node): State<Arc<Node>>) -> Result<String,
 }
 
 /// The sum of the answers of a host's cores, if all of them answer.
-async fn ask_host(node: &Node, host: &str, accepts_loss: bool) -> Option<Doubt> {
+pub(super) async fn ask_host(node: &Node, host: &str, accepts_loss: bool) -> Option<Doubt> {
     let host = NodeName::parse(host).ok()?;
     let ask = |core| ask_core(node, &host, core, accepts_loss);
     let mut total = ask(0).await?;

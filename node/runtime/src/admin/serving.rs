@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use proto::peer::NodeName;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::readiness::{self, CORES_ANSWER, Check, NOT_STOPPING};
-use super::sentinel;
 use super::survey::Survey;
+use super::{doubt, sentinel};
 use crate::aside::judge::Sight;
 use crate::clock;
 use crate::front::resp::dismissal;
@@ -98,25 +98,32 @@ async fn look(node: &Node) -> Result<Sight, NoAnswer> {
     Ok(sight)
 }
 
-/// Finds out whether any host in reach serves a slot.
+/// Finds out whether any host in reach serves a slot, and returns when the next survey is due.
 async fn ask_others(node: Arc<Node>) {
-    let mut pause = SURVEY_PAUSE;
-    if let Ok(survey) = Survey::take(&node).await {
-        let hosts = survey.hosts();
-        let do_serve = hosts.values().any(|it| it.slots_served > it.slots_in_doubt);
-        if do_serve {
-            // While a ring forms, nearly all hosts wait like this one, and each survey asks all of them.
-            pause *= hosts.len().saturating_sub(1).max(1) as u32;
+    let Ok(survey) = Survey::take(&node).await else {
+        return sleep(SURVEY_PAUSE).await;
+    };
+    let hosts = survey.hosts();
+    let witness = hosts
+        .iter()
+        .filter(|(_, it)| it.slots_served > it.slots_in_doubt)
+        .min_by_key(|(_, it)| it.slots_in_doubt);
+    let aside = &node.cluster.aside;
+    aside.judge.lock().await.handle_survey(witness.is_some());
+    aside.news.notify_one();
+    sleep(SURVEY_PAUSE).await;
+    // A survey asks every virtual node, and in a ring that forms, nearly all hosts wait like this one.
+    // So the pause grows with the ring, unless a serving host falls silent or its slots in doubt change.
+    let Some((host, status)) = witness else {
+        return;
+    };
+    for _ in 2..hosts.len() {
+        let doubt = doubt::ask_host(&node, host, false).await;
+        if doubt.is_none_or(|it| it.slots != status.slots_in_doubt) {
+            return;
         }
-        node.cluster
-            .aside
-            .judge
-            .lock()
-            .await
-            .handle_survey(do_serve);
-        node.cluster.aside.news.notify_one();
+        sleep(SURVEY_PAUSE).await;
     }
-    tokio::time::sleep(pause).await;
 }
 
 /// Tells the clients of Sentinel about each of `hosts` that is no longer up, and renews the list.
@@ -140,5 +147,4 @@ async fn tell_losses(node: &Node, hosts: &mut BTreeSet<NodeName>) {
 const CUT_OFF: &str = "this node reaches no majority for any slot, and no host that serves one";
 
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
-/// The pause between two surveys. A node that can relay waits so long for each other host.
 const SURVEY_PAUSE: Duration = Duration::from_secs(1);

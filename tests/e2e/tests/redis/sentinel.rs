@@ -119,18 +119,38 @@ fn two_nodes_that_reach_only_each_other_step_aside_until_a_third_is_back() {
     let settings = ["bootstrap_expect=3", "replication=5"];
     let mut ring = RingBuilder::new(5).set(&settings).dev();
     ring.wait_whole(&ring.all());
-    let wait_probes = |ring: &Ring, status| {
-        for node in &ring.nodes[..2] {
-            deadline::until(&format!("the probe gets {status}"), secs(60), || {
-                let probe = http::get(node.admin, "/readyz?serving", secs(20));
-                (probe.ok()?.status == status).then_some(())
-            });
-        }
-    };
     (2..5).for_each(|index| ring.kill(index));
-    wait_probes(&ring, 503);
+    wait_probes(&ring, &[0, 1], 503);
     ring.restart(2);
-    wait_probes(&ring, 200);
+    wait_probes(&ring, &[0, 1], 200);
+}
+
+#[test]
+#[ignore = "long: six nodes"]
+fn a_node_whose_slots_are_all_in_doubt_relays_while_others_serve() {
+    let settings = ["bootstrap_expect=4", "virtual_nodes=1", "repair_delay=1d"];
+    let mut ring = RingBuilder::new(6).set(&settings).dev();
+    ring.wait_whole(&ring.all());
+    let order = ring.order(&ring.all());
+    // The two hosts that remain lie opposite each other, so no group has both.
+    for place in [1, 2, 4, 5] {
+        ring.kill(order[place]);
+    }
+    wait_probes(&ring, &order[..1], 503);
+    // This host has no copy of the first one's slots.
+    ring.restart(order[4]);
+    wait_probes(&ring, &order[..1], 200);
+    ring.kill(order[4]);
+    wait_probes(&ring, &order[..1], 503);
+}
+
+fn wait_probes(ring: &Ring, nodes: &[usize], status: u16) {
+    for index in nodes {
+        deadline::until(&format!("the probe gets {status}"), secs(60), || {
+            let probe = http::get(ring.nodes[*index].admin, "/readyz?serving", secs(20));
+            (probe.ok()?.status == status).then_some(())
+        });
+    }
 }
 
 fn send(address: SocketAddr, commands: &str) -> Client {
