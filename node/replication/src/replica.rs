@@ -322,6 +322,7 @@ impl Replica {
                 let peer = self.host.outbox.senders.id(from);
                 self.host.outbox.senders.end_base(peer, slot);
             }
+            // Slots in doubt refuse requests, so they claim again at once, without waiting for a sweep.
             Response::Pong => {
                 let misses = |evidence: &Evidence| evidence.missing().any(|it| it == from);
                 self.step_all(
