@@ -8,6 +8,7 @@ use harness::deadline::{self, secs};
 use harness::http;
 use harness::resp::{Client, Reply};
 use harness::ring::Ring;
+use rustix::process::Signal;
 
 use crate::redis::{connect, run};
 
@@ -126,22 +127,32 @@ fn two_nodes_that_reach_only_each_other_step_aside_until_a_third_is_back() {
 }
 
 #[test]
-#[ignore = "long: six nodes"]
+#[ignore = "long: eight nodes"]
 fn a_node_whose_slots_are_all_in_doubt_relays_while_others_serve() {
-    let settings = ["bootstrap_expect=4", "virtual_nodes=1", "repair_delay=1d"];
-    let mut ring = RingBuilder::new(6).set(&settings).dev();
+    let settings = ["bootstrap_expect=5", "virtual_nodes=1"];
+    let mut ring = RingBuilder::new(8).set(&settings).dev();
     ring.wait_whole(&ring.all());
     let order = ring.order(&ring.all());
-    // The two hosts that remain lie opposite each other, so no group has both.
-    for place in [1, 2, 4, 5] {
-        ring.kill(order[place]);
-    }
+    // The hosts fail at once, or the groups would replace one after the other.
+    let kill = |places: &[usize]| {
+        places
+            .iter()
+            .for_each(|it| ring.signal(order[*it], Signal::STOP));
+        places.iter().for_each(|it| ring.kill(order[*it]));
+    };
+    kill(&[1, 2]);
+    deadline::until("all slots of the first host are in doubt", secs(60), || {
+        let page = http::get(ring.nodes[order[0]].admin, "/metrics", secs(20)).ok()?;
+        let in_doubt = page.metric("chordite_slots_in_doubt")?;
+        (in_doubt > 0.0 && in_doubt >= page.metric("chordite_slots_served")?).then_some(())
+    });
+    wait_probes(&ring, &order[..1], 200);
+    // No group has both of the hosts that remain.
+    kill(&[3, 4, 6, 7]);
     wait_probes(&ring, &order[..1], 503);
     // This host has no copy of the first one's slots.
     ring.restart(order[4]);
     wait_probes(&ring, &order[..1], 200);
-    ring.kill(order[4]);
-    wait_probes(&ring, &order[..1], 503);
 }
 
 fn wait_probes(ring: &Ring, nodes: &[usize], status: u16) {
