@@ -90,8 +90,8 @@ fn redis_py_passes_its_own_tests() {
     if !fetch(&folder) {
         return;
     }
-    // The tests remove all values after each one, which only a ring of `dev` allows.
-    let ring = RingBuilder::new(1).dev();
+    // The tests remove all values after each one, which only a ring of `dev` allows. That keeps a core busy.
+    let ring = RingBuilder::new(1).busy().dev();
     let url = format!("redis://{}", ring.nodes[0].resp);
     for protocol in ["2", "3"] {
         let said = pytest(&folder, &url, protocol);
