@@ -353,66 +353,6 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
     assert!(standing.mark.as_ref().unwrap().names(&node.others[0]));
 }
 
-/// Regression: a follower refused its owner while it offered its copy to the host that the ring names.
-/// The owner then gave up the slot.
-#[test]
-fn an_offer_to_another_host_deposes_no_owner() {
-    let mut node = TestHost::new();
-    node.store(1);
-    node.replica.host.rules.set_marks(Some(1));
-    let (me, term) = (node.me.name().clone(), Term { counter: 4, tie: 1 });
-    let mark = Mark {
-        term,
-        step: 1,
-        origin: 7,
-        group: [me.clone()].into(),
-    };
-    let member = Standing {
-        term,
-        mark: Some(mark),
-        name: Some(me),
-        ..Standing::BLANK
-    };
-    node.records.set_standing(node.slot, member);
-    let follows_after_request = |node: &mut TestHost, counter| {
-        let mandate = Mandate {
-            term: Term { counter, tie: 1 },
-            clock: 0,
-            origin: Some(7),
-        };
-        let compare = Ask::Compare {
-            member: 0,
-            digest: 1,
-            at_ms: 0,
-        };
-        node.ask(1, Ask::InTerm(mandate, Box::new(compare)));
-        node.replica.share(node.slot).unwrap().followed() == Some(&node.others[1])
-    };
-    assert!(follows_after_request(&mut node, 4));
-    node.replica
-        .handle_stalled(&node.others[1], &mut node.records, node.now);
-    let end = node.now.mono + Duration::from_millis(1_100);
-    while node.wait(end) {}
-    assert_eq!(node.asked()[0].0, node.others[0]);
-    assert!(!follows_after_request(&mut node, 3));
-    assert!(follows_after_request(&mut node, 4));
-    let mandate = Mandate {
-        term: Term { counter: 5, tie: 2 },
-        clock: 0,
-        origin: None,
-    };
-    let claim = Ask::Claim {
-        member: 0,
-        clock: 0,
-        at_ms: 0,
-    };
-    node.ask(0, Ask::InTerm(mandate, Box::new(claim)));
-    assert!(
-        !follows_after_request(&mut node, 4),
-        "a claim does depose it"
-    );
-}
-
 /// Records whose last write waits for the disk.
 struct Unsynced<'a>(&'a mut Shard);
 

@@ -276,15 +276,13 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) -> bool {
         // A claim need not reach the hosts outside the group. They hear of it from its first request.
-        // The owner of the logged term stays the owner, even while the copy is offered to another host.
-        let standing = cx.standing();
-        let is_owner = mandate.filter(|it| it.origin.is_some()).is_some_and(|it| {
-            it.term == standing.term || it.term > standing.term && !standing.is_member()
-        });
+        let is_later = mandate
+            .is_some_and(|it| it.origin.is_some() && it.term > cx.standing().term)
+            && !cx.standing().is_member();
         let other = match self.leadership.is_replica() {
             true => self
                 .followed()
-                .filter(|host| *host != from && !cx.host.is_leaving && !is_owner),
+                .filter(|host| *host != from && !cx.host.is_leaving && !is_later),
             false => Some(cx.host.name()),
         };
         if let Some(host) = other.cloned() {
