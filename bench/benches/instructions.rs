@@ -11,23 +11,25 @@ use std::hint::black_box;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
+use engine::core::{Builder, Core, OPERATIONS_MAX};
+use engine::request::Ticket;
+use engine::testnet::{Place, Plan, Reads, TestNet};
 use proto::key::Key;
 use proto::message::Request;
 use proto::resp::{self, Parse, Words};
+use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
 use stats_alloc::{Region, StatsAlloc};
 use storage::shard::{Shard, ShardConfig};
 use storage::store::record::Record;
+use storage::wal::memory_disk::MemoryDisk;
 use storage::wal::settings::LogConfig;
 
-#[path = "shared/disk.rs"]
-mod disk;
-#[path = "shared/ring.rs"]
-mod ring;
+#[path = "shared/log.rs"]
+mod log;
 
-use self::disk::{Disk, log_config};
-use self::ring::{NODES, Ring};
+use self::log::log_config;
 
 /// The same allocator as in the node, with counters.
 #[global_allocator]
@@ -76,22 +78,22 @@ const PATHS: [Path; 14] = [
     Path {
         name: "local get",
         bound: 1_070,
-        run: || get_in_ring("local", TURN),
+        run: || get_in_ring(Reads::Local, TURN),
     },
     Path {
         name: "leased get",
         bound: 1_200,
-        run: || get_in_ring("leased", TURN),
+        run: || get_in_ring(Reads::Leased, TURN),
     },
     Path {
         name: "confirmed get",
         bound: 2_060,
-        run: || get_in_ring("confirmed", TURN),
+        run: || get_in_ring(Reads::Confirmed, TURN),
     },
     Path {
         name: "confirmed get, alone",
         bound: 10_300,
-        run: || get_in_ring("confirmed", 1),
+        run: || get_in_ring(Reads::Confirmed, 1),
     },
     Path {
         name: "forwarded get",
@@ -143,9 +145,11 @@ fn main() -> ExitCode {
         let (name, bound) = (path.name, path.bound);
         println!("{name:<22} {each:>6} instructions, at most {bound:>6}: {verdict}");
         counts.insert(name, each);
-        if let Some(reads @ ("leased" | "confirmed")) = name.strip_suffix(" get") {
-            is_slower |= !judge_reads(reads);
-        }
+        is_slower |= match name {
+            "leased get" => !judge_reads(Reads::Leased),
+            "confirmed get" => !judge_reads(Reads::Confirmed),
+            _ => false,
+        };
     }
     if let (Some(own), Some(forwarded)) = (counts.get(REPLICATED), counts.get(FORWARDED)) {
         let (name, further) = ("forwarding", forwarded.saturating_sub(*own));
@@ -156,18 +160,18 @@ fn main() -> ExitCode {
 
 /// Prints the allocations of a pipelined read and the frames of a lone one. Returns whether both are
 /// within their bounds.
-fn judge_reads(reads: &str) -> bool {
+fn judge_reads(reads: Reads) -> bool {
     let (mut ring, keys) = filled_ring(reads, true);
-    let before = ring.frames();
+    let before = frames_in(&ring);
     for key in keys.chunks(1) {
-        ring.advance(Duration::from_secs(1) / LONE_READS_PER_S);
-        ring.ask(key, Request::get);
+        ring.skip(Duration::from_secs(1) / LONE_READS_PER_S);
+        ask(&mut ring, key, Request::get);
     }
-    let frames = (ring.frames() - before) as f64 / REQUESTS as f64;
-    ring.ask(&keys[..TURN], Request::get);
+    let frames = (frames_in(&ring) - before) as f64 / REQUESTS as f64;
+    ask(&mut ring, &keys[..TURN], Request::get);
     let region = Region::new(&ALLOCATOR);
     for turn in keys.chunks(TURN) {
-        ring.ask(turn, Request::get);
+        ask(&mut ring, turn, Request::get);
     }
     let allocations = region.change().allocations + region.change().reallocations;
     let figures = [
@@ -175,7 +179,7 @@ fn judge_reads(reads: &str) -> bool {
         (
             "frames alone",
             frames,
-            if reads == "leased" { 0.2 } else { 2.0 },
+            if reads == Reads::Leased { 0.2 } else { 2.0 },
         ),
     ];
     for (what, count, bound) in figures {
@@ -259,15 +263,15 @@ fn put_logged() {
 
 /// Sends requests to the first core of a node for keys of the second. The count has both cores.
 fn across_cores(request: impl Fn(Key) -> Request<&'static [u8]>) {
-    let mut node = Ring::of_two_cores();
+    let mut node = found(Plan::without_init(1, 2));
     let keys = (0..).map(key).filter(|key| key.slot().core(2) == 1);
     let keys: Vec<_> = keys.take(REQUESTS).collect();
     for turn in keys.chunks(TURN) {
-        node.ask(turn, put_request);
+        ask(&mut node, turn, put_request);
     }
     rounds(|_| {
         for turn in keys.chunks(TURN) {
-            node.ask(turn, &request);
+            ask(&mut node, turn, &request);
         }
     });
 }
@@ -277,50 +281,111 @@ fn put_request(key: Key) -> Request<&'static [u8]> {
 }
 
 /// Reads values from the node that serves them, so many in each turn.
-fn get_in_ring(reads: &str, turn_len: usize) {
+fn get_in_ring(reads: Reads, turn_len: usize) {
     let (mut ring, keys) = filled_ring(reads, true);
     // The first read brings the lease. A confirmed one always waits for the turn of another node.
-    ring.ask(&keys, Request::get);
-    let at_once = if reads == "confirmed" { 0 } else { turn_len };
+    ask(&mut ring, &keys, Request::get);
+    let at_once = if reads == Reads::Confirmed {
+        0
+    } else {
+        turn_len
+    };
     rounds(|_| {
         for turn in keys.chunks(turn_len) {
-            assert_eq!(ring.ask(turn, Request::get), at_once);
+            assert_eq!(ask(&mut ring, turn, Request::get), at_once);
         }
     });
 }
 
 /// Reads values that the other nodes serve from their leases.
 fn get_forwarded() {
-    let (mut ring, keys) = filled_ring("leased", false);
+    let (mut ring, keys) = filled_ring(Reads::Leased, false);
     rounds(|_| {
         for turn in keys.chunks(TURN) {
-            assert_eq!(ring.ask(turn, Request::get), 0);
+            assert_eq!(ask(&mut ring, turn, Request::get), 0);
         }
     });
 }
 
 /// Replaces values on three nodes, through the one that serves them or through another one.
 fn put_in_ring(is_local: bool, turn_len: usize) {
-    let (mut ring, keys) = filled_ring("leased", is_local);
+    let (mut ring, keys) = filled_ring(Reads::Leased, is_local);
     let mut value = [0; VALUE_BYTES];
     rounds(|round| {
         value.fill(round as u8);
         for turn in keys.chunks(turn_len) {
-            assert_eq!(ring.ask(turn, |key| Request::put(key, 0, &value)), 0);
+            assert_eq!(ask(&mut ring, turn, |key| Request::put(key, 0, &value)), 0);
         }
     });
-    assert!(keys.iter().all(|key| ring.copies(key, &value) == NODES));
+    for shard in ring.cores().map(Core::shard) {
+        for key in &keys {
+            let record = shard.read(shard.prepare(key), key, ring.now());
+            assert!(record.is_some_and(|record| record.value == value));
+        }
+    }
 }
 
 /// A ring, and the keys of its values. The first node serves all of these keys, or none.
-fn filled_ring(reads: &str, is_local: bool) -> (Ring, Vec<Key>) {
-    let mut ring = Ring::of_three(reads);
-    let keys = (0..).map(key).filter(|key| ring.is_local(key) == is_local);
+fn filled_ring(reads: Reads, is_local: bool) -> (TestNet, Vec<Key>) {
+    let mut ring = found(Plan {
+        reads,
+        ..Plan::new(3, 1)
+    });
+    let first = ring.core(FIRST).expect("the node runs");
+    assert_eq!(first.confirms_reads(), reads == Reads::Confirmed);
+    let keys = (0..).map(key).filter(|key| first.serves(key) == is_local);
     let keys: Vec<_> = keys.take(REQUESTS).collect();
     for turn in keys.chunks(TURN) {
-        ring.ask(turn, put_request);
+        ask(&mut ring, turn, put_request);
     }
     (ring, keys)
+}
+
+/// Founds a ring with the sizes of real nodes.
+fn found(plan: Plan) -> TestNet {
+    let adjust = |Builder { config, .. }: &mut Builder| {
+        config.virtual_nodes = 32;
+        config.params.value_max = 8 << 20;
+        config.shard = SHARD;
+        config.operations_max = OPERATIONS_MAX;
+        config.operations_bytes_max = 64 << 20;
+        if let Some(log) = &mut config.log {
+            log.segment_bytes = log_config().segment_bytes;
+        }
+    };
+    let ring = Plan {
+        slots: Slot::all().collect(),
+        disk: MemoryDisk::that_forgets(),
+        adjust,
+        ..plan
+    }
+    .found();
+    assert!(ring.cores().all(Core::has_format_5));
+    ring
+}
+
+/// Gives the first core a request for each key in one turn, and checks their answers. Returns the
+/// number of answers that needed no other core and no disk.
+fn ask<'a>(ring: &mut TestNet, keys: &[Key], request: impl Fn(Key) -> Request<&'a [u8]>) -> usize {
+    ring.on(FIRST, |core, now| {
+        for (ticket, key) in (0..).zip(keys) {
+            core.handle_request(Ticket(ticket), request(*key), now);
+        }
+    });
+    let at_once = take_successes(ring);
+    ring.deliver();
+    assert_eq!(at_once + take_successes(ring), keys.len());
+    at_once
+}
+
+fn take_successes(ring: &mut TestNet) -> usize {
+    let successes = ring.take_successes();
+    assert!(successes.lone_writes == 0 || ring.plan().hosts == 1);
+    successes.values + successes.writes
+}
+
+fn frames_in(ring: &TestNet) -> u64 {
+    ring.cores().map(|core| core.counters().frames_in).sum()
 }
 
 fn commands() -> Vec<u8> {
@@ -329,9 +394,9 @@ fn commands() -> Vec<u8> {
 }
 
 /// A shard that has a value of every key.
-fn filled(log: Option<LogConfig>) -> (Shard, Disk) {
+fn filled(log: Option<LogConfig>) -> (Shard, MemoryDisk) {
     let config = SHARD;
-    let mut disk = Disk::that_forgets();
+    let mut disk = MemoryDisk::that_forgets();
     let mut shard = match log {
         Some(log) => Shard::with_log(config, log, &[]),
         None => Shard::new(config),
@@ -342,7 +407,7 @@ fn filled(log: Option<LogConfig>) -> (Shard, Disk) {
     (shard, disk)
 }
 
-fn write(shard: &mut Shard, disk: &mut Disk, stamp: u64) {
+fn write(shard: &mut Shard, disk: &mut MemoryDisk, stamp: u64) {
     for number in 0..REQUESTS {
         let version = Version { stamp, source: 1 };
         let record = Record::new(key(number), version, 0, &[7; VALUE_BYTES]);
@@ -355,7 +420,7 @@ fn write(shard: &mut Shard, disk: &mut Disk, stamp: u64) {
 }
 
 /// Executes the jobs of the shard's log until there are no more.
-fn serve(shard: &mut Shard, disk: &mut Disk) {
+fn serve(shard: &mut Shard, disk: &mut MemoryDisk) {
     let now = Now::at_ms(1);
     while let Some(job) = shard.poll_job(now) {
         shard.handle_disk(disk.carry_out(job), now);
@@ -367,6 +432,8 @@ fn key(number: usize) -> Key {
     bytes[..8].copy_from_slice(&number.to_le_bytes());
     Key::from_bytes(bytes)
 }
+
+const FIRST: Place = (0, 0);
 
 const REPLICATED: &str = "replicated put";
 const FORWARDED: &str = "forwarded put";

@@ -254,13 +254,10 @@ fn ask(client: &mut Client, command: &str) -> Reply {
     sent.and_then(|()| client.receive()).expect("an answer")
 }
 
-/// A ring with the default settings of a node, but with one shard on each.
+/// A ring with the settings of `chordite init`, and one shard on each node.
 fn start(nodes: usize) -> Ring {
     let settings = ["segment_bytes=32MiB", "virtual_nodes=32"];
-    let ring = RingBuilder::without_init(nodes)
-        .set(&settings)
-        .shared()
-        .dev();
+    let ring = RingBuilder::new(nodes).set(&settings).shared().dev();
     ring.wait_whole(&ring.all());
     ring
 }

@@ -18,13 +18,14 @@ use storage::store::{Store, StoreLimits};
 use storage::wal::buffer::Buffer;
 use storage::wal::entry::Entry;
 use storage::wal::log::{Log, LogStart};
+use storage::wal::memory_disk::MemoryDisk;
 use storage::wal::names::{Lsn, SegmentNumber};
-use storage::wal::recovery::{FoundFile, Recovery};
+use storage::wal::recovery::Recovery;
 
-#[path = "shared/disk.rs"]
-mod disk;
+#[path = "shared/log.rs"]
+mod log;
 
-use self::disk::{Disk, NODE, log_config};
+use self::log::{NODE, log_config};
 
 /// The same allocator as in the node, because most of a recovery is allocation in the store.
 #[global_allocator]
@@ -43,7 +44,7 @@ fn appends(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("append and commit, 256-byte records");
     for records in [1, 16, 256] {
         let mut log = Log::new(log_config(), start(), Now::at_ms(0));
-        let mut disk = Disk::that_forgets();
+        let mut disk = MemoryDisk::that_forgets();
         serve(&mut disk, &mut log);
         assert_eq!(turn(&mut log, &mut disk, records, 0), records);
         group.throughput(Throughput::Elements(records));
@@ -117,7 +118,7 @@ fn recoveries(criterion: &mut Criterion) {
 }
 
 /// Runs one turn of a shard: `records` puts from `number` on. Returns how many were committed.
-fn turn(log: &mut Log, disk: &mut Disk, records: u64, number: u64) -> u64 {
+fn turn(log: &mut Log, disk: &mut MemoryDisk, records: u64, number: u64) -> u64 {
     for number in number..number + records {
         let put = Entry::Record(record(number, &[7; VALUE_BYTES]));
         log.append(&put, number).expect("the disk takes everything");
@@ -132,7 +133,7 @@ fn turn(log: &mut Log, disk: &mut Disk, records: u64, number: u64) -> u64 {
 }
 
 /// Executes the log's jobs until there are no more.
-fn serve(disk: &mut Disk, log: &mut Log) {
+fn serve(disk: &mut MemoryDisk, log: &mut Log) {
     let now = Now::at_ms(0);
     while let Some(job) = log.poll_job(now) {
         log.handle_disk(disk.carry_out(job), now);
@@ -149,9 +150,9 @@ fn decoded(mut piece: &[u8]) -> u64 {
 }
 
 /// A disk with a closed log of `records` puts.
-fn written(records: u64) -> Disk {
+fn written(records: u64) -> MemoryDisk {
     let mut log = Log::new(log_config(), start(), Now::at_ms(0));
-    let mut disk = Disk::default();
+    let mut disk = MemoryDisk::default();
     serve(&mut disk, &mut log);
     for number in (0..records).step_by(BATCH_RECORDS as usize) {
         assert_eq!(
@@ -166,13 +167,8 @@ fn written(records: u64) -> Disk {
 }
 
 /// Recovers the log on `disk`, passes each entry to `each` and returns their number.
-fn recovered(disk: &mut Disk, mut each: impl FnMut(&Entry<'_>)) -> u64 {
-    let found = disk.files.iter().map(|(name, bytes)| FoundFile {
-        name: *name,
-        bytes: bytes.len() as u64,
-    });
-    let found: Vec<_> = found.collect();
-    let mut recovery = Recovery::new(log_config().recovery(), &found);
+fn recovered(disk: &mut MemoryDisk, mut each: impl FnMut(&Entry<'_>)) -> u64 {
+    let mut recovery = Recovery::new(log_config().recovery(), &disk.files());
     let mut count = 0;
     loop {
         while let Some(job) = recovery.poll_job() {

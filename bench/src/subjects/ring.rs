@@ -428,15 +428,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instructions_are_counted_with_the_settings_of_init() {
-        let folder = tempfile::tempdir().unwrap();
-        let chosen = deployed::settings(&harness::binaries::chordite(), 3, folder.path());
-        let line = |(key, value)| format!("{key}={value}\n");
-        let lines: String = chosen.unwrap().into_iter().map(line).collect();
-        assert_eq!(lines, include_str!("../../benches/shared/init.txt"));
-    }
-
-    #[test]
     fn lines_of_nodes_are_told_from_others() {
         let line = "node 3 pid 12 api 127.0.0.1:1 p2p localhost:2 admin 127.0.0.1:3 resp \
                     127.0.0.1:4 cluster 127.0.0.1:5";

@@ -79,8 +79,8 @@ pub mod owner;
 pub mod request;
 pub mod scan;
 mod sweep;
-#[cfg(test)]
-mod testnet;
+#[doc(hidden)]
+pub mod testnet;
 pub mod values;
 
 pub use compat::*;

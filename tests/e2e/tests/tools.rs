@@ -12,5 +12,6 @@ mod offered;
 mod released;
 mod revision;
 mod source;
+mod testnet;
 mod tidy;
 mod tuned_build;

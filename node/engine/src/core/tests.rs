@@ -1,9 +1,13 @@
 //! Tests of the cores of whole rings, driven in memory: requests through any gateway, lookups,
 //! operators, crashes, and the rules for peers.
 
-use proto::codec;
+use std::time::Duration;
+
+use proto::codec::{self, kind};
 use proto::key::Key;
+use proto::mark::Term;
 use proto::message::copies::{Ask, Reply};
+use proto::message::group::{GroupReply, Mandate};
 use proto::message::{Answer, FailureCode, LookupMode, Message, Notify, Request, RequestId, Role};
 use proto::peer::Peer;
 use proto::time::Now;
@@ -16,11 +20,11 @@ use super::effect::Effect;
 use crate::ids::TAG_COPIES;
 use crate::operators::member::HostStatus;
 use crate::operators::{AdminAnswer, AdminRequest};
-use crate::request::Ticket;
-use crate::testnet::{TestNet, config, name, params};
+use crate::testnet::{Hold, Plan, TestNet, config, key, name, params, plans, rings};
 
-fn key(i: usize) -> Key {
-    Key::from_name(format!("key {i}"))
+pub(super) fn rings_with_logs(hosts: usize, cores: u8) -> impl Iterator<Item = TestNet> {
+    let sync = Some(SyncPolicy::Always);
+    plans(hosts, cores).map(move |plan| Plan { sync, ..plan }.found())
 }
 
 fn value_of(answer: &Answer<Vec<u8>>) -> Option<&[u8]> {
@@ -40,31 +44,31 @@ fn code_of(answer: Option<Answer<Vec<u8>>>) -> FailureCode {
 #[test]
 fn every_core_of_every_node_answers_for_every_key() {
     for (nodes, cores) in [(1, 1), (1, 3), (2, 2), (5, 2)] {
-        let mut net = TestNet::new(nodes, cores);
-        net.run(20_000);
-        for i in 0..20 {
-            let stored = net.ask(
-                (i % nodes, 0),
-                Request::put(key(i), 0, key(i).as_bytes()),
-                1_000,
-            );
-            assert!(matches!(stored, Answer::Stored(_)), "{stored:?}");
-        }
-        for i in 0..20 {
-            for node in 0..nodes {
-                let core = u8::try_from(i).expect("small") % cores;
-                let answer = net.ask((node, core), Request::get(key(i)), 1_000);
-                assert_eq!(
-                    value_of(&answer),
-                    Some(&key(i).as_bytes()[..]),
-                    "{nodes} {cores}"
+        for mut net in rings(nodes, cores) {
+            for i in 0..20 {
+                let stored = net.ask(
+                    (i % nodes, 0),
+                    Request::put(key(i), 0, key(i).as_bytes()),
+                    1_000,
                 );
+                assert!(matches!(stored, Answer::Stored(_)), "{stored:?}");
             }
+            for i in 0..20 {
+                for node in 0..nodes {
+                    let core = u8::try_from(i).expect("small") % cores;
+                    let answer = net.ask((node, core), Request::get(key(i)), 1_000);
+                    assert_eq!(
+                        value_of(&answer),
+                        Some(&key(i).as_bytes()[..]),
+                        "{nodes} {cores}"
+                    );
+                }
+            }
+            let gone = net.ask((0, 0), Request::delete(key(1)), 1_000);
+            assert!(matches!(gone, Answer::Stored(_)));
+            let answer = net.ask((nodes - 1, 0), Request::get(key(1)), 1_000);
+            assert!(matches!(answer, Answer::Absent(_)));
         }
-        let gone = net.ask((0, 0), Request::delete(key(1)), 1_000);
-        assert!(matches!(gone, Answer::Stored(_)));
-        let answer = net.ask((nodes - 1, 0), Request::get(key(1)), 1_000);
-        assert!(matches!(answer, Answer::Absent(_)));
     }
 }
 
@@ -98,37 +102,37 @@ fn two_starts_of_a_node_number_their_lookups_differently() {
 /// The arc cache may still name a member that has left; what the node owns itself, it knows better.
 #[test]
 fn an_own_arc_goes_before_a_cached_one() {
-    let mut net = TestNet::new(2, 1);
-    net.run(20_000);
-    let find = |net: &mut TestNet, i: usize| {
-        let target = key(i).position();
-        net.find((0, 0), target, LookupMode::Cached, 1_000)
-    };
-    for i in 0..20 {
-        find(&mut net, i);
-    }
-    net.operate(1, AdminRequest::Leave);
-    net.run(5_000);
-    for i in 0..20 {
-        let answer = find(&mut net, i);
-        assert_eq!(answer.owner.name(), &name(0));
-        assert_eq!(answer.elapsed_us, 0, "no other node is asked");
+    for mut net in rings(2, 1) {
+        let find = |net: &mut TestNet, i: usize| {
+            let target = key(i).position();
+            net.find((0, 0), target, LookupMode::Cached, 1_000)
+        };
+        for i in 0..20 {
+            find(&mut net, i);
+        }
+        net.operate(1, AdminRequest::Leave);
+        net.run(5_000);
+        for i in 0..20 {
+            let answer = find(&mut net, i);
+            assert_eq!(answer.owner.name(), &name(0));
+            assert_eq!(answer.elapsed_us, 0, "no other node is asked");
+        }
     }
 }
 
 #[test]
 fn the_second_request_of_an_arc_costs_one_rpc() {
-    let mut net = TestNet::new(5, 1);
-    net.run(20_000);
-    for i in 0..20 {
-        net.ask((0, 0), Request::get(key(i)), 1_000);
-    }
-    for i in 0..20 {
-        let Answer::Absent(route) = net.ask((0, 0), Request::get(key(i)), 1_000) else {
-            panic!("nothing was stored")
-        };
-        assert!(route.rpcs <= 1, "{route:?}");
-        assert_eq!(route.cached, route.rpcs == 1);
+    for mut net in rings(5, 1) {
+        for i in 0..20 {
+            net.ask((0, 0), Request::get(key(i)), 1_000);
+        }
+        for i in 0..20 {
+            let Answer::Absent(route) = net.ask((0, 0), Request::get(key(i)), 1_000) else {
+                panic!("nothing was stored")
+            };
+            assert!(route.rpcs <= 1, "{route:?}");
+            assert_eq!(route.cached, route.rpcs == 1);
+        }
     }
 }
 
@@ -136,194 +140,210 @@ fn the_second_request_of_an_arc_costs_one_rpc() {
 /// sent after the cut, when another attempt had succeeded, and replaced the writes after it.
 #[test]
 fn a_write_that_was_given_up_is_not_sent_when_the_link_is_up_at_last() {
-    let mut net = TestNet::new(2, 1);
-    net.run(20_000);
-    let mut keys = (0..).map(key);
-    let key = keys.find(|key| owns(&net, 1, key)).expect("one of them");
-    net.ask((0, 0), Request::get(key), 1_000);
-    net.on((0, 0), |core, now| {
-        core.handle_request(Ticket(1 << 40), Request::put(key, 0, &b"value"[..]), now);
-        let mut outputs = std::iter::from_fn(|| core.poll_effect());
-        let sent = outputs.find_map(|output| match output {
-            Effect::Send { to, frames } => Some((to, frames)),
-            _ => None,
+    for mut net in rings(2, 1) {
+        let mut keys = (0..).map(key);
+        let key = keys.find(|key| owns(&net, 1, key)).expect("one of them");
+        net.ask((0, 0), Request::get(key), 1_000);
+        // A write that is sent once waits for its owner until the deadline.
+        let given_up_ms = if net.plan().needs_majority {
+            5_100
+        } else {
+            3_100
+        };
+        let ticket = net.ticket();
+        net.on((0, 0), |core, now| {
+            core.handle_request(ticket, Request::put(key, 0, &b"value"[..]), now);
+            let mut outputs = std::iter::from_fn(|| core.poll_effect());
+            let sent = outputs.find_map(|output| match output {
+                Effect::Send { to, frames } => Some((to, frames)),
+                _ => None,
+            });
+            let (owner, mut frames) = sent.expect("the owner is asked");
+            let asked = frames.clone();
+            core.remove_given_up(&owner, &mut frames);
+            // A ring with names first tells its levels.
+            assert!(frames.ends_with(&asked));
+            frames = asked;
+            for ms in (100..=given_up_ms).step_by(100) {
+                core.handle_timeout(Now {
+                    mono: now.mono + Duration::from_millis(ms),
+                    wall_ms: now.wall_ms + ms,
+                });
+            }
+            core.remove_given_up(&owner, &mut frames);
+            let levels = [kind::LEVEL, kind::RANK_LEVEL, kind::DELTA_LEVEL];
+            let mut left = codec::frames(&frames).flatten();
+            assert!(
+                left.all(|it| levels.contains(&it.header.kind)),
+                "{frames:?}"
+            );
         });
-        let (owner, mut frames) = sent.expect("the owner is asked");
-        let asked = frames.clone();
-        core.remove_given_up(&owner, &mut frames);
-        assert_eq!(frames, asked);
-        // First it looks for a node that could pass the write on.
-        for ms in [3_000, 3_100] {
-            core.handle_timeout(Now::at_ms(now.wall_ms + ms));
-        }
-        core.remove_given_up(&owner, &mut frames);
-        assert!(frames.is_empty(), "{frames:?}");
-    });
+    }
 }
 
 #[test]
 fn requests_to_a_dead_owner_end_within_their_deadline_and_succeed_soon_after() {
-    let mut net = TestNet::new(5, 1);
-    net.run(20_000);
-    let keys: Vec<_> = (0..20).map(key).collect();
-    for key in &keys {
-        net.ask((0, 0), Request::get(*key), 1_000);
-    }
-    net.kill(3);
-    for key in &keys {
-        net.ask((0, 0), Request::get(*key), 5_100);
-    }
-    net.run(3_000);
-    for key in &keys {
-        let answer = net.ask((0, 0), Request::put(*key, 0, b"again"), 1_000);
-        assert!(matches!(answer, Answer::Stored(_)), "{answer:?}");
+    for mut net in rings(5, 1) {
+        let keys: Vec<_> = (0..20).map(key).collect();
+        for key in &keys {
+            net.ask((0, 0), Request::get(*key), 1_000);
+        }
+        net.kill(3);
+        for key in &keys {
+            net.ask((0, 0), Request::get(*key), 5_100);
+        }
+        net.run(3_000);
+        for key in &keys {
+            let answer = net.ask((0, 0), Request::put(*key, 0, b"again"), 1_000);
+            assert!(matches!(answer, Answer::Stored(_)), "{answer:?}");
+        }
     }
 }
 
 #[test]
 fn lookups_name_the_owner_in_every_mode() {
-    let mut net = TestNet::new(5, 2);
-    net.run(20_000);
-    let target = key(1).position();
-    let mut owners = Vec::new();
-    for mode in [
-        LookupMode::Cached,
-        LookupMode::Recursive,
-        LookupMode::Traced,
-        LookupMode::Iterative,
-    ] {
-        owners.push(net.find((2, 1), target, mode, 1_000).owner);
+    for mut net in rings(5, 2) {
+        let target = key(1).position();
+        let mut owners = Vec::new();
+        for mode in [
+            LookupMode::Cached,
+            LookupMode::Recursive,
+            LookupMode::Traced,
+            LookupMode::Iterative,
+        ] {
+            owners.push(net.find((2, 1), target, mode, 1_000).owner);
+        }
+        owners.dedup();
+        assert_eq!(owners.len(), 1);
     }
-    owners.dedup();
-    assert_eq!(owners.len(), 1);
 }
 
 /// Regression: an arc of the cache was handed out as the answer although its owner was gone.
 #[test]
 fn a_cached_lookup_is_confirmed_by_the_owner() {
-    let mut net = TestNet::new(5, 1);
-    net.run(20_000);
-    let find = |net: &mut TestNet, i| {
-        let answer = net.find((0, 0), key(i).position(), LookupMode::Cached, 5_100);
-        (answer.owner.name().clone(), answer.route)
-    };
-    for i in 0..20 {
-        find(&mut net, i);
-        let (owner, route) = find(&mut net, i);
-        assert_eq!(route.cached, owner != name(0), "{route:?}");
-    }
-    net.kill(3);
-    net.run(5_000);
-    for i in 0..20 {
-        assert_ne!(find(&mut net, i).0, name(3));
+    for mut net in rings(5, 1) {
+        let find = |net: &mut TestNet, i| {
+            let answer = net.find((0, 0), key(i).position(), LookupMode::Cached, 5_100);
+            (answer.owner.name().clone(), answer.route)
+        };
+        for i in 0..20 {
+            find(&mut net, i);
+            let (owner, route) = find(&mut net, i);
+            assert_eq!(route.cached, owner != name(0), "{route:?}");
+        }
+        net.kill(3);
+        net.run(5_000);
+        for i in 0..20 {
+            assert_ne!(find(&mut net, i).0, name(3));
+        }
     }
 }
 
 #[test]
 fn a_crawl_lists_the_ring_and_the_dead() {
-    let mut net = TestNet::new(5, 1);
-    net.run(20_000);
-    let AdminAnswer::Ring(members) = net.operate(0, AdminRequest::Ring) else {
-        panic!()
-    };
-    assert_eq!(members.len(), 5);
-    net.kill(4);
-    let AdminAnswer::Ring(members) = net.operate(0, AdminRequest::Ring) else {
-        panic!()
-    };
-    assert_eq!(
-        members
-            .iter()
-            .filter(|member| member.phase == "unreachable")
-            .count(),
-        1
-    );
+    for mut net in rings(5, 1) {
+        let AdminAnswer::Ring(members) = net.operate(0, AdminRequest::Ring) else {
+            panic!()
+        };
+        assert_eq!(members.len(), 5);
+        net.kill(4);
+        let AdminAnswer::Ring(members) = net.operate(0, AdminRequest::Ring) else {
+            panic!()
+        };
+        assert_eq!(
+            members
+                .iter()
+                .filter(|member| member.phase == "unreachable")
+                .count(),
+            1
+        );
+    }
 }
 
 #[test]
 fn a_crawl_adds_up_the_cores_of_each_other_host() {
-    let mut net = TestNet::new(3, 2);
-    net.run(20_000);
-    let stored = net.ask((0, 0), Request::put(key(1), 0, b"v"), 1_000);
-    assert!(matches!(stored, Answer::Stored(_)), "{stored:?}");
-    let AdminAnswer::Ring(members) = net.operate(0, AdminRequest::Hosts) else {
-        panic!()
-    };
-    for node in 0..3 {
-        let cores = [0, 1].map(|core| net.core((node, core)).expect("it lives").summary());
-        let sum = HostStatus::from(&cores[0].plus(&cores[1]));
-        assert!(sum.slots_served > 0, "{sum:?}");
-        let member = members.iter().find(|it| it.node == name(node).as_str());
-        let host = member.and_then(|member| member.host.clone());
-        // The runtime of a node asks its own cores.
-        assert_eq!(host, (node > 0).then_some(sum));
+    for mut net in rings(3, 2) {
+        let stored = net.ask((0, 0), Request::put(key(1), 0, b"v"), 1_000);
+        assert!(matches!(stored, Answer::Stored(_)), "{stored:?}");
+        let AdminAnswer::Ring(members) = net.operate(0, AdminRequest::Hosts) else {
+            panic!()
+        };
+        for node in 0..3 {
+            let cores = [0, 1].map(|core| net.core((node, core)).expect("it lives").summary());
+            let sum = HostStatus::from(&cores[0].plus(&cores[1]));
+            assert!(sum.slots_served > 0, "{sum:?}");
+            let member = members.iter().find(|it| it.node == name(node).as_str());
+            let host = member.and_then(|member| member.host.clone());
+            // The runtime of a node asks its own cores.
+            assert_eq!(host, (node > 0).then_some(sum));
+        }
     }
 }
 
 #[test]
 fn a_node_that_left_is_no_member_and_refuses_requests() {
-    let mut net = TestNet::new(3, 2);
-    net.run(20_000);
-    assert_eq!(net.operate(1, AdminRequest::Leave), AdminAnswer::Left);
-    net.run(10);
-    assert!(!net.core((1, 1)).expect("it lives").is_member());
-    let answer = net.ask((1, 1), Request::get(key(1)), 5_100);
-    assert!(matches!(answer, Answer::Failed(_)), "{answer:?}");
-    let answer = net.ask((0, 0), Request::put(key(1), 0, b"v"), 1_000);
-    assert!(matches!(answer, Answer::Stored(_)), "{answer:?}");
+    for mut net in rings(3, 2) {
+        assert_eq!(net.operate(1, AdminRequest::Leave), AdminAnswer::Left);
+        net.run(10);
+        assert!(!net.core((1, 1)).expect("it lives").is_member());
+        let answer = net.ask((1, 1), Request::get(key(1)), 5_100);
+        assert!(matches!(answer, Answer::Failed(_)), "{answer:?}");
+        let answer = net.ask((0, 0), Request::put(key(1), 0, b"v"), 1_000);
+        assert!(matches!(answer, Answer::Stored(_)), "{answer:?}");
+    }
 }
 
 #[test]
 fn a_value_may_be_empty_but_not_longer_than_the_limit() {
-    let mut net = TestNet::new(1, 1);
-    net.run(1_000);
-    let answer = net.ask((0, 0), Request::put(key(1), 0, &[0; 1_001]), 10);
-    assert_eq!(code_of(Some(answer)), FailureCode::Invalid);
-    net.ask((0, 0), Request::put(key(1), 0, b""), 10);
-    let answer = net.ask((0, 0), Request::get(key(1)), 10);
-    assert_eq!(value_of(&answer), Some(&b""[..]));
+    for mut net in rings(1, 1) {
+        let answer = net.ask((0, 0), Request::put(key(1), 0, &[0; 1_001]), 10);
+        assert_eq!(code_of(Some(answer)), FailureCode::Invalid);
+        net.ask((0, 0), Request::put(key(1), 0, b""), 10);
+        let answer = net.ask((0, 0), Request::get(key(1)), 10);
+        assert_eq!(value_of(&answer), Some(&b""[..]));
+    }
 }
 
 /// Before this held, the keys of a node that joined could not be read until it had taken them over.
 #[test]
 fn reads_do_not_wait_for_a_node_that_joins() {
-    let mut net = TestNet::new(3, 2);
-    net.run(20_000);
-    net.kill(2);
-    net.run(20_000);
-    for i in 0..20 {
-        net.ask((0, 0), Request::put(key(i), 0, b"value"), 1_000);
+    for mut net in rings(3, 2) {
+        net.kill(2);
+        net.run(20_000);
+        for i in 0..20 {
+            net.ask((0, 0), Request::put(key(i), 0, b"value"), 1_000);
+        }
+        net.start(2);
+        for i in 0..400 {
+            let gateway = (i % 2, u8::from(i % 4 < 2));
+            let answer = net.ask(gateway, Request::get(key(i % 20)), 20);
+            assert_eq!(value_of(&answer), Some(&b"value"[..]), "read {i}");
+            net.run(2);
+        }
+        let joined = net.core((2, 0)).expect("the node lives");
+        assert!((0..20).any(|i| joined.router().owns(&key(i).position())));
+        assert!((0..20).any(|i| joined.serves(&key(i))));
     }
-    net.start(2);
-    for i in 0..400 {
-        let gateway = (i % 2, u8::from(i % 4 < 2));
-        let answer = net.ask(gateway, Request::get(key(i % 20)), 20);
-        assert_eq!(value_of(&answer), Some(&b"value"[..]), "read {i}");
-        net.run(2);
-    }
-    let joined = net.core((2, 0)).expect("the node lives");
-    assert!((0..20).any(|i| joined.router().owns(&key(i).position())));
-    assert!((0..20).any(|i| joined.serves(&key(i))));
 }
 
 #[test]
 fn a_gateway_that_is_wrong_about_the_owner_is_told() {
-    let mut net = TestNet::new(2, 1);
-    net.run(20_000);
-    let owned = |net: &TestNet, node| (0..).map(key).find(|key| owns(net, node, key));
-    for (owner, is_told) in [(0, true), (1, false)] {
-        let key = owned(&net, owner).expect("every node owns something");
-        let mut frame = Vec::new();
-        let get = Message::Request(Request::get(key));
-        codec::encode(&mut frame, RequestId(1), &get);
-        let before = net.core((1, 0)).expect("lives").counters().owner_requests;
-        net.inject((1, 0), &name(7), Role::Node, &frame);
-        let counters = net.core((1, 0)).expect("lives").counters();
-        assert_eq!(counters.owner_requests, before + 1);
-        let reply = net.take_replies();
-        assert_eq!(message(&reply) == Message::NotOwner, is_told, "{reply:?}");
+    for mut net in rings(2, 1) {
+        let owned = |net: &TestNet, node| (0..).map(key).find(|key| owns(net, node, key));
+        for (owner, is_told) in [(0, true), (1, false)] {
+            let key = owned(&net, owner).expect("every node owns something");
+            let mut frame = Vec::new();
+            let get = Message::Request(Request::get(key));
+            codec::encode(&mut frame, RequestId(1), &get);
+            let before = net.core((1, 0)).expect("lives").counters().owner_requests;
+            net.inject((1, 0), &name(7), Role::Node, &frame);
+            let counters = net.core((1, 0)).expect("lives").counters();
+            assert_eq!(counters.owner_requests, before + 1);
+            let reply = net.take_replies();
+            assert_eq!(message(&reply) == Message::NotOwner, is_told, "{reply:?}");
+        }
+        assert!(net.closed().is_empty());
     }
-    assert!(net.closed().is_empty());
 }
 
 fn owns(net: &TestNet, node: usize, key: &Key) -> bool {
@@ -337,50 +357,76 @@ fn message(frames: &[u8]) -> Message<'_> {
     let (first, next) = (frames.next(), frames.next());
     assert!(next.is_none(), "one frame is expected");
     let frame = first.expect("a frame").expect("the frame is whole");
-    codec::decode(&params(), frame.header.kind, frame.body).expect("a message")
+    let decoded = match frame.header.kind {
+        kind::RANKED_REPLY => {
+            codec::decode_ranked(&params(), kind::RANKED_REPLY, frame.body).map(|(_, it)| it)
+        }
+        kind => codec::decode(&params(), kind, frame.body),
+    };
+    decoded.expect("a message")
 }
 
 #[test]
 fn a_notify_in_the_name_of_another_node_closes_the_link() {
-    let mut net = TestNet::new(2, 2);
-    net.run(20_000);
-    let candidate = Peer::derive(&params(), &name(7), 0).expect("a peer");
-    let mut frame = Vec::new();
-    let notify = Message::Notify(Notify {
-        vnode: 0,
-        candidate,
-    });
-    codec::encode(&mut frame, RequestId(1), &notify);
-    net.inject((0, 1), &name(8), Role::Node, &frame);
-    assert_eq!(net.closed().len(), 1, "{:?}", net.closed());
+    for mut net in rings(2, 2) {
+        let candidate = Peer::derive(&params(), &name(7), 0).expect("a peer");
+        let mut frame = Vec::new();
+        let notify = Message::Notify(Notify {
+            vnode: 0,
+            candidate,
+        });
+        codec::encode(&mut frame, RequestId(1), &notify);
+        net.inject((0, 1), &name(8), Role::Node, &frame);
+        assert_eq!(net.closed().len(), 1, "{:?}", net.closed());
+    }
 }
 
 /// Regression: until it was shut out, a host that nobody could dial deposed the new owners of its slots.
 #[test]
 fn a_host_that_is_down_deposes_no_owner() {
-    let mut net = TestNet::new(3, 1);
-    net.run(20_000);
-    let key = (0..).map(key).find(|it| owns(&net, 1, it)).expect("a key");
-    let is_held = |net: &mut TestNet, node| {
-        let claim = Message::CopiesAsk(Ask::Claim {
-            member: 0,
-            clock: 0,
-            at_ms: net.now().wall_ms,
-        });
-        let id = RequestId::of(0, TAG_COPIES, key.slot().number(), 1);
-        let mut frame = Vec::new();
-        codec::encode(&mut frame, id, &claim);
-        net.inject((node, 0), &name(1), Role::Node, &frame);
-        match message(&net.take_replies()) {
-            Message::CopiesReply(Reply::Held { .. }) => true,
-            Message::CopiesReply(Reply::Follows { .. }) => false,
-            other => panic!("{other:?}"),
-        }
-    };
-    assert_eq!([0, 2].map(|node| is_held(&mut net, node)), [true; 2]);
-    net.kill(1);
-    net.ask((0, 0), Request::get(key), 5_100);
-    assert_eq!([0, 2].map(|node| is_held(&mut net, node)), [false; 2]);
+    for mut net in rings(3, 1) {
+        let key = (0..).map(key).find(|it| owns(&net, 1, it)).expect("a key");
+        let is_held = |net: &mut TestNet, node, counter| {
+            let at_ms = net.now().wall_ms;
+            let claim = Ask::Claim {
+                member: 0,
+                clock: 0,
+                at_ms,
+            };
+            let id = RequestId::of(0, TAG_COPIES, key.slot().number(), 1);
+            let mut frame = Vec::new();
+            let term = Term { counter, tie: 0 };
+            let mandate = Mandate {
+                term,
+                clock: 0,
+                origin: None,
+            };
+            let claim = Message::CopiesAsk(Ask::InTerm(mandate, Box::new(claim)));
+            if net.plan().needs_majority {
+                frame = codec::encode_ranked(id, Default::default(), &claim);
+            } else {
+                codec::encode(&mut frame, id, &claim);
+            }
+            net.inject((node, 0), &name(1), Role::Node, &frame);
+            match message(&net.take_replies()) {
+                Message::CopiesReply(
+                    Reply::Held { .. } | Reply::Group(GroupReply::Held { .. }),
+                ) => true,
+                Message::CopiesReply(Reply::Follows { .. }) => false,
+                other => panic!("{other:?}"),
+            }
+        };
+        assert_eq!(
+            [0, 2].map(|node| is_held(&mut net, node, 1 << 60)),
+            [true; 2]
+        );
+        net.kill(1);
+        net.ask((0, 0), Request::get(key), 5_100);
+        assert_eq!(
+            [0, 2].map(|node| is_held(&mut net, node, 1 << 61)),
+            [false; 2]
+        );
+    }
 }
 
 /// A native client's put of key 5 at core 1 of node 2, and the frames of the answer.
@@ -395,102 +441,107 @@ fn put_natively(net: &mut TestNet) -> Vec<u8> {
 
 #[test]
 fn a_native_client_is_served_as_by_a_gateway() {
-    let mut net = TestNet::new(3, 2);
-    net.run(20_000);
-    let reply = put_natively(&mut net);
-    let stored = message(&reply);
-    assert!(
-        matches!(stored, Message::Answer(Answer::Stored(_))),
-        "{stored:?}"
-    );
-    let answer = net.ask((0, 0), Request::get(key(5)), 1_000);
-    assert_eq!(value_of(&answer), Some(&b"native"[..]));
+    for mut net in rings(3, 2) {
+        let reply = put_natively(&mut net);
+        let stored = message(&reply);
+        assert!(
+            matches!(stored, Message::Answer(Answer::Stored(_))),
+            "{stored:?}"
+        );
+        let answer = net.ask((0, 0), Request::get(key(5)), 1_000);
+        assert_eq!(value_of(&answer), Some(&b"native"[..]));
+    }
 }
 
 #[test]
 fn a_core_that_stops_refuses_native_clients_and_goes_on_for_its_fronts() {
-    let mut net = TestNet::new(3, 2);
-    net.run(20_000);
-    net.on((2, 1), |core, _| core.refuse_clients());
-    let reply = put_natively(&mut net);
-    let Message::Answer(Answer::Failed(failed)) = message(&reply) else {
-        panic!("the client is refused")
-    };
-    assert_eq!(failed.code, FailureCode::NotMember);
-    let answer = net.ask((2, 1), Request::get(key(5)), 1_000);
-    assert!(matches!(answer, Answer::Absent(_)), "{answer:?}");
-    assert_eq!(
-        net.core((2, 1)).expect("it lives").client_operations_len(),
-        0
-    );
+    for mut net in rings(3, 2) {
+        net.on((2, 1), |core, _| core.refuse_clients());
+        let reply = put_natively(&mut net);
+        let Message::Answer(Answer::Failed(failed)) = message(&reply) else {
+            panic!("the client is refused")
+        };
+        assert_eq!(failed.code, FailureCode::NotMember);
+        let answer = net.ask((2, 1), Request::get(key(5)), 1_000);
+        assert!(matches!(answer, Answer::Absent(_)), "{answer:?}");
+        assert_eq!(
+            net.core((2, 1)).expect("it lives").client_operations_len(),
+            0
+        );
+    }
 }
 
 #[test]
 fn lookups_are_counted_with_what_they_cost() {
-    let mut net = TestNet::new(5, 1);
-    net.run(20_000);
-    for i in 0..20 {
-        net.find((0, 0), key(i).position(), LookupMode::Recursive, 1_000);
+    for mut net in rings(5, 1) {
+        // Until the ring is founded, the lookups of the joiners fail.
+        let before = net.core((0, 0)).expect("it lives").counters();
+        for i in 0..20 {
+            net.find((0, 0), key(i).position(), LookupMode::Recursive, 1_000);
+        }
+        let core = net.core((0, 0)).expect("it lives");
+        let counters = core.counters();
+        assert_eq!(
+            (counters.lookups_client, counters.lookups_failed),
+            (20, before.lookups_failed)
+        );
+        assert!(
+            counters.lookups_ring > 0 && counters.lookup_rpcs > 0,
+            "{counters:?}"
+        );
+        assert_eq!(
+            (core.members_known(), counters.lookup_timeouts),
+            (4, before.lookup_timeouts)
+        );
     }
-    let core = net.core((0, 0)).expect("it lives");
-    let counters = core.counters();
-    assert_eq!((counters.lookups_client, counters.lookups_failed), (20, 0));
-    assert!(
-        counters.lookups_ring > 0 && counters.lookup_rpcs > 0,
-        "{counters:?}"
-    );
-    assert_eq!((core.members_known(), counters.lookup_timeouts), (4, 0));
 }
 
 #[test]
 fn a_ring_with_logs_has_everything_again_after_a_restart() {
-    for (nodes, cores) in [(1, 1), (1, 3), (2, 2)] {
-        let mut net = TestNet::with_logs(nodes, cores, Some(SyncPolicy::Always));
-        net.run(20_000);
-        for i in 0..20 {
-            let value = *key(i).as_bytes();
-            let put = Request::put(key(i), 0, &value[..]);
-            let stored = net.ask((i % nodes, 0), put, 1_000);
-            assert!(matches!(stored, Answer::Stored(_)), "{stored:?}");
-        }
-        let gone = net.ask((0, 0), Request::delete(key(1)), 1_000);
-        assert!(matches!(gone, Answer::Stored(_)));
-        (0..nodes).for_each(|node| net.kill(node));
-        net.run(1);
-        (0..nodes).for_each(|node| net.start(node));
-        net.run(20_000);
-        for i in 0..20 {
-            let core = u8::try_from(i).expect("small") % cores;
-            let answer = net.ask((i % nodes, core), Request::get(key(i)), 1_000);
-            let key = key(i);
-            let want = (i != 1).then_some(&key.as_bytes()[..]);
-            assert_eq!(value_of(&answer), want, "{nodes} {cores} {i}");
+    for (nodes, cores) in [(1, 1), (1, 3), (2, 2), (3, 2)] {
+        for mut net in rings_with_logs(nodes, cores) {
+            for i in 0..20 {
+                let value = *key(i).as_bytes();
+                let put = Request::put(key(i), 0, &value[..]);
+                let stored = net.ask((i % nodes, 0), put, 1_000);
+                assert!(matches!(stored, Answer::Stored(_)), "{stored:?}");
+            }
+            let gone = net.ask((0, 0), Request::delete(key(1)), 1_000);
+            assert!(matches!(gone, Answer::Stored(_)));
+            (0..nodes).for_each(|node| net.kill(node));
+            net.run(1);
+            (0..nodes).for_each(|node| net.start(node));
+            net.run(20_000);
+            for i in 0..20 {
+                let core = u8::try_from(i).expect("small") % cores;
+                let answer = net.ask((i % nodes, core), Request::get(key(i)), 1_000);
+                let key = key(i);
+                let want = (i != 1).then_some(&key.as_bytes()[..]);
+                assert_eq!(value_of(&answer), want, "{nodes} {cores} {i}");
+            }
         }
     }
 }
 
 #[test]
 fn a_gateway_bounds_the_requests_that_wait_for_another_node() {
-    let mut net = TestNet::with_logs(2, 1, Some(SyncPolicy::Always));
-    net.run(20_000);
-    let theirs: Vec<_> = (0..)
-        .map(key)
-        .filter(|key| owns(&net, 1, key))
-        .take(1_001)
-        .collect();
-    net.are_disks_stuck = true;
-    let puts = theirs.iter().map(|key| Request::put(*key, 0, &b"v"[..]));
-    let mut begun: Vec<_> = puts.map(|put| net.begin((0, 0), put)).collect();
-    let refused = begun.pop().expect("the last one");
-    assert_eq!(code_of(net.answer(refused)), FailureCode::Overloaded);
-    net.run(100);
-    assert_eq!(net.core((0, 0)).expect("it lives").operations_len(), 1_000);
-    net.free_disks();
-    for ticket in begun {
-        let answer = net.answer(ticket);
-        assert!(matches!(answer, Some(Answer::Stored(_))), "{answer:?}");
+    for mut net in rings_with_logs(2, 1) {
+        let theirs = Vec::from_iter(net.keys_of(1).into_iter().cycle().take(1_001));
+        net.hold(Hold::Disk(1));
+        let puts = theirs.iter().map(|key| Request::put(*key, 0, &b"v"[..]));
+        let mut begun: Vec<_> = puts.map(|put| net.begin((0, 0), put)).collect();
+        let refused = begun.pop().expect("the last one");
+        assert_eq!(code_of(net.answer(refused)), FailureCode::Overloaded);
+        net.run(100);
+        assert_eq!(net.core((0, 0)).expect("it lives").operations_len(), 1_000);
+        net.release(Hold::Disk(1));
+        net.deliver();
+        for ticket in begun {
+            let answer = net.answer(ticket);
+            assert!(matches!(answer, Some(Answer::Stored(_))), "{answer:?}");
+        }
+        assert_eq!(net.core((0, 0)).expect("it lives").operations_len(), 0);
     }
-    assert_eq!(net.core((0, 0)).expect("it lives").operations_len(), 0);
 }
 
 /// Regression: a put whose first owner was silent was reported as failed when the next owner, the
@@ -498,27 +549,25 @@ fn a_gateway_bounds_the_requests_that_wait_for_another_node() {
 #[test]
 fn a_refusal_after_a_silent_owner_does_not_say_that_nothing_was_changed() {
     for cores in [1, 2] {
-        let mut net = TestNet::with_logs(2, cores, Some(SyncPolicy::Always));
-        net.run(20_000);
-        let theirs = (0..100).map(key).find(|key| owns(&net, 1, key));
-        let theirs = theirs.expect("node 1 owns one of many");
-        net.are_disks_stuck = true;
-        let asked = net.begin((0, 0), Request::put(theirs, 0, b"x"));
-        net.run(100);
-        assert!(net.answer(asked).is_none(), "its owner waits for the disk");
-        net.are_disks_stuck = false;
-        for core in 0..cores {
-            let disk = net.disks.entry((0, core)).or_default();
-            disk.write_error = Some(DiskErrorKind::Broken);
-            // The logs of the gateway give up on the first write.
-            let is_mine = |key: &Key| owns(&net, 0, key) && key.slot().core(cores) == core;
-            let mine = (0..1_000).map(key).find(is_mine).expect("one of many");
-            net.begin((0, 0), Request::put(mine, 0, b"y"));
-            net.run(50);
+        for mut net in rings_with_logs(2, cores) {
+            let theirs = (0..100).map(key).find(|key| owns(&net, 1, key));
+            let theirs = theirs.expect("node 1 owns one of many");
+            net.hold(Hold::Disk(1));
+            let asked = net.begin((0, 0), Request::put(theirs, 0, b"x"));
+            net.run(100);
+            assert!(net.answer(asked).is_none(), "its owner waits for the disk");
+            for core in 0..cores {
+                net.disk((0, core)).write_error = Some(DiskErrorKind::Broken);
+                // The logs of the gateway give up on the first write.
+                let is_mine = |key: &Key| owns(&net, 0, key) && key.slot().core(cores) == core;
+                let mine = (0..1_000).map(key).find(is_mine).expect("one of many");
+                net.begin((0, 0), Request::put(mine, 0, b"y"));
+                net.run(50);
+            }
+            net.kill(1);
+            net.run(4_500);
+            assert_eq!(code_of(net.answer(asked)), FailureCode::Unknown);
         }
-        net.kill(1);
-        net.run(4_500);
-        assert_eq!(code_of(net.answer(asked)), FailureCode::Unknown);
     }
 }
 
@@ -526,32 +575,36 @@ fn a_refusal_after_a_silent_owner_does_not_say_that_nothing_was_changed() {
 /// its client, and replaced it.
 #[test]
 fn the_writes_of_a_client_stay_in_order_while_another_host_takes_over() {
-    let mut net = TestNet::new(5, 1);
-    net.run(20_000);
-    for owner in 1..5 {
-        let mut keys = (0..).map(key);
-        let key = keys.find(|key| owns(&net, owner, key)).expect("one is");
-        let mut tickets = Vec::new();
-        for step in 0..400 {
-            if step == 100 {
-                net.kill(owner);
+    for plan in plans(5, 1) {
+        // Some arcs are too short for the usual keys.
+        let arcs = plan.clone().found();
+        let key_of = |owner| (0..).map(key).find(|key| owns(&arcs, owner, key));
+        let keys = Vec::from_iter((1..5).filter_map(key_of));
+        let slots = keys.iter().map(Key::slot).collect();
+        let mut net = Plan { slots, ..plan }.found();
+        for (owner, key) in (1..).zip(keys) {
+            let mut tickets = Vec::new();
+            for step in 0..400 {
+                if step == 100 {
+                    net.kill(owner);
+                }
+                if step == 200 {
+                    net.start(owner);
+                }
+                let value = [1, 2, 3];
+                tickets.push(net.begin((0, 0), Request::put(key, 0, &value)));
+                net.run(3);
             }
-            if step == 200 {
-                net.start(owner);
-            }
-            let value = [1, 2, 3];
-            tickets.push(net.begin((0, 0), Request::put(key, 0, &value)));
-            net.run(3);
+            net.run(10_000);
+            let answers = tickets.iter().filter_map(|ticket| net.answer(*ticket));
+            let versions = answers.filter_map(|answer| match answer {
+                Answer::Stored(stored) => Some(stored.version),
+                _ => None,
+            });
+            let versions: Vec<_> = versions.collect();
+            assert!(versions.len() > 200, "{} succeeded", versions.len());
+            assert!(versions.is_sorted(), "owner {owner}: {versions:?}");
         }
-        net.run(10_000);
-        let answers = tickets.iter().filter_map(|ticket| net.answer(*ticket));
-        let versions = answers.filter_map(|answer| match answer {
-            Answer::Stored(stored) => Some(stored.version),
-            _ => None,
-        });
-        let versions: Vec<_> = versions.collect();
-        assert!(versions.len() > 200, "{} succeeded", versions.len());
-        assert!(versions.is_sorted(), "owner {owner}: {versions:?}");
     }
 }
 
@@ -559,23 +612,23 @@ fn the_writes_of_a_client_stay_in_order_while_another_host_takes_over() {
 /// meanwhile, and the client's next write was lost under the old value.
 #[test]
 fn a_write_that_its_gateway_has_given_up_is_not_applied() {
-    let mut net = TestNet::new(1, 1);
-    net.run(1_000);
-    let key = key(5);
-    let mut put_from_gateway = |left_ms: i64| {
-        let now_ms = net.now().wall_ms;
-        let write = WriteId(7).valid_until(now_ms.saturating_add_signed(left_ms));
-        let mut put = Request::put(key, 0, &b"late"[..]);
-        put.set_write_id(write);
-        let mut frame = Vec::new();
-        codec::encode(&mut frame, RequestId(1), &Message::Request(put));
-        net.inject((0, 0), &name(8), Role::Node, &frame);
-        let reply = net.take_replies();
-        match message(&reply) {
-            Message::Late { at_ms } => Some(at_ms == now_ms),
-            _ => None,
-        }
-    };
-    assert_eq!(put_from_gateway(-100), Some(true));
-    assert_eq!(put_from_gateway(100), None);
+    for mut net in rings(1, 1) {
+        let key = key(5);
+        let mut put_from_gateway = |left_ms: i64| {
+            let now_ms = net.now().wall_ms;
+            let write = WriteId(7).valid_until(now_ms.saturating_add_signed(left_ms));
+            let mut put = Request::put(key, 0, &b"late"[..]);
+            put.set_write_id(write);
+            let mut frame = Vec::new();
+            codec::encode(&mut frame, RequestId(1), &Message::Request(put));
+            net.inject((0, 0), &name(8), Role::Node, &frame);
+            let reply = net.take_replies();
+            match message(&reply) {
+                Message::Late { at_ms } => Some(at_ms == now_ms),
+                _ => None,
+            }
+        };
+        assert_eq!(put_from_gateway(-100), Some(true));
+        assert_eq!(put_from_gateway(100), None);
+    }
 }

@@ -3,59 +3,52 @@
 mod crashes;
 mod pipelines;
 
-use proto::codec::batch::FEATURE_BATCHES;
+use std::time::Duration;
+
 use proto::codec::run::FEATURE_RUNS;
-use proto::doubt::DoubtRules;
 use proto::key::Key;
-use proto::message::level::FEATURE_FORMAT_3;
-use proto::message::stream::feature_streams;
 use proto::message::{
-    Action, Answer, Change, Condition, Edit, Expiry, FailureCode, LookupMode, Request, Returned,
+    Action, Answer, Change, Condition, Edit, Expiry, FailureCode, Request, Returned,
 };
-use proto::slot::SlotSet;
 
 use crate::operators::AdminRequest;
 use crate::request::Ticket;
-use crate::testnet::{TestNet, name};
+use crate::testnet::{Hold, Plan, TestNet};
 
-/// Nodes that keep only the slots of some keys.
-fn net_with_keys(nodes: usize, cores: u8) -> (TestNet, Vec<Key>) {
-    let keys = Vec::from_iter((0..200).map(|number| Key::from_name(format!("key {number}"))));
-    let slots = SlotSet::from_iter(keys.iter().map(Key::slot));
-    let net = TestNet::with_slots(nodes, cores, None, slots.iter().collect());
-    (net, keys)
+/// Three hosts with the settings of `init`, or with `minority = serve`, which repeats lost writes.
+fn plan(needs_majority: bool, cores: u8) -> Plan {
+    match needs_majority {
+        true => Plan::new(3, cores),
+        false => Plan::without_init(3, cores),
+    }
 }
 
-/// Two nodes of two cores, and a key of the second node.
+/// A ring of two cores each, and a key whose owner the gateway knows.
 fn ring(needs_majority: bool, nth_key: usize) -> (TestNet, Key) {
-    let (mut net, keys) = net_with_keys(2, 2);
-    net.run(20_000);
-    let rules = DoubtRules {
-        needs_majority,
-        ..DoubtRules::standard(false)
-    };
-    net.on(GATEWAY, |core, _| {
-        core.set_doubt_rules(rules);
-        core.handle_hello(&name(OWNER.0), FEATURES, true)
-            .expect("the same version");
-    });
-    let mut remote = keys.into_iter().filter(|key| {
-        let found = net.find(GATEWAY, key.position(), LookupMode::Cached, 1_000);
-        found.owner.name() == &name(OWNER.0)
-    });
-    let key = remote.nth(nth_key).expect("there are enough keys");
+    let mut net = plan(needs_majority, 2).found();
+    let key = net.keys_of(OWNER.0)[nth_key];
+    assert_eq!(value(&mut net, key), None);
     (net, key)
 }
 
-/// The owner applies a write, and its link to the gateway breaks before the answer has left.
-fn lose_answer(net: &mut TestNet, write: Request<&[u8]>) -> Ticket {
-    net.are_answers_lost = true;
-    let ticket = net.begin(GATEWAY, write);
+/// The features of the last release without runs.
+fn old_features(net: &TestNet) -> u64 {
+    net.plan().hello(0).features & !FEATURE_RUNS
+}
+
+/// The owner executes a pipeline, and its link to the gateway breaks before the answers have left.
+fn lose_answers(net: &mut TestNet, requests: &[Request<&[u8]>]) -> Vec<Ticket> {
+    let way_back = Hold::Link(OWNER.0, GATEWAY.0);
+    net.hold(way_back);
+    let tickets = net.begin_all(GATEWAY, requests);
     net.run(1);
-    net.are_answers_lost = false;
-    net.on(GATEWAY, |core, now| {
-        core.handle_unreachable(&name(OWNER.0), true, now);
-    });
+    net.break_links(GATEWAY.0, OWNER.0);
+    net.release(way_back);
+    tickets
+}
+
+fn lose_answer(net: &mut TestNet, write: Request<&[u8]>) -> Ticket {
+    let ticket = lose_answers(net, &[write])[0];
     assert_eq!(net.answer(ticket), None);
     ticket
 }
@@ -154,7 +147,10 @@ fn the_gateway_asks_its_own_node_if_that_has_inherited_the_key() {
 #[test]
 fn a_write_that_died_with_its_owner_is_not_sent_to_the_successor() {
     let (mut net, key) = ring(true, 0);
-    let ticket = lose_answer(&mut net, Request::put(key, 0, b"first"));
+    // The write dies with its owner only if no replica gets it.
+    let ticket = net.begin(GATEWAY, Request::put(key, 0, b"first"));
+    net.delays = Some(|from, _| from == OWNER.0);
+    net.run(1);
     net.kill(OWNER.0);
     assert!(is_unknown(&outcome(&mut net, ticket)));
     assert_eq!(value(&mut net, key), None);
@@ -165,7 +161,7 @@ fn a_refused_write_is_still_repeated() {
     let (mut net, key) = ring(true, 0);
     // The write reaches the owner after its time limit, so the owner refuses it.
     let ticket = net.begin(GATEWAY, Request::put(key, 0, b"first"));
-    net.now_ms += 1_100;
+    net.skip(Duration::from_millis(1_100));
     let answer = outcome(&mut net, ticket);
     assert!(matches!(answer, Answer::Stored(_)), "{answer:?}");
     assert_eq!(value(&mut net, key).as_deref(), Some(&b"first"[..]));
@@ -173,7 +169,3 @@ fn a_refused_write_is_still_repeated() {
 
 const GATEWAY: (usize, u8) = (0, 0);
 const OWNER: (usize, u8) = (1, 0);
-
-/// The features of a peer of an earlier release, and of this one.
-const OLD_FEATURES: u64 = FEATURE_FORMAT_3 | FEATURE_BATCHES | feature_streams(2);
-const FEATURES: u64 = OLD_FEATURES | FEATURE_RUNS;

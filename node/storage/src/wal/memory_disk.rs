@@ -1,4 +1,4 @@
-//! A folder in memory for tests and examples. It carries out every job at once and completely,
+//! A folder in memory for tests, benches and examples. It carries out every job at once and completely,
 //! or fails as the test demands. Crashes are modelled by the simulated disk of the simulator.
 
 use std::collections::BTreeMap;
@@ -17,9 +17,18 @@ pub struct MemoryDisk {
     pub is_full: bool,
     /// Writes carried out so far.
     pub(crate) writes: u64,
+    forgets: bool,
 }
 
 impl MemoryDisk {
+    /// A disk whose files stay empty, so that a bench measures no copying.
+    pub fn that_forgets() -> Self {
+        Self {
+            forgets: true,
+            ..Self::default()
+        }
+    }
+
     /// The files that a start finds.
     pub fn files(&self) -> Vec<FoundFile> {
         let found = |(name, bytes): (&FileName, &Vec<u8>)| FoundFile {
@@ -53,6 +62,8 @@ impl MemoryDisk {
             return Err(DiskError { kind, reason });
         }
         Ok(match op {
+            DiskOp::Zero { bytes, .. } if self.forgets => *bytes,
+            DiskOp::Write { buffer, .. } if self.forgets => buffer.len() as u64,
             DiskOp::Create { file } => {
                 self.files.insert(*file, Vec::new());
                 0

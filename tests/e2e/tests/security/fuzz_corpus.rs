@@ -151,11 +151,12 @@ fn changed_frames_of_peers_make_no_core_panic() {
     replay("peers", target);
     assert!(stored.get() >= 30, "{} writes stored", stored.get());
     try_seeds(300, target, |dice| {
-        let mut data = vec![0, dice.roll().to_le_bytes()[0]];
+        let mut data = vec![dice.below(8) as u8, 0, dice.roll().to_le_bytes()[0]];
         for _ in 0..dice.index(25) {
-            // A request, some frames as they are, a changed one, and all others.
+            // A request, a command or a fault, then some frames as they are, a changed one, and all others.
             let [request, frames, how, at, ..] = dice.roll().to_le_bytes();
-            data.extend([3, request, 1, frames % 4, 7, how, at]);
+            let operation = [3, 3, 3, 9, 9, 4][dice.index(6)];
+            data.extend([operation, request, 1, frames % 4, 7, how, at]);
             data.extend(&dice.roll().to_le_bytes()[..dice.index(3)]);
             data.extend([1, 255]);
         }

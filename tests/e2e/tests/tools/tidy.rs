@@ -90,7 +90,7 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
         (
             "tests/e2e",
             "",
-            "chordite-client data driver files harness proto runtime sim storage",
+            "chordite-client data driver engine files harness proto runtime sim storage",
         ),
     ];
     let workspace = manifest(".");

@@ -3,121 +3,148 @@
 //! Arbitrary bytes would hardly ever name a member or answer an open request. So three real cores
 //! form a ring, and the input changes the frames on their way.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::core::effect::Effect;
-use engine::core::{Core, CoreConfig};
+use engine::core::Builder;
 use engine::operators::AdminRequest;
-use engine::request::Ticket;
 use engine::scan::ScanRequest;
-use proto::chord::{ChordConfig, Pace, RouterConfig};
-use proto::codec;
-use proto::codec::batch::FEATURE_BATCHES;
-use proto::codec::run::FEATURE_RUNS;
-use proto::copy_rules::Zone;
+use engine::testnet::{Hold, Plan, Reads, Sent, TestNet};
 use proto::frame::{Frame, Header};
 use proto::key::Key;
 use proto::message::level::FEATURE_FORMAT_3;
-use proto::message::stream::feature_streams;
-use proto::message::{Action, Answer, Change, Condition, Expiry, LookupMode, Request, Role};
-use proto::peer::NodeName;
-use proto::time::Now;
-use replication::ReplicaConfig;
-use storage::shard::ShardConfig;
+use proto::message::{Action, Change, Condition, Expiry, LookupMode, Request};
+use redis_commands::program::{Mode, Program};
 
 use super::Input;
-use super::frames::params;
 
-/// Carries out the steps in `data`, each an operation and its argument. Returns the number of
-/// writes that were stored.
+/// The first byte of `data` chooses the ring. Each step after it is an operation and its argument.
+/// Returns the number of writes that were stored.
 ///
 /// # Panics
-/// When a core panics, or sends a broken frame.
+/// When a core panics, sends a broken frame, or answers a request twice.
 pub fn peers(data: &[u8]) -> usize {
-    let (mut input, mut net) = (Input(data), Net::new());
-    for step in 0..STEPS_MAX {
-        if input.0.is_empty() {
-            break;
+    Story::of(data).net.take_successes().writes
+}
+
+/// The run of one input.
+struct Story {
+    net: TestNet,
+    changed_kinds: BTreeSet<u8>,
+}
+
+impl Story {
+    fn of(data: &[u8]) -> Self {
+        let mut input = Input(data);
+        let mut story = Self {
+            net: plan(input.byte()).start(),
+            changed_kinds: BTreeSet::new(),
+        };
+        for _ in 0..STEPS_MAX {
+            if !input.0.is_empty() {
+                story.step(&mut input);
+            }
         }
+        story.run(8);
+        story
+    }
+
+    fn step(&mut self, input: &mut Input<'_>) {
         let (operation, argument) = (input.byte(), input.byte());
         let (node, what) = (usize::from(argument) % NODES, usize::from(argument) / NODES);
-        match operation % 8 {
-            0 => net.run(argument % 32),
-            1 => net.deliver(argument.into()),
-            2 => net.pass(u64::from(argument) * 20),
-            3 => net.ask(node, what, Ticket(step)),
-            4 => net.on(node, |core, now| {
-                let other = (node + 1 + what % (NODES - 1)) % NODES;
-                core.handle_unreachable(&name(other), true, now);
-            }),
-            5 => drop(net.wire.pop_front()),
-            6 => net.wire.extend(net.wire.front().cloned()),
+        match operation % 12 {
+            0 => self.run(argument % 32),
+            1 => self.deliver(argument.into(), None),
+            2 => self.pass(u64::from(argument) * 20),
+            3 => self.ask(node, what),
+            4 => self.disturb(node, what),
+            5 => drop(self.net.take_frame()),
+            6 => {
+                if let Some(sent) = self.net.take_frame() {
+                    self.net.put_last(sent.clone());
+                    self.net.put_first(sent);
+                }
+            }
+            8 => self.deliver(FRAMES_MAX, Some(argument)),
+            9 => self.call(node, what),
             _ => {
-                if let Some(sent) = net.wire.front_mut() {
-                    sent.change(argument, &mut input);
+                if let Some(mut sent) = self.net.take_frame() {
+                    self.changed_kinds.insert(frame(&sent).header.kind);
+                    change(&mut sent, argument, input);
+                    self.net.put_first(sent);
                 }
             }
         }
     }
-    net.run(8);
-    net.stored
-}
-
-/// Nodes of one core each.
-struct Net {
-    cores: Vec<Core>,
-    wire: VecDeque<Sent>,
-    now_ms: u64,
-    stored: usize,
-}
-
-/// A frame on its way.
-#[derive(Clone)]
-struct Sent {
-    from: usize,
-    to: NodeName,
-    is_answer: bool,
-    header: Header,
-    body: Vec<u8>,
-}
-
-impl Net {
-    fn new() -> Self {
-        let mut net = Self {
-            cores: (0..NODES).map(|node| Core::new(config(node))).collect(),
-            wire: VecDeque::new(),
-            now_ms: 1_000_000,
-            stored: 0,
-        };
-        for node in 0..NODES {
-            net.on(node, |core, now| {
-                core.recover(&[], now);
-                core.start(now);
-                let next = name((node + 1) % NODES);
-                let runs = FEATURE_BATCHES | FEATURE_RUNS | feature_streams(1);
-                core.handle_hello(&next, FEATURE_FORMAT_3 | runs, true)
-                    .expect("the same version");
-            });
-        }
-        net
-    }
 
     /// Lets the nodes work undisturbed for so many quarters of a second.
     fn run(&mut self, quarters: u8) {
-        for _ in 0..quarters {
-            self.deliver(200);
-            self.pass(250);
+        // A node whose timers are late takes itself for busy, and gives up no silent peer.
+        for _ in 0..u32::from(quarters) * 10 {
+            self.deliver(FRAMES_MAX, None);
+            self.pass(25);
         }
     }
 
     fn pass(&mut self, ms: u64) {
-        self.now_ms += ms;
-        (0..NODES).for_each(|node| self.on(node, Core::handle_timeout));
+        self.net.skip(Duration::from_millis(ms));
+        self.net.run_timers();
+    }
+
+    /// Delivers so many frames, but stops before one of this kind.
+    fn deliver(&mut self, frames: usize, kind: Option<u8>) {
+        for _ in 0..frames {
+            match self.net.take_frame() {
+                Some(sent) if Some(frame(&sent).header.kind) == kind => {
+                    return self.net.put_first(sent);
+                }
+                Some(sent) => self.net.deliver_frame(sent),
+                None => return,
+            }
+        }
+    }
+
+    /// Begins or ends a fault, so that the nodes claim, mirror, refuse and tunnel.
+    fn disturb(&mut self, node: usize, what: usize) {
+        let (net, other) = (&mut self.net, (node + 1 + what / 6 % (NODES - 1)) % NODES);
+        match what % 6 {
+            0 => net.break_links(node, other),
+            1 if net.core((node, 0)).is_some() => net.kill(node),
+            1 => net.start(node),
+            2 => net.hold(Hold::Disk(node)),
+            3 => net.release(Hold::Disk(node)),
+            4 => net.hold(Hold::Link(node, other)),
+            _ => net.release(Hold::Link(node, other)),
+        }
+    }
+
+    /// Lets a client send a command of Redis. A small change of a long collection travels as a delta.
+    fn call(&mut self, node: usize, what: usize) {
+        let name = KEYS[what / 6 % KEYS.len()].as_bytes();
+        let (may_write, words): (_, &[&[u8]]) = match what % 6 {
+            0 => (true, &[b"HSET", name, b"long", &[b'v'; 600]]),
+            1 => (true, &[b"HINCRBY", name, b"count", b"1"]),
+            2 => (true, &[b"SADD", name, b"member"]),
+            3 => (true, &[b"PEXPIRE", name, b"900"]),
+            4 => (false, &[b"HGETALL", name]),
+            _ => (false, &[b"MGET", name, name]),
+        };
+        let mut program = Program::default();
+        program.push(
+            Mode {
+                may_write,
+                ..Mode::default()
+            },
+            words,
+        );
+        let request = program
+            .request(Key::from_name(name))
+            .expect("a short program");
+        self.net.begin((node, 0), request.borrowed());
     }
 
     /// Lets a client or an operator ask for something that makes the node talk to its peers.
-    fn ask(&mut self, node: usize, what: usize, ticket: Ticket) {
+    fn ask(&mut self, node: usize, what: usize) {
         let text = KEYS[what / 10 % KEYS.len()].as_bytes();
         let key = Key::from_name(text);
         let scan = ScanRequest {
@@ -127,10 +154,12 @@ impl Net {
         };
         let value = &b"1"[..];
         let change = Change::put(Condition::IsPresent, Expiry::After(900), value);
-        self.on(node, |core, now| {
+        let ticket = self.net.ticket();
+        self.net.on((node, 0), |core, now| {
             let request = match what % 10 {
                 _ if what > 80 => return core.handle_scan(ticket, scan, now),
                 _ if what == 80 => return core.ask_levels(),
+                _ if what == 79 => return core.confirm_formats(),
                 0 => Request::put(key, 0, value),
                 1 => Request::get(key),
                 2 => Request::delete(key),
@@ -145,146 +174,86 @@ impl Net {
             core.handle_request(ticket, request.named(text), now);
         });
     }
-
-    fn deliver(&mut self, frames: usize) {
-        for _ in 0..frames {
-            let Some(sent) = self.wire.pop_front() else {
-                return;
-            };
-            let Some(to) = (0..NODES).find(|node| name(*node) == sent.to) else {
-                self.on(sent.from, |core, now| {
-                    core.handle_unreachable(&sent.to, false, now);
-                });
-                continue;
-            };
-            let (from, bytes) = (name(sent.from), sent.encode());
-            let frame = Frame::split(&bytes).ok().flatten().expect("a whole frame");
-            self.on(to, |core, now| {
-                if !sent.is_answer {
-                    core.handle_frames(sent.from as u64, &from, Role::Node, [frame], now);
-                } else if core.handle_answer(&from, &frame, now).is_err() {
-                    core.handle_unreachable(&from, true, now);
-                }
-            });
-        }
-    }
-
-    /// Gives a core an input, and puts its frames on the wire.
-    fn on(&mut self, node: usize, input: impl FnOnce(&mut Core, Now)) {
-        let core = &mut self.cores[node];
-        input(core, Now::at_ms(self.now_ms));
-        while let Some(output) = core.poll_effect() {
-            let (to, is_answer, frames) = match output {
-                Effect::Send { to, frames } => (to, false, frames),
-                Effect::Reply { link, frames } => (name(link as usize), true, frames),
-                Effect::Answers(answers) => {
-                    answers.each(|_, answer| {
-                        self.stored += usize::from(matches!(answer, Answer::Stored(_)));
-                    });
-                    continue;
-                }
-                _ => continue,
-            };
-            for frame in codec::frames(&frames) {
-                let Frame { header, body, .. } = frame.expect("cores send whole frames");
-                self.wire.push_back(Sent {
-                    from: node,
-                    to: to.clone(),
-                    is_answer,
-                    header,
-                    body: body.to_vec(),
-                });
-            }
-        }
-    }
 }
 
-impl Sent {
-    fn change(&mut self, how: u8, input: &mut Input<'_>) {
-        let number = input.byte();
-        match how % 10 {
-            0 => self.header.kind = number,
-            1 => self.header.flags = number.into(),
-            2 => self.header.request.0 ^= 1 << (number % 64),
-            3 => self.is_answer = !self.is_answer,
-            4 => self.from = usize::from(number) % NODES,
-            5 => self.to = name(usize::from(number) % NODES),
-            6 => {
-                let length = input.short();
-                (self.header.kind, self.body) = (number, input.slice(length).to_vec());
-            }
-            way => {
-                // The fields of a message are at the end of its body.
-                let skipped = usize::from(number) % self.body.len().max(1);
-                let bytes = self.body.iter_mut().rev().skip(skipped);
-                for byte in bytes.take(1 + usize::from(how / 10) % 8) {
-                    *byte = if way == 7 { u8::MAX } else { input.byte() };
-                }
-            }
-        }
-    }
-
-    fn encode(&self) -> Vec<u8> {
-        let body_len = u32::try_from(self.body.len()).expect("a short body");
-        let mut bytes = Vec::new();
-        Header {
-            body_len,
-            ..self.header
-        }
-        .write(&mut bytes);
-        bytes.extend(&self.body);
-        bytes
-    }
-}
-
-fn name(node: usize) -> NodeName {
-    NodeName::parse(NAMES[node]).expect("a name")
-}
-
-fn config(node: usize) -> CoreConfig {
-    let mut slots = KEYS.map(|key| Key::from_name(key).slot()).to_vec();
-    slots.sort_unstable();
-    CoreConfig {
-        core: 0,
-        cores: 1,
-        params: params(),
-        name: name(node),
-        virtual_nodes: 1,
-        chord: ChordConfig {
-            params: params(),
-            stabilize_interval: Duration::from_secs(1),
-            finger_bits: 1,
-            pace: Pace::Adaptive,
-            bootstrap: (node > 0).then(|| name(0)).into_iter().collect(),
-            cluster_port: 0,
+/// Six of eight rings have ranks. The others have `minority = serve`, two copies and no log.
+fn plan(choice: u8) -> Plan {
+    let serving = || Plan {
+        copies: 2,
+        ..Plan::without_init(NODES, 1)
+    };
+    let plan = match choice % 8 {
+        0..4 => Plan::new(NODES, 1),
+        4 => Plan::new(NODES, 2),
+        5 => Plan {
+            reads: Reads::Confirmed,
+            ..Plan::new(NODES, 1)
         },
-        router: RouterConfig::new(params(), name(node)),
-        shard: ShardConfig {
-            memory_max: 1 << 24,
-            tombstone_age_ms: 60_000,
-            seed: 1,
+        6 => serving(),
+        _ => Plan {
+            features: FEATURE_FORMAT_3,
+            ..serving()
         },
-        copies: ReplicaConfig {
-            copies: 2,
-            write_quorum: 2,
-            write_quorum_min: 1,
-            zone: Zone::default(),
-            compare_interval: Duration::from_secs(10),
-            reach_timeout: Duration::from_millis(500),
-            repair_delay: Duration::ZERO,
-            repair_rate: 1 << 20,
-        },
+    };
+    // These times pass within a short input.
+    let adjust = |Builder { config, .. }: &mut Builder| {
+        config.shard.tombstone_age_ms = 60_000;
+        config.copies.compare_interval = Duration::from_secs(10);
+        config.copies.repair_delay = Duration::from_secs(2);
+        config.request_deadline = Duration::from_secs(2);
+        config.chord.finger_bits = 1;
+    };
+    let slots = KEYS
+        .iter()
+        .map(|name| Key::from_name(name).slot())
+        .collect();
+    Plan {
         slots,
-        log: None,
-        request_deadline: Duration::from_secs(2),
-        operations_max: 100,
-        operations_bytes_max: 1 << 20,
-        seed: node as u64,
+        adjust,
+        ..plan
     }
 }
 
-const NAMES: [&str; 3] = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"];
-const NODES: usize = NAMES.len();
+fn change(sent: &mut Sent, how: u8, input: &mut Input<'_>) {
+    let Frame {
+        mut header, body, ..
+    } = frame(sent);
+    let mut body = body.to_vec();
+    let number = input.byte();
+    match how % 10 {
+        0 => header.kind = number,
+        1 => header.flags = number.into(),
+        2 => header.request.0 ^= 1 << (number % 64),
+        3 => sent.is_answer = !sent.is_answer,
+        4 => sent.from = usize::from(number) % NODES,
+        5 => sent.to.0 = usize::from(number) % NODES,
+        6 => {
+            let length = input.short();
+            (header.kind, body) = (number, input.slice(length).to_vec());
+        }
+        way => {
+            // The fields of a message are at the end of its body.
+            let skipped = usize::from(number) % body.len().max(1);
+            let bytes = body.iter_mut().rev().skip(skipped);
+            for byte in bytes.take(1 + usize::from(how / 10) % 8) {
+                *byte = if way == 7 { u8::MAX } else { input.byte() };
+            }
+        }
+    }
+    let body_len = u32::try_from(body.len()).expect("a short body");
+    sent.frames.clear();
+    Header { body_len, ..header }.write(&mut sent.frames);
+    sent.frames.extend(body);
+}
+
+fn frame(sent: &Sent) -> Frame<'_> {
+    Frame::split(&sent.frames)
+        .ok()
+        .flatten()
+        .expect("a whole frame")
+}
+
+const NODES: usize = 3;
 
 /// The nodes keep only the slots of these keys, which makes a run short.
 const KEYS: [&str; 4] = [
@@ -295,3 +264,41 @@ const KEYS: [&str; 4] = [
 ];
 
 const STEPS_MAX: u64 = 100;
+const FRAMES_MAX: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use proto::codec::kind;
+
+    use super::*;
+
+    /// A change of the protocol can shift the frames, so that an input no longer hits its target.
+    #[test]
+    fn the_corpus_changes_the_frames_of_rings_with_and_without_ranks() {
+        let folder = harness::binaries::workspace_dir().join("tests/fuzz/corpus/peers");
+        let mut missed = BTreeSet::from([
+            kind::RANKED_ASK,
+            kind::RANKED_REPLY,
+            kind::RANKED_APPEND,
+            kind::ACK,
+            kind::ROUND_PROBE,
+            kind::ROUND_ANSWER,
+            kind::RANK_LEVEL,
+            kind::DELTA_LEVEL,
+            kind::RUN,
+            kind::SLOTS,
+            kind::RUMOUR,
+            kind::TUNNEL,
+            kind::APPEND,
+            kind::LABELLED_REQUEST,
+        ]);
+        for file in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+            let changed = Story::of(&fs::read(file.path()).unwrap()).changed_kinds;
+            println!("{}: {changed:?}", file.path().display());
+            missed = &missed - &changed;
+        }
+        assert!(missed.is_empty(), "no input changes the kinds {missed:?}");
+    }
+}

@@ -7,11 +7,11 @@ use proto::message::{
 };
 use proto::version::WriteId;
 
-use super::{GATEWAY, OLD_FEATURES, OWNER, is_unknown, outcome, ring, value};
+use super::{GATEWAY, OWNER, is_unknown, lose_answers, old_features, outcome, ring, value};
 use crate::core::effect::Effect;
 use crate::ids::{TAG_BATCHED, TAG_MEMBER};
 use crate::request::Ticket;
-use crate::testnet::{TestNet, name, params};
+use crate::testnet::{name, params};
 
 fn append(key: Key, text: &[u8]) -> Request<&[u8]> {
     let change = Change {
@@ -21,32 +21,20 @@ fn append(key: Key, text: &[u8]) -> Request<&[u8]> {
     Request::new(key, Action::Change(change))
 }
 
-/// Sends a pipeline whose answers are lost with the link.
-fn lose_answers(net: &mut TestNet, requests: &[Request<&[u8]>]) -> Vec<Ticket> {
-    net.are_answers_lost = true;
-    let tickets = net.begin_all(GATEWAY, requests);
-    net.run(1);
-    net.are_answers_lost = false;
-    net.on(GATEWAY, |core, now| {
-        core.handle_unreachable(&name(OWNER.0), true, now);
-    });
-    tickets
-}
-
 #[test]
 fn dependent_writes_travel_together_and_keep_their_order() {
     // The keys lie on both cores of the owner.
     for nth_key in 0..4 {
         let (mut net, key) = ring(true, nth_key);
-        let frames = |net: &TestNet| net.core(OWNER).unwrap().counters().frames_in;
-        let (bytes, before) = (Vec::from_iter((0..300).map(|it| it as u8)), frames(&net));
+        let bytes = Vec::from_iter((0..300).map(|it| it as u8));
         let appends = Vec::from_iter(bytes.chunks(1).map(|it| append(key, it)));
         let tickets = net.begin_all(GATEWAY, &appends);
-        net.run(0);
-        assert_eq!(
-            frames(&net) - before,
-            300u64.div_ceil(batch::REQUESTS_MAX as u64)
-        );
+        let mut frames = 0;
+        while let Some(sent) = net.take_frame() {
+            frames += usize::from(sent.from == GATEWAY.0 && !sent.is_answer);
+            net.deliver_frame(sent);
+        }
+        assert_eq!(frames, 300usize.div_ceil(batch::REQUESTS_MAX));
         for (length, ticket) in (1..).zip(tickets) {
             let answer = net.answer(ticket);
             assert!(
@@ -208,13 +196,13 @@ fn an_invalid_run_closes_the_link_and_changes_nothing() {
 #[test]
 fn a_run_that_has_waited_for_a_peer_of_an_earlier_release_is_sent_anew_as_a_batch() {
     let (mut net, key) = ring(true, 0);
-    net.delays = |_, kind| kind == kind::RUN;
+    net.delays = Some(|_, kind| kind == kind::RUN);
     let tickets = net.begin_all(GATEWAY, &[append(key, b"a"), append(key, b"b")]);
     net.run(1);
-    let (.., mut frames) = net.delayed_requests.pop().unwrap();
+    let mut frames = net.delayed_requests.pop().unwrap().frames;
+    let features = old_features(&net);
     net.on(GATEWAY, |core, _| {
-        core.handle_hello(&name(OWNER.0), OLD_FEATURES, true)
-            .unwrap();
+        core.handle_hello(&name(OWNER.0), features, true).unwrap();
         core.remove_given_up(&name(OWNER.0), &mut frames);
     });
     assert!(codec::frames(&frames).all(|it| it.unwrap().header.kind != kind::RUN));

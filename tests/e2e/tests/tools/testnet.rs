@@ -1,0 +1,54 @@
+//! The net of cores in memory cannot read a node's configuration, because the engine knows no files.
+//! This test keeps its own settings true.
+
+use engine::core::Builder;
+use engine::testnet::Plan;
+use files::config::{Config, Flag};
+use harness::deployed;
+
+#[test]
+fn the_net_in_memory_has_the_settings_of_a_node() {
+    let mut init = deployed::lines(3);
+    init.extend(["data_dir=data", "bootstrap_expect=all"].map(String::from));
+    for (plan, lines) in [
+        (Plan::new(3, 2), init),
+        (Plan::without_init(3, 2), Vec::new()),
+    ] {
+        let lines = REQUIRED.into_iter().chain(lines.iter().map(String::as_str));
+        let flags = Vec::from_iter(lines.map(|line| Flag::set(line).unwrap()));
+        let node = Config::load(None, [], &flags).unwrap();
+        let (net, hello) = (plan.builder((0, 0)), plan.hello(0));
+        let choices = |core: &Builder| {
+            let routing = (
+                core.kademlia.is_some(),
+                core.has_proximity,
+                core.hosts_wanted,
+            );
+            let reads = (core.has_local_reads, core.leases);
+            (
+                routing,
+                reads,
+                core.doubt_rules,
+                core.founding_rule,
+                core.eviction,
+            )
+        };
+        assert_eq!(
+            choices(&net),
+            choices(&runtime::builder(net.config.clone(), &node))
+        );
+        assert_eq!(hello.features, node.features());
+        assert_eq!(hello.copies, node.copy_rules());
+        assert_eq!(plan.sync, node.data_dir.is_some().then_some(node.fsync));
+        assert_eq!(net.config.request_deadline, node.request_deadline);
+        assert_eq!(net.config.copies.repair_delay, node.repair_delay);
+    }
+}
+
+const REQUIRED: [&str; 5] = [
+    "hostkey=key.pem",
+    "hostcert=cert.pem",
+    "ca_cert=ca.pem",
+    "p2p_address=127.0.0.1:9000",
+    "shards=2",
+];
