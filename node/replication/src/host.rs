@@ -5,6 +5,7 @@ pub(crate) mod floor_table;
 pub(crate) mod hang;
 pub(crate) mod placement;
 pub(crate) mod reach;
+mod refusals;
 pub(crate) mod room;
 pub(crate) mod scheduler;
 pub(crate) mod window;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
+use super::refusals::Refusals;
 use crate::fallback::Detours;
 use crate::unhashed::Unhashed;
 
@@ -19,12 +20,7 @@ pub(crate) struct Reach {
     /// Grows with each change of `away`.
     pub(crate) epoch: Unhashed<u64>,
     /// Hosts that have refused records of a slot. They keep their other slots.
-    refusing: BTreeSet<(Slot, NodeName)>,
-    /// The last refusal that was retried, and whether any host has refused since.
-    retried: Option<(Slot, NodeName)>,
-    has_refused: bool,
-    /// The number of refusals that were retried last time.
-    retried_count: usize,
+    refusing: BTreeMap<NodeName, Refusals>,
     pub(crate) retry_at: Option<Duration>,
     /// When other hosts last answered any request.
     heard_at: Unhashed<BTreeMap<NodeName, Duration>>,
@@ -46,7 +42,7 @@ impl Reach {
     }
 
     pub(crate) fn is_refusing(&self, slot: Slot, host: &NodeName) -> bool {
-        !self.refusing.is_empty() && self.refusing.contains(&(slot, host.clone()))
+        self.refusing.get(host).is_some_and(|it| it.contains(slot))
     }
 
     pub(crate) fn is_lost(&self, host: &NodeName) -> bool {
@@ -74,15 +70,17 @@ impl Reach {
 
     /// A host is in reach and cannot store records. It counts as away until the next attempt.
     pub(crate) fn refuse(&mut self, slot: Slot, host: &NodeName, now: Duration) {
-        self.refusing.insert((slot, host.clone()));
-        self.has_refused = true;
+        self.refusing.entry(host.clone()).or_default().insert(slot);
         self.retry_at.get_or_insert(now + RETRY);
     }
 
     /// A host has answered a new claim of a slot, so its earlier refusal no longer counts.
     pub(crate) fn end_refusal(&mut self, slot: Slot, host: &NodeName) {
-        if !self.refusing.is_empty() {
-            self.refusing.remove(&(slot, host.clone()));
+        if let Some(refusals) = self.refusing.get_mut(host) {
+            refusals.remove(slot);
+            if refusals.is_empty() {
+                self.refusing.remove(host);
+            }
         }
     }
 
@@ -125,34 +123,19 @@ impl Reach {
     }
 
     /// The lost hosts to try again, and the slots whose refusals have ended, if it is time to do so.
-    /// Each attempt sends records, so few slots take their turn, and more only if none is refused.
+    /// Each host has its own pace, because one may have recovered while another still refuses.
     pub(crate) fn take_retries(&mut self, now: Duration) -> (Vec<NodeName>, Vec<Slot>) {
         if self.retry_at.is_none_or(|at| at > now) {
             return Default::default();
         }
-        self.retried_count = match std::mem::take(&mut self.has_refused) {
-            true => RETRIED_SLOTS,
-            false => (self.retried_count * RETRIED_GROWTH).clamp(RETRIED_SLOTS, u16::MAX.into()),
-        };
-        let (later, earlier): (Vec<_>, Vec<_>) = self
+        let retried = self
             .refusing
-            .iter()
-            .partition(|it| Some(*it) > self.retried.as_ref());
-        let retried: Vec<_> = later
-            .into_iter()
-            .chain(earlier)
-            .take(self.retried_count)
-            .cloned()
+            .values_mut()
+            .flat_map(Refusals::take_round)
             .collect();
-        for refusal in &retried {
-            self.refusing.remove(refusal);
-        }
-        self.retried = retried.last().cloned();
+        self.refusing.retain(|_, refusals| !refusals.is_empty());
         self.retry_at = (!self.away.is_empty() || !self.refusing.is_empty()).then_some(now + RETRY);
-        (
-            self.away.iter().cloned().collect(),
-            retried.into_iter().map(|(slot, _)| slot).collect(),
-        )
+        (self.away.iter().cloned().collect(), retried)
     }
 }
 
@@ -166,5 +149,59 @@ pub(crate) const RETRY: Duration = Duration::from_secs(1);
 pub(crate) const RECHECK_PAUSE: Duration = Duration::from_millis(400);
 /// The least time between two runs of the timers.
 pub(crate) const TIMER_PAUSE: Duration = Duration::from_millis(20);
-const RETRIED_SLOTS: usize = 32;
-const RETRIED_GROWTH: usize = 24;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two hosts have refused so many slots. `refuses` tells for a second, a host and a slot whether the
+    /// host refuses it then. Returns the attempts at each host in each of six seconds.
+    fn attempts(slots: usize, refuses: fn(u32, usize, u16) -> bool) -> [[usize; 6]; 2] {
+        let hosts = ["a:1", "b:1"].map(|name| NodeName::parse(name).unwrap());
+        let (mut reach, mut attempts) = (Reach::default(), [[0; 6]; 2]);
+        for second in 0..6 {
+            for (index, host) in hosts.iter().enumerate() {
+                for slot in Slot::all().take(slots) {
+                    if second == 0 || refuses(second, index, slot.number()) {
+                        reach.refuse(slot, host, RETRY * second);
+                    }
+                }
+            }
+            let before = reach.clone();
+            let retried = BTreeSet::from_iter(reach.take_retries(RETRY * (second + 1)).1);
+            for (host, attempts) in hosts.iter().zip(&mut attempts) {
+                let has_tried = |slot: &&Slot| {
+                    before.is_refusing(**slot, host) && !reach.is_refusing(**slot, host)
+                };
+                attempts[second as usize] = retried.iter().filter(has_tried).count();
+            }
+        }
+        attempts
+    }
+
+    /// Regression: all hosts shared one pace, so a hanging disk kept a recovered host out of the majority.
+    #[test]
+    fn a_host_that_still_refuses_does_not_slow_the_retries_at_another() {
+        let (slow, fast) = ([32; 6], [32, 32, 32, 768, 15_584, 0]);
+        assert_eq!(
+            attempts(16_384, |second, host, _| second < 3 || host == 0),
+            [slow, fast]
+        );
+        assert_eq!(
+            attempts(16_384, |second, host, _| second < 3 || host == 1),
+            [fast, slow]
+        );
+    }
+
+    #[test]
+    fn a_relapse_slows_the_retries_again() {
+        let both = attempts(2_000, |second, _, _| second > 1);
+        assert_eq!(both, [[32, 768, 32, 32, 32, 32]; 2]);
+    }
+
+    #[test]
+    fn slots_that_are_always_refused_do_not_hold_up_the_others() {
+        let both = attempts(2_000, |_, _, slot| slot % 10 == 0);
+        assert_eq!(both, [[32, 768, 1_280, 32, 32, 32]; 2]);
+    }
+}

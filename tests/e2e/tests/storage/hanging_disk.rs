@@ -1,7 +1,9 @@
 //! A host whose disk hangs steps aside, and comes back.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::time::{Duration, Instant};
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
@@ -10,6 +12,7 @@ use harness::hosts::Hosts;
 use harness::mounts::Disk;
 use harness::released;
 use harness::resp::{Client, Pipeline, Reply};
+use proto::key::Key;
 
 #[test]
 fn all_hosts_serve_all_keys_while_a_disk_hangs_and_operators_see_it() {
@@ -146,6 +149,31 @@ fn without_a_healthy_majority_no_slot_moves_and_all_resumes() {
     });
 }
 
+/// Regression: while the second host refused records, the slots that the first one had refused tried again
+/// at 32 a second, and had no majority until then.
+#[test]
+#[ignore = "long: waits for four hangs"]
+fn a_majority_serves_all_slots_soon_after_one_of_two_hangs_has_ended() {
+    for ending in [0, 1] {
+        with_ring(&[], |ring| {
+            let hosts = &ring.hosts;
+            ring.count_during(|| {
+                let mut frozen = vec![ring.disks[HUNG].freeze()];
+                wait_aside(hosts);
+                // The host refuses only the slots that get a write.
+                wait_writable(hosts, secs(60));
+                frozen.push(ring.disks[2].freeze());
+                hosts.wait_page(2, "/readyz?verbose", 503, "the disk hangs");
+                drop(frozen.remove(ending));
+                wait_writable(hosts, secs(20));
+                expect_served(hosts);
+                drop(frozen);
+                hosts.wait_level();
+            });
+        });
+    }
+}
+
 #[test]
 #[ignore = "long: many short stalls"]
 fn a_slow_disk_moves_no_slot() {
@@ -194,6 +222,28 @@ fn wait_aside(hosts: &Hosts) {
         let served: u64 = others.map(|it| slots_served(hosts, *it)).sum();
         (served == 16_384).then_some(())
     });
+}
+
+/// Waits until each slot has taken a write.
+fn wait_writable(hosts: &Hosts, within: Duration) {
+    let mut keys = BTreeMap::new();
+    for key in (0..).map(|number: u32| number.to_string()) {
+        keys.insert(Key::from_name(&key).slot(), key);
+        if keys.len() == 16_384 {
+            break;
+        }
+    }
+    let mut left = Vec::from_iter(keys.into_values());
+    let (mut client, since) = (Client::dial(hosts.resp(0)), Instant::now());
+    deadline::until("all slots take writes", within, || {
+        let mut batch = left.split_off(left.len().saturating_sub(1_000));
+        let commands = Vec::from_iter(batch.iter().map(|key| format!("SET {key} 1\r\n")));
+        client.send(commands.concat().as_bytes()).unwrap();
+        batch.retain(|_| client.receive().unwrap() != Reply::Text("OK".into()));
+        left.splice(..0, batch);
+        left.is_empty().then_some(())
+    });
+    println!("all slots have taken a write after {:?}", since.elapsed());
 }
 
 /// Writes and reads keys of all hosts through each of them.

@@ -1,0 +1,67 @@
+//! The slots whose records one host has refused, and the pace at which they try again.
+//!
+//! Each attempt sends records, so few slots try while the host goes on refusing. But a slot may need the
+//! host for its majority, so all have to try soon after the host has recovered. Only the outcome of
+//! these attempts sets the pace: other refusals do not tell whether the next attempts would succeed.
+
+use std::collections::BTreeSet;
+use std::mem;
+
+use proto::slot::Slot;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Refusals {
+    slots: BTreeSet<Slot>,
+    /// The slots that have tried again, and have not been refused since. An answer may take several rounds.
+    retried: BTreeSet<Slot>,
+    /// The last slot of the last round, and the number of its slots.
+    cursor: Option<Slot>,
+    attempts: usize,
+    /// The attempts that were refused since that round began.
+    failures: usize,
+}
+
+impl Refusals {
+    pub(super) fn contains(&self, slot: Slot) -> bool {
+        self.slots.contains(&slot)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    pub(super) fn insert(&mut self, slot: Slot) {
+        self.slots.insert(slot);
+        self.failures += usize::from(self.retried.remove(&slot));
+    }
+
+    pub(super) fn remove(&mut self, slot: Slot) {
+        self.slots.remove(&slot);
+    }
+
+    /// Ends the refusals of the slots whose turn it is, and returns these.
+    pub(super) fn take_round(&mut self) -> Vec<Slot> {
+        // A few slots may fail for good, such as those with long values on a host with little memory.
+        // They must not hold up the others.
+        let count = match mem::take(&mut self.failures) * 2 > self.attempts {
+            true => ROUND_SLOTS_MIN,
+            false => ROUND_SLOTS_MIN.max(self.attempts * ROUND_GROWTH),
+        };
+        let (later, earlier): (Vec<Slot>, Vec<Slot>) = self
+            .slots
+            .iter()
+            .partition(|slot| Some(**slot) > self.cursor);
+        let round = Vec::from_iter(later.into_iter().chain(earlier).take(count));
+        for slot in &round {
+            self.slots.remove(slot);
+        }
+        self.retried.extend(&round);
+        self.cursor = round.last().copied();
+        self.attempts = round.len();
+        round
+    }
+}
+
+/// Three good rounds cover all slots.
+const ROUND_SLOTS_MIN: usize = 32;
+const ROUND_GROWTH: usize = 24;
