@@ -168,13 +168,13 @@ impl Account {
 
     /// The clients that were called before this one may have taken more than expected.
     fn may_take(&self, shell: &Shell, need: Need, is_called: bool) -> bool {
-        let has_time = is_called && !shell.ready.is_turn_over();
+        let has_time = || is_called && shell.ready.admit_client();
         let takes = |bytes, state| {
             is_called && (bytes <= shell.buffers.supply() || self.overdraw(shell, state))
         };
         match need {
-            Need::Time => has_time,
-            Need::Requests => has_time && shell.requests.free() > 0,
+            Need::Time => has_time(),
+            Need::Requests => shell.requests.free() > 0 && has_time(),
             Need::Buffer(bytes) => {
                 let is_covered = self.loan.borrow_mut().as_mut().is_some_and(Loan::extend);
                 is_covered || takes(bytes, State::Receiving)

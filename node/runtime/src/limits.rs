@@ -100,7 +100,8 @@ pub(crate) const BYTES_PER_WORK: usize = 512;
 /// kernel for new events, if there is time.
 pub(crate) const SLICES_PER_PASS: usize = 64;
 
-/// Steps of TLS handshakes before the event loop asks again. Each takes up to 0.2 ms.
+/// Steps of TLS handshakes of each kind before the event loop asks again. Each takes up to 0.2 ms,
+/// but one with a key share of P-384 can take longer than [`TURN_MAX`].
 pub(crate) const HANDSHAKES_PER_PASS: usize = 2;
 
 /// Number of links, or of clients, that wait for a step of their handshake at which no further one

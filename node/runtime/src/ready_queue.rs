@@ -2,6 +2,9 @@
 //! connection is served a slice of its requests; then the event loop asks the kernel for new
 //! events; then the next connections have their slice. So the backlog of one client does not delay
 //! other clients, links or timers.
+//!
+//! One such round is a *pass*. A single step can use up its time, so the first connections of each
+//! line are served even then.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
@@ -36,6 +39,8 @@ pub(crate) struct ReadyQueue {
     peers: Line,
     clients: RefCell<FairQueue>,
     are_clients_first: Cell<bool>,
+    /// The clients that this pass still serves when its time is used up.
+    clients_owed: Cell<usize>,
     /// Handshakes of links, and those of clients: a flood of one kind does not delay the other.
     handshakes: Line,
     client_handshakes: Line,
@@ -62,6 +67,8 @@ struct Line {
     /// turn.
     called: RefCell<VecDeque<Rc<Notify>>>,
     len: Cell<usize>,
+    /// The connections that this pass still serves when its time is used up.
+    owed: Cell<usize>,
 }
 
 impl ReadyQueue {
@@ -106,11 +113,20 @@ impl ReadyQueue {
         line.push(&line.waiting, reader);
         self.joined.notify();
         reader.notified().await;
-        while self.is_turn_over() {
+        while !self.admit(&line.owed) {
             line.push(&line.called, reader);
             self.joined.notify();
             reader.notified().await;
         }
+    }
+
+    /// Whether a client that the queue has called may have its slice now. If so, it has to take it.
+    pub(crate) fn admit_client(&self) -> bool {
+        self.admit(&self.clients_owed)
+    }
+
+    fn admit(&self, owed: &Cell<usize>) -> bool {
+        owed.replace(owed.get().saturating_sub(1)) > 0 || !self.is_turn_over()
     }
 
     pub(crate) fn clients(&self) -> RefMut<'_, FairQueue> {
@@ -178,9 +194,8 @@ impl ReadyQueue {
     /// Serves the next connections, and as many clients as `supply` allows.
     pub(crate) fn serve_next(&self, supply: Supply) {
         self.begin();
-        // Handshakes come first, a few in each pass: busy clients would leave no time for them.
-        self.handshakes.wake(HANDSHAKES_PER_PASS);
-        self.client_handshakes.wake(HANDSHAKES_PER_PASS);
+        self.peers.owed.set(1);
+        self.clients_owed.set(1);
         // Peers and clients take turns at being first, because the first may use up the time.
         self.are_clients_first.update(|it| !it);
         if self.are_clients_first.get() {
@@ -189,6 +204,11 @@ impl ReadyQueue {
         } else {
             self.peers.wake(SLICES_PER_PASS);
             self.clients().call(supply);
+        }
+        // Handshakes come last, because a stranger chooses how much of the time they take.
+        for line in [&self.handshakes, &self.client_handshakes] {
+            line.owed.set(HANDSHAKES_PER_PASS);
+            line.wake(HANDSHAKES_PER_PASS);
         }
         self.handshakes_served.notify();
     }
@@ -278,6 +298,74 @@ mod tests {
 
     use super::*;
     use crate::driver;
+
+    /// Two handshakes with P-384 used up each pass, so that no other line was ever served.
+    #[test]
+    fn every_line_moves_in_each_pass_whatever_a_step_costs() {
+        let steps = steps_of_passes([WORK_PER_TURN; 4]);
+        assert_eq!(
+            steps,
+            [[1, 1, HANDSHAKES_PER_PASS, HANDSHAKES_PER_PASS]; PASSES]
+        );
+    }
+
+    #[test]
+    fn costly_handshakes_take_no_time_from_peers_and_clients() {
+        let steps = steps_of_passes([1, 1, WORK_PER_TURN, WORK_PER_TURN]);
+        assert_eq!(
+            steps,
+            [[WAITING, WAITING, HANDSHAKES_PER_PASS, HANDSHAKES_PER_PASS]; PASSES]
+        );
+    }
+
+    /// Counts the steps of each of [`LINES`], whose connections always want another one of this cost.
+    fn steps_of_passes(costs: [usize; 4]) -> Vec<[usize; 4]> {
+        let choice = driver::choose(IoDriver::Epoll).expect("a driver");
+        let (mut runtime, _) = driver::build(&choice, IoDriver::Epoll).expect("an event loop");
+        runtime.block_on(async {
+            let (queue, steps) = (Rc::<ReadyQueue>::default(), Rc::new(RefCell::new([0; 4])));
+            for line in (0..LINES.len()).flat_map(|line| [line; WAITING]) {
+                let (queue, steps) = (Rc::clone(&queue), Rc::clone(&steps));
+                drop(monoio::spawn(async move {
+                    for _ in 0..PASSES {
+                        wait_in(&queue, LINES[line]).await;
+                        queue.spend(costs[line], Duration::default);
+                        steps.borrow_mut()[line] += 1;
+                    }
+                }));
+            }
+            let (mut waker, mut passes) = (LoopWaker::new(), Vec::new());
+            waker.wake().await;
+            for _ in 0..PASSES {
+                queue.serve_next(Supply {
+                    slices: SLICES_PER_PASS,
+                    ..Supply::default()
+                });
+                waker.wake().await;
+                passes.push(steps.take());
+            }
+            passes
+        })
+    }
+
+    async fn wait_in(queue: &ReadyQueue, line: Option<Want>) {
+        let task = Rc::default();
+        if let Some(want) = line {
+            return queue.turn(want, &task).await;
+        }
+        let place = queue.clients().place(0, 1);
+        while !(queue.wait(place, Need::Time, &task).await && queue.admit_client()) {}
+    }
+
+    /// `None` stands for the clients.
+    const LINES: [Option<Want>; 4] = [
+        None,
+        Some(Want::Peer),
+        Some(Want::Handshake),
+        Some(Want::ClientHandshake),
+    ];
+    const WAITING: usize = 10;
+    const PASSES: usize = 4;
 
     #[test]
     fn a_wake_takes_in_events_even_while_tasks_are_busy() {

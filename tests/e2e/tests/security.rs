@@ -5,6 +5,7 @@ mod admission;
 mod at_rest;
 mod certificate_end;
 mod client_tls;
+mod costly_handshakes;
 mod fuzz_corpus;
 mod hostile;
 mod links_attack;
