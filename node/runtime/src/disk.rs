@@ -6,6 +6,9 @@
 //! The thread opens a file for the first job that needs it, and sends the ring a handle together
 //! with the answer. The ring and the thread may work at the same time: the log never starts a job
 //! that depends on one still in progress.
+//!
+//! The ring passes a job that has to wait to a thread of the kernel, and cancels it if the limit of
+//! threads allows none. The disk thread exists already, and repeats such a job.
 
 pub(crate) mod blocking;
 
@@ -37,6 +40,8 @@ pub(crate) struct Disk {
     open: RefCell<Vec<(FileName, Rc<RingFile>)>>,
     /// Until then the worker leaves all writes to the ring, because a write was slow.
     slow_until: Cell<Instant>,
+    /// Until then the thread does all jobs, because the ring has cancelled one.
+    cancelled_until: Cell<Option<Instant>>,
     /// Bytes that the worker has written itself in this turn.
     turn_bytes: Cell<usize>,
     /// When the last job ended.
@@ -112,6 +117,7 @@ impl Disk {
             reports,
             open: RefCell::default(),
             slow_until: Cell::new(Instant::now()),
+            cancelled_until: Cell::default(),
             turn_bytes: Cell::default(),
             ended_at: Cell::new(Instant::now()),
             making: Cell::default(),
@@ -133,7 +139,9 @@ impl Disk {
             self.making.set(Some(job.id));
         }
         let is_write = matches!(job.op, DiskOp::Write { .. });
-        let needs_thread = self.chores.get() > 0 || is_write && !may_block && self.is_untried();
+        let needs_thread = self.chores.get() > 0
+            || self.avoids_ring()
+            || is_write && !may_block && self.is_untried();
         let Some(file) = self.on_ring(&job.op).filter(|_| !needs_thread) else {
             self.order(Order::Job(job));
             return Submitted::Passed;
@@ -143,6 +151,14 @@ impl Disk {
             return Submitted::Done(DiskDone { id, result, buffer });
         }
         Submitted::Ring(RingJob(job, file))
+    }
+
+    /// Passes a job that the ring has cancelled to the thread. A write has the same bytes and offset
+    /// again, so it does not matter whether a part of it was done.
+    pub(crate) fn repeat(&self, job: DiskJob) {
+        self.cancelled_until
+            .set(Some(Instant::now() + CANCELLED_PAUSE));
+        self.order(Order::Job(job));
     }
 
     pub(crate) fn end_job(&self, id: JobId) {
@@ -188,6 +204,12 @@ impl Disk {
     /// and that waits for a commit which hangs.
     fn is_untried(&self) -> bool {
         self.making.get().is_none() && self.ended_at.get().elapsed() > TRUSTED_TIME
+    }
+
+    fn avoids_ring(&self) -> bool {
+        self.cancelled_until
+            .get()
+            .is_some_and(|until| Instant::now() < until)
     }
 
     /// The channel never fills: the log has only a few jobs in progress, and chores are fewer still.
@@ -268,22 +290,58 @@ impl Disk {
 }
 
 impl RingJob {
-    pub(crate) async fn run(self) -> DiskDone {
-        let Self(DiskJob { id, op }, file) = self;
-        let (what, result, buffer) = match op {
-            DiskOp::Write { offset, buffer, .. } => {
-                let (result, buffer) = write(&file.file, offset, buffer).await;
-                ("write", result, Some(buffer))
+    /// The error is a job that the ring has cancelled, for [`Disk::repeat`].
+    pub(crate) async fn run(self) -> Result<DiskDone, DiskJob> {
+        let Self(DiskJob { id, op }, open) = self;
+        let (result, op) = match op {
+            DiskOp::Write {
+                file,
+                offset,
+                buffer,
+                is_durable,
+            } => {
+                let (result, buffer) = write(&open.file, offset, buffer).await;
+                (
+                    result,
+                    DiskOp::Write {
+                        file,
+                        offset,
+                        buffer,
+                        is_durable,
+                    },
+                )
             }
-            DiskOp::Read { offset, buffer, .. } => {
-                let (result, buffer) = read(&file.file, offset, buffer).await;
-                ("read", result, Some(buffer))
+            DiskOp::Read {
+                file,
+                offset,
+                buffer,
+            } => {
+                let (result, buffer) = read(&open.file, offset, buffer).await;
+                (
+                    result,
+                    DiskOp::Read {
+                        file,
+                        offset,
+                        buffer,
+                    },
+                )
             }
-            DiskOp::Sync { .. } => ("sync", file.file.sync_data().await.map(|()| 0), None),
+            DiskOp::Sync { .. } => (open.file.sync_data().await.map(|()| 0), op),
             _ => unreachable!("the thread does the jobs that block"),
         };
-        let result = result.map_err(|error| disk_error(what, &file.path, &error));
-        DiskDone { id, result, buffer }
+        Self(DiskJob { id, op }, open).end(result)
+    }
+
+    fn end(self, result: io::Result<u64>) -> Result<DiskDone, DiskJob> {
+        let Self(job, open) = self;
+        match result {
+            Err(error) if error.raw_os_error() == Some(libc::ECANCELED) => Err(job),
+            result => Ok(DiskDone {
+                id: job.id,
+                result: result.map_err(|error| disk_error(job.op.name(), &open.path, &error)),
+                buffer: job.op.into_buffer(),
+            }),
+        }
     }
 }
 
@@ -405,6 +463,10 @@ const SLOW_WRITE: Duration = Duration::from_millis(10);
 /// After such a write, the worker leaves all writes to its ring for so long.
 const SLOW_PAUSE: Duration = Duration::from_secs(1);
 
+/// The kernel tries for milliseconds to start a thread before it cancels a job. After that, the ring
+/// gets no job for so long.
+const CANCELLED_PAUSE: Duration = Duration::from_secs(10);
+
 /// The end of a job shows for so long that the device works.
 const TRUSTED_TIME: Duration = Duration::from_millis(50);
 
@@ -428,7 +490,7 @@ mod tests {
         let id = JobId(3);
         let (done, is_on_ring) = match disk.submit(DiskJob { id, op }, true) {
             Submitted::Done(done) => (done, true),
-            Submitted::Ring(job) => (job.run().await, true),
+            Submitted::Ring(job) => (job.run().await.unwrap(), true),
             Submitted::Passed => match disk.next_news().await {
                 Some(DiskNews::Done(done)) => (done, false),
                 Some(DiskNews::Lost(reason)) => panic!("{reason}"),
@@ -567,6 +629,43 @@ mod tests {
                 };
                 assert_eq!(done.result.map(|_| None).map_err(|it| it.reason), result);
             }
+        });
+    }
+
+    /// A cancelled job counted as a broken disk.
+    #[test]
+    fn the_thread_repeats_each_kind_of_job_that_the_ring_cancels() {
+        with_disks(async |disk, is_uring| {
+            make(&disk).await;
+            done(&disk, write(SEGMENT, BLOCK, 1, false)).await;
+            let Some(file) = disk.on_ring(&read(0, 1)) else {
+                return assert!(!is_uring);
+            };
+            let fail = |op, code| {
+                let job = RingJob(DiskJob { id: JobId(1), op }, Rc::clone(&file));
+                job.end(Err(io::Error::from_raw_os_error(code)))
+            };
+            let sync = || DiskOp::Sync { file: SEGMENT };
+            for (op, bytes) in [
+                (write(SEGMENT, BLOCK, 2, true), BLOCK),
+                (sync(), 0),
+                (read(BLOCK, 1), BLOCK),
+            ] {
+                disk.repeat(fail(op, libc::ECANCELED).unwrap_err());
+                let Some(DiskNews::Done(done)) = disk.next_news().await else {
+                    panic!("the job ends");
+                };
+                assert_eq!((done.id, done.result), (JobId(1), Ok(bytes)));
+                assert!(
+                    done.buffer
+                        .is_none_or(|it| it.as_bytes() == [2; BLOCK_BYTES])
+                );
+            }
+            assert!(!run(&disk, sync()).await.1, "the ring rests");
+            disk.cancelled_until.set(Some(Instant::now()));
+            assert!(run(&disk, sync()).await.1, "the ring is tried again");
+            let broken = fail(sync(), libc::EIO).unwrap().result.unwrap_err();
+            assert_eq!(broken.kind, DiskErrorKind::Broken);
         });
     }
 

@@ -13,6 +13,7 @@ mod old_folders;
 mod power_cut;
 pub(crate) mod rescue;
 mod standings;
+mod thread_limit;
 mod transactions;
 
 /// The setting for io_uring. Where the kernel refuses that, the test says so and runs on epoll.

@@ -91,9 +91,27 @@ impl Shell {
         };
         let shell = Rc::clone(self);
         drop(monoio::spawn(async move {
-            let done = job.run().await;
-            shell.take_done(done);
+            match job.run().await {
+                Ok(done) => shell.take_done(done),
+                Err(cancelled) => shell.repeat_job(cancelled),
+            }
         }));
+    }
+
+    #[cold]
+    fn repeat_job(&self, job: DiskJob) {
+        let (shard, operation) = (self.number, job.op.name());
+        self.warn("cancelled job", |left_out| {
+            tracing::warn!(
+                shard,
+                operation,
+                left_out,
+                "io_uring has cancelled a disk operation, which the disk thread repeats: raise the \
+                 limit of threads (ulimit -u, TasksMax)"
+            );
+        });
+        let disk = self.disk.as_ref().expect("a core with a log has a disk");
+        disk.repeat(job);
     }
 
     fn take_done(&self, done: DiskDone) {
