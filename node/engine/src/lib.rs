@@ -78,6 +78,8 @@ mod outbox;
 pub mod owner;
 pub mod request;
 pub mod scan;
+#[doc(hidden)]
+pub mod standstill;
 mod sweep;
 #[doc(hidden)]
 pub mod testnet;

@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use self::status::NodeStatus;
-use super::node::{NoAnswer, Node};
+use super::node::{NoAnswer, Node, standstill};
 use crate::node::control::Call;
 
 mod access;
@@ -171,6 +171,24 @@ async fn readyz(
     State(node): State<Arc<Node>>,
     Query(query): Query<ReadyQuery>,
 ) -> Result<Response, Refusal> {
+    let to_stop = if is_on(query.to_stop.as_deref()) {
+        " to stop"
+    } else {
+        ""
+    };
+    // The checks ask all shards, and would wait for one that stands still.
+    let reasons = tokio::select! {
+        biased;
+        reasons = standstill::found(&node) => reasons,
+        answer = check_ready(Arc::clone(&node), query) => return answer,
+    };
+    let line = |why| format!("[-] {}: {why}\n", readiness::CORES_ANSWER);
+    let lines = String::from_iter(reasons.iter().map(line));
+    let text = format!("{lines}not ready{to_stop}\n");
+    Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response())
+}
+
+async fn check_ready(node: Arc<Node>, query: ReadyQuery) -> Result<Response, Refusal> {
     let reports = node.reports().await;
     let is_to_stop = is_on(query.to_stop.as_deref());
     let mut checks = match is_to_stop {

@@ -21,7 +21,7 @@ use proto::time::Now;
 use replication::ReplicaConfig;
 use storage::shard::ShardConfig;
 use storage::wal::settings::LogConfig;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
 use self::connections::Connections;
@@ -40,6 +40,7 @@ use super::link::home::Homes;
 use super::mailbox::Mailboxes;
 use super::rate_limits::{RateLimits, Service};
 use super::shell::Ports;
+use super::shell::pulses::Pulses;
 
 pub(crate) mod aliases;
 mod certificate_watch;
@@ -54,6 +55,7 @@ pub(crate) mod reload;
 mod reshard;
 mod ring_log;
 pub(crate) mod roster;
+pub(crate) mod standstill;
 pub(crate) mod start;
 pub(crate) mod stop;
 mod store_watch;
@@ -79,6 +81,10 @@ pub(crate) struct Node {
     pub(crate) phase: Mutex<Phase>,
     pub(crate) is_stopping: AtomicBool,
     pub(crate) retirement: Retirement,
+    /// Shared with the workers.
+    pulses: Pulses,
+    /// The shards whose threads stand still.
+    still_shards: watch::Sender<Vec<usize>>,
     /// The contents of `peers.json`. The lock is held while the file is written.
     stored_peers: Arc<tokio::sync::Mutex<Remembered>>,
 }
@@ -157,6 +163,7 @@ impl Node {
         let (recovered_sender, recovered) = flume::unbounded();
         let mails = Mailboxes::new(config.shards);
         let rate_limits = RateLimits::new(config);
+        let pulses = Pulses::new(config.shards);
         let (claims, homes) = (Claims::default(), Homes::new(config.shards));
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
         for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(prepared.listeners) {
@@ -167,6 +174,7 @@ impl Node {
                     number: plan.core.core,
                     mail,
                     claims: claims.clone(),
+                    pulses: pulses.clone(),
                     rate_limits: Arc::clone(&rate_limits),
                     connections_max: prepared.connections_max,
                 },
@@ -202,6 +210,8 @@ impl Node {
             phase: Mutex::new(Phase::Preparing("starting".into())),
             is_stopping: AtomicBool::new(false),
             retirement: Retirement::default(),
+            pulses,
+            still_shards: watch::Sender::default(),
             stored_peers: Arc::default(),
         });
         Ok(Started {

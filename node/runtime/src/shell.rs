@@ -5,6 +5,7 @@
 //! leave in one send. The clock is read for each input.
 
 mod persistence;
+pub(crate) mod pulses;
 pub(crate) mod slices;
 mod turns;
 
@@ -22,6 +23,7 @@ use engine::core::mail::Parcel;
 use engine::core::room::RoomEvent;
 use engine::core::{Core, OPERATIONS_MAX};
 use engine::latency::Histogram;
+use engine::standstill::StandstillWatch;
 use files::config::Config;
 use proto::peer::NodeName;
 use proto::time::Now;
@@ -29,6 +31,7 @@ use smallvec::SmallVec;
 use storage::wal::cipher::MasterKey;
 use storage::wal::log::AppendError;
 
+use self::pulses::Pulses;
 use self::slices::Slices;
 use self::turns::{Cause, LONG_TURN, LONG_WAIT, LongTurn, MAIL, REQUESTS, Turns};
 use super::buffer_pool::{BufferPool, Claims};
@@ -62,8 +65,13 @@ pub(crate) struct Shell {
     alarm: Alarm,
     /// A core that does not run for longer may count as dead.
     pause_max: Duration,
-    /// Whether the core has had regular turns since the last one, so that a pause is noticed.
+    /// Whether the core had partners in its last turn, so that a pause matters.
     is_watched: Cell<bool>,
+    /// An idle core has a turn after this time.
+    reach_timeout: Duration,
+    pulses: Pulses,
+    /// Watches the pulses while the node serves.
+    standstill: RefCell<Option<StandstillWatch>>,
     pub(crate) deadlines: Deadlines,
     /// The limit of clients' requests in progress.
     pub(crate) requests: Rc<Share>,
@@ -121,6 +129,7 @@ pub(crate) struct Ports {
     pub(crate) number: u8,
     pub(crate) mail: MailPort<Parcel>,
     pub(crate) claims: Claims,
+    pub(crate) pulses: Pulses,
     pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) connections_max: ConnectionsMax,
 }
@@ -162,6 +171,9 @@ impl Shell {
             turn: Notify::default(),
             alarm: Alarm::default(),
             is_watched: Cell::default(),
+            reach_timeout: config.reach_timeout,
+            pulses: ports.pulses,
+            standstill: RefCell::default(),
             deadlines: Deadlines::default(),
             requests: Share::new(requests_of_core(config)),
             memory: Rc::clone(&buffers.share),
@@ -330,6 +342,7 @@ impl Shell {
             };
             let sleep = timer.sleep_until(self.clock.instant_of(at));
             if let First::Left(()) = race(sleep, changed).await {
+                self.outwait_standstill();
                 self.ring_alarm(&mut slices);
                 slices.pause(&self).await;
             }
@@ -496,6 +509,7 @@ impl Shell {
             connections.end_turn();
         }
         self.turns.set(self.turns.get() + 1);
+        self.advance_pulse();
         self.busy.notify();
         self.turned.notify();
     }
@@ -574,18 +588,16 @@ impl Shell {
     /// that fires too early costs less than one that is changed in every turn.
     fn set_alarm(&self) {
         let core = self.core.borrow();
-        // Turns that come regularly show whether the core was paused.
         let is_watched = core.replica().has_partners();
         let was_watched = self.is_watched.replace(is_watched);
         if is_watched && !was_watched {
             // Pauses count from here on.
             self.clock.pause();
         }
-        let watch = is_watched.then(|| self.last_turn() + self.pause_max / 4);
-        let due = [core.poll_timeout(), self.deadlines.next(), watch];
-        let Some(mut due) = due.into_iter().flatten().min() else {
-            return;
-        };
+        // Regular turns show the core whether it was paused, and show other threads that it runs.
+        let regular = self.last_turn() + self.reach_timeout;
+        let due = [core.poll_timeout(), self.deadlines.next()];
+        let mut due = due.into_iter().flatten().fold(regular, Duration::min);
         if self.ready.has_peers() {
             due = due.max(self.alarm.rests_until.get());
         }

@@ -408,6 +408,7 @@ pub(crate) async fn serve(
 fn open(connections: &Rc<Connections>, listeners: Option<Listeners>) -> Opened {
     listeners.map_or(Ok(()), |it| it.open(connections))?;
     connections.shell.input(Core::start);
+    connections.shell.watch_shards();
     Ok(())
 }
 

@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 use super::control::Call;
 use super::reload::Reloader;
 use super::start::Startup;
-use super::{Node, Started, aliases, certificate_watch, prepare, roster, store_watch};
+use super::{Node, Started, aliases, certificate_watch, prepare, roster, standstill, store_watch};
 use crate::error::ServeError;
 use crate::limits::{DRAIN_DEADLINE, FINISH_DEADLINE, HAND_OVER_DEADLINE, LEAVE_DEADLINE};
 use crate::link::Drain;
@@ -133,6 +133,7 @@ async fn live(
                     name = signals.next() => name,
                     error = store_watch::run(node) => return Err(error),
                     never = roster::watch(node) => match never {},
+                    never = standstill::watch(node) => match never {},
                     () = node.retirement.begun.notified() => {
                         tracing::info!("an operator retires this node");
                         return Ok(End::Retired);
@@ -189,6 +190,10 @@ async fn stop(node: &Node, workers: Vec<JoinHandle<()>>, end: End) {
     // time, and would send no SIGTERM for `systemctl stop`.
     if !end.moves_values() {
         announce_stop();
+    }
+    if node.pulses.is_any_waiting() {
+        // No shard takes calls, so each step would only wait for its deadline.
+        return tracing::warn!("a shard stands still: ending without a handover");
     }
     if node.is_serving() {
         retire(node, end).await;

@@ -302,6 +302,7 @@ async fn finish(connections: &Connections) -> bool {
         shell, api, links, ..
     } = connections;
     let core = shell.number;
+    shell.unwatch_shards();
     api.closing.open();
     api.end_all();
     links.end_all();

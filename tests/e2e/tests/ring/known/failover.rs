@@ -7,6 +7,7 @@ mod links;
 mod patience;
 mod planned;
 mod silence;
+mod standstill;
 mod strangers;
 
 use std::net::SocketAddr;

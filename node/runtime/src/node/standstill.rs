@@ -1,0 +1,39 @@
+//! Tells the operator which shards stand still. The admin thread watches the pulses itself, because
+//! no shard may be left to do so.
+
+use std::convert::Infallible;
+
+use engine::standstill::StandstillWatch;
+use tokio::time::sleep;
+
+use super::Node;
+use crate::clock;
+
+pub(super) async fn watch(node: &Node) -> Infallible {
+    let reach_timeout = node.current().config.reach_timeout;
+    let mut watch = StandstillWatch::new(node.cores.len(), reach_timeout, clock::monotonic());
+    loop {
+        sleep(watch.interval()).await;
+        watch.handle_pulses(node.pulses.read(), clock::monotonic());
+        let still = Vec::from_iter(watch.still_shards());
+        let before = node.still_shards.send_replace(still.clone());
+        for shard in still.iter().filter(|it| !before.contains(it)) {
+            tracing::error!("{}", explain(*shard));
+        }
+        for shard in before.iter().filter(|it| !still.contains(it)) {
+            tracing::warn!("shard {shard} runs again");
+        }
+    }
+}
+
+/// Waits until shards stand still, and returns a line for each.
+pub(crate) async fn found(node: &Node) -> Vec<String> {
+    let mut changes = node.still_shards.subscribe();
+    let still = changes.wait_for(|it| !it.is_empty()).await;
+    let still = still.expect("the node has the sender");
+    still.iter().copied().map(explain).collect()
+}
+
+fn explain(shard: usize) -> String {
+    format!("shard {shard} stands still: check the disk, and restart the node if that lasts")
+}

@@ -1,0 +1,150 @@
+//! The thread of one shard stands still. The other shards kept their host in the ring, so that no
+//! slot moved. `sim failover` judges the time that the move takes.
+
+use std::env::consts::ARCH;
+use std::fs;
+
+use harness::builder::RingBuilder;
+use harness::deadline::{self, secs};
+use harness::hosts::Hosts;
+use harness::process::Process;
+use harness::serve::Serve;
+use harness::{http, skip};
+use rustix::process::Signal;
+
+use super::{PATIENCE, SERVED_WITHIN, counting, errors_until_served, expect_unnoticed, metric};
+
+#[test]
+fn other_hosts_serve_while_a_shard_stands_still() {
+    outlast(&RingBuilder::new(3).start(), &[1]);
+}
+
+#[test]
+#[ignore = "long: waits for each shard with each driver"]
+fn any_shard_may_stand_still() {
+    for driver in ["io_driver = auto", "io_driver = epoll"] {
+        let hosts = RingBuilder::new(3).set(&["shards = 3", driver]).start();
+        outlast(&hosts, &[0, 1, 2]);
+    }
+}
+
+#[test]
+#[ignore = "long: waits for a standstill"]
+fn an_idle_host_notices_a_standstill_and_can_be_restarted() {
+    let mut hosts = RingBuilder::new(3).start();
+    let Some(tracer) = stop_thread(&hosts.running[&VICTIM], 1) else {
+        return;
+    };
+    wait_replaced(&hosts);
+    let node = hosts.running.remove(&VICTIM).expect("it runs");
+    node.process.signal(Signal::TERM);
+    node.wait_log(&["ending without a handover"]);
+    // A traced process cannot be reaped.
+    drop(tracer);
+    assert_eq!(node.process.wait(PATIENCE).code, Some(0));
+    hosts.start([VICTIM]);
+    hosts.wait_level();
+}
+
+#[test]
+fn a_lone_node_names_its_only_shard() {
+    let mut node = RingBuilder::new(1).set(&["reach_timeout = 100ms"]).single();
+    let Some(tracer) = stop_thread(&node, 0) else {
+        return;
+    };
+    expect_named(&node, 0);
+    drop(tracer);
+    node.wait_ready();
+}
+
+/// Lets these shards stand still, one after the other.
+fn outlast(hosts: &Hosts, shards: &[u8]) {
+    let (node, clients) = (&hosts.running[&VICTIM], counting(hosts.resp(0)));
+    expect_unnoticed(&clients, "at rest");
+    for &shard in shards {
+        let Some(tracer) = stop_thread(node, shard) else {
+            return;
+        };
+        expect_named(node, shard);
+        wait_replaced(hosts);
+        errors_until_served(&clients, "the standstill begins");
+        expect_unnoticed(&clients, "the standstill lasts");
+        drop(tracer);
+        hosts.wait_level();
+        expect_unnoticed(&clients, "the shard runs again");
+    }
+}
+
+fn expect_named(node: &Serve, shard: u8) {
+    let get = |path| http::get(node.plan.admin(), path, PATIENCE).expect("the node answers");
+    let words = format!("shard {shard} stands still");
+    for path in [
+        "/readyz",
+        "/readyz?serving",
+        "/readyz?level",
+        "/readyz?to-stop",
+    ] {
+        let page = get(path);
+        assert!(
+            page.status == 503 && page.body.contains(&words),
+            "{path}: {page:?}"
+        );
+        assert_eq!(page.body.matches("stands still").count(), 1, "{page:?}");
+    }
+    assert_eq!(get("/livez").status, 200);
+    node.wait_log(&[&words]);
+}
+
+fn wait_replaced(hosts: &Hosts) {
+    let served = |host: usize| metric(hosts.plans[host].admin(), "chordite_slots_served");
+    let all = deadline::slowly(SERVED_WITHIN, || {
+        (served(0)? + served(1)? >= 16_384.0).then_some(())
+    });
+    assert!(
+        all.is_some(),
+        "the others serve {:?} slots",
+        [0, 1].map(served)
+    );
+}
+
+/// Stops the thread of a shard until the result is dropped; `None` if this machine cannot. Perl calls
+/// ptrace, because in Rust that is unsafe code.
+fn stop_thread(node: &Serve, shard: u8) -> Option<Process> {
+    let ptrace = match ARCH {
+        "x86_64" => "101",
+        "aarch64" | "riscv64" => "117",
+        _ => {
+            skip::because("the number of ptrace is not known for this processor");
+            return None;
+        }
+    };
+    let name = format!("chordite-core-{shard}\n");
+    let threads = fs::read_dir(format!("/proc/{}/task", node.process.pid())).expect("it runs");
+    let thread = threads
+        .flatten()
+        .find(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|it| it == name));
+    let id = thread.expect("the shard has a thread").file_name();
+    let mut tracer = Process::start(
+        &skip::find("perl")?,
+        &["-e", TRACER, ptrace, &id.to_string_lossy()],
+    );
+    deadline::until("the thread has stopped", secs(10), || {
+        (tracer.stdout() == "stopped" || tracer.status().is_some()).then_some(())
+    });
+    if tracer.status().is_some() {
+        skip::because(tracer.stderr());
+        return None;
+    }
+    Some(tracer)
+}
+
+/// The numbers are `PTRACE_SEIZE`, `PTRACE_INTERRUPT` and `__WALL`.
+const TRACER: &str = r#"
+    my ($ptrace, $thread) = map { $_ + 0 } @ARGV;
+    syscall($ptrace, $_, $thread, 0, 0) == 0 or die "ptrace: $!\n" for 0x4206, 0x4207;
+    waitpid($thread, 0x40000000);
+    syswrite(STDOUT, "stopped");
+    sleep;
+"#;
+
+const VICTIM: usize = 2;
