@@ -37,6 +37,7 @@ mod room;
 pub mod run;
 mod scans;
 pub mod setup;
+mod standstill;
 pub mod swarm;
 mod tags;
 pub mod tally;

@@ -77,12 +77,14 @@ fn print(outcomes: &[Outcome]) {
     for outcome in outcomes {
         events.entry(outcome.event).or_default().push(outcome);
     }
-    println!("event         runs failed  wait ms  errors given up   frames      kB    steps");
+    println!(
+        "event         runs failed  wait ms  errors given up   frames      kB    steps  unknown ms"
+    );
     for (event, outcomes) in events {
         let most = |of: fn(&Outcome) -> u64| outcomes.iter().map(|it| of(it)).max().unwrap_or(0);
         let wait = outcomes.iter().map(|it| it.longest_wait).max();
         println!(
-            "{event:12} {:5} {:6} {:8} {:7} {:8} {:8} {:7} {:8}",
+            "{event:12} {:5} {:6} {:8} {:7} {:8} {:8} {:7} {:8} {:11}",
             outcomes.len(),
             outcomes.iter().filter(|it| it.failure.is_some()).count(),
             wait.unwrap_or(Duration::ZERO).as_millis(),
@@ -91,6 +93,7 @@ fn print(outcomes: &[Outcome]) {
             most(|it| it.frames),
             most(|it| it.bytes / 1_000),
             most(|it| it.steps),
+            most(|it| it.longest_unknown_wait.as_millis() as u64),
         );
     }
 }

@@ -15,7 +15,7 @@ use proto::kademlia::KademliaConfig;
 use proto::peer::RingParams;
 use storage::wal::settings::SyncPolicy;
 
-use self::counting::Clients;
+use self::counting::{Clients, Results};
 use super::{DiskMood, LogSetup, NodeEvent, NodeState, Setup, World};
 
 /// The load and the faults that clients have met during one event.
@@ -23,7 +23,11 @@ use super::{DiskMood, LogSetup, NodeEvent, NodeState, Setup, World};
 #[non_exhaustive]
 pub struct Outcome {
     pub event: &'static str,
+    /// The longest wait on a connection that has had no write with an unknown outcome.
     pub longest_wait: Duration,
+    /// The longest time from a write with an unknown outcome to the answer of its connection's next one.
+    #[doc(hidden)]
+    pub longest_unknown_wait: Duration,
     /// The errors of clients, each with its time since the event and its node.
     pub errors: Vec<String>,
     pub frames: u64,
@@ -53,10 +57,14 @@ enum Promise {
     Unnoticed,
     /// Only requests in progress at the event may fail.
     Failover,
+    /// The same, and some connections do wait for the silent host without any error.
+    Silence,
     /// The same after the grace of a host that still sends requests.
     LateFailover,
     /// The same after a host has waited for its disk.
     DiskFailover,
+    /// The same after the cores of a host have waited for one that stands still.
+    CoreFailover,
     /// They get no wrong answer, but too few hosts can write.
     Outage,
 }
@@ -136,7 +144,7 @@ impl Failover {
     }
 
     fn pause(&mut self, victim: usize) {
-        self.observe("pause", Promise::Failover, |it| {
+        self.observe("pause", Promise::Silence, |it| {
             it.world.pause(victim);
             let time = Duration::from_millis(1_000 + it.dice.below(3_000));
             it.run_for(time)
@@ -147,21 +155,38 @@ impl Failover {
         });
     }
 
+    fn stop_core(&mut self, victim: usize) {
+        let core = self.dice.below(self.world.setup.cores.into()) as u8;
+        self.observe("standstill", Promise::CoreFailover, |it| {
+            it.world.stop_thread(victim, core);
+            it.run_for(STANDSTILL + FAILOVER_WAIT_MAX)?;
+            it.last()
+        });
+        self.observe("run again", Promise::Unnoticed, |it| {
+            it.world.resume_threads(victim);
+            it.settle()
+        });
+    }
+
     fn isolate(&mut self, victim: usize) {
         let pairs = Vec::from_iter(self.clients.gateways.iter().map(|it| (*it, victim)));
-        self.cut("isolate", &pairs);
+        self.cut("isolate", Promise::Silence, &pairs);
     }
 
     fn break_link(&mut self, victim: usize) {
         self.clients.gateways.push(victim);
-        self.cut("link", &[(0, victim)]);
+        self.cut("link", Promise::Failover, &[(0, victim)]);
     }
 
     /// Two hosts do not reach two others, and one reaches all.
     fn bridge(&mut self, victim: usize) {
         if self.hosts == 5 {
             self.clients.gateways.push(victim);
-            self.cut("bridge", &[(1, 3), (1, 4), (2, 3), (2, 4)]);
+            self.cut(
+                "bridge",
+                Promise::Failover,
+                &[(1, 3), (1, 4), (2, 3), (2, 4)],
+            );
         }
     }
 
@@ -247,8 +272,8 @@ impl Failover {
         }
     }
 
-    fn cut(&mut self, event: &'static str, pairs: &[(usize, usize)]) {
-        self.observe(event, Promise::Failover, |it| {
+    fn cut(&mut self, event: &'static str, promise: Promise, pairs: &[(usize, usize)]) {
+        self.observe(event, promise, |it| {
             for (a, b) in pairs {
                 it.world.partition(*a, *b);
             }
@@ -350,13 +375,22 @@ impl Failover {
         let ended = happen(self).and_then(|()| self.clients.finish(&mut self.world));
         let after = work(&self.world);
         let [frames, bytes, steps] = [0, 1, 2].map(|at| after[at] - before[at]);
-        let ((longest_wait, slowest), errors) = self.clients.take_results();
+        let Results {
+            first,
+            repeated,
+            errors,
+            has_outwaited,
+        } = self.clients.take_results();
         let live_given_up = std::mem::take(&mut self.world.work.live_given_up);
         let (wait_max, errors_until) = match promise {
             Promise::Unnoticed => (UNNOTICED_WAIT_MAX, None),
-            Promise::Failover => (FAILOVER_WAIT_MAX, Some(FAILOVER_WAIT_MAX)),
+            Promise::Failover | Promise::Silence => (FAILOVER_WAIT_MAX, Some(FAILOVER_WAIT_MAX)),
             Promise::LateFailover => (FAILOVER_WAIT_MAX + GRACE, Some(FAILOVER_WAIT_MAX + GRACE)),
             Promise::DiskFailover => (FAILOVER_WAIT_MAX + HANG, Some(FAILOVER_WAIT_MAX + HANG)),
+            Promise::CoreFailover => (
+                FAILOVER_WAIT_MAX + STANDSTILL,
+                Some(FAILOVER_WAIT_MAX + STANDSTILL),
+            ),
             Promise::Outage => (Duration::MAX, Some(Duration::MAX)),
         };
         let failure = ended.err().or_else(|| {
@@ -364,13 +398,18 @@ impl Failover {
                 Some(format!("a client got an error: {error}"))
             } else if live_given_up > 0 {
                 Some("a live host was given up".into())
+            } else if promise == Promise::Silence && !has_outwaited {
+                Some("no connection without an error has needed the silent host".into())
             } else {
-                (longest_wait > wait_max).then(|| format!("{slowest} waited for {longest_wait:?}"))
+                first
+                    .exceeds(wait_max)
+                    .or_else(|| repeated.exceeds(wait_max.saturating_add(UNKNOWN_HOLD)))
             }
         });
         self.outcomes.push(Outcome {
             event,
-            longest_wait,
+            longest_wait: first.wait,
+            longest_unknown_wait: repeated.wait,
             errors: errors.into_iter().map(|(_, error)| error).collect(),
             frames,
             bytes,
@@ -405,7 +444,7 @@ pub(crate) fn event_names() -> [&'static str; EVENTS.len()] {
 }
 
 /// The events come in pairs, of which the second one undoes the first.
-const EVENTS: [(&str, Events); 11] = [
+const EVENTS: [(&str, Events); 12] = [
     ("stop", Failover::restart),
     ("kill", Failover::kill),
     ("pause", Failover::pause),
@@ -417,6 +456,7 @@ const EVENTS: [(&str, Events); 11] = [
     ("close", Failover::close_port),
     ("hang", Failover::hang_disk),
     ("hang-all", Failover::hang_disks),
+    ("standstill", Failover::stop_core),
 ];
 
 const VIRTUAL_NODES: u16 = 32;
@@ -427,4 +467,8 @@ const FAILOVER_WAIT_MAX: Duration = Duration::from_millis(1_400);
 const GRACE: Duration = Duration::from_secs(2);
 /// A host waits so long for its disk.
 const HANG: Duration = Duration::from_secs(3);
+/// A core notices within this time that another one stands still.
+const STANDSTILL: Duration = Duration::from_millis(5_500);
+/// After a write with an unknown outcome, the connection's next write of the slot may wait so much longer.
+const UNKNOWN_HOLD: Duration = Duration::from_millis(500);
 const SETTLE_MAX: Duration = Duration::from_secs(60);

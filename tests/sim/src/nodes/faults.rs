@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use engine::standstill::INTERVAL_MIN;
+
 use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
@@ -229,13 +231,22 @@ impl Run {
         self.plan(Duration::from_millis(pause_ms), Todo::Start(node));
     }
 
+    /// Pauses a process, or one of its threads. That often lasts until the other threads wait for it.
     fn pause(&mut self, node: usize) {
-        if self.world.pause(node) {
-            let time_ms = self.plan_undo(3_000, Undo::Resume(node));
-            let now = self.world.now();
-            self.clients
-                .excuse(node, Duration::from_millis(time_ms), now);
+        if self.world.is_paused(node) {
+            return;
         }
+        let cores = self.swarm.setup.cores;
+        let core = (cores > 1 && self.dice.one_in(2)).then(|| self.dice.below(cores.into()) as u8);
+        let time = if core.is_some_and(|core| self.world.stop_thread(node, core)) {
+            // The other threads resume at their next look, by a clock that may be slow.
+            Duration::from_millis(self.plan_undo(12_000, Undo::Resume(node))) + 2 * INTERVAL_MIN
+        } else if self.world.pause(node) {
+            Duration::from_millis(self.plan_undo(3_000, Undo::Resume(node)))
+        } else {
+            return;
+        };
+        self.clients.excuse(node, time, self.world.now());
     }
 
     fn stall(&mut self, node: usize) {
@@ -346,7 +357,10 @@ impl Run {
     /// Ends a fault.
     pub(super) fn undo(&mut self, undo: Undo) {
         match undo {
-            Undo::Resume(node) => self.world.resume(node),
+            Undo::Resume(node) => {
+                self.world.resume(node);
+                self.world.resume_threads(node);
+            }
             Undo::Stall(node) => {
                 self.world.set_stalls(node, 0, Duration::ZERO);
                 self.world.set_mail(node, 0, Duration::ZERO);

@@ -23,6 +23,7 @@ use super::clock::{HostClock, Rate};
 use super::drive::{DiskMood, Drive};
 use super::link::LinkId;
 use super::net::Side;
+use super::standstill::Thread;
 
 /// The address of a core within one process. When a node restarts, its cores get new places.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -122,6 +123,7 @@ pub(super) struct Seat {
     pub(super) stored_peers: Option<Remembered>,
     pub(super) core: Core,
     pub(super) inbox: Vec<Input>,
+    pub(super) thread: Thread,
     /// The end of the current turn.
     pub(super) busy_until: u64,
     /// The time for which the core did not run before the next turn.
@@ -250,6 +252,7 @@ impl Seat {
             stored_peers: None,
             core,
             inbox: Vec::new(),
+            thread: Thread::default(),
             busy_until: 0,
             slept: 0,
             is_planned: false,

@@ -85,7 +85,7 @@ pub enum Act {
     Wipe,
     /// Make a node leave the ring.
     Leave,
-    /// Pause a process for a while.
+    /// Pause a process, or the thread of one of its cores, for a while.
     Pause,
     /// Stall the cores of a node, and delay the messages between them, for a while.
     Stall,

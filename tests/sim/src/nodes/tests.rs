@@ -6,6 +6,7 @@ mod merge;
 mod rest;
 mod roster;
 mod set_aside;
+mod standstill;
 mod sweep;
 
 use std::time::Duration;

@@ -117,7 +117,10 @@ impl World {
         // A slew changes the wall clock too, so it does not look like a jump.
         let uptime = Duration::from_nanos(host.rate.time_until(nanos(now.mono)));
         let is_paused = host.process.as_ref().is_some_and(|it| it.is_paused);
-        let Some(seat) = host.seat(to).filter(|_| !is_paused) else {
+        let Some(seat) = host
+            .seat(to)
+            .filter(|it| !is_paused && !it.thread.is_blocked())
+        else {
             return;
         };
         let mut inbox = mem::take(&mut seat.inbox);

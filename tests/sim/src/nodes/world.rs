@@ -109,6 +109,8 @@ pub(super) enum Event {
     Disk { to: Place, number: u64 },
     /// A core's timer fires.
     Timer { to: Place },
+    /// A core looks whether another one stands still.
+    Pulse { to: Place },
     /// A core begins a planned turn.
     Turn { to: Place },
     /// A core has memory for answers that wait.
@@ -237,6 +239,7 @@ impl World {
             } => self.bring_mail(to, sent_at, parcel),
             Event::Disk { to, number } => self.end_job(to, number),
             Event::Timer { to } => self.ring_timer(to),
+            Event::Pulse { to } => self.take_pulses(to),
             Event::Turn { to } => self.begin_turn(to),
             Event::Grant { to } => self.deliver(to, Input::Grant),
             Event::Open { to } => self.open_core(to),
@@ -363,10 +366,13 @@ impl World {
         }
     }
 
+    /// Whether the process of a node is paused, or one of its threads.
     #[must_use]
     pub fn is_paused(&self, node: usize) -> bool {
         let process = self.hosts[node].process.as_ref();
-        process.is_some_and(|process| process.is_paused)
+        process.is_some_and(|process| {
+            process.is_paused || process.seats.iter().any(|it| it.thread.is_blocked())
+        })
     }
 
     /// A core of a node; `None` when its process does not run.

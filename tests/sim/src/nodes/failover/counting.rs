@@ -1,4 +1,7 @@
 //! Clients that increment counters, and check each answer against the ones before.
+//!
+//! Each increment has a connection of its own, which repeats it once after an unknown outcome. So the
+//! waits behind such a write are measured apart from all others.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,6 +13,7 @@ use proto::message::{
     Action, Answer, Change, Condition, Edit, Expiry, FailureCode, Request, Returned,
 };
 
+use crate::nodes::world::Connection;
 use crate::nodes::{Asked, World};
 
 pub(super) struct Clients {
@@ -20,13 +24,40 @@ pub(super) struct Clients {
     /// When the present event began.
     pub(super) began: Duration,
     counters: Vec<Counter>,
-    /// The counter and the time of each request without an answer.
-    open: BTreeMap<Ticket, (usize, Duration)>,
-    /// The longest wait, and its request.
-    slowest: (Duration, String),
-    /// Each error, with the time from the event to its request.
-    errors: Vec<(Duration, String)>,
+    open: BTreeMap<Ticket, Increment>,
+    /// The number of connections so far.
+    connections: u32,
+    results: Results,
     dice: Dice,
+}
+
+/// The waits and errors of one event.
+#[derive(Default)]
+pub(super) struct Results {
+    /// The first requests of all connections.
+    pub(super) first: Slowest,
+    /// The repeated requests, whose waits include the first attempt.
+    pub(super) repeated: Slowest,
+    /// Each error, with the time from the event to its first attempt.
+    pub(super) errors: Vec<(Duration, String)>,
+    /// Whether a first request has succeeded after it had waited for a new owner.
+    pub(super) has_outwaited: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Slowest {
+    pub(super) wait: Duration,
+    request: String,
+}
+
+/// A request without an answer.
+#[derive(Clone, Copy)]
+struct Increment {
+    number: usize,
+    connection: Connection,
+    /// The time of the first attempt.
+    since: Duration,
+    is_repeated: bool,
 }
 
 #[derive(Clone, Default)]
@@ -45,8 +76,8 @@ impl Clients {
             began: Duration::ZERO,
             counters: vec![Counter::default(); COUNTERS],
             open: BTreeMap::new(),
-            slowest: Default::default(),
-            errors: Vec::new(),
+            connections: 0,
+            results: Results::default(),
             dice: Dice::new(seed),
         }
     }
@@ -73,12 +104,9 @@ impl Clients {
         Ok(())
     }
 
-    /// The longest wait and the errors since the last call.
-    pub(super) fn take_results(&mut self) -> ((Duration, String), Vec<(Duration, String)>) {
-        (
-            std::mem::take(&mut self.slowest),
-            std::mem::take(&mut self.errors),
-        )
+    /// The results since the last call.
+    pub(super) fn take_results(&mut self) -> Results {
+        std::mem::take(&mut self.results)
     }
 
     fn ask(&mut self, world: &mut World) {
@@ -92,36 +120,81 @@ impl Clients {
             let key = Key::from_name(format!("long{}", number % LONG_KEYS));
             world.ask(node, core, Asked::Key(Request::put(key, 0, vec![1; 4_000])));
         }
+        self.connections += 1;
+        let increment = Increment {
+            number,
+            connection: Connection {
+                node,
+                core,
+                number: self.connections,
+            },
+            since: world.now(),
+            is_repeated: false,
+        };
+        self.send(world, increment);
+    }
+
+    fn send(&mut self, world: &mut World, increment: Increment) {
+        let number = increment.number;
         let mut request = Request::get(key(number));
         request.action = Action::Change(Change {
             edit: Edit::Add,
             returned: Returned::New,
             ..Change::put(Condition::Always, Expiry::Keep, b"1".to_vec())
         });
-        if let Some(ticket) = world.ask(node, core, Asked::Key(request)) {
+        if let Some(ticket) = world.ask_on(increment.connection, request) {
             self.counters[number].is_asked = true;
-            self.open.insert(ticket, (number, world.now()));
+            self.open.insert(ticket, increment);
         }
     }
 
     fn pass_time(&mut self, world: &mut World) -> Result<(), String> {
         world.run_for(PAUSE);
         while let Some((node, ticket, answer)) = world.poll_answer() {
-            let Some((number, since)) = self.open.remove(&ticket) else {
+            let Some(increment) = self.open.remove(&ticket) else {
                 continue;
             };
+            let Increment {
+                number,
+                since,
+                is_repeated,
+                ..
+            } = increment;
             let counter = &mut self.counters[number];
             counter.is_asked = false;
             let slot = key(number).slot().number();
             let request = || format!("request {} at {since:.3?} to {node}, slot {slot}", ticket.0);
-            if world.now() - since > self.slowest.0 {
-                self.slowest = (world.now() - since, request());
+            let (wait, results) = (world.now() - since, &mut self.results);
+            let slowest = if is_repeated {
+                &mut results.repeated
+            } else {
+                &mut results.first
+            };
+            if wait > slowest.wait {
+                *slowest = Slowest {
+                    wait,
+                    request: request(),
+                };
             }
             if let Answer::Failed(failed) = &answer {
-                counter.unknown += u64::from(failed.code == FailureCode::Unknown);
+                let is_unknown = failed.code == FailureCode::Unknown;
+                counter.unknown += u64::from(is_unknown);
                 let error = format!("{}: {}", request(), failed.reason);
-                self.errors.push((since.saturating_sub(self.began), error));
-            } else if !counter.accepts(&answer) {
+                results
+                    .errors
+                    .push((since.saturating_sub(self.began), error));
+                if is_unknown && !is_repeated {
+                    self.send(
+                        world,
+                        Increment {
+                            is_repeated: true,
+                            ..increment
+                        },
+                    );
+                }
+            } else if counter.accepts(&answer) {
+                results.has_outwaited |= !is_repeated && wait > LONG_WAIT;
+            } else {
                 let Counter { value, unknown, .. } = counter;
                 return Err(format!(
                     "{}: after {value} and {unknown} unknown comes {answer:?}",
@@ -130,6 +203,13 @@ impl Clients {
             }
         }
         Ok(())
+    }
+}
+
+impl Slowest {
+    /// Names the request if it has waited for too long.
+    pub(super) fn exceeds(&self, wait_max: Duration) -> Option<String> {
+        (self.wait > wait_max).then(|| format!("{} waited for {:?}", self.request, self.wait))
     }
 }
 
@@ -157,5 +237,7 @@ fn key(number: usize) -> Key {
 
 const COUNTERS: usize = 1_000;
 const LONG_KEYS: usize = 200;
+/// A request whose owner answers takes less time.
+const LONG_WAIT: Duration = Duration::from_millis(300);
 /// The time between two requests.
 const PAUSE: Duration = Duration::from_millis(2);
