@@ -3,6 +3,7 @@
 //! In each round the ring goes through all events. Then a server of etcd and one of Valkey Cluster
 //! fall silent, if these are installed.
 
+mod connections;
 mod event;
 mod hosts;
 mod rivals;
@@ -121,6 +122,7 @@ fn measure(
             events.extend(seen);
         }
         event::record(&events, round, &mut rounds);
+        event::record_silence(&events, &mut rounds)?;
         if round == 1 {
             first = events;
         }
@@ -162,7 +164,9 @@ const HOLD: Duration = Duration::from_millis(1500);
 const ABOUT: &str = "Five hosts with the settings of `chordite init`, and 40 clients of one of \
     them that each send INCR every 50 ms, while the others come and go. For each event, `slowest` \
     is the longest wait for a good answer, and `faults` are errors. In the rows `counts` they are \
-    wrong counts. `settle_seconds` is the time until the last wait above 250 ms has ended.";
+    wrong counts. `settle_seconds` is the time until the last wait above 250 ms has ended. \
+    `silence-unknown` has the connections that had a write with an unknown outcome, `silence-less-hold` \
+    the same less 0.5 s, and `silence-others` all other connections.";
 
 #[cfg(test)]
 mod tests {
@@ -173,14 +177,17 @@ mod tests {
     fn our_worst_outage_is_judged_by_the_median_of_etcd() {
         let mut rounds = Rounds::default();
         for (ours, theirs) in [(1.0, 2.0), (1.5, 1.0), (1.0, 1.5)] {
-            for (subject, wait) in [(hosts::NAME, ours), ("etcd", theirs)] {
+            for (subject, load, wait) in [
+                (hosts::NAME, "silence-others", ours),
+                ("etcd", "silence", theirs),
+            ] {
                 let figures = Figures::from([(Measure::Slowest, wait)]);
-                rounds.add(&cell(subject, "silence"), &figures);
+                rounds.add(&cell(subject, load), &figures);
             }
         }
         add_yardstick(&mut rounds);
         let goals = goals().unwrap();
-        let is_outage = |it: &&Goal| it.of.load == "silence" && it.over.is_some();
+        let is_outage = |it: &&Goal| it.of.load == "silence-others" && it.over.is_some();
         let outcome = rounds.judge(goals.iter().find(is_outage).unwrap());
         assert_eq!(outcome.value.unwrap().high, 1.0);
         assert_eq!(outcome.verdict, Some(Verdict::Met));

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use harness::counting::{Clients, Outcome, Tally};
 
+use super::connections::{Connections, Waits};
 use crate::measure::{Figures, Measure};
 use crate::report::result::Rounds;
 use crate::scenario::Cell;
@@ -18,6 +19,8 @@ pub(super) struct Event {
     pub(super) name: &'static str,
     pub(super) began: Instant,
     pub(super) tally: Tally,
+    pub(super) writers: Waits,
+    pub(super) readers: Waits,
     /// The writes to the log of the clients' host that took longer than [`SLOW_COMMIT_SECONDS`].
     pub(super) slow_commits: u64,
 }
@@ -41,6 +44,9 @@ impl Event {
 pub(super) struct Witness {
     subject: &'static str,
     clients: Clients,
+    writers: Connections,
+    /// Further connections, which the caller drives.
+    pub(super) readers: Connections,
     hold: Duration,
     /// The admin address of the clients' host, if that is a node.
     pub(super) admin: Option<SocketAddr>,
@@ -58,15 +64,19 @@ impl Witness {
     where
         F: FnMut(&str) -> Outcome + Send + 'static,
     {
-        let clients = Clients::start(keys, (0..CLIENTS).map(|_| client()));
+        let mut writers = Connections::default();
+        let clients = Clients::start(keys, (0..CLIENTS).map(|_| writers.watch(client())));
         let witness = Self {
             subject,
             clients,
+            writers,
+            readers: Connections::default(),
             hold,
             admin: None,
             events: Vec::new(),
         };
         witness.wait_served("the first writes")?;
+        witness.writers.take();
         let wrong = witness.clients.take().wrong;
         ensure!(wrong.is_empty(), "wrong counts before any event: {wrong:?}");
         Ok(witness)
@@ -88,6 +98,8 @@ impl Witness {
             name,
             began,
             tally: self.clients.take(),
+            writers: self.writers.take(),
+            readers: self.readers.take(),
             slow_commits: self.slow_commits()?.saturating_sub(slow_before),
         });
         Ok(())
@@ -152,6 +164,27 @@ pub(super) fn record(events: &[Event], round: u32, rounds: &mut Rounds) {
     }
 }
 
+/// Adds the waits in the silence of our host, for each kind of connection.
+pub(super) fn record_silence(events: &[Event], rounds: &mut Rounds) -> Result<()> {
+    let is_ours = |it: &&Event| (it.subject, it.name) == (super::hosts::NAME, "silence");
+    let event = events.iter().find(is_ours).context("no host fell silent")?;
+    let Waits { unknown, others } = event.writers;
+    ensure!(
+        others > LONG_WAIT,
+        "no writer without an unknown outcome has waited for the silent host"
+    );
+    // These writers meet the silence only once the host is suspect. A reader waits for all of it.
+    for (load, wait) in [
+        ("silence-others", others.max(event.readers.others)),
+        ("silence-unknown", unknown),
+        ("silence-less-hold", unknown.saturating_sub(UNKNOWN_HOLD)),
+    ] {
+        let figures = Figures::from([(Measure::Slowest, wait.as_secs_f64() * 1e6)]);
+        rounds.add(&cell(event.subject, load), &figures);
+    }
+    Ok(())
+}
+
 pub(super) fn cell(subject: &str, event: &str) -> Cell {
     Cell {
         subject: subject.to_owned(),
@@ -163,4 +196,6 @@ const COMMITS: &str = "chordite_wal_commit_duration_seconds_bucket";
 const SLOW_COMMIT_SECONDS: &str = "0.1";
 const CLIENTS: usize = 40;
 const LONG_WAIT: Duration = Duration::from_millis(250);
+/// A connection may wait so much longer after a write with an unknown outcome.
+const UNKNOWN_HOLD: Duration = Duration::from_millis(500);
 const SERVED_WITHIN: Duration = Duration::from_secs(60);

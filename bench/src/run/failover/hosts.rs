@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 use harness::counting::Outcome;
 use harness::resp;
 
+use super::connections::Connections;
 use super::event::{Event, Witness};
 use crate::binaries::Binaries;
 use crate::deadline;
@@ -58,7 +59,7 @@ impl Hosts {
             move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
         })?;
         witness.admin = Some(self.ring.nodes()[0].admin);
-        let _reader = keep_leases(address);
+        let _reader = keep_leases(address, &mut witness.readers);
         witness.see("rest", || Ok(()))?;
         for [fault, order, mending, order_back] in FAULTS {
             witness.see(fault, || Ok(self.ring.order(victim, order)?))?;
@@ -125,18 +126,21 @@ impl Hosts {
 
 /// Reads keys of all hosts until the result is dropped. Without reads no host would have a lease, and
 /// a failover would wait for no promise.
-fn keep_leases(address: SocketAddr) -> Sender<()> {
+fn keep_leases(address: SocketAddr, readers: &mut Connections) -> Sender<()> {
     let (running, ended) = mpsc::channel();
+    let (mut client, mut numbers) = (resp::Client::new(address, PATIENCE), 0_u64..);
+    let mut read = readers.watch(move |prefix: &str| {
+        let keys = numbers.by_ref().take(READ_KEYS);
+        let keys = Vec::from_iter(keys.map(|it| format!("{prefix}-{it}")));
+        let words = ["MGET"].into_iter().chain(keys.iter().map(String::as_str));
+        match client.ask(&[&Vec::from_iter(words)]) {
+            Ok(resp::Reply::List(_)) => Outcome::Done,
+            other => Outcome::Refused(format!("{other:?}")),
+        }
+    });
     std::thread::spawn(move || {
-        let (mut client, mut keys) = (
-            resp::Client::new(address, PATIENCE),
-            (0..).map(|it: u64| format!("read-{it}")),
-        );
         while ended.recv_timeout(READ_PAUSE) == Err(RecvTimeoutError::Timeout) {
-            let keys = Vec::from_iter(keys.by_ref().take(READ_KEYS));
-            let words = ["MGET"].into_iter().chain(keys.iter().map(String::as_str));
-            // Only the waits and errors of the counting clients are measured.
-            drop(client.ask(&[&Vec::from_iter(words)]));
+            read("read");
         }
     });
     running

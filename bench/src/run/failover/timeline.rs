@@ -91,6 +91,7 @@ mod tests {
 
     use harness::counting::Tally;
 
+    use super::super::connections::Waits;
     use super::*;
 
     #[test]
@@ -100,6 +101,8 @@ mod tests {
         tally.waits = vec![(began + ms(60), ms(120)), (began + ms(210), ms(2))];
         let event = Event {
             slow_commits: 0,
+            writers: Waits::default(),
+            readers: Waits::default(),
             subject: hosts::NAME,
             name: "silence",
             began,
