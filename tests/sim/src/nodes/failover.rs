@@ -55,6 +55,8 @@ pub struct Failover {
 enum Promise {
     /// They get no error, and hardly wait.
     Unnoticed,
+    /// They get no error, but an owner may wait in vain for the claim of a host that has caught up.
+    Delayed,
     /// Only requests in progress at the event may fail.
     Failover,
     /// The same, and some connections do wait for the silent host without any error.
@@ -162,7 +164,7 @@ impl Failover {
             it.run_for(STANDSTILL + FAILOVER_WAIT_MAX)?;
             it.last()
         });
-        self.observe("run again", Promise::Unnoticed, |it| {
+        self.observe("run again", Promise::Delayed, |it| {
             it.world.resume_threads(victim);
             it.settle()
         });
@@ -384,6 +386,7 @@ impl Failover {
         let live_given_up = std::mem::take(&mut self.world.work.live_given_up);
         let (wait_max, errors_until) = match promise {
             Promise::Unnoticed => (UNNOTICED_WAIT_MAX, None),
+            Promise::Delayed => (UNNOTICED_WAIT_MAX + self.world.setup.reach_timeout, None),
             Promise::Failover | Promise::Silence => (FAILOVER_WAIT_MAX, Some(FAILOVER_WAIT_MAX)),
             Promise::LateFailover => (FAILOVER_WAIT_MAX + GRACE, Some(FAILOVER_WAIT_MAX + GRACE)),
             Promise::DiskFailover => (FAILOVER_WAIT_MAX + HANG, Some(FAILOVER_WAIT_MAX + HANG)),
