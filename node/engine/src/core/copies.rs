@@ -1,7 +1,7 @@
 //! Carries the messages of replication between frames and the owner.
 
 use proto::codec;
-use proto::message::copies::{Ask, Reply};
+use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::health::ClockState;
 use proto::message::round::RoundProbe;
 use proto::message::{Message, ReplyTo, RequestId};
@@ -25,8 +25,11 @@ impl Core {
         reply: Reply,
         rank: Option<Rank>,
     ) {
-        let (round, response) = Response::from_wire(id.sequence(), reply, rank);
+        let (round, mut response) = Response::from_wire(id.sequence(), reply, rank);
         let slot = Slot::new(id.instance());
+        if matches!(&response, Response::Fetched { records } if !are_in_slot(records, slot)) {
+            response = Response::Failed;
+        }
         if matches!(response, Response::Held { .. }) {
             self.pager.forget_slot(slot);
         }
@@ -43,6 +46,7 @@ impl Core {
         bytes: usize,
     ) {
         let request = Request::from_wire(sender.reply.request.sequence(), ask, rank);
+        let slot = Slot::new(sender.reply.request.instance());
         let refusal = if self.shuts_out(sender.name) {
             // These answers let the sender go on without this host, whereas `Follows` would stop it.
             match request {
@@ -53,6 +57,9 @@ impl Core {
                 },
                 _ => Response::Failed,
             }
+        } else if matches!(&request, Request::Store { records, .. } if !are_in_slot(records, slot))
+        {
+            Response::Failed
         } else if matches!(request, Request::Claim { .. }) && self.shields_owner(sender) {
             let host = self.config.name.clone();
             Response::Follows { host }
@@ -171,4 +178,10 @@ impl Core {
         let answer = owner.handle_round(probe, self.now);
         codec::round::encode_answer(self.outbox.frames_on(reply), reply.request, &answer);
     }
+}
+
+/// The store files a record under the slot that its sender names, and removes it from the slot of its key.
+/// A difference would corrupt the lists of both slots.
+fn are_in_slot(records: &[Copied], slot: Slot) -> bool {
+    records.iter().all(|record| record.entry.key.slot() == slot)
 }

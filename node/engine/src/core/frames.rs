@@ -402,7 +402,11 @@ impl Core {
                 self.take_run(sender, header, &run).ok_or_else(malformed)?;
             }
             kind::APPEND | kind::RANKED_APPEND => match codec::split_append(kind, body)? {
-                (span, _) if self.clock.state() == ClockState::Comparing => {
+                // A record under another slot than that of its key would corrupt the store.
+                (span, records)
+                    if self.clock.state() == ClockState::Comparing
+                        || records.iter().any(|it| it.key().slot() != it.slot()) =>
+                {
                     let is_stored = false;
                     self.outbox
                         .reply(reply, &Message::Ack(Ack { span, is_stored }));

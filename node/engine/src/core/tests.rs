@@ -1,6 +1,7 @@
 //! Tests of the cores of whole rings, driven in memory: requests through any gateway, lookups,
 //! operators, crashes, and the rules for peers.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::codec::{self, kind};
@@ -630,5 +631,41 @@ fn a_write_that_its_gateway_has_given_up_is_not_applied() {
         };
         assert_eq!(put_from_gateway(-100), Some(true));
         assert_eq!(put_from_gateway(100), None);
+    }
+}
+
+/// Regression: a replica filed such a record under the wrong slot, and panicked when it removed it.
+#[test]
+fn no_host_stores_a_record_whose_key_has_another_slot() {
+    for plan in [Plan::new(3, 1), Plan::without_init(3, 1)] {
+        let mut net = plan.found();
+        let (right, wrong) = (net.keys_of(0)[0], net.keys_of(1)[0]);
+        net.begin((0, 0), Request::put(right, 0, b"value"));
+        let mut kinds = BTreeSet::new();
+        // The stream fails first, and then the repair.
+        for _ in 0..300 {
+            while let Some(mut sent) = net.take_frame() {
+                let mut windows = sent.frames.windows(right.as_bytes().len());
+                if let Some(at) = windows.position(|it| it == right.as_bytes()) {
+                    sent.frames[at..][..right.as_bytes().len()].copy_from_slice(wrong.as_bytes());
+                    kinds.extend(
+                        codec::frames(&sent.frames)
+                            .flatten()
+                            .map(|it| it.header.kind),
+                    );
+                }
+                net.deliver_frame(sent);
+                for shard in net.cores().map(Core::shard) {
+                    assert!(
+                        shard
+                            .read(shard.prepare(&wrong), &wrong, net.now())
+                            .is_none()
+                    );
+                }
+            }
+            net.skip(Duration::from_millis(10));
+            net.run_timers();
+        }
+        assert!(kinds.len() > 1, "{kinds:?}");
     }
 }
