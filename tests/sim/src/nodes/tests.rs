@@ -3,6 +3,7 @@
 
 mod applications;
 mod merge;
+mod overlaps;
 mod rest;
 mod roster;
 mod set_aside;
