@@ -26,7 +26,7 @@ fn start(program: &Path, ring: RingBuilder) -> Upgrade {
     hosts
 }
 
-/// The ring of a release's `init`, which knows no leases.
+/// The ring of `init` in the releases that know no leases.
 fn released_ring() -> RingBuilder {
     RingBuilder::without_init(3).set(&["minority = refuse", "bootstrap_expect = 3"])
 }
@@ -222,23 +222,29 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
 #[test]
 #[ignore = "long: builds an earlier release"]
 fn a_ring_of_e2d31c5_is_upgraded_node_by_node_with_exact_counts() {
-    update_node_by_node("e2d31c5");
+    update_node_by_node("e2d31c5", released_ring());
 }
 
 #[test]
 #[ignore = "long: builds an earlier release"]
 fn a_ring_of_98e18177_is_updated_node_by_node_with_exact_counts() {
-    update_node_by_node("98e18177");
+    update_node_by_node("98e18177", released_ring());
+}
+
+#[test]
+#[ignore = "long: builds an earlier release"]
+fn a_ring_of_a7ab8ed8_is_updated_node_by_node_with_exact_counts() {
+    update_node_by_node("a7ab8ed8", RingBuilder::new(3));
 }
 
 /// Each mix of the two programs also gets a kill, after which they have to agree on new owners. In the
 /// end, all hosts go back to the release.
-fn update_node_by_node(release: &str) {
+fn update_node_by_node(release: &str, ring: RingBuilder) {
     let Some(old) = released::chordite(release) else {
         return;
     };
     let new = binaries::chordite();
-    let mut hosts = start(&old, released_ring());
+    let mut hosts = start(&old, ring);
     let client = |number: usize| {
         let mut client = resp::Client::new(hosts.plans[number % 3].resp(), secs(20));
         move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))

@@ -99,8 +99,9 @@ fn two_thousand_histories_with_confirmed_reads_are_linearizable() {
 /// checked too. `CHORDITE_UNDER_TEST` may name another `chordite`. `--nocapture` shows the figures.
 fn check_two_thousand_histories(reads: &str, other_reads: &str) {
     let mut tally = Tally::default();
-    tally.add_update([reads, other_reads, reads]);
-    println!("after the update: {}", tally.figures());
+    tally.add_update("98e18177", "auto", [reads, other_reads, reads]);
+    tally.add_update("a7ab8ed8", reads, [reads, other_reads, reads]);
+    println!("after the updates: {}", tally.figures());
     let _permit = Permit::whole_machine();
     let other = env::var_os("CHORDITE_UNDER_TEST");
     let loadgen = other.map_or_else(binaries::loadgen, |it| loadgen_beside(it.as_ref()));
@@ -197,14 +198,15 @@ impl Tally {
         self.count(&fs::read_to_string(&file).unwrap_or_default(), length_s);
     }
 
-    /// Updates a ring of release 98e18177 host by host, to these values of `reads`. Each mix of programs
-    /// gets pauses and a lost disk.
-    fn add_update(&mut self, reads: [&str; 3]) {
-        let Some(old) = released::chordite("98e18177") else {
+    /// Updates a ring of a release host by host, from `old_reads` to these values of `reads`. Each mix of
+    /// programs gets pauses and a lost disk.
+    fn add_update(&mut self, release: &str, old_reads: &str, reads: [&str; 3]) {
+        let Some(old) = released::chordite(release) else {
             return;
         };
         let mut hosts = RingBuilder::without_init(3)
             .set(&["minority = refuse", "bootstrap_expect = 3"])
+            .set(&[&format!("reads = {old_reads}")])
             .alone()
             .plan();
         (0..3).for_each(|host| hosts.launch(host, &old));
@@ -217,7 +219,9 @@ impl Tally {
         self.add_recording(&nodes, || {
             for (host, reads) in reads.into_iter().enumerate() {
                 hosts.end([host], Signal::TERM);
-                hosts.plans[host] = hosts.plans[host].clone().set(&format!("reads = {reads}"));
+                let settings = &mut hosts.plans[host].settings;
+                settings.retain(|line| !line.starts_with("reads"));
+                settings.push(format!("reads = {reads}"));
                 hosts.start([host]);
                 hosts.wait_level();
                 for paused in [host, (host + 1) % 3] {
