@@ -58,7 +58,10 @@ pub fn describe(conflict: &[&Entry]) -> String {
     let line = |entry: &&Entry| {
         let [sent, ended] = [entry.sent_us, entry.ended_us].map(|it| it as f64 / 1e6);
         let (node, call, outcome) = (entry.node.escape_debug(), entry.call, &entry.outcome);
-        format!("  {sent:9.4} to {ended:9.4} s  through {node}  {call}: {outcome}\n")
+        let order = entry.order.map_or(String::new(), |it| {
+            format!(", call {} of connection {}", it.number, it.connection)
+        });
+        format!("  {sent:9.4} to {ended:9.4} s  through {node}{order}  {call}: {outcome}\n")
     };
     let name = conflict.first().map_or("", |it| &it.object).escape_debug();
     let lines = String::from_iter(conflict.iter().map(line));
@@ -130,7 +133,7 @@ const REMOVALS_MAX: usize = 200;
 mod tests {
     use std::time::Duration;
 
-    use history::Outcome;
+    use history::{Order, Outcome};
 
     use super::*;
 
@@ -231,6 +234,67 @@ mod tests {
         assert_eq!(conflict(&calls), Some(vec![0, 1]));
         calls[0].ended_us = 11;
         assert_eq!(conflict(&calls), None);
+    }
+
+    /// Puts the calls on one connection. They overlap, as in a pipeline.
+    fn pipeline(calls: &mut [Entry], connection: u64) {
+        let ended_us = calls[calls.len() - 1].ended_us;
+        for (entry, number) in calls.iter_mut().zip(0..) {
+            entry.ended_us = ended_us;
+            entry.order = Some(Order { connection, number });
+        }
+    }
+
+    #[test]
+    fn the_reads_of_a_connection_never_go_back() {
+        let mut calls = history([
+            (Call::Increment, timeout()),
+            (Call::Get, answer(&[1])),
+            (Call::Exists, answer(&[0])),
+        ]);
+        pipeline(&mut calls[1..], 1);
+        assert_eq!(conflict(&calls), Some(vec![0, 1, 2]));
+        pipeline(&mut calls[2..], 2);
+        assert_eq!(conflict(&calls), None);
+    }
+
+    #[test]
+    fn the_calls_of_a_pipeline_take_effect_in_the_order_sent() {
+        let set = |value| (Call::Set(value), answer(&[]));
+        let get = |value| (Call::Get, answer(&[value]));
+        for (calls, is_legal) in [
+            ([set(1), set(2), get(2)], true),
+            ([set(1), set(2), get(1)], false),
+            ([set(1), get(2), set(2)], false),
+            ([set(1), get(2), (Call::Set(2), timeout())], false),
+        ] {
+            let mut calls = history(calls);
+            pipeline(&mut calls, 1);
+            assert_eq!(conflict(&calls).is_none(), is_legal, "{calls:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_later_write_of_its_connection_ends_an_unknown_write() {
+        let refused = Outcome::Refused("NOREPLICAS".into());
+        for (next, seen, is_legal) in [
+            ((Call::Set(2), answer(&[])), 1, false),
+            ((Call::Set(2), answer(&[])), 2, true),
+            ((Call::Increment, answer(&[2])), 2, true),
+            ((Call::Increment, answer(&[1])), 1, true),
+            ((Call::Set(2), refused), 1, true),
+            ((Call::Set(2), timeout()), 1, true),
+            ((Call::Get, nil()), 1, true),
+        ] {
+            let mut calls = history([
+                (Call::Set(1), timeout()),
+                next,
+                (Call::Get, answer(&[seen])),
+            ]);
+            assert_eq!(conflict(&calls), None, "{calls:?}");
+            pipeline(&mut calls[..2], 1);
+            assert_eq!(conflict(&calls).is_none(), is_legal, "{calls:?}");
+        }
     }
 
     #[test]

@@ -7,6 +7,8 @@ use std::time::Duration;
 use history::{Call, Entry, KEYS, Outcome, State};
 use porcupine_rs::{CheckResult, Model, Operation};
 
+use crate::order::{self, Place, Progress, Turn};
+
 /// The bound of one search.
 #[derive(Clone, Copy, Debug)]
 pub enum Limit {
@@ -51,7 +53,7 @@ impl<'a> Step<'a> {
     }
 }
 
-/// Whether some order of the steps agrees with their times and their answers.
+/// Whether some order of the steps agrees with their times, their connections and their answers.
 pub(crate) fn check(steps: &[Step<'_>], limit: Limit) -> CheckResult {
     let budget = Budget {
         used: AtomicU64::new(0),
@@ -60,12 +62,13 @@ pub(crate) fn check(steps: &[Step<'_>], limit: Limit) -> CheckResult {
             Limit::Steps(max) => max,
         },
     };
-    let operation = |step: &Step<'_>| Operation::<Object<'_>> {
+    let operation = |(step, place): (&Step<'_>, _)| Operation::<Object<'_>> {
         client_id: None,
         call_time: step.entry.sent_us.cast_signed(),
         return_time: step.ended_us().cast_signed(),
         op: (
             &budget,
+            place,
             match (step.start, step.answer) {
                 (Some(state), _) => Op::Start(state),
                 (None, answer) => Op::Call(step.entry.call, answer.map(<[_]>::to_vec)),
@@ -73,7 +76,8 @@ pub(crate) fn check(steps: &[Step<'_>], limit: Limit) -> CheckResult {
         ),
         metadata: None,
     };
-    let operations = Vec::from_iter(steps.iter().map(operation));
+    let calls = Vec::from_iter(steps.iter().map(|it| (it.entry, it.answer.is_some())));
+    let operations = Vec::from_iter(steps.iter().zip(order::places(&calls)).map(operation));
     match limit {
         Limit::Time(time) => porcupine_rs::check_operations_timeout(&operations, time),
         Limit::Steps(_) if porcupine_rs::check_operations(&operations) => CheckResult::Ok,
@@ -100,26 +104,30 @@ enum Op {
 }
 
 impl<'a> Model for Object<'a> {
-    type State = State;
-    type Op = (&'a Budget, Op);
+    type State = (State, Progress);
+    type Op = (&'a Budget, Option<Place>, Op);
     type Metadata = ();
 
-    fn init() -> State {
-        State::default()
+    fn init() -> Self::State {
+        Self::State::default()
     }
 
-    fn step(state: &State, (budget, op): &Self::Op) -> (bool, State) {
-        if budget.used.fetch_add(1, Ordering::Relaxed) >= budget.max {
-            return (false, *state);
-        }
-        match op {
-            Op::Start(state) => (true, *state),
-            Op::Call(call, answer) => {
-                let mut next = *state;
-                let expected = call.apply(&mut next);
-                (answer.is_none() || *answer == expected, next)
+    fn step(before: &Self::State, (budget, place, op): &Self::Op) -> (bool, Self::State) {
+        let (mut state, mut progress) = before.clone();
+        let has_budget = budget.used.fetch_add(1, Ordering::Relaxed) < budget.max;
+        let is_legal = match (place.map_or(Turn::Due, |it| progress.advance(it)), op) {
+            (Turn::Early, _) => false,
+            (Turn::Missed, _) => true,
+            (Turn::Due, Op::Start(start)) => {
+                state = *start;
+                true
             }
-        }
+            (Turn::Due, Op::Call(call, answer)) => {
+                let expected = call.apply(&mut state);
+                answer.is_none() || *answer == expected
+            }
+        };
+        (has_budget && is_legal, (state, progress))
     }
 }
 

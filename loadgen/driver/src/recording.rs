@@ -1,6 +1,7 @@
 //! The clients of `--history`: they use registers, counters, locks and accounts through all nodes,
 //! and write each call to a file.
 
+mod object;
 pub mod redis;
 
 use std::fs::File;
@@ -10,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use history::{Call, Entry, KEYS, Outcome};
+use history::{Call, Entry, Order, Outcome, State};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -19,7 +20,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::console::say;
-use crate::recording::redis::Client;
+use crate::recording::object::{Kind, Object};
+use crate::recording::redis::{Client, Form};
 
 pub struct Recording {
     path: PathBuf,
@@ -51,25 +53,19 @@ struct Books {
     /// The file, or the first error in writing it.
     file: io::Result<BufWriter<File>>,
     objects: Vec<Object>,
+    /// The connections so far.
+    connections: u64,
+    /// Whether the open connections have to end after their pipelines.
+    is_ended: bool,
 }
 
-#[derive(Clone, Copy)]
-struct Object {
-    kind: Kind,
-    /// Its calls so far, those in progress, and its writes with an unknown outcome.
-    calls: i64,
-    open: usize,
-    unknown: usize,
-    /// The value with which a client has last taken it as a lock.
-    token: i64,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    Register,
-    Counter,
-    Lock,
-    Accounts,
+/// A connection to a node, for the calls on one object.
+struct Connection<'a> {
+    client: Client,
+    node: &'a Node,
+    object: usize,
+    /// The place of its next call.
+    order: Order,
 }
 
 impl Recording {
@@ -85,6 +81,8 @@ impl Recording {
             books: Mutex::new(Books {
                 file: Ok(BufWriter::new(File::create(path)?)),
                 objects: objects.collect(),
+                connections: 0,
+                is_ended: false,
             }),
         }))
     }
@@ -108,26 +106,32 @@ impl Recording {
         );
         pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut in_use, mut credit) = (Vec::from_iter(0..OBJECTS), 0);
-        let calls_max = self.pace.object_calls_max.into();
+        let calls_max = self.pace.object_calls_max;
         loop {
             tokio::select! {
                 _ = &mut ended => break,
                 _ = pace.tick() => while turns.try_join_next().is_some() {},
             }
             let nodes = nodes();
-            credit = credit % TICKS_PER_S + u32::from(self.pace.calls_per_s);
-            for _ in 0..credit / TICKS_PER_S {
+            credit += i64::from(self.pace.calls_per_s);
+            while credit > 0 {
+                // Several connections begin together, so that a pipeline meets the writes of others.
                 let place = rng.random_range(0..OBJECTS);
-                let turn = self.books().begin(&mut in_use[place], calls_max, &mut rng);
-                if let Some((call, node)) = turn.zip(nodes.choose(&mut rng).cloned()) {
-                    let (this, object, way) = (Arc::clone(&self), in_use[place], rng.random());
-                    turns.spawn(async move {
-                        this.turn(&node, object, call, way).await;
-                        this.books().objects[object].open -= 1;
-                    });
+                for _ in 0..rng.random_range(1..=TOGETHER_MAX) {
+                    let wanted = rng.random_range(1..=CONNECTION_CALLS_MAX);
+                    let calls = self.books().admit(&mut in_use[place], wanted, calls_max);
+                    credit -= i64::from(calls.unwrap_or(wanted)) * i64::from(TICKS_PER_S);
+                    if let Some((calls, node)) = calls.zip(nodes.choose(&mut rng).cloned()) {
+                        let (this, object, seed) = (Arc::clone(&self), in_use[place], rng.random());
+                        turns.spawn(async move {
+                            this.turn(&node, object, calls.into(), seed).await;
+                            this.books().objects[object].disconnect();
+                        });
+                    }
                 }
             }
         }
+        self.books().is_ended = true;
         turns.join_all().await;
     }
 
@@ -160,15 +164,13 @@ impl Recording {
 
     /// Reads an object and deletes its keys. Returns whether the read was answered.
     async fn retire(&self, node: &Node, object: usize) -> bool {
-        let Some(mut client) = self.connect(node, object).await else {
+        let Some(mut connection) = self.connect(node, object).await else {
             return false;
         };
-        let read = self
-            .call(&mut client, node, object, Call::GetAll, false)
-            .await;
-        let is_answered = matches!(read, Outcome::Answer(_) | Outcome::Garbled(_));
+        let read = self.send(&mut connection, &[READ_ALL]).await;
+        let is_answered = matches!(read, Ok(Outcome::Answer(_)) | Err(Outcome::Garbled(_)));
         if is_answered {
-            client.delete_all().await;
+            connection.client.delete_all().await;
         }
         is_answered
     }
@@ -182,46 +184,81 @@ impl Recording {
         flushed.map_err(|why| io::Error::other(format!("--history {path} is incomplete: {why}")))
     }
 
-    /// Makes one call. A transfer that depends on a read makes that read first.
-    async fn turn(&self, node: &Node, object: usize, mut call: Call, prefers_script: bool) {
-        let Some(mut client) = self.connect(node, object).await else {
-            return;
-        };
-        if let Call::TransferIf { read, .. } = &mut call {
-            if !client.watch().await {
-                return;
+    /// Makes so many calls on one connection, in pipelines. It goes on after an error, because the
+    /// order of a connection also binds the writes with an unknown outcome.
+    async fn turn(&self, node: &Node, object: usize, mut calls: usize, seed: u64) -> Option<()> {
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+        let mut connection = self.connect(node, object).await?;
+        let has_accounts = self.books().objects[object].kind == Kind::Accounts;
+        while calls > 0 && !self.books().is_ended {
+            let mut watched = None;
+            if has_accounts && calls > 1 && rng.random_ratio(1, 3) {
+                watched = Some(self.watch(&mut connection).await?);
+                calls -= 1;
             }
-            match self
-                .call(&mut client, node, object, Call::GetAll, false)
-                .await
-            {
-                Outcome::Answer(values) if values.len() == KEYS => read.copy_from_slice(&values),
-                _ => return,
-            }
+            let length = rng.random_range(1..=PIPELINE_CALLS_MAX).min(calls);
+            let begin = |_| self.books().objects[object].begin(watched.take(), &mut rng);
+            let pipeline = Vec::from_iter((0..length).map(begin));
+            self.send(&mut connection, &pipeline).await.ok()?;
+            calls -= length;
         }
-        self.call(&mut client, node, object, call, prefers_script)
-            .await;
+        Some(())
     }
 
-    async fn connect(&self, node: &Node, object: usize) -> Option<Client> {
+    /// Reads the state on which the connection's next transaction depends.
+    async fn watch(&self, connection: &mut Connection<'_>) -> Option<State> {
+        if !connection.client.watch().await {
+            return None;
+        }
+        match self.send(connection, &[READ_ALL]).await {
+            Ok(Outcome::Answer(values)) => values.try_into().ok(),
+            _ => None,
+        }
+    }
+
+    async fn connect<'a>(&self, node: &'a Node, object: usize) -> Option<Connection<'a>> {
         let tag = format!("{}-{object}", self.prefix);
-        Client::connect(node.resp?, &tag).await.ok()
+        let client = Client::connect(node.resp?, &tag).await.ok()?;
+        let mut books = self.books();
+        books.connections += 1;
+        let order = Order {
+            connection: books.connections,
+            number: 1,
+        };
+        Some(Connection {
+            client,
+            node,
+            object,
+            order,
+        })
     }
 
-    async fn call(
+    /// Sends a pipeline, and records its calls. Returns the last outcome, as an error if the connection
+    /// has ended.
+    async fn send(
         &self,
-        client: &mut Client,
-        node: &Node,
-        object: usize,
-        call: Call,
-        prefers_script: bool,
-    ) -> Outcome {
+        connection: &mut Connection<'_>,
+        calls: &[(Call, Form)],
+    ) -> Result<Outcome, Outcome> {
+        let Connection {
+            client,
+            node,
+            object,
+            order,
+        } = connection;
+        let name = format!("{}-{object}", self.books().objects[*object].kind.name());
         let micros = || self.began.elapsed().as_micros() as u64;
-        let sent_us = micros();
-        let outcome = client.call(call, prefers_script).await;
-        let times = [sent_us, micros() + 1];
-        self.books().end(object, &node.name, times, call, &outcome);
-        outcome
+        let (sent_us, mut last) = (micros(), None);
+        let record = |call, outcome| {
+            let mut entry = Entry::new(&name, &node.name, [sent_us, micros() + 1], call, outcome);
+            entry.order = Some(*order);
+            order.number += 1;
+            self.books().end(*object, &entry);
+            last = Some(entry.outcome);
+        };
+        let is_usable = client.pipeline(calls, record).await;
+        let last = last.expect("a pipeline has a call");
+        if is_usable { Ok(last) } else { Err(last) }
     }
 
     fn books(&self) -> MutexGuard<'_, Books> {
@@ -230,57 +267,21 @@ impl Recording {
 }
 
 impl Books {
-    /// Chooses the next call on an object, unless too many are in progress. A new object takes the
-    /// place of one whose history would become hard to check.
-    fn begin(
-        &mut self,
-        number: &mut usize,
-        calls_max: i64,
-        rng: &mut Xoshiro256PlusPlus,
-    ) -> Option<Call> {
+    /// Returns the number of calls that a new connection may make on an object. A new object takes
+    /// the place of one whose history would become hard to check.
+    fn admit(&mut self, number: &mut usize, wanted: u16, calls_max: u16) -> Option<u16> {
         let object = self.objects[*number];
-        if object.calls >= calls_max || object.unknown >= UNKNOWN_MAX {
+        if object.is_spent(calls_max) {
             *number = self.objects.len();
             self.objects.push(Object::new(object.kind));
         }
-        let object = Some(&mut self.objects[*number]).filter(|it| it.open < OPEN_MAX)?;
-        (object.calls, object.open) = (object.calls + 1, object.open + 1);
-        // No value is written twice, so a read shows which write it has seen.
-        let (value, from) = (object.calls, rng.random_range(0..KEYS));
-        let (amount, read) = (value, [None; KEYS]);
-        Some(match (object.kind, rng.random_range(0..6)) {
-            (Kind::Accounts, 0..=1) => Call::GetAll,
-            (Kind::Accounts, 2..=4) => Call::Transfer { from, amount },
-            (Kind::Accounts, _) => Call::TransferIf { from, amount, read },
-            (_, 0..=1) => Call::Get,
-            (Kind::Register | Kind::Lock, 2) => Call::Delete,
-            (Kind::Register, _) => Call::Set(value),
-            (Kind::Lock, 3) => Call::DeleteIfEqual(object.token),
-            (Kind::Lock, _) => Call::SetIfAbsent(value),
-            (Kind::Counter, _) => Call::Increment,
-        })
+        self.objects[*number].connect(wanted, calls_max)
     }
 
-    fn end(
-        &mut self,
-        number: usize,
-        node: &str,
-        times_us: [u64; 2],
-        call: Call,
-        outcome: &Outcome,
-    ) {
-        let object = &mut self.objects[number];
-        match (call, outcome) {
-            (Call::SetIfAbsent(value), Outcome::Answer(it)) if *it == [Some(1)] => {
-                object.token = value;
-            }
-            (_, Outcome::Unknown(_)) => object.unknown += usize::from(call.is_write()),
-            _ => {}
-        }
-        let name = format!("{}-{number}", object.kind.name());
-        let entry = Entry::new(&name, node, times_us, call, outcome.clone());
+    fn end(&mut self, number: usize, entry: &Entry) {
+        self.objects[number].end(entry.call, &entry.outcome);
         if let Ok(file) = &mut self.file {
-            let written = serde_json::to_writer(&mut *file, &entry).map_err(io::Error::from);
+            let written = serde_json::to_writer(&mut *file, entry).map_err(io::Error::from);
             if let Err(error) = written.and_then(|()| file.write_all(b"\n")) {
                 self.file = Err(error);
             }
@@ -288,34 +289,13 @@ impl Books {
     }
 }
 
-impl Object {
-    const fn new(kind: Kind) -> Self {
-        Self {
-            kind,
-            calls: 0,
-            open: 0,
-            unknown: 0,
-            token: 0,
-        }
-    }
-}
-
-impl Kind {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Register => "register",
-            Self::Counter => "counter",
-            Self::Lock => "lock",
-            Self::Accounts => "accounts",
-        }
-    }
-}
-
 const TICKS_PER_S: u32 = 250;
 /// The objects that are in use at a time.
 const OBJECTS: usize = 48;
-/// The limits of one object. The checker's work can double with each call that is open or unknown.
-const OPEN_MAX: usize = 5;
-const UNKNOWN_MAX: usize = 4;
+/// The connections that begin together on one object, the calls of each, and those in one send.
+const TOGETHER_MAX: usize = 4;
+const CONNECTION_CALLS_MAX: u16 = 8;
+const PIPELINE_CALLS_MAX: usize = 3;
+const READ_ALL: (Call, Form) = (Call::GetAll, Form::Plain);
 const RETRIES_MAX: usize = 50;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

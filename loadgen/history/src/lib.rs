@@ -28,6 +28,20 @@ pub struct Entry {
     pub ended_us: u64,
     pub call: Call,
     pub outcome: Outcome,
+    /// Without it, the call counts as the only one of its connection.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order: Option<Order>,
+}
+
+/// The place of a call on its connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[doc(hidden)]
+pub struct Order {
+    pub connection: u64,
+    /// A call that was sent later has a higher number.
+    pub number: u64,
 }
 
 /// The values of an object's keys.
@@ -64,6 +78,9 @@ pub enum Call {
         amount: i64,
         read: State,
     },
+    /// Answers with 1 if the first key has a value, and otherwise with 0.
+    #[doc(hidden)]
+    Exists,
 }
 
 /// The end of a call.
@@ -91,6 +108,7 @@ impl Entry {
             ended_us: times_us[1],
             call,
             outcome,
+            order: None,
         }
     }
 }
@@ -106,6 +124,7 @@ impl Call {
         };
         Some(match self {
             Self::Get => vec![first],
+            Self::Exists => vec![Some(first.is_some().into())],
             Self::SetIfAbsent(value) => set_if(first.is_none(), Some(value)),
             Self::Delete => set_if(first.is_some(), None),
             Self::DeleteIfEqual(value) => set_if(first == Some(value), None),
@@ -132,7 +151,7 @@ impl Call {
     /// Whether the call can change its object.
     #[must_use]
     pub const fn is_write(self) -> bool {
-        !matches!(self, Self::Get | Self::GetAll)
+        !matches!(self, Self::Get | Self::GetAll | Self::Exists)
     }
 }
 
@@ -147,6 +166,7 @@ impl fmt::Display for Call {
         match *self {
             Self::Get => write!(f, "GET"),
             Self::GetAll => write!(f, "MGET"),
+            Self::Exists => write!(f, "EXISTS"),
             Self::Set(value) => write!(f, "SET {value}"),
             Self::SetIfAbsent(value) => write!(f, "SET {value} NX"),
             Self::Delete => write!(f, "DEL"),

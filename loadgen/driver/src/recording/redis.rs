@@ -1,4 +1,4 @@
-//! Sends the calls of a history as a Redis client would, each on a connection of its own.
+//! Sends the calls of a history as a Redis client would: in arrays, and several in one send.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,12 +17,27 @@ pub struct Client {
     keys: [String; KEYS],
 }
 
+/// The way to send a call for which Redis has several.
+#[derive(Clone, Copy)]
+pub(crate) enum Form {
+    Plain,
+    Transaction,
+    Script,
+}
+
+/// The bytes of some commands, and their number.
+struct Commands {
+    bytes: String,
+    count: usize,
+}
+
 type Values = Vec<Option<i64>>;
 
 impl Client {
     /// `tag` is the hash tag of the object's keys.
     pub async fn connect(server: SocketAddr, tag: &str) -> io::Result<Self> {
         let stream = timeout(ANSWER_MAX, TcpStream::connect(server)).await??;
+        stream.set_nodelay(true)?;
         Ok(Self {
             stream: BufReader::new(stream),
             keys: std::array::from_fn(|key| format!("{{{tag}}}{key}")),
@@ -41,49 +56,112 @@ impl Client {
             .await;
     }
 
-    /// Makes a call. A transfer is a script if `prefers_script`, and otherwise a transaction.
-    pub(crate) async fn call(&mut self, call: Call, prefers_script: bool) -> Outcome {
-        let (key, all) = (&self.keys[0], self.keys.join(" "));
-        let commands = match call {
-            Call::Get => format!("GET {key}\r\n"),
-            Call::GetAll => format!("MGET {all}\r\n"),
-            Call::Set(value) => format!("SET {key} {value}\r\n"),
-            Call::SetIfAbsent(value) => format!("SETNX {key} {value}\r\n"),
-            Call::Delete => format!("DEL {key}\r\n"),
-            Call::DeleteIfEqual(value) => format!("EVAL \"{UNLOCK}\" 1 {key} {value}\r\n"),
-            Call::Increment => format!("INCR {key}\r\n"),
+    /// Sends the calls together, and passes each outcome to `ended` as it arrives. Returns whether the
+    /// connection can take further calls.
+    pub(crate) async fn pipeline(
+        &mut self,
+        calls: &[(Call, Form)],
+        mut ended: impl FnMut(Call, Outcome),
+    ) -> bool {
+        let encoded = Vec::from_iter(calls.iter().map(|(call, form)| self.encode(*call, *form)));
+        let bytes = String::from_iter(encoded.iter().map(|it| it.bytes.as_str()));
+        let (mut unsent, mut is_usable) = (bytes.as_str(), true);
+        for ((call, _), commands) in calls.iter().zip(&encoded) {
+            let replied = match is_usable {
+                true => {
+                    self.transfer(std::mem::take(&mut unsent), commands.count)
+                        .await
+                }
+                false => Err(Outcome::Unknown("an earlier reply is missing".to_owned())),
+            };
+            is_usable = replied.is_ok();
+            let (Ok(outcome) | Err(outcome)) = replied;
+            ended(*call, outcome);
+        }
+        is_usable
+    }
+
+    fn encode(&self, call: Call, form: Form) -> Commands {
+        let [key, second, third] = self.keys.each_ref().map(String::as_str);
+        let one = |words: &[&str]| Commands::of(&[words]);
+        let read = |name: &str| match form {
+            Form::Plain => one(&[name, key]),
+            Form::Transaction => Commands::transaction(&[&[name, key]]),
+            Form::Script => one(&["EVAL", READ, "1", key, name]),
+        };
+        match call {
+            Call::Get => read("GET"),
+            Call::Exists => read("EXISTS"),
+            Call::GetAll => match form {
+                Form::Plain => one(&["MGET", key, second, third]),
+                Form::Transaction => {
+                    Commands::transaction(&[&["GET", key], &["GET", second], &["GET", third]])
+                }
+                Form::Script => one(&["EVAL_RO", READ, "3", key, second, third, "MGET"]),
+            },
+            Call::Set(value) => one(&["SET", key, &value.to_string()]),
+            Call::SetIfAbsent(value) => one(&["SETNX", key, &value.to_string()]),
+            Call::Delete => one(&["DEL", key]),
+            Call::DeleteIfEqual(value) => one(&["EVAL", UNLOCK, "1", key, &value.to_string()]),
+            Call::Increment => one(&["INCR", key]),
             Call::Transfer { from, amount } | Call::TransferIf { from, amount, .. } => {
-                let [from, to] = accounts(from).map(|key| &self.keys[key]);
-                match prefers_script && matches!(call, Call::Transfer { .. }) {
-                    true => format!("EVAL \"{TRANSFER}\" 2 {from} {to} {amount}\r\n"),
-                    false => format!(
-                        "MULTI\r\nDECRBY {from} {amount}\r\nINCRBY {to} {amount}\r\nEXEC\r\n"
-                    ),
+                let [from, to] = accounts(from).map(|key| self.keys[key].as_str());
+                let amount = &amount.to_string();
+                match (call, form) {
+                    (Call::TransferIf { .. }, _) | (_, Form::Transaction) => {
+                        Commands::transaction(&[&["DECRBY", from, amount], &["INCRBY", to, amount]])
+                    }
+                    _ => one(&["EVAL", TRANSFER, "2", from, to, amount]),
                 }
             }
             _ => unreachable!("a recording makes no other calls"),
-        };
-        self.exchange(&commands).await
+        }
     }
 
     /// Sends inline commands, and returns the outcome of the last one.
     pub async fn exchange(&mut self, commands: &str) -> Outcome {
+        let (Ok(outcome) | Err(outcome)) = self.transfer(commands, commands.lines().count()).await;
+        outcome
+    }
+
+    /// Sends the bytes, and returns the last of so many replies. After an error, the next reply may
+    /// belong to any command.
+    async fn transfer(&mut self, bytes: &str, replies: usize) -> Result<Outcome, Outcome> {
         let exchange = async {
-            self.stream.write_all(commands.as_bytes()).await?;
+            self.stream.write_all(bytes.as_bytes()).await?;
             let mut outcome = read_reply(&mut self.stream).await?;
-            for _ in commands.lines().skip(1) {
+            for _ in 1..replies {
                 outcome = read_reply(&mut self.stream).await?;
             }
             io::Result::Ok(outcome)
         };
         match timeout(ANSWER_MAX, exchange).await {
-            Ok(Ok(outcome)) => outcome,
+            Ok(Ok(outcome)) => Ok(outcome),
             Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                Outcome::Garbled(error.to_string())
+                Err(Outcome::Garbled(error.to_string()))
             }
-            Ok(Err(error)) => Outcome::Unknown(error.to_string()),
-            Err(_) => Outcome::Unknown("no answer".to_owned()),
+            Ok(Err(error)) => Err(Outcome::Unknown(error.to_string())),
+            Err(_) => Err(Outcome::Unknown("no answer".to_owned())),
         }
+    }
+}
+
+impl Commands {
+    fn of(commands: &[&[&str]]) -> Self {
+        let mut bytes = String::new();
+        for words in commands {
+            bytes += &format!("*{}\r\n", words.len());
+            bytes.extend(words.iter().map(|it| format!("${}\r\n{it}\r\n", it.len())));
+        }
+        Self {
+            bytes,
+            count: commands.len(),
+        }
+    }
+
+    fn transaction(commands: &[&[&str]]) -> Self {
+        let (multi, exec): (&[&str], &[&str]) = (&["MULTI"], &["EXEC"]);
+        Self::of(&[&[multi], commands, &[exec]].concat())
     }
 }
 
@@ -133,6 +211,7 @@ fn number(text: &str) -> io::Result<i64> {
     text.parse().map_err(wrong)
 }
 
+const READ: &str = "return redis.call(ARGV[1], unpack(KEYS))";
 const UNLOCK: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
 const TRANSFER: &str =
