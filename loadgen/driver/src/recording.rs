@@ -20,7 +20,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::console::say;
-use crate::recording::object::{Kind, Object};
+use crate::recording::object::{CONNECTIONS_MAX, Kind, Object};
 use crate::recording::redis::{Client, Form};
 
 pub struct Recording {
@@ -117,7 +117,7 @@ impl Recording {
             while credit > 0 {
                 // Several connections begin together, so that a pipeline meets the writes of others.
                 let place = rng.random_range(0..OBJECTS);
-                for _ in 0..rng.random_range(1..=TOGETHER_MAX) {
+                for _ in 0..rng.random_range(2..=CONNECTIONS_MAX) {
                     let wanted = rng.random_range(1..=CONNECTION_CALLS_MAX);
                     let calls = self.books().admit(&mut in_use[place], wanted, calls_max);
                     credit -= i64::from(calls.unwrap_or(wanted)) * i64::from(TICKS_PER_S);
@@ -190,14 +190,17 @@ impl Recording {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         let mut connection = self.connect(node, object).await?;
         let has_accounts = self.books().objects[object].kind == Kind::Accounts;
+        // A read behind a write of its own connection takes another path than one that only meets others.
+        let write_share = WRITE_SHARES[rng.random_range(0..WRITE_SHARES.len())];
         while calls > 0 && !self.books().is_ended {
             let mut watched = None;
-            if has_accounts && calls > 1 && rng.random_ratio(1, 3) {
+            if has_accounts && calls > 1 && rng.random_bool(write_share / 3.0) {
                 watched = Some(self.watch(&mut connection).await?);
                 calls -= 1;
             }
             let length = rng.random_range(1..=PIPELINE_CALLS_MAX).min(calls);
-            let begin = |_| self.books().objects[object].begin(watched.take(), &mut rng);
+            let begin =
+                |_| self.books().objects[object].begin(watched.take(), write_share, &mut rng);
             let pipeline = Vec::from_iter((0..length).map(begin));
             self.send(&mut connection, &pipeline).await.ok()?;
             calls -= length;
@@ -292,10 +295,10 @@ impl Books {
 const TICKS_PER_S: u32 = 250;
 /// The objects that are in use at a time.
 const OBJECTS: usize = 48;
-/// The connections that begin together on one object, the calls of each, and those in one send.
-const TOGETHER_MAX: usize = 4;
-const CONNECTION_CALLS_MAX: u16 = 8;
+/// The calls of one connection, and those in one send.
+const CONNECTION_CALLS_MAX: u16 = 16;
 const PIPELINE_CALLS_MAX: usize = 3;
+const WRITE_SHARES: [f64; 3] = [0.0, 0.5, 1.0];
 const READ_ALL: (Call, Form) = (Call::GetAll, Form::Plain);
 const RETRIES_MAX: usize = 50;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

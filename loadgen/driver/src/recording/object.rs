@@ -64,10 +64,11 @@ impl Object {
     pub(super) fn begin(
         &mut self,
         watched: Option<State>,
+        write_share: f64,
         rng: &mut Xoshiro256PlusPlus,
     ) -> (Call, Form) {
         let may_write = self.open + self.unknown < UNDECIDED_MAX;
-        let call = match may_write && (watched.is_some() || rng.random()) {
+        let call = match may_write && (watched.is_some() || rng.random_bool(write_share)) {
             true => self.begin_write(watched, rng),
             false => READS[rng.random_range(0..READS.len())],
         };
@@ -134,6 +135,6 @@ const FORMS: [Form; 5] = [
 ];
 
 /// The checker's work can double with each connection, and with each write that is open or unknown.
-const CONNECTIONS_MAX: usize = 5;
+pub(super) const CONNECTIONS_MAX: usize = 5;
 const UNKNOWN_MAX: usize = 4;
 const UNDECIDED_MAX: usize = 8;
