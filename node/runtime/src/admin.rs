@@ -37,6 +37,7 @@ mod info;
 mod keys;
 pub(crate) mod kv;
 mod leave;
+mod level;
 mod metrics;
 pub(crate) mod own_hosts;
 mod questions;
@@ -204,6 +205,10 @@ async fn check_ready(node: Arc<Node>, query: ReadyQuery) -> Result<Response, Ref
     }
     if is_on(query.level.as_deref()) {
         checks.extend(readiness::level(reports.as_deref().unwrap_or_default()));
+        // In an open ring, any stranger could keep this check from passing.
+        if readiness::is_ready(&checks) && node.current().config.work().is_none() {
+            checks.push(level::check(&node).await);
+        }
     }
     let is_ready = readiness::is_ready(&checks);
     let status = if is_ready {

@@ -15,7 +15,7 @@ use crate::{duration, print};
 /// Tell whether a node serves. Exit 1 when it does not, or does not answer
 #[derive(Args, Debug)]
 pub(crate) struct Ready {
-    /// Also demand that all copies of its values are complete
+    /// Also demand that all copies in its ring are complete
     #[arg(long)]
     level: bool,
     /// Tell instead whether the ring serves all keys if this host stops now

@@ -94,6 +94,13 @@ impl Roster {
             .filter_map(|(host, it)| Some((host, it.fault()?)))
     }
 
+    /// The missing hosts that do not count as down, such as a bootstrapper that is about to join.
+    #[doc(hidden)]
+    pub fn undecided(&self) -> impl Iterator<Item = &NodeName> {
+        let missing = self.missing.iter();
+        missing.filter_map(|(host, it)| it.fault().is_none().then_some(host))
+    }
+
     /// Whether a host stays only until [`crate::core::Core::handle_in_sync`].
     #[must_use]
     pub fn misses_hosts(&self) -> bool {

@@ -106,7 +106,7 @@ pub(super) fn level(cores: &[CoreReport]) -> [Check; 3] {
     [known, room, copies(cores)]
 }
 
-/// Whether all copies are there: those of this node, and those of its values on other nodes.
+/// Whether the slots that this node serves have all their copies.
 fn copies(cores: &[CoreReport]) -> Check {
     let missing = cores.iter().map(|core| core.copies.incomplete());
     match missing.sum::<u64>() {

@@ -62,6 +62,10 @@ impl<'a> Readiness<'a> {
         for node in &self.plan.nodes {
             answer(&node.config, "/readyz?verbose&level")
                 .map_err(|why| format!("node {}: {why}", node.index))?;
+            // Unless the ring is open, that node has asked all others.
+            if node.config.work().is_none() {
+                break;
+            }
         }
         Ok(())
     }
