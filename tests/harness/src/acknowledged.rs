@@ -37,6 +37,8 @@ pub struct Entry {
     version: Option<Version>,
     /// Later writes with an unknown outcome.
     open: Vec<Write>,
+    /// Deletes that may have found no value, and whose answers a later write has overtaken.
+    overtaken: Vec<Write>,
     last: u64,
     /// Whether an owner may have applied a write twice, because a gateway has asked it twice.
     may_repeat: bool,
@@ -62,6 +64,7 @@ impl Entry {
             },
             version: None,
             open: Vec::new(),
+            overtaken: Vec::new(),
             last: 0,
             may_repeat: false,
         }
@@ -103,6 +106,9 @@ impl Entry {
     /// changed nothing.
     pub fn nothing_to_delete(&mut self, write: Write) -> Result<(), String> {
         self.refuse(write);
+        if self.overtaken.contains(&write) {
+            return Ok(());
+        }
         self.observe(Seen::Absent, self.settled)
     }
 
@@ -163,6 +169,13 @@ impl Entry {
     }
 
     fn settle(&mut self, write: Write, version: Option<Version>) {
+        let passed = self
+            .open
+            .iter()
+            .filter(|open| open.is_delete && open.seq < write.seq);
+        // If the key had a value, the first of these deletes has to find it.
+        self.overtaken
+            .extend(passed.skip(usize::from(!self.settled.is_delete)));
         self.settled = write;
         self.version = version;
         self.open.retain(|open| open.seq > write.seq);
@@ -212,6 +225,20 @@ mod tests {
     fn fails(judged: Result<(), String>, words: &str) {
         let complaint = judged.expect_err(words);
         assert!(complaint.contains(words), "{complaint}");
+    }
+
+    /// Regression: with ranks, a delete that finds nothing waits for a round. The next write was
+    /// acknowledged first, and then counted as lost.
+    #[test]
+    fn the_late_answer_to_a_delete_is_judged_by_the_writes_before_it() {
+        for was_absent in [true, false] {
+            let mut entry = Entry::new();
+            acknowledged(&mut entry, was_absent);
+            let delete = entry.begin(true);
+            acknowledged(&mut entry, false);
+            assert_eq!(entry.nothing_to_delete(delete).is_ok(), was_absent);
+            fails(rest(&mut entry, Seen::Absent), "lost");
+        }
     }
 
     #[test]
