@@ -58,7 +58,7 @@ churn *options:
 
 # kill -9 under load, restart, read everything back; cut networks for 30 s (needs root)
 torture rounds="2500":
-    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --include-ignored --nocapture kill_rounds ring_kills ring_partition
+    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --include-ignored --nocapture kill_rounds ::kills:: ::partitions::
 
 # The same with a power cut of a loop-mounted disk (needs root)
 power-cut rounds="1000":
@@ -66,7 +66,7 @@ power-cut rounds="1000":
 
 # Kill all nodes of a ring at once, then cut their power (needs root)
 ring-power rounds="200":
-    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --include-ignored --nocapture ring_power
+    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --include-ignored --nocapture ::power::
 
 # Disks that are full or fail (needs root)
 disks:

@@ -12,6 +12,7 @@ use serde_json::Value;
 use crate::certs::{Authority, Subject};
 use crate::circle::{self, Circle};
 use crate::deadline::{self, secs};
+use crate::endpoint::Endpoint;
 use crate::namespace::Switch;
 use crate::native::{Native, Own};
 use crate::process::{self, Process};
@@ -105,6 +106,15 @@ impl Hosts {
     /// Clients without a password have to use the loopback address of the host.
     pub fn resp(&self, host: usize) -> SocketAddr {
         ([127, 0, 0, 1], self.plans[host].resp().port()).into()
+    }
+
+    /// The same address, for a client that follows the host's demand for TLS.
+    pub fn endpoint(&self, host: usize) -> Endpoint {
+        let mut settings = self.plans[host].settings.iter();
+        Endpoint {
+            address: self.resp(host),
+            has_tls: settings.any(|it| it.starts_with("client_cert")),
+        }
     }
 
     pub fn data(&self, host: usize) -> PathBuf {

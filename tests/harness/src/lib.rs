@@ -25,6 +25,8 @@ pub mod dht;
 #[doc(hidden)]
 pub mod disk_ring;
 pub mod durable;
+#[doc(hidden)]
+pub mod endpoint;
 pub mod fuse;
 #[doc(hidden)]
 pub mod hosts;
@@ -33,6 +35,8 @@ pub mod machine;
 pub mod mounts;
 pub mod namespace;
 pub mod native;
+#[doc(hidden)]
+pub mod partitions;
 pub mod pass_through;
 pub mod payload;
 pub mod ports;

@@ -1,17 +1,18 @@
 //! The client of the Redis protocol for tests and measurements. It never repeats a command, so its
 //! caller sees each failure. After one, the next command gets a new connection.
 
-use std::io::{self, BufRead, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead, BufReader, Read as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use crate::endpoint::{Endpoint, Stream};
 use crate::socket;
 
 #[derive(Debug)]
 pub struct Client {
-    address: SocketAddr,
+    endpoint: Endpoint,
     patience: Duration,
-    stream: Option<BufReader<TcpStream>>,
+    stream: Option<BufReader<Stream>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,11 +30,13 @@ impl Client {
     /// The client connects at its first request, and waits at most `patience` for each reply.
     #[must_use]
     pub const fn new(address: SocketAddr, patience: Duration) -> Self {
-        Self {
-            address,
+        Self::at(
+            Endpoint {
+                address,
+                has_tls: false,
+            },
             patience,
-            stream: None,
-        }
+        )
     }
 
     /// Sends the commands together. Returns the first error among the replies, or else the last
@@ -55,6 +58,16 @@ impl Client {
 
 #[doc(hidden)]
 impl Client {
+    /// Like `new`, for a node that may demand TLS.
+    #[must_use]
+    pub const fn at(endpoint: Endpoint, patience: Duration) -> Self {
+        Self {
+            endpoint,
+            patience,
+            stream: None,
+        }
+    }
+
     /// Connects at once, and waits up to a minute for each reply.
     #[must_use]
     pub fn dial(address: SocketAddr) -> Self {
@@ -68,20 +81,20 @@ impl Client {
         let stream = match self.stream.take() {
             Some(stream) => stream,
             None => {
-                let stream = TcpStream::connect_timeout(&self.address, self.patience)?;
+                let stream = TcpStream::connect_timeout(&self.endpoint.address, self.patience)?;
                 stream.set_nodelay(true)?;
                 stream.set_read_timeout(Some(self.patience))?;
                 stream.set_write_timeout(Some(self.patience))?;
-                BufReader::new(stream)
+                BufReader::new(Stream::open(stream, self.endpoint)?)
             }
         };
-        Ok(self.stream.insert(stream).get_ref())
+        Ok(self.stream.insert(stream).get_ref().socket())
     }
 
     /// Sends any bytes, such as inline commands or a part of a command.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.connect()?;
-        self.transfer(|stream| stream.get_mut().write_all(bytes))
+        self.transfer(|stream| stream.get_mut().send(bytes))
     }
 
     /// Reads the next reply or message.
@@ -126,7 +139,7 @@ impl Client {
     /// A failure drops the connection, because a late reply would answer the next request.
     fn transfer<T>(
         &mut self,
-        work: impl FnOnce(&mut BufReader<TcpStream>) -> io::Result<T>,
+        work: impl FnOnce(&mut BufReader<Stream>) -> io::Result<T>,
     ) -> io::Result<T> {
         let stream = self.stream.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         work(stream).inspect_err(|_| self.stream = None)

@@ -134,6 +134,7 @@ pub struct Writer {
     /// The indices of the entries in use.
     active: Vec<usize>,
     doubt: Option<Arc<Doubt>>,
+    has_excuses: bool,
     waiting: BTreeMap<u64, Asked>,
     pub tally: Tally,
     /// The errors that were found, each with its key.
@@ -207,6 +208,7 @@ impl Writer {
             entries: entries(name, mix, false),
             active: (0..mix.keys).collect(),
             doubt: None,
+            has_excuses: true,
             waiting: BTreeMap::new(),
             tally: Tally::default(),
             complaints: Vec::new(),
@@ -222,6 +224,12 @@ impl Writer {
             doubt: Some(Arc::clone(doubt)),
             ..Self::new(name, mix, seed)
         }
+    }
+
+    /// For a linearizable ring: neither a doubt nor a write on few hosts excuses a wrong answer.
+    #[doc(hidden)]
+    pub const fn judge_all_answers(&mut self) {
+        self.has_excuses = false;
     }
 
     /// All keys, each with the last write that must be visible.
@@ -421,8 +429,9 @@ impl Writer {
             }
             Answer::Stored(version, hosts) => {
                 self.tally.acknowledged += 1;
-                state.is_thin = is_ring && hosts < WRITE_QUORUM;
-                self.tally.thin += u64::from(state.is_thin);
+                let is_thin = is_ring && hosts < WRITE_QUORUM;
+                state.is_thin = is_thin && self.has_excuses;
+                self.tally.thin += u64::from(is_thin);
                 state.entry.acknowledge(write, Some(version))
             }
             Answer::Absent if state.is_thin => {
@@ -468,7 +477,7 @@ impl Writer {
         let position = &self.entries[at].position;
         self.doubt
             .as_ref()
-            .is_some_and(|doubt| doubt.covers(position))
+            .is_some_and(|doubt| self.has_excuses && doubt.covers(position))
     }
 
     fn forget_waiting(&mut self) {

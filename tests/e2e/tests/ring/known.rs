@@ -1,12 +1,5 @@
-//! A ring never answers for data that it does not hold. The rings of these tests have 300 counters
-//! at 1000 and 300 held locks.
+//! The keys of a ring of `init` stay known, and are served, while its hosts come and go.
 
-mod clocks;
-mod cuts;
 mod failover;
-mod losses;
-mod lost_disks;
-mod moves;
-mod operations;
-mod restarts;
-mod stock;
+
+use super::faults::stock;

@@ -1,15 +1,15 @@
 //! Each slot of a ring with the settings of `chordite init` is linearizable: partitions that once
 //! broke that, and commands on several keys. In a ring of three, A owns the keys of a test.
 
-use std::path::PathBuf;
 use std::sync::mpsc::{self, TryRecvError};
-use std::{fs, thread};
+use std::thread;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
+use harness::http;
+use harness::partitions::Partitions;
 use harness::resp::{Client, Reply};
 use harness::ring::Ring;
-use harness::{http, workdir};
 use proto::key::Key;
 use rustix::process::Signal;
 
@@ -224,16 +224,15 @@ fn a_lease_ends_while_its_owner_is_paused() {
 
 struct Hosts {
     ring: Ring,
-    partitions: PathBuf,
+    partitions: Partitions,
     /// A hash tag whose slot A owns.
     tag: String,
 }
 
 impl Hosts {
     fn start() -> Self {
-        let partitions = workdir::create("linearizable").join("partitions");
-        let setting = format!("partition_file={}", partitions.display());
-        let ring = RingBuilder::new(3).set(&[&setting]).dev();
+        let partitions = Partitions::create();
+        let ring = RingBuilder::new(3).set(&[&partitions.setting()]).dev();
         let mut tags = (0..).map(|number| format!("tag{number}"));
         let tag = tags.find(|tag| ring.owner(&[A, B, C], Key::from_name(tag).as_bytes()) == A);
         let hosts = Self {
@@ -255,16 +254,14 @@ impl Hosts {
     /// Blocks directions from one host to another one. `None` stands for all hosts.
     fn cut(&self, directions: &[[Option<usize>; 2]]) {
         let name = |host: Option<usize>| host.map_or("*", |it| self.ring.nodes[it].p2p.as_str());
-        let line = |[from, to]: &[_; 2]| format!("{} > {}\n", name(*from), name(*to));
-        let new = self.partitions.with_extension("new");
-        fs::write(&new, String::from_iter(directions.iter().map(line))).unwrap();
-        fs::rename(new, &self.partitions).unwrap();
+        self.partitions
+            .cut(directions.iter().map(|it| it.map(name)));
         // The nodes read the file every 20 ms, and give a silent host up after 750 ms at the earliest.
         deadline::pass(millis(200));
     }
 
     fn mend(&self) {
-        fs::remove_file(&self.partitions).unwrap();
+        self.partitions.mend();
         self.wait_level();
     }
 

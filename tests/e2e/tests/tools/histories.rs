@@ -9,9 +9,11 @@ use std::{env, fmt, fs, thread};
 use driver::recording::{HistoryPace, Node, Recording};
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
+use harness::hosts::Hosts;
+use harness::partitions::Partitions;
 use harness::process::Process;
 use harness::test_slots::{Permit, UNITS_PER_CORE};
-use harness::{binaries, deployed, released, workdir};
+use harness::{binaries, deployed, released, skip, workdir};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -41,6 +43,7 @@ fn the_history_of_a_ring_without_faults_is_linearizable() {
     for call in [
         "get",
         "get_all",
+        "exists",
         "set",
         "set_if_absent",
         "delete",
@@ -83,6 +86,13 @@ fn the_history_of_a_ring_of_init_under_faults_is_linearizable() {
 }
 
 #[test]
+fn connections_keep_their_order_while_a_clock_is_behind_and_links_are_late() {
+    let mut tally = Tally::default();
+    tally.add_lags("leased", &[500]);
+    assert!(tally.faults.is_empty(), "{tally}");
+}
+
+#[test]
 #[ignore = "long: rings under faults for six minutes"]
 fn two_thousand_histories_with_leased_reads_are_linearizable() {
     check_two_thousand_histories("leased", "confirmed");
@@ -101,7 +111,10 @@ fn check_two_thousand_histories(reads: &str, other_reads: &str) {
     let mut tally = Tally::default();
     tally.add_update("98e18177", "auto", [reads, other_reads, reads]);
     tally.add_update("a7ab8ed8", reads, [reads, other_reads, reads]);
-    println!("after the updates: {}", tally.figures());
+    tally.add_lags(reads, &[500, 450, 500, 300, 400, 100]);
+    println!("after the updates and the clocks: {}", tally.figures());
+    // These rings do not count towards the two thousand, which meet kills and partitions too.
+    tally.histories = 0;
     let _permit = Permit::whole_machine();
     let other = env::var_os("CHORDITE_UNDER_TEST");
     let loadgen = other.map_or_else(binaries::loadgen, |it| loadgen_beside(it.as_ref()));
@@ -154,6 +167,31 @@ fn loadgen_beside(chordite: &Path) -> PathBuf {
     }
     fs::copy(chordite, folder.join("chordite")).expect("CHORDITE_UNDER_TEST names a program");
     folder.join("loadgen")
+}
+
+fn nodes(hosts: &Hosts) -> [Node; 3] {
+    [0, 1, 2].map(|host| Node {
+        name: host.to_string(),
+        resp: Some(hosts.resp(host)),
+    })
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Promise {
+    /// The releases have known faults in a connection's order (docs/UPGRADING.md).
+    Linearizable,
+    /// The calls of each connection also keep their order.
+    Ordered,
+}
+
+fn remove_order(history: &Path) {
+    let strip = |line: &str| {
+        let mut entry: Value = serde_json::from_str(line).unwrap();
+        entry.as_object_mut().unwrap().remove("order");
+        format!("{entry}\n")
+    };
+    let text = fs::read_to_string(history).unwrap();
+    fs::write(history, String::from_iter(text.lines().map(strip))).unwrap();
 }
 
 /// The sum of several runs.
@@ -212,11 +250,7 @@ impl Tally {
         (0..3).for_each(|host| hosts.launch(host, &old));
         hosts.wait_level();
 
-        let nodes = [0, 1, 2].map(|host| Node {
-            name: host.to_string(),
-            resp: Some(hosts.resp(host)),
-        });
-        self.add_recording(&nodes, || {
+        self.add_recording(&nodes(&hosts), Promise::Linearizable, || {
             for (host, reads) in reads.into_iter().enumerate() {
                 hosts.end([host], Signal::TERM);
                 let settings = &mut hosts.plans[host].settings;
@@ -239,8 +273,38 @@ impl Tally {
         });
     }
 
+    /// Sets the clock of one host after the other behind, by so many milliseconds. A link to that host,
+    /// and then one from it, delivers its writes only after they have timed out.
+    fn add_lags(&mut self, reads: &str, lags_ms: &[u16]) {
+        if skip::find("faketime").is_none() {
+            return;
+        }
+        let partitions = Partitions::create();
+        let mut hosts = RingBuilder::new(3)
+            .set(&[&partitions.setting(), &format!("reads={reads}")])
+            .busy()
+            .plan();
+        (0..3).for_each(|host| hosts.set_clock(host, "+0"));
+        hosts.start(0..3);
+        hosts.wait_level();
+        self.add_recording(&nodes(&hosts), Promise::Ordered, || {
+            for (lag_ms, host) in lags_ms.iter().zip((0..3).cycle()) {
+                hosts.set_clock(host, &format!("-0.{lag_ms:03}"));
+                let [late, next, last] = [0, 1, 2].map(|it| hosts.plans[(host + it) % 3].at(1));
+                for direction in [[&next, &late], [&late, &last]] {
+                    deadline::pass(secs(1));
+                    partitions.cut([direction.map(String::as_str)]);
+                    deadline::pass(millis(1_100));
+                    partitions.mend();
+                    hosts.wait_level();
+                }
+                hosts.set_clock(host, "+0");
+            }
+        });
+    }
+
     /// Records a history on these nodes for as long as `faults` runs, and checks it.
-    fn add_recording(&mut self, nodes: &[Node], faults: impl FnOnce()) {
+    fn add_recording(&mut self, nodes: &[Node], promise: Promise, faults: impl FnOnce()) {
         let file = workdir::create("history-recorded").join("history.jsonl");
         let pace = HistoryPace {
             calls_per_s: 1_000,
@@ -263,6 +327,9 @@ impl Tally {
         });
         let length_s = began.elapsed().as_secs();
         runtime.block_on(recording.close(nodes)).unwrap();
+        if promise == Promise::Linearizable {
+            remove_order(&file);
+        }
         let (code, said) = loadgen("check", &file);
         self.faults.extend((code != Some(0)).then_some(said));
         self.count(&fs::read_to_string(&file).unwrap(), length_s);

@@ -6,15 +6,15 @@ use std::sync::mpsc::{self, TryRecvError};
 use std::thread;
 use std::time::Duration;
 
-use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::dht::{self, Client, KeyBytes};
 use harness::http;
 use harness::ring::Ring;
 
-#[test]
-fn reads_find_every_value_again_after_a_node_is_killed() {
-    let ring = RingBuilder::without_init(8).dev();
+use super::Mode;
+
+pub(super) fn reads_find_every_value_again_after_a_node_is_killed(mode: Mode) {
+    let ring = mode.ring(8).dev();
     let keys = write_values(&ring, 1_000);
     ring.wait_whole(&ring.all());
     let victims = victims(&ring, &keys);
@@ -36,9 +36,8 @@ fn reads_find_every_value_again_after_a_node_is_killed() {
 }
 
 /// There is one copy of each value, which has to move while clients read it.
-#[test]
-fn single_copies_can_be_read_while_a_node_joins_and_another_one_leaves() {
-    let ring = RingBuilder::new(2).set(SINGLE_COPIES).growing_to(3).dev();
+pub(super) fn single_copies_can_be_read_while_a_node_joins_and_another_one_leaves(mode: Mode) {
+    let ring = mode.ring(2).set(SINGLE_COPIES).growing_to(3).dev();
     let keys = write_values(&ring, 1_000);
     let rounds = read_during(ring.client(0), &keys, || {
         let joiner = http::send(ring.page(), "POST /fleet", "\r\n").json();

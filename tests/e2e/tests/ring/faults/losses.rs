@@ -1,20 +1,21 @@
 //! Several hosts die at once, and an operator looks at the ring.
 
-use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
+use harness::endpoint::Endpoint;
 use harness::hosts::Hosts;
 use harness::http;
 use proto::slot::Slot;
 
+use super::Mode;
 use super::stock::{KEYS, Stock, expect, pipe, write};
 
 /// Five hosts of which three have died, so that some slots have no copy in reach.
-fn three_down() -> (Hosts, Stock) {
-    let mut hosts = RingBuilder::without_init(5).start();
-    let mut stock = Stock::fill(hosts.resp(0));
+fn three_down(mode: Mode) -> (Hosts, Stock) {
+    let mut hosts = mode.ring(5).start();
+    let mut stock = mode.stock(hosts.endpoint(0));
     wait_copies(&hosts);
     hosts.kill(2..5);
-    stock.wait_doubt(hosts.resp(0));
+    stock.wait_doubt(hosts.endpoint(0));
     (hosts, stock)
 }
 
@@ -30,20 +31,18 @@ pub(super) fn wait_copies(hosts: &Hosts) {
     });
 }
 
-#[test]
-#[ignore = "long: requests wait for their deadlines"]
-fn slots_without_a_copy_in_reach_fail_until_their_hosts_are_back() {
-    let (mut hosts, mut stock) = three_down();
-    expect_error(hosts.resp(0), "DBSIZE");
-    expect_error(hosts.resp(0), "KEYS *");
+pub(super) fn slots_without_a_copy_in_reach_fail_until_their_hosts_are_back(mode: Mode) {
+    let (mut hosts, mut stock) = three_down(mode);
+    expect_error(hosts.endpoint(0), "DBSIZE");
+    expect_error(hosts.endpoint(0), "KEYS *");
     hosts.start(2..5);
     hosts.wait_level();
-    stock.wait_whole(hosts.resp(3));
-    expect(hosts.resp(0), 1, |_| "DBSIZE".into(), "600");
+    stock.wait_whole(hosts.endpoint(3));
+    expect(hosts.endpoint(0), 1, |_| "DBSIZE".into(), "600");
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
 }
 
-fn expect_error(address: std::net::SocketAddr, command: &str) {
+fn expect_error(address: Endpoint, command: &str) {
     let answer = pipe(address, 1, |_| command.into()).remove(0);
     assert!(
         answer.starts_with('-') && answer.contains("in doubt"),
@@ -51,14 +50,12 @@ fn expect_error(address: std::net::SocketAddr, command: &str) {
     );
 }
 
-#[test]
-#[ignore = "long: several failovers"]
-fn accept_loss_gives_up_only_the_slots_in_doubt_on_all_hosts() {
-    let (hosts, _) = three_down();
+pub(super) fn accept_loss_gives_up_only_the_slots_in_doubt_on_all_hosts(mode: Mode) {
+    let (hosts, _) = three_down(mode);
     for host in 0..2 {
         hosts.wait_page(host, "/readyz", 200, "");
     }
-    let read = || pipe(hosts.resp(1), KEYS, |key| format!("GET counter{key}"));
+    let read = || pipe(hosts.endpoint(1), KEYS, |key| format!("GET counter{key}"));
     let before = read();
     assert!(before.iter().any(|it| it.contains("in doubt")));
     assert!(
@@ -94,10 +91,9 @@ fn accept_loss_gives_up_only_the_slots_in_doubt_on_all_hosts() {
     );
 }
 
-#[test]
-fn every_report_names_the_awaited_hosts_and_the_way_out() {
-    let mut hosts = RingBuilder::without_init(3).start();
-    let mut stock = Stock::fill(hosts.resp(0));
+pub(super) fn every_report_names_the_awaited_hosts_and_the_way_out(mode: Mode) {
+    let mut hosts = mode.ring(3).start();
+    let mut stock = mode.stock(hosts.endpoint(0));
     wait_copies(&hosts);
     hosts.kill(0..3);
     hosts.start([0]);
@@ -126,60 +122,59 @@ fn every_report_names_the_awaited_hosts_and_the_way_out() {
     hosts.wait_page(0, "/readyz", 200, "");
     hosts.wait_page(0, "/metrics", 200, "chordite_slots_in_doubt 16384");
     hosts.wait_page(0, "/kv/other", 503, "in doubt");
-    expect_error(hosts.resp(0), "DEL counter0");
+    expect_error(hosts.endpoint(0), "DEL counter0");
     expect_error(
-        hosts.plans[0].cluster(),
+        mode.endpoint(hosts.plans[0].cluster()),
         &format!(
             "CLUSTER COUNTKEYSINSLOT {}",
             Slot::of_name(b"lock0").number()
         ),
     );
-    expect(
-        hosts.resp(0),
-        KEYS,
-        |key| format!("GET counter{key}"),
-        "1000",
-    );
-    write(hosts.resp(0), 1, |_| "SET other 1".into());
+    if mode == Mode::Serve {
+        expect(
+            hosts.endpoint(0),
+            KEYS,
+            |key| format!("GET counter{key}"),
+            "1000",
+        );
+        write(hosts.endpoint(0), 1, |_| "SET other 1".into());
+    } else {
+        expect_error(hosts.endpoint(0), "GET counter0");
+        expect_error(hosts.endpoint(0), "SET other 1");
+    }
     hosts.command(0, &["accept-loss", "--yes"]);
-    stock.wait_whole(hosts.resp(0));
+    stock.wait_whole(hosts.endpoint(0));
     hosts.running[&0].wait_log(&["WARN", "a loss was accepted"]);
 }
 
-#[test]
-fn a_ring_of_three_serves_everything_after_two_kills() {
-    let mut hosts = RingBuilder::without_init(3).start();
-    let mut stock = Stock::fill(hosts.resp(0));
+pub(super) fn a_ring_of_three_serves_everything_after_two_kills(mode: Mode) {
+    let mut hosts = mode.ring(3).start();
+    let mut stock = mode.stock(hosts.endpoint(0));
     wait_copies(&hosts);
     hosts.kill(0..2);
-    stock.wait_whole(hosts.resp(2));
+    stock.wait_whole(hosts.endpoint(2));
     hosts.wait_level();
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
 }
 
-#[test]
-#[ignore = "long: five hosts"]
-fn a_ring_without_data_folders_recovers_by_itself() {
-    let mut hosts = RingBuilder::without_init(5).plan();
+pub(super) fn a_ring_without_data_folders_recovers_by_itself(mode: Mode) {
+    let mut hosts = mode.ring(5).plan();
     for plan in &mut hosts.plans {
         plan.settings.retain(|line| line.starts_with("shards"));
     }
     hosts.start(0..5);
     hosts.wait_level();
-    Stock::fill(hosts.resp(0));
+    mode.stock(hosts.endpoint(0));
     hosts.kill(2..5);
     hosts.wait_level();
-    let counts = pipe(hosts.resp(0), KEYS, |key| format!("INCR counter{key}"));
+    let counts = pipe(hosts.endpoint(0), KEYS, |key| format!("INCR counter{key}"));
     let [kept, lost] = ["1001", "1"].map(|count| counts.iter().filter(|it| *it == count).count());
     assert!(kept + lost == KEYS && kept > lost, "{counts:?}");
 }
 
-#[test]
-fn flushall_removes_nothing_while_a_slot_is_in_doubt() {
-    let ring = RingBuilder::new(2)
-        .set(&["replication=1", "write_quorum=1"])
-        .dev();
-    let address = ring.nodes[0].resp;
+pub(super) fn flushall_removes_nothing_while_a_slot_is_in_doubt(mode: Mode) {
+    let ring = mode.ring(2).set(&["replication=1", "write_quorum=1"]).dev();
+    let address = mode.endpoint(ring.nodes[0].resp);
     let mut stock = Stock::fill(address);
     ring.kill(1);
     stock.wait_doubt(address);

@@ -4,26 +4,23 @@
 use std::fs;
 use std::path::Path;
 
-use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use rustix::process::Signal;
 
+use super::Mode;
 use super::stock::{expect, pipe, write};
 use crate::storage::rescue::{self, tree};
 
-#[test]
-fn a_restored_folder_removes_no_acknowledged_write() {
-    lose_writes(|dir| {
+pub(super) fn a_restored_folder_removes_no_acknowledged_write(mode: Mode) {
+    lose_writes(mode, |dir| {
         fs::remove_dir_all(dir.join("data")).expect("it is there");
         fs::rename(dir.join("snapshot"), dir.join("data")).expect("it is there");
         rescue::expect(dir, "wal distrust -c node.ini", 0, "is distrusted");
     });
 }
 
-#[test]
-#[ignore = "long: several restarts"]
-fn a_salvaged_folder_removes_no_acknowledged_write() {
-    lose_writes(|dir| {
+pub(super) fn a_salvaged_folder_removes_no_acknowledged_write(mode: Mode) {
+    lose_writes(mode, |dir| {
         for path in tree(&dir.join("data")).iter().filter(|it| it.is_file()) {
             let mut bytes = fs::read(path).expect("readable");
             for at in 0..bytes.len() {
@@ -42,16 +39,16 @@ fn a_salvaged_folder_removes_no_acknowledged_write() {
     });
 }
 
-#[test]
-#[ignore = "long: several restarts"]
-fn an_emptied_folder_removes_no_acknowledged_write() {
-    lose_writes(|dir| fs::remove_dir_all(dir.join("data")).expect("it is there"));
+pub(super) fn an_emptied_folder_removes_no_acknowledged_write(mode: Mode) {
+    lose_writes(mode, |dir| {
+        fs::remove_dir_all(dir.join("data")).expect("it is there")
+    });
 }
 
 /// `lose` gets the folder of the stopped host 1, with a `snapshot` of its data from before the writes.
-fn lose_writes(lose: impl FnOnce(&Path)) {
-    let mut hosts = RingBuilder::new(3).start();
-    let (dir, address) = (hosts.plans[1].dir.clone(), hosts.resp(0));
+fn lose_writes(mode: Mode, lose: impl FnOnce(&Path)) {
+    let mut hosts = mode.ring(3).start();
+    let (dir, address) = (hosts.plans[1].dir.clone(), hosts.endpoint(0));
     let read = |key| format!("GET key{key}");
     write(address, KEYS, |key| format!("SET key{key} old"));
     hosts.kill([1, 2]);
@@ -74,12 +71,12 @@ fn lose_writes(lose: impl FnOnce(&Path)) {
     deadline::until("all slots are in doubt", secs(60), || {
         (hosts.doubt("slots") == 16_384).then_some(())
     });
-    for answer in pipe(hosts.resp(2), KEYS, read) {
+    for answer in pipe(hosts.endpoint(2), KEYS, read) {
         assert!(answer.starts_with('-'), "{answer}");
     }
     hosts.start([0]);
     hosts.wait_level();
-    expect(hosts.resp(2), KEYS, read, NEW);
+    expect(hosts.endpoint(2), KEYS, read, NEW);
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
     deadline::until("the node has removed the note", secs(10), || {
         (!dir.join("data/DISTRUSTED.txt").exists()).then_some(())

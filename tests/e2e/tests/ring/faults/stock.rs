@@ -1,23 +1,26 @@
-//! The counters and locks of a ring, and the judge of all answers about them.
+//! The counters and locks of a ring, and the judge of all answers about them: 300 counters at 1000,
+//! and 300 held locks.
 
 use std::io;
-use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::mpsc::{self, TryRecvError};
 use std::{panic, thread};
 
 use harness::deadline::{self, secs};
+use harness::endpoint::Endpoint;
 use harness::resp::{Client, Reply};
 
-pub(super) struct Stock {
+pub(crate) struct Stock {
     /// For each counter: from its last answer to the count with all increments that may be applied.
     counters: Vec<RangeInclusive<u64>>,
     /// Whether answered increments may be lost, as on the two sides of a cut.
-    pub(super) may_fork: bool,
+    pub(crate) may_fork: bool,
+    /// Whether a read may show an old value, as a slot in doubt does with `minority = serve`.
+    pub(crate) may_lag: bool,
 }
 
 impl Stock {
-    pub(super) fn fill(address: SocketAddr) -> Self {
+    pub(crate) fn fill(address: impl Into<Endpoint> + Copy) -> Self {
         write(address, KEYS, |key| format!("SET counter{key} {START}"));
         // Half of the locks replace a longer-lived value, and leave a tombstone when they expire.
         write(address, KEYS / 2, |key| format!("SET lock{key} free"));
@@ -25,12 +28,13 @@ impl Stock {
         Self {
             counters: vec![START..=START; KEYS],
             may_fork: false,
+            may_lag: true,
         }
     }
 
     /// Reads and increments each counter, and asks for each lock. Returns the errors, and panics at
     /// a wrong answer.
-    pub(super) fn round(&mut self, address: SocketAddr) -> Vec<String> {
+    pub(crate) fn round(&mut self, address: impl Into<Endpoint> + Copy) -> Vec<String> {
         let command = |at: usize| match (at / KEYS, at % KEYS) {
             (0, key) => format!("GET counter{key}"),
             (1, key) => format!("INCR counter{key}"),
@@ -48,8 +52,8 @@ impl Stock {
                     errors.push(answer);
                     continue;
                 }
-                // A slot in doubt may show an old value.
-                0 => (START..=most).contains(&count),
+                0 if self.may_lag => (START..=most).contains(&count),
+                0 => counter.contains(&count),
                 1 => {
                     *counter = if self.may_fork { least } else { count }..=most + 1;
                     (least + 1..=most + 1).contains(&count)
@@ -58,21 +62,22 @@ impl Stock {
             };
             assert!(
                 is_right,
-                "{} at {address}: {answer}; the counter was {least} to {most}",
-                command(at)
+                "{} at {}: {answer}; the counter was {least} to {most}",
+                command(at),
+                address.into().address
             );
         }
         errors
     }
 
     /// Goes on until a round has no error.
-    pub(super) fn wait_whole(&mut self, address: SocketAddr) {
+    pub(crate) fn wait_whole(&mut self, address: impl Into<Endpoint> + Copy) {
         let whole = deadline::slowly(secs(40), || self.round(address).is_empty().then_some(()));
         assert!(whole.is_some(), "{:?}", self.round(address).first());
     }
 
     /// Goes on until a round has errors, and all of them are about doubt.
-    pub(super) fn wait_doubt(&mut self, address: SocketAddr) {
+    pub(crate) fn wait_doubt(&mut self, address: impl Into<Endpoint> + Copy) {
         let is_doubt = |it: &String| it.starts_with("-NOREPLICAS") && it.contains("in doubt");
         deadline::until("requests fail only for doubt", secs(60), || {
             let errors = self.round(address);
@@ -82,7 +87,7 @@ impl Stock {
 }
 
 /// Repeats `client` on another thread for as long as `event` takes, and once more.
-pub(super) fn during(mut client: impl FnMut() + Send, event: impl FnOnce()) {
+pub(crate) fn during(mut client: impl FnMut() + Send, event: impl FnOnce()) {
     thread::scope(|scope| {
         let (running, ended) = mpsc::channel::<()>();
         let client = scope.spawn(move || {
@@ -102,13 +107,17 @@ pub(super) fn during(mut client: impl FnMut() + Send, event: impl FnOnce()) {
 
 /// Sends writes that all have to succeed.
 #[track_caller]
-pub(super) fn write(address: SocketAddr, count: usize, command: impl Fn(usize) -> String) {
+pub(crate) fn write(
+    address: impl Into<Endpoint> + Copy,
+    count: usize,
+    command: impl Fn(usize) -> String,
+) {
     expect(address, count, command, "OK");
 }
 
 #[track_caller]
-pub(super) fn expect(
-    address: SocketAddr,
+pub(crate) fn expect(
+    address: impl Into<Endpoint> + Copy,
     count: usize,
     command: impl Fn(usize) -> String,
     wanted: &str,
@@ -119,12 +128,12 @@ pub(super) fn expect(
 }
 
 /// Sends commands in one pipeline. An answer is a value, `nil`, or an error with its `-`.
-pub(super) fn pipe(
-    address: SocketAddr,
+pub(crate) fn pipe(
+    address: impl Into<Endpoint> + Copy,
     count: usize,
     command: impl Fn(usize) -> String,
 ) -> Vec<String> {
-    let mut client = Client::new(address, secs(30));
+    let mut client = Client::at(address.into(), secs(30));
     if client.connect().is_err() {
         return vec!["-no connection".into(); count];
     }
@@ -149,5 +158,5 @@ pub(super) fn pipe(
     answers
 }
 
-pub(super) const KEYS: usize = 300;
+pub(crate) const KEYS: usize = 300;
 const START: u64 = 1_000;

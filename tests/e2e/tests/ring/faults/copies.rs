@@ -1,47 +1,18 @@
-//! Copies of values on several nodes: clients learn their number, values outlive nodes and their
-//! disks, and they follow a ring that grows and shrinks.
+//! Values outlive nodes and their disks, and follow a ring that grows and shrinks.
 
 use std::fs;
 
-use harness::builder::RingBuilder;
-use harness::certs::Pems;
 use harness::deadline::{self, millis, secs};
-use harness::http;
-use harness::native::{Native, Own};
-use harness::process::{Finished, Process};
 use harness::ring::Ring;
-use harness::{binaries, dht};
+use harness::{dht, http};
 use proto::key::Key;
-use proto::message::copies::{Ask, Copied, Entry, Reply};
-use proto::message::{Message, RequestId, Role};
-use proto::slot::SLOTS;
-use proto::version::Version;
 use rustix::process::Signal;
 
-#[test]
-fn a_node_warns_when_tombstones_have_no_room() {
-    let node = RingBuilder::new(1).set(&["memory_max = 4MiB"]).single();
-    let client = redis::Client::open(format!("redis://{}/", node.plan.resp()));
-    let mut client = client
-        .and_then(|it| it.get_connection())
-        .expect("a connection");
-    for first in (0..20_000).step_by(1_000) {
-        let mut pipeline = redis::pipe();
-        for key in first..first + 1_000 {
-            pipeline.set(key, "value").del(key);
-        }
-        pipeline.exec(&mut client).expect("all answers");
-    }
-    node.wait_log(&["WARN", "tombstones had no room"]);
-}
+use super::Mode;
+use crate::ring::copies::{SETTINGS, command};
 
-#[test]
-#[ignore = "long: over a minute on a busy machine"]
-fn a_ring_that_grows_and_shrinks_keeps_its_values() {
-    let mut ring = RingBuilder::without_init(3)
-        .set(SETTINGS)
-        .growing_to(5)
-        .dev();
+pub(super) fn a_ring_that_grows_and_shrinks_keeps_its_values(mode: Mode) {
+    let mut ring = mode.ring(3).set(SETTINGS).growing_to(5).dev();
     let keys: Vec<_> = (0..1_000).map(|i| dht::key(&format!("key {i}"))).collect();
     let mut client = ring.client(0);
     keys.iter().for_each(|key| client.write(key, &key[..8]));
@@ -56,13 +27,8 @@ fn a_ring_that_grows_and_shrinks_keeps_its_values() {
     }
 }
 
-#[test]
-#[ignore = "long: several failovers"]
-fn values_outlive_the_disks_of_nodes_that_are_not_neighbours() {
-    let mut ring = RingBuilder::without_init(9)
-        .set(SETTINGS)
-        .set(&["virtual_nodes=1"])
-        .dev();
+pub(super) fn values_outlive_the_disks_of_nodes_that_are_not_neighbours(mode: Mode) {
+    let mut ring = mode.ring(9).set(SETTINGS).set(&["virtual_nodes=1"]).dev();
     let keys: Vec<_> = (0..500).map(|i| dht::key(&format!("key {i}"))).collect();
     let mut client = ring.client(0);
     keys.iter().for_each(|key| client.write(key, b"value"));
@@ -82,9 +48,9 @@ fn values_outlive_the_disks_of_nodes_that_are_not_neighbours() {
     }
 }
 
-#[test]
-fn a_node_that_is_retired_leaves_its_values_to_others() {
-    let ring = RingBuilder::without_init(3)
+pub(super) fn a_node_that_is_retired_leaves_its_values_to_others(mode: Mode) {
+    let ring = mode
+        .ring(3)
         .set(SETTINGS)
         .set(&["replication=1", "write_quorum=1"])
         .dev();
@@ -114,85 +80,11 @@ fn a_node_that_is_retired_leaves_its_values_to_others() {
     assert!(refused.stderr.contains("no other node"), "{refused:?}");
 }
 
-#[test]
-fn the_number_of_copies_is_told_and_can_be_looked_up() {
-    let ring = RingBuilder::without_init(3).set(SETTINGS).dev();
-    let put = command(&ring, 0, &["put", "fruit", "apple"]);
-    let hosts = ["on 2 hosts", "on 3 hosts"];
-    assert!(hosts.iter().any(|it| put.stdout.contains(it)), "{put:?}");
-    let mut served = 0;
-    for node in ring.all() {
-        ring.wait_level(node, secs(30));
-        let status = http::get(ring.nodes[node].admin, "/status", secs(5)).expect("an answer");
-        let copies = &status.json()["copies"];
-        assert_eq!(copies["slots_unserved"], 0, "{copies}");
-        assert_eq!(copies["slots_lacking"], 0, "{copies}");
-        served += copies["slots_served"].as_u64().expect("a number");
-    }
-    // The ids of the nodes say how many each of them serves, which may be a few only.
-    assert_eq!(served, u64::from(SLOTS));
-    let repair = command(&ring, 1, &["repair"]);
-    assert_eq!(repair.code, Some(0), "{repair:?}");
-}
-
-/// The test speaks for the node that serves a key, and gives a value to the other node only.
-/// Without the command, the two copies would next be compared hours later.
-#[test]
-fn repair_finds_a_value_that_only_a_copy_has() {
-    let ring = RingBuilder::new(2).set(&["compare_interval=1d"]).dev();
-    let key = dht::key("fruit");
-    let owner = ring.owner(&ring.all(), &key);
-    let [owner, other] = [owner, 1 - owner].map(|index| &ring.nodes[index]);
-    let mut own = Own::new(Pems::read(&owner.dir), &ring.ring, &owner.p2p, Role::Node);
-    own.hello.features |= proto::message::level::FEATURE_FORMAT_5;
-    let address = other.p2p.as_str().parse().expect("an address");
-    let mut link = Native::dial(address, &own, Some(&other.p2p)).expect("a link");
-    let entry = Entry {
-        key: Key::from_bytes(key),
-        version: Version {
-            stamp: 1,
-            source: 1,
-        },
-        end_ms: 0,
-    };
-    let apple = Copied {
-        kind: Default::default(),
-        name: None,
-        entry,
-        expiry_ms: 0,
-        value: Some(b"apple".to_vec()),
-    };
-    let store = Ask::Store {
-        member: 0,
-        number: 1,
-        records: vec![apple],
-    };
-    let request = RequestId::of(0, 0, entry.key.slot().number(), 0);
-    link.send_as(request, &Message::CopiesAsk(store));
-    let answer = link.receive(|_, answer| match answer {
-        Message::CopiesReply(reply) => Some(reply.clone()),
-        _ => None,
-    });
-    assert_eq!(answer, Ok(Reply::Stored { number: 1 }));
-
-    let mut client = ring.client(owner.index);
-    assert_eq!(client.read(&key), None, "only the copy has the value");
-    let repair = command(&ring, owner.index, &["repair"]);
-    assert_eq!(repair.code, Some(0), "{repair:?}");
-    let found = deadline::until("the value is found", secs(30), || client.read(&key));
-    assert_eq!(found, b"apple");
-}
-
 /// With two copies of each value, the next node of the ring would have the second one. Here it is
 /// in the same zone, and all nodes of a zone are lost.
-#[test]
-#[ignore = "long: several failovers"]
-fn values_outlive_a_zone() {
+pub(super) fn values_outlive_a_zone(mode: Mode) {
     let settings = ["replication=2", "write_quorum=2"];
-    let mut ring = RingBuilder::without_init(6)
-        .set(SETTINGS)
-        .set(&settings)
-        .dev();
+    let mut ring = mode.ring(6).set(SETTINGS).set(&settings).dev();
     let order = ring.order(&ring.all());
     for (place, node) in order.iter().enumerate() {
         ring.set(*node, &format!("zone = z{}", place / 2));
@@ -217,9 +109,8 @@ fn values_outlive_a_zone() {
     }
 }
 
-#[test]
-fn a_restart_moves_no_values() {
-    let mut ring = RingBuilder::without_init(5).set(SETTINGS).dev();
+pub(super) fn a_restart_moves_no_values(mode: Mode) {
+    let mut ring = mode.ring(5).set(SETTINGS).dev();
     let keys: Vec<_> = (0..1_000).map(|i| dht::key(&format!("key {i}"))).collect();
     let mut client = ring.client(0);
     keys.iter()
@@ -243,10 +134,9 @@ fn a_restart_moves_no_values() {
     assert!(moved < 50, "{moved} of 1,000 records were sent");
 }
 
-#[test]
-fn too_few_hosts_refuse_writes() {
+pub(super) fn too_few_hosts_refuse_writes(mode: Mode) {
     let settings = ["replication=2", "write_quorum=2", "write_quorum_min=2"];
-    let mut ring = RingBuilder::new(2).set(SETTINGS).set(&settings).dev();
+    let mut ring = mode.ring(2).set(SETTINGS).set(&settings).dev();
     let put = |ring: &Ring, value: &str| command(ring, 0, &["put", "fruit", value]);
     assert_eq!(put(&ring, "apple").code, Some(0));
     ring.kill(1);
@@ -270,9 +160,8 @@ fn too_few_hosts_refuse_writes() {
 
 /// Requests that wait in the sockets of a paused node must not get old values when it wakes up:
 /// another node may have newer ones by then.
-#[test]
-fn a_node_that_was_paused_shows_no_old_value() {
-    let ring = RingBuilder::without_init(4).set(SETTINGS).dev();
+pub(super) fn a_node_that_was_paused_shows_no_old_value(mode: Mode) {
+    let ring = mode.ring(4).set(SETTINGS).dev();
     let (key, name) = (Key::from_name("fruit"), "fruit");
     let owner = ring.owner(&ring.all(), key.as_bytes());
     let via = (owner + 1) % 4;
@@ -296,16 +185,3 @@ fn a_node_that_was_paused_shows_no_old_value() {
     let found = ring.client(via).read(key.as_bytes());
     assert_eq!(found.as_deref(), Some(&b"plum"[..]));
 }
-
-/// Runs a command against the admin server of a node.
-fn command(ring: &Ring, node: usize, args: &[&str]) -> Finished {
-    let admin = ring.nodes[node].admin.to_string();
-    let args = [args, &["-a", &admin]].concat();
-    Process::finish(&binaries::chordite(), &args, secs(30))
-}
-
-const SETTINGS: &[&str] = &[
-    "stabilize_interval=200ms",
-    "segment_bytes=256KiB",
-    "value_max=64KiB",
-];

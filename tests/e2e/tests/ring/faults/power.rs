@@ -6,7 +6,6 @@
 use std::fs::File;
 use std::sync::Arc;
 
-use harness::builder::RingBuilder;
 use harness::deadline::{self, millis};
 use harness::mounts;
 use harness::power::{Cache, Stack};
@@ -15,33 +14,28 @@ use harness::ring::Ring;
 use harness::rounds;
 use harness::writer::{self, Doubt};
 
-use crate::ring::ring_kills::SETTINGS;
+use super::Mode;
+use super::kills::synced_ring;
 
-#[test]
-#[ignore = "long: many rounds on the whole machine"]
-fn nothing_is_lost_when_all_nodes_of_a_ring_are_killed() {
-    let mut ring = RingBuilder::without_init(NODES).set(SETTINGS).alone().dev();
+pub(super) fn nothing_is_lost_when_all_nodes_of_a_ring_are_killed(mode: Mode) {
+    let mut ring = synced_ring(mode, NODES).alone().dev();
     strike("ring_killed", rounds::count(5), &mut ring, Ring::crash);
 }
 
-#[test]
-#[ignore = "long: needs the whole machine"]
-fn nothing_is_lost_when_all_nodes_of_a_ring_lose_their_power() {
-    cut_power(rounds::count(5));
+pub(super) fn nothing_is_lost_when_all_nodes_of_a_ring_lose_their_power(mode: Mode) {
+    cut_power(mode, rounds::count(5));
 }
 
-#[test]
-fn nothing_is_lost_in_one_power_cut_of_a_ring() {
-    cut_power(1);
+pub(super) fn nothing_is_lost_in_one_power_cut_of_a_ring(mode: Mode) {
+    cut_power(mode, 1);
 }
 
-fn cut_power(rounds: u64) {
+fn cut_power(mode: Mode, rounds: u64) {
     if mounts::is_skipped() {
         return;
     }
     let mut stack = Stack::create(Cache::Volatile);
-    let mut ring = RingBuilder::without_init(NODES)
-        .set(SETTINGS)
+    let mut ring = synced_ring(mode, NODES)
         .busy()
         .in_folder(&stack.path().join("ring"))
         .dev();
@@ -52,18 +46,14 @@ fn cut_power(rounds: u64) {
 }
 
 /// Checks the test itself: a ring that never syncs loses writes with its power.
-#[test]
-#[ignore = "long: many rounds on the whole machine"]
-fn a_ring_that_never_syncs_is_found_out() {
+pub(super) fn a_ring_that_never_syncs_is_found_out(mode: Mode) {
     if mounts::is_skipped() {
         return;
     }
-    let others = SETTINGS.iter().filter(|it| !it.starts_with("fsync"));
-    let settings: Vec<&str> = others.copied().chain(["fsync=never"]).collect();
     let loses = |round: u64| {
         let mut stack = Stack::create(Cache::Volatile);
-        let mut ring = RingBuilder::without_init(NODES)
-            .set(&settings)
+        let mut ring = synced_ring(mode, NODES)
+            .set(&["fsync=never"])
             .alone()
             .in_folder(&stack.path().join("ring"))
             .dev();

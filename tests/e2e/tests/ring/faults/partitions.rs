@@ -9,7 +9,6 @@ use std::path::Path;
 use std::time::Instant;
 
 use harness::acknowledged::Seen;
-use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::hosts::Hosts;
 use harness::namespace;
@@ -20,6 +19,8 @@ use harness::{binaries, payload};
 use proto::key::Key;
 use proto::message::{Answer, FailureCode, Message, Request};
 use proto::version::Version;
+
+use super::Mode;
 
 /// The connections that a cut takes away.
 #[derive(Clone, Copy, Debug)]
@@ -36,11 +37,11 @@ enum Cut {
 
 impl Cut {
     /// Each sender with a receiver that does not hear it.
-    fn pairs(self) -> impl Iterator<Item = (usize, usize)> {
-        let pairs = (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to)));
+    fn pairs(self, nodes: usize) -> impl Iterator<Item = (usize, usize)> {
+        let pairs = (0..nodes).flat_map(move |from| (0..nodes).map(move |to| (from, to)));
         pairs.filter(move |&(from, to)| {
             let is_cut = match self {
-                Self::Halves => (from < HALF) != (to < HALF),
+                Self::Halves => (from < nodes / 2) != (to < nodes / 2),
                 Self::Alone => from == 0 || to == 0,
                 Self::OneWay => from == 0,
                 Self::Pair => from + to == 1,
@@ -50,10 +51,10 @@ impl Cut {
     }
 
     /// The rings that exist during the cut, if that can be told.
-    fn sides(self) -> Vec<Vec<usize>> {
+    fn sides(self, nodes: usize) -> Vec<Vec<usize>> {
         match self {
-            Self::Halves => vec![(0..HALF).collect(), (HALF..NODES).collect()],
-            Self::Alone => vec![vec![0], (1..NODES).collect()],
+            Self::Halves => vec![(0..nodes / 2).collect(), (nodes / 2..nodes).collect()],
+            Self::Alone => vec![vec![0], (1..nodes).collect()],
             Self::OneWay | Self::Pair => Vec::new(),
         }
     }
@@ -78,26 +79,28 @@ impl History {
     }
 }
 
-#[test]
-fn what_was_written_in_both_halves_of_a_ring_is_merged() {
-    merge_after(&[Cut::Halves], &["virtual_nodes = 2"]);
+pub(super) fn what_was_written_in_both_halves_of_a_ring_is_merged(mode: Mode) {
+    // Four hosts are the fewest of which each half has the majority of some groups.
+    let nodes = if mode == Mode::Init { 4 } else { 6 };
+    merge_after(mode, nodes, &[Cut::Halves], &["virtual_nodes = 2"]);
 }
 
-#[test]
-#[ignore = "long: silent hosts"]
-fn what_was_written_on_both_sides_of_a_cut_is_merged() {
-    merge_after(&[Cut::Halves, Cut::Alone, Cut::OneWay, Cut::Pair], &[]);
+pub(super) fn what_was_written_on_both_sides_of_a_cut_is_merged(mode: Mode) {
+    merge_after(
+        mode,
+        6,
+        &[Cut::Halves, Cut::Alone, Cut::OneWay, Cut::Pair],
+        &[],
+    );
 }
 
-fn merge_after(cuts: &[Cut], settings: &[&str]) {
+fn merge_after(mode: Mode, nodes: usize, cuts: &[Cut], shortcuts: &[&str]) {
     if !namespace::are_available() {
         return;
     }
     let timers = ["stabilize_interval = 200ms", "request_deadline = 2s"];
-    let ring = RingBuilder::without_init(NODES)
-        .set(&["shards = 1", "data_dir ="])
-        .set(&timers)
-        .set(settings);
+    let shortcuts = [&["shards = 1", "data_dir ="][..], &timers, shortcuts].concat();
+    let ring = mode.ring_with(nodes, &shortcuts);
     let ring = ring.bootstrappers(1).in_namespaces().start();
     let (switch, circle) = (ring.switch(), ring.circle());
     switch.inside(0, || circle.wait_whole(&circle.all()));
@@ -105,7 +108,7 @@ fn merge_after(cuts: &[Cut], settings: &[&str]) {
     let mut histories: BTreeMap<Key, History> = BTreeMap::new();
     for (number, cut) in (1..).zip(cuts) {
         let begun = Instant::now();
-        for (from, to) in cut.pairs() {
+        for (from, to) in cut.pairs(nodes) {
             switch.mute(from, to);
         }
         let written = switch.everywhere(|via| write(&ring, via, number, lasts));
@@ -116,11 +119,11 @@ fn merge_after(cuts: &[Cut], settings: &[&str]) {
         for (key, value, version) in written.into_iter().flatten() {
             histories.entry(key).or_default().add(value, version);
         }
-        for side in cut.sides() {
+        for side in cut.sides(nodes) {
             let wait = || circle.wait_ideal(&side, secs(60));
             switch.inside(side[0], wait);
         }
-        for (from, to) in cut.pairs() {
+        for (from, to) in cut.pairs(nodes) {
             switch.unmute(from, to);
         }
         let healed = Instant::now();
@@ -133,8 +136,9 @@ fn merge_after(cuts: &[Cut], settings: &[&str]) {
                 "{cut:?} for {lasted:?}: one ring after {is_one:?}, copies equal after {is_whole:?}"
             );
         });
-        switch.everywhere(|via| check(&ring, via, &histories));
+        switch.everywhere(|via| check(mode, &ring, via, &histories));
     }
+    assert!(histories.values().any(|it| !it.acknowledged.is_empty()));
     let admin = circle.nodes[0].admin.to_string();
     let chordite = binaries::chordite().display().to_string();
     let inside = ["netns", "exec", &switch.name(0)];
@@ -190,7 +194,7 @@ fn write(ring: &Hosts, via: usize, cut: u64, lasts: u64) -> Vec<Written> {
 }
 
 /// Checks what node `via` says of all keys.
-fn check(ring: &Hosts, via: usize, histories: &BTreeMap<Key, History>) {
+fn check(mode: Mode, ring: &Hosts, via: usize, histories: &BTreeMap<Key, History>) {
     let mut client = ring.native(via);
     for (key, history) in histories {
         let newest = history.acknowledged.last_key_value();
@@ -202,9 +206,11 @@ fn check(ring: &Hosts, via: usize, histories: &BTreeMap<Key, History>) {
             }
             (Some((value, version)), newest) => {
                 let is_newer = newest.is_none_or(|(newest, _)| version > *newest);
-                // The owner may have applied the newest write twice, because it was asked twice.
+                // Without ranks, the owner may have been asked twice to apply the newest write.
                 let is_same = |(newest, acknowledged): (&Version, &Option<u64>)| {
-                    newest.write() == version.write() && *acknowledged == Some(value)
+                    mode == Mode::Serve
+                        && newest.write() == version.write()
+                        && *acknowledged == Some(value)
                 };
                 is_newer && (history.unknown.contains(&Some(value)) || newest.is_some_and(is_same))
             }
@@ -225,9 +231,6 @@ fn check(ring: &Hosts, via: usize, histories: &BTreeMap<Key, History>) {
         });
     }
 }
-
-const HALF: usize = 3;
-const NODES: usize = 2 * HALF;
 
 /// A write of a value or, without one, a delete; and its version if it was acknowledged.
 type Written = (Key, Option<u64>, Option<Version>);

@@ -1,29 +1,29 @@
 //! Values stay readable while their slots move, or cannot move for lack of room.
 
-use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
 use proto::slot::Slot;
 use rustix::process::Signal;
 
-use super::stock::{KEYS, Stock, during, expect, pipe, write};
+use super::Mode;
+use super::stock::{KEYS, during, expect, pipe, write};
 
-#[test]
-#[ignore = "long: fills a host"]
-fn all_values_are_readable_with_one_host_full_and_one_down() {
-    let mut hosts = RingBuilder::without_init(3).plan();
+pub(super) fn all_values_are_readable_with_one_host_full_and_one_down(mode: Mode) {
+    let mut hosts = mode.ring(3).plan();
     hosts.plans[2].settings.push(SMALL.into());
     hosts.start(0..3);
     hosts.wait_level();
-    let mut stock = Stock::fill(hosts.resp(0));
+    let mut stock = mode.stock(hosts.endpoint(0));
     let value = "v".repeat(4_000);
-    let answers = pipe(hosts.resp(0), VALUES, |key| format!("SET big{key} {value}"));
+    let answers = pipe(hosts.endpoint(0), VALUES, |key| {
+        format!("SET big{key} {value}")
+    });
     let stored: Vec<_> = (0..VALUES).filter(|key| answers[*key] == "OK").collect();
     assert!(stored.len() > VALUES / 2, "{}", stored.len());
     hosts.kill([1]);
     for host in [0, 2] {
         deadline::until("all values are readable", secs(40), || {
-            let lengths = pipe(hosts.resp(host), stored.len(), |at| {
+            let lengths = pipe(hosts.endpoint(host), stored.len(), |at| {
                 format!("STRLEN big{}", stored[at])
             });
             assert!(!lengths.contains(&"0".into()), "a value is absent");
@@ -31,24 +31,22 @@ fn all_values_are_readable_with_one_host_full_and_one_down() {
         });
     }
     expect(
-        hosts.resp(2),
+        hosts.endpoint(2),
         KEYS,
         |key| format!("GET counter{key}"),
         "1000",
     );
-    stock.round(hosts.resp(2));
+    stock.round(hosts.endpoint(2));
     hosts.running[&2].wait_log(&["WARN", "no room"]);
 }
 
-#[test]
-#[ignore = "long: fills a host"]
-fn all_values_are_readable_when_a_host_with_too_little_memory_joins() {
-    let mut hosts = RingBuilder::without_init(3).plan();
+pub(super) fn all_values_are_readable_when_a_host_with_too_little_memory_joins(mode: Mode) {
+    let mut hosts = mode.ring(3).bootstrappers(2).plan();
     hosts.plans[2].settings.push(SMALL.into());
     hosts.start(0..2);
     hosts.wait_level();
-    let (address, value) = (hosts.resp(0), "v".repeat(4_000));
-    let mut stock = Stock::fill(address);
+    let (address, value) = (hosts.endpoint(0), "v".repeat(4_000));
+    let mut stock = mode.stock(address);
     write(address, VALUES, |key| format!("SET big{key} {value}"));
     let read = |address| expect(address, VALUES, |key| format!("STRLEN big{key}"), "4000");
     during(
@@ -59,30 +57,27 @@ fn all_values_are_readable_when_a_host_with_too_little_memory_joins() {
             hosts.running[&2].wait_log(&["WARN", "no room"]);
         },
     );
-    read(hosts.resp(2));
-    stock.round(hosts.resp(2));
+    read(hosts.endpoint(2));
+    stock.round(hosts.endpoint(2));
     assert!(hosts.command(0, &["ring"]).contains("has no room"));
 }
 
-#[test]
-#[ignore = "long: many keys"]
-fn no_read_fails_while_a_large_slot_moves_to_a_joiner_and_back_at_sigterm() {
-    read_through_moves(100_000);
+pub(super) fn no_read_fails_while_a_large_slot_moves_to_a_joiner_and_back_at_sigterm(mode: Mode) {
+    read_through_moves(mode, 100_000);
 }
 
-#[test]
-fn no_read_fails_while_slots_move_to_a_joiner_and_back_at_sigterm() {
-    read_through_moves(2_000);
+pub(super) fn no_read_fails_while_slots_move_to_a_joiner_and_back_at_sigterm(mode: Mode) {
+    read_through_moves(mode, 2_000);
 }
 
 /// Moves `tagged` keys of one slot, and as many that are spread over all slots.
-fn read_through_moves(tagged: usize) {
-    let mut hosts = RingBuilder::without_init(3).plan();
+fn read_through_moves(mode: Mode, tagged: usize) {
+    let mut hosts = mode.ring(3).bootstrappers(2).plan();
     let tag = tag_of(&hosts, 2);
     hosts.start(0..2);
     hosts.wait_level();
-    let address = hosts.resp(0);
-    let mut stock = Stock::fill(address);
+    let address = hosts.endpoint(0);
+    let mut stock = mode.stock(address);
     write(address, tagged, |key| format!("SET {{{tag}}}{key} v"));
     write(address, tagged, |key| format!("SET plain{key} v"));
     let read = || {
@@ -106,7 +101,10 @@ fn read_through_moves(tagged: usize) {
             "CLUSTER COUNTKEYSINSLOT {}",
             Slot::of_name(tag.as_bytes()).number()
         );
-        let served = pipe(hosts.plans[2].cluster(), 1, |_| count.clone()).remove(0);
+        let served = pipe(mode.endpoint(hosts.plans[2].cluster()), 1, |_| {
+            count.clone()
+        })
+        .remove(0);
         assert!(
             served.parse().is_ok_and(|keys: usize| keys >= tagged),
             "{served}"

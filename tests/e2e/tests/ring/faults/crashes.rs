@@ -8,18 +8,14 @@ use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::ring::Ring;
 use rustix::process::Signal;
 
-#[test]
-#[ignore = "long: many rounds on the whole machine"]
-fn any_node_of_eight_may_crash_and_come_back() {
-    let mut ring = RingBuilder::without_init(8)
-        .set(&[STABILIZE, DEADLINE])
-        .alone()
-        .dev();
+use super::Mode;
+
+pub(super) fn any_node_of_eight_may_crash_and_come_back(mode: Mode) {
+    let mut ring = mode.ring_with(8, &[STABILIZE, DEADLINE]).alone().dev();
     ring.wait_ideal(&ring.all(), secs(30));
     for victim in ring.all() {
         crash(&ring, &[victim]);
@@ -28,13 +24,8 @@ fn any_node_of_eight_may_crash_and_come_back() {
     }
 }
 
-#[test]
-#[ignore = "long: a large ring on the whole machine"]
-fn two_neighbours_may_crash_at_once_and_come_back() {
-    let mut ring = RingBuilder::without_init(8)
-        .set(&[STABILIZE, DEADLINE])
-        .alone()
-        .dev();
+pub(super) fn two_neighbours_may_crash_at_once_and_come_back(mode: Mode) {
+    let mut ring = mode.ring_with(8, &[STABILIZE, DEADLINE]).alone().dev();
     ring.wait_ideal(&ring.all(), secs(30));
     let order = ring.order(&ring.all());
     for rank in [0, 5] {
@@ -47,12 +38,8 @@ fn two_neighbours_may_crash_at_once_and_come_back() {
     }
 }
 
-#[test]
-#[ignore = "long: waits for twenty seconds"]
-fn one_ring_after_a_node_was_paused_for_twenty_seconds() {
-    let ring = RingBuilder::without_init(5)
-        .set(&[STABILIZE, DEADLINE])
-        .dev();
+pub(super) fn one_ring_after_a_node_was_paused_for_twenty_seconds(mode: Mode) {
+    let ring = mode.ring_with(5, &[STABILIZE, DEADLINE]).dev();
     ring.wait_ideal(&ring.all(), secs(30));
     let paused = Instant::now();
     ring.pause(2);
@@ -62,9 +49,8 @@ fn one_ring_after_a_node_was_paused_for_twenty_seconds() {
     ring.wait_ideal(&ring.all(), secs(30));
 }
 
-#[test]
-fn a_ring_of_two_survives_the_crash_of_one() {
-    let mut ring = RingBuilder::new(2).set(&[STABILIZE, DEADLINE]).dev();
+pub(super) fn a_ring_of_two_survives_the_crash_of_one(mode: Mode) {
+    let mut ring = mode.ring(2).set(&[STABILIZE, DEADLINE]).dev();
     crash(&ring, &[0]);
     ring.restart(0);
     ring.wait_ideal(&ring.all(), secs(30));

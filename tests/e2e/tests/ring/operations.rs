@@ -4,13 +4,15 @@ use std::fs;
 
 use data::manifest::Manifest;
 use data::peers;
+use harness::binaries;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
+use harness::process::Process;
 use proto::message::level::Level;
 use rustix::process::Signal;
 
-use super::stock::{KEYS, Stock, pipe, write};
+use super::faults::stock::{KEYS, Stock, expect, pipe, write};
 
 #[test]
 fn a_dead_host_shows_everywhere_until_it_returns_or_is_forgotten() {
@@ -246,6 +248,46 @@ fn a_dead_host_of_four_shows_until_its_copies_are_replaced() {
     hosts.command(2, &["ready", "--to-stop", "--wait", "30s"]);
     hosts.kill([2]);
     stock.wait_whole(hosts.resp(0));
+}
+
+#[test]
+fn load_stores_only_live_values_of_absent_keys_and_names_a_bad_line() {
+    let hosts = RingBuilder::without_init(1).start();
+    let line = |name: &str, expiry_ms: u64| {
+        let line = serde_json::json!({
+            "name": name, "key": "", "written_ms": 1, "expiry_ms": expiry_ms,
+            "value": { "hex": "6f6c64" },
+        });
+        format!("{line}\n")
+    };
+    // An editor has saved the file, and the first key was set aside twice.
+    let first = format!("\u{feff}{}\r\n", line("a/watch", 0).replace("6f6c64", "00"));
+    let lines = first + &line("a/watch", 4_000_000_000_000) + &line("b", 0) + &line("c", 5);
+    let file = hosts.plans[0].dir.join("lines").display().to_string();
+    fs::write(&file, &lines).expect("the folder is ours");
+    write(hosts.resp(0), 1, |_| "SET b new".into());
+    assert_eq!(
+        hosts.command(0, &["load", &file]),
+        "1 stored, 1 had a value already, 1 expired\n"
+    );
+    for (command, wanted) in [
+        ("GET a/watch", "old"),
+        ("PERSIST a/watch", "1"),
+        ("GET b", "new"),
+        ("GET c", "nil"),
+    ] {
+        expect(hosts.resp(0), 1, |_| command.into(), wanted);
+    }
+    fs::write(&file, lines + "{").expect("the folder is ours");
+    let said = Process::finish(
+        &binaries::chordite(),
+        &["load", &file, "-a", &hosts.plans[0].at(2)],
+        secs(20),
+    );
+    assert!(
+        said.code == Some(2) && said.stderr.contains("line 6"),
+        "{said:?}"
+    );
 }
 
 fn manifest(hosts: &Hosts, host: usize) -> Manifest {

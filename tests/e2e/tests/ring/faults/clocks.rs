@@ -2,22 +2,22 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use harness::builder::RingBuilder;
 use harness::hosts::Hosts;
 use harness::{http, skip};
 use proto::version::Version;
 use rustix::process::Signal;
 
+use super::Mode;
 use super::stock::{KEYS, Stock, during, pipe, write};
 
 /// Three hosts; the clock of the first one can be set.
-fn ring(settings: &[&str]) -> Option<(Hosts, Stock)> {
+fn ring(mode: Mode, settings: &[&str]) -> Option<(Hosts, Stock)> {
     skip::find("faketime")?;
-    let mut hosts = RingBuilder::without_init(3).set(settings).plan();
+    let mut hosts = mode.ring(3).set(settings).plan();
     hosts.set_clock(0, "+0");
     hosts.start(0..3);
     hosts.wait_level();
-    let stock = Stock::fill(hosts.resp(1));
+    let stock = mode.stock(hosts.endpoint(1));
     Some((hosts, stock))
 }
 
@@ -33,11 +33,11 @@ fn assert_contained(hosts: &Hosts, stock: &mut Stock) {
         hosts.wait_page(0, "/ring", 200, &hosts.plans[host].at(1));
         hosts.wait_page(host, "/readyz?level", 200, "");
     }
-    stock.wait_whole(hosts.resp(0));
-    write(hosts.resp(0), KEYS, |key| {
+    stock.wait_whole(hosts.endpoint(0));
+    write(hosts.endpoint(0), KEYS, |key| {
         format!("SET short{key} held EX 100")
     });
-    for ttl in pipe(hosts.resp(1), KEYS, |key| format!("TTL short{key}")) {
+    for ttl in pipe(hosts.endpoint(1), KEYS, |key| format!("TTL short{key}")) {
         assert!(
             ttl.parse().is_ok_and(|s: u64| (40..=102).contains(&s)),
             "{ttl}"
@@ -63,16 +63,15 @@ fn assert_contained(hosts: &Hosts, stock: &mut Stock) {
     hosts.wait_page(1, "/readyz", 200, "");
     hosts.set_clock(0, "+0");
     hosts.wait_level();
-    stock.wait_whole(hosts.resp(2));
+    stock.wait_whole(hosts.endpoint(2));
 }
 
-#[test]
-fn a_clock_that_jumps_ends_no_lock_and_prolongs_none() {
-    let Some((hosts, mut stock)) = ring(&[]) else {
+pub(super) fn a_clock_that_jumps_ends_no_lock_and_prolongs_none(mode: Mode) {
+    let Some((hosts, mut stock)) = ring(mode, &[]) else {
         return;
     };
     during(
-        || drop(stock.round(hosts.resp(1))),
+        || drop(stock.round(hosts.endpoint(1))),
         || {
             hosts.set_clock(0, "+3h");
             hosts.wait_page(0, "/metrics", 200, "chordite_clock_wrong 1");
@@ -81,9 +80,8 @@ fn a_clock_that_jumps_ends_no_lock_and_prolongs_none() {
     assert_contained(&hosts, &mut stock);
 }
 
-#[test]
-fn a_host_that_starts_with_a_wrong_clock_keeps_the_only_copy_of_its_locks() {
-    let Some((mut hosts, mut stock)) = ring(&["replication = 1", "write_quorum = 1"]) else {
+pub(super) fn a_host_that_starts_with_a_wrong_clock_keeps_the_only_copy_of_its_locks(mode: Mode) {
+    let Some((mut hosts, mut stock)) = ring(mode, &["replication = 1", "write_quorum = 1"]) else {
         return;
     };
     hosts.kill([0]);
@@ -92,10 +90,8 @@ fn a_host_that_starts_with_a_wrong_clock_keeps_the_only_copy_of_its_locks() {
     assert_contained(&hosts, &mut stock);
 }
 
-#[test]
-#[ignore = "long: two starts of a ring"]
-fn a_whole_ring_starts_with_one_wrong_clock() {
-    let Some((mut hosts, mut stock)) = ring(&[]) else {
+pub(super) fn a_whole_ring_starts_with_one_wrong_clock(mode: Mode) {
+    let Some((mut hosts, mut stock)) = ring(mode, &[]) else {
         return;
     };
     hosts.end(0..3, Signal::QUIT);
@@ -104,41 +100,35 @@ fn a_whole_ring_starts_with_one_wrong_clock() {
     assert_contained(&hosts, &mut stock);
 }
 
-#[test]
-#[ignore = "long: two starts of a ring"]
-fn the_first_host_of_a_ring_starts_alone_with_a_wrong_clock() {
-    let Some((mut hosts, mut stock)) = ring(&[]) else {
+pub(super) fn the_first_host_of_a_ring_starts_alone_with_a_wrong_clock(mode: Mode) {
+    let Some((mut hosts, mut stock)) = ring(mode, &[]) else {
         return;
     };
     hosts.kill(0..3);
     hosts.set_clock(0, "+3h");
     hosts.start([0]);
-    stock.wait_doubt(hosts.resp(0));
+    stock.wait_doubt(hosts.endpoint(0));
     hosts.start(1..3);
     assert_contained(&hosts, &mut stock);
 }
 
-#[test]
-#[ignore = "long: waits for values to expire"]
-fn expired_values_in_the_log_do_not_keep_a_node_from_starting() {
-    let mut hosts = RingBuilder::without_init(1)
-        .set(&["memory_max = 6MiB"])
-        .plan();
+pub(super) fn expired_values_in_the_log_do_not_keep_a_node_from_starting(mode: Mode) {
+    let mut hosts = mode.ring(1).set(&["memory_max = 6MiB"]).plan();
     // With long segments, no compaction removes the values.
     hosts.plans[0]
         .settings
         .retain(|line| !line.starts_with("segment_bytes"));
     hosts.start([0]);
     hosts.wait_level();
-    let (mut stock, value) = (Stock::fill(hosts.resp(0)), "v".repeat(1_000));
+    let (mut stock, value) = (mode.stock(hosts.endpoint(0)), "v".repeat(1_000));
     for wave in 0..4 {
-        write(hosts.resp(0), 3_000, |key| {
+        write(hosts.endpoint(0), 3_000, |key| {
             format!("SET {wave}-{key} {value} PX 100")
         });
         hosts.wait_page(0, "/metrics", 200, "chordite_store_records 600.0");
     }
     hosts.kill([0]);
     hosts.start([0]);
-    stock.wait_whole(hosts.resp(0));
+    stock.wait_whole(hosts.endpoint(0));
     hosts.wait_page(0, "/metrics", 200, "chordite_store_records 600.0");
 }

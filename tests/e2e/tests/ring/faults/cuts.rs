@@ -1,18 +1,15 @@
 //! The network between five hosts is cut, and mended.
 
-use harness::builder::RingBuilder;
 use harness::hosts::Hosts;
 use harness::namespace::{self, Switch};
 
+use super::Mode;
 use super::losses::wait_copies;
 use super::stock::{KEYS, Stock, expect, pipe};
 
-fn ring(settings: &[&str]) -> (Hosts, Stock) {
-    let hosts = RingBuilder::without_init(5)
-        .set(settings)
-        .in_namespaces()
-        .start();
-    let stock = hosts.at(0, || Stock::fill(hosts.resp(0)));
+fn ring(mode: Mode) -> (Hosts, Stock) {
+    let hosts = mode.ring(5).in_namespaces().start();
+    let stock = hosts.at(0, || mode.stock(hosts.endpoint(0)));
     wait_copies(&hosts);
     (hosts, stock)
 }
@@ -25,35 +22,32 @@ fn across(hosts: &Hosts, border: usize, change: fn(&Switch, usize, usize)) {
         .between(&all[..border], &all[border..], change);
 }
 
-#[test]
-fn a_host_that_is_cut_off_starts_no_counter_and_grants_no_held_lock() {
+pub(super) fn a_host_that_is_cut_off_starts_no_counter_and_grants_no_held_lock(mode: Mode) {
     if !namespace::are_available() {
         return;
     }
-    let (hosts, mut stock) = ring(&[]);
-    stock.may_fork = true;
+    let (hosts, mut stock) = ring(mode);
+    stock.may_fork = mode == Mode::Serve;
     across(&hosts, 4, Switch::mute);
-    hosts.at(4, || stock.wait_doubt(hosts.resp(4)));
+    hosts.at(4, || stock.wait_doubt(hosts.endpoint(4)));
     hosts.wait_page(4, "/readyz?level", 503, "in doubt");
-    hosts.at(0, || stock.wait_whole(hosts.resp(0)));
+    hosts.at(0, || stock.wait_whole(hosts.endpoint(0)));
     across(&hosts, 4, Switch::unmute);
     hosts.wait_level();
-    hosts.at(4, || stock.wait_whole(hosts.resp(4)));
+    hosts.at(4, || stock.wait_whole(hosts.endpoint(4)));
 }
 
-#[test]
-#[ignore = "long: silent hosts"]
-fn with_minority_refuse_no_lock_is_granted_on_both_sides() {
+pub(super) fn no_lock_is_granted_on_both_sides(mode: Mode) {
     if !namespace::are_available() {
         return;
     }
-    let (hosts, mut stock) = ring(&["minority = refuse", "bootstrap_expect = 2"]);
+    let (hosts, mut stock) = ring(mode);
     across(&hosts, 3, Switch::mute);
     let mut granted = Vec::new();
     // Once while the hosts notice the cut, and once afterwards.
     for host in [0, 4, 0, 4] {
         let lock = |key| format!("SET new{key} {host} NX");
-        let answers = hosts.at(host, || pipe(hosts.resp(host), KEYS, lock));
+        let answers = hosts.at(host, || pipe(hosts.endpoint(host), KEYS, lock));
         for key in (0..KEYS).filter(|key| answers[*key] == "OK") {
             assert!(
                 granted.iter().all(|(other, _)| *other != key),
@@ -61,17 +55,17 @@ fn with_minority_refuse_no_lock_is_granted_on_both_sides() {
             );
             granted.push((key, host));
         }
-        hosts.at(host, || stock.wait_doubt(hosts.resp(host)));
+        hosts.at(host, || stock.wait_doubt(hosts.endpoint(host)));
     }
     // One of the sides has two hosts of each group.
     assert!(granted.len() > KEYS / 2, "{granted:?}");
     across(&hosts, 3, Switch::unmute);
     hosts.wait_level();
     hosts.at(1, || {
-        stock.wait_whole(hosts.resp(1));
+        stock.wait_whole(hosts.endpoint(1));
         for (key, host) in granted {
             expect(
-                hosts.resp(1),
+                hosts.endpoint(1),
                 1,
                 |_| format!("GET new{key}"),
                 &host.to_string(),

@@ -2,10 +2,12 @@
 //! acknowledged is there afterwards, and no deleted or overwritten value is back.
 //!
 //! Three hosts have a copy of each value, and a write is acknowledged when two of them have it. So
-//! while two neighbours are dead, the others may lack values that only those two have, and their
+//! with `minority = serve`, the others may lack values while two neighbours are dead, and their
 //! answers prove nothing. The same holds for a write that one host alone has, because the others
-//! did not answer in time: it counts when all nodes are back. `CHORDITE_ROUNDS` sets the number of
-//! rounds of `kill_rounds`. A ring takes longer to come back, so this test runs a tenth of them.
+//! did not answer in time: it counts when all nodes are back. The ring of `init` has neither excuse.
+//!
+//! `CHORDITE_ROUNDS` sets the number of rounds of `kill_rounds`. A ring takes longer to come back, so
+//! this test runs a tenth of them.
 
 use std::sync::Arc;
 
@@ -15,6 +17,8 @@ use harness::random::Dice;
 use harness::ring::Ring;
 use harness::rounds;
 use harness::writer::{self, Doubt, Writer};
+
+use super::Mode;
 
 /// The event that hits the nodes in a round.
 #[derive(Clone, Copy, Debug)]
@@ -31,17 +35,11 @@ enum Fate {
     Replace,
 }
 
-#[test]
-fn nothing_is_lost_when_a_node_is_killed_and_one_is_stopped() {
-    check(
-        RingBuilder::without_init(4).set(SETTINGS).dev(),
-        [Fate::Kill, Fate::Stop],
-    );
+pub(super) fn nothing_is_lost_when_a_node_is_killed_and_one_is_stopped(mode: Mode) {
+    check(mode, synced_ring(mode, 4).dev(), [Fate::Kill, Fate::Stop]);
 }
 
-#[test]
-#[ignore = "long: many rounds on the whole machine"]
-fn nothing_is_lost_when_nodes_of_a_ring_are_killed_or_restarted() {
+pub(super) fn nothing_is_lost_when_nodes_of_a_ring_are_killed_or_restarted(mode: Mode) {
     let rounds = rounds::count(80).div_ceil(RING_SHARE);
     let nodes = if rounds > LONG_RUN { 8 } else { 5 };
     let fates = [
@@ -52,18 +50,28 @@ fn nothing_is_lost_when_nodes_of_a_ring_are_killed_or_restarted() {
         Fate::Replace,
     ];
     check(
-        RingBuilder::without_init(nodes).set(SETTINGS).alone().dev(),
+        mode,
+        synced_ring(mode, nodes).alone().dev(),
         fates.into_iter().cycle().take(rounds as usize),
     );
 }
 
-fn check(mut ring: Ring, fates: impl IntoIterator<Item = Fate>) {
+/// The log is on the disk before a write is acknowledged, and often begins a new segment.
+pub(super) fn synced_ring(mode: Mode, nodes: usize) -> RingBuilder {
+    mode.ring_with(nodes, &["stabilize_interval=200ms", "request_deadline=2s"])
+        .set(&["fsync=always", "segment_bytes=256KiB", "value_max=64KiB"])
+}
+
+fn check(mode: Mode, mut ring: Ring, fates: impl IntoIterator<Item = Fate>) {
     let nodes = ring.nodes.len();
     ring.wait_ideal(&ring.all(), secs(30));
     let seed = rounds::seed("ring_kills");
     let mut dice = Dice::new(seed);
     let doubt = Arc::new(Doubt::default());
     let mut writers = writer::of_ring(nodes, seed, &doubt);
+    if mode == Mode::Init {
+        writers.iter_mut().for_each(Writer::judge_all_answers);
+    }
     for fate in fates {
         strike_under_load(&mut ring, fate, &mut writers, &doubt, &mut dice);
         for writer in &mut writers {
@@ -149,12 +157,3 @@ const RING_SHARE: u64 = 10;
 
 /// Runs of more rounds than this have a larger ring.
 const LONG_RUN: u64 = 10;
-
-/// The log is on the disk before a write is acknowledged, and often begins a new segment.
-pub(crate) const SETTINGS: &[&str] = &[
-    "fsync=always",
-    "stabilize_interval=200ms",
-    "request_deadline=2s",
-    "segment_bytes=256KiB",
-    "value_max=64KiB",
-];

@@ -1,7 +1,6 @@
 //! Two nodes that cannot reach each other while all others reach both: requests for each other's
 //! keys go through a third node. `bench/benches/faults.rs` judges their latency.
 
-use harness::builder::RingBuilder;
 use harness::circle::Circle;
 use harness::dht;
 use harness::hosts::Hosts;
@@ -9,22 +8,23 @@ use harness::namespace;
 use proto::key::Key;
 use proto::message::{Answer, Message, Request};
 
-#[test]
-fn nodes_out_of_each_others_reach_serve_each_others_keys() {
-    serve_each_other(&["virtual_nodes = 1"]);
+use super::Mode;
+
+pub(super) fn nodes_out_of_each_others_reach_serve_each_others_keys(mode: Mode) {
+    serve_each_other(mode, &["virtual_nodes = 1"]);
 }
 
 /// Some arcs then lie between two virtual nodes of the host that cannot reach their owner.
-#[test]
-fn so_they_do_with_the_default_virtual_nodes() {
-    serve_each_other(&[]);
+pub(super) fn so_they_do_with_the_default_virtual_nodes(mode: Mode) {
+    serve_each_other(mode, &[]);
 }
 
-fn serve_each_other(settings: &[&str]) {
+fn serve_each_other(mode: Mode, settings: &[&str]) {
     if !namespace::are_available() {
         return;
     }
-    let ring = RingBuilder::without_init(4)
+    let ring = mode
+        .ring(4)
         .set(&["shards = 1", "data_dir ="])
         .set(settings);
     let ring = ring.bootstrappers(1).in_namespaces().start();

@@ -1,0 +1,114 @@
+//! Copies of values on several nodes: clients learn their number, and operators repair them.
+
+use harness::builder::RingBuilder;
+use harness::certs::Pems;
+use harness::deadline::{self, secs};
+use harness::http;
+use harness::native::{Native, Own};
+use harness::process::{Finished, Process};
+use harness::ring::Ring;
+use harness::{binaries, dht};
+use proto::key::Key;
+use proto::message::copies::{Ask, Copied, Entry, Reply};
+use proto::message::{Message, RequestId, Role};
+use proto::slot::SLOTS;
+use proto::version::Version;
+
+#[test]
+fn a_node_warns_when_tombstones_have_no_room() {
+    let node = RingBuilder::new(1).set(&["memory_max = 4MiB"]).single();
+    let client = redis::Client::open(format!("redis://{}/", node.plan.resp()));
+    let mut client = client
+        .and_then(|it| it.get_connection())
+        .expect("a connection");
+    for first in (0..20_000).step_by(1_000) {
+        let mut pipeline = redis::pipe();
+        for key in first..first + 1_000 {
+            pipeline.set(key, "value").del(key);
+        }
+        pipeline.exec(&mut client).expect("all answers");
+    }
+    node.wait_log(&["WARN", "tombstones had no room"]);
+}
+
+#[test]
+fn the_number_of_copies_is_told_and_can_be_looked_up() {
+    let ring = RingBuilder::without_init(3).set(SETTINGS).dev();
+    let put = command(&ring, 0, &["put", "fruit", "apple"]);
+    let hosts = ["on 2 hosts", "on 3 hosts"];
+    assert!(hosts.iter().any(|it| put.stdout.contains(it)), "{put:?}");
+    let mut served = 0;
+    for node in ring.all() {
+        ring.wait_level(node, secs(30));
+        let status = http::get(ring.nodes[node].admin, "/status", secs(5)).expect("an answer");
+        let copies = &status.json()["copies"];
+        assert_eq!(copies["slots_unserved"], 0, "{copies}");
+        assert_eq!(copies["slots_lacking"], 0, "{copies}");
+        served += copies["slots_served"].as_u64().expect("a number");
+    }
+    // The ids of the nodes say how many each of them serves, which may be a few only.
+    assert_eq!(served, u64::from(SLOTS));
+    let repair = command(&ring, 1, &["repair"]);
+    assert_eq!(repair.code, Some(0), "{repair:?}");
+}
+
+/// The test speaks for the node that serves a key, and gives a value to the other node only.
+/// Without the command, the two copies would next be compared hours later.
+#[test]
+fn repair_finds_a_value_that_only_a_copy_has() {
+    let ring = RingBuilder::new(2).set(&["compare_interval=1d"]).dev();
+    let key = dht::key("fruit");
+    let owner = ring.owner(&ring.all(), &key);
+    let [owner, other] = [owner, 1 - owner].map(|index| &ring.nodes[index]);
+    let mut own = Own::new(Pems::read(&owner.dir), &ring.ring, &owner.p2p, Role::Node);
+    own.hello.features |= proto::message::level::FEATURE_FORMAT_5;
+    let address = other.p2p.as_str().parse().expect("an address");
+    let mut link = Native::dial(address, &own, Some(&other.p2p)).expect("a link");
+    let entry = Entry {
+        key: Key::from_bytes(key),
+        version: Version {
+            stamp: 1,
+            source: 1,
+        },
+        end_ms: 0,
+    };
+    let apple = Copied {
+        kind: Default::default(),
+        name: None,
+        entry,
+        expiry_ms: 0,
+        value: Some(b"apple".to_vec()),
+    };
+    let store = Ask::Store {
+        member: 0,
+        number: 1,
+        records: vec![apple],
+    };
+    let request = RequestId::of(0, 0, entry.key.slot().number(), 0);
+    link.send_as(request, &Message::CopiesAsk(store));
+    let answer = link.receive(|_, answer| match answer {
+        Message::CopiesReply(reply) => Some(reply.clone()),
+        _ => None,
+    });
+    assert_eq!(answer, Ok(Reply::Stored { number: 1 }));
+
+    let mut client = ring.client(owner.index);
+    assert_eq!(client.read(&key), None, "only the copy has the value");
+    let repair = command(&ring, owner.index, &["repair"]);
+    assert_eq!(repair.code, Some(0), "{repair:?}");
+    let found = deadline::until("the value is found", secs(30), || client.read(&key));
+    assert_eq!(found, b"apple");
+}
+
+/// Runs a command against the admin server of a node.
+pub(super) fn command(ring: &Ring, node: usize, args: &[&str]) -> Finished {
+    let admin = ring.nodes[node].admin.to_string();
+    let args = [args, &["-a", &admin]].concat();
+    Process::finish(&binaries::chordite(), &args, secs(30))
+}
+
+pub(super) const SETTINGS: &[&str] = &[
+    "stabilize_interval=200ms",
+    "segment_bytes=256KiB",
+    "value_max=64KiB",
+];
