@@ -22,19 +22,28 @@ impl World {
             Asked::Key(request) => request,
         };
         let request = request.borrowed();
-        // A pipeline is no native client, and its reads do not take the fast path past its writes.
-        let is_ordered = Connection::number_of(ticket) > 0;
-        let is_task = request.is_call() || is_ordered && (entry == 1 || !request.is_write());
-        match if is_task { 0 } else { entry } {
+        let connection = Connection::number_of(ticket);
+        let entry = match connection {
+            _ if request.is_call() => 0,
+            _ if is_native(connection) => 1,
+            // The other pipelines are those of Redis clients.
+            1.. if entry == 1 => 2,
+            _ => entry,
+        };
+        match entry {
             // HTTP, and the tasks of Redis clients.
             0 => {
                 core.handle_request(ticket, request, now);
             }
-            // A native client, which has a link for each request.
+            // A native client, which has a link for each request unless it sends a pipeline.
             1 => {
                 let mut bytes = Vec::new();
-                codec::encode(&mut bytes, RequestId(1), &Message::Request(request));
-                let (link, frames) = (CLIENT_LINKS + ticket.0, codec::frames(&bytes).flatten());
+                codec::encode(&mut bytes, RequestId(ticket.0), &Message::Request(request));
+                let link = match connection {
+                    0 => CLIENT_LINKS + ticket.0,
+                    _ => CLIENT_LINKS * u64::from(connection),
+                };
+                let frames = codec::frames(&bytes).flatten();
                 core.handle_frames(link, &self.names[node], Role::Client, frames, now);
             }
             _ => {
@@ -46,12 +55,12 @@ impl World {
     }
 
     /// Takes the frames that a core sends to a native client.
-    pub(super) fn reply_to_client(&mut self, from: Place, link: u64, bytes: &[u8]) {
+    pub(super) fn reply_to_client(&mut self, from: Place, bytes: &[u8]) {
         for frame in codec::frames(bytes) {
             let frame = frame.expect("cores send complete frames");
             match codec::decode(&self.setup.params, frame.header.kind, frame.body) {
                 Ok(Message::Answer(answer)) => {
-                    self.answer_client(from, Ticket(link - CLIENT_LINKS), answer.into_owned());
+                    self.answer_client(from, Ticket(frame.header.request.0), answer.into_owned());
                 }
                 other => panic!("a native client gets {other:?}"),
             }
@@ -103,6 +112,13 @@ fn ask_prepared(
     core.handle_or_answer(ticket, &mut request, now, at_once);
     known
 }
+
+pub(super) const fn is_native(connection: u32) -> bool {
+    connection & NATIVE != 0
+}
+
+/// The connections of native clients have this bit in their numbers.
+pub(super) const NATIVE: u32 = 1 << 22;
 
 /// The links of native clients have numbers from this one on.
 pub(super) const CLIENT_LINKS: u64 = 1 << 32;

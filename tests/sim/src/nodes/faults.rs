@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use engine::standstill::INTERVAL_MIN;
 
+use super::inject::SKEW_MS_MAX;
 use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
@@ -295,20 +296,37 @@ impl Run {
         path.slow_one_in = 1 + self.dice.below(10);
         path.slow_max = Duration::from_millis(10 + self.dice.below(1_500));
         path.duplicate_one_in = 2 + self.dice.below(10);
+        if self.dice.one_in(3) {
+            // A write arrives just after its gateway has given it up.
+            path.delay_min = Duration::from_millis(750 + self.dice.below(SKEW_MS_MAX));
+            path.delay_max = path.delay_min;
+        }
         self.world.set_path(node, other, path);
         self.world.set_path(other, node, path);
         self.plan_undo(3_000, Undo::Path(node, other));
     }
 
+    /// Lets the clocks of a third of the seeds differ from the start, as far as the promises allow.
+    pub(super) fn skew_clocks(&mut self) {
+        if self.has_bounded_skew() {
+            (0..self.nodes.len()).for_each(|node| self.set_clock(node));
+        }
+    }
+
+    const fn has_bounded_skew(&self) -> bool {
+        self.swarm.setup.seed % 3 == 1
+    }
+
     fn set_clock(&mut self, node: usize) {
-        let most_ms = match self.dice.below(3) {
-            0 => 400,
-            1 => 3_000,
-            _ => 20_000,
+        let (ahead_ms, drift_ppm) = if self.has_bounded_skew() {
+            let behind_ms = [0, self.dice.below(SKEW_MS_MAX), SKEW_MS_MAX][self.dice.index(3)];
+            (-behind_ms.cast_signed(), 0)
+        } else {
+            let most_ms: u64 = [400, 3_000, 20_000][self.dice.index(3)];
+            let ahead_ms = self.dice.below(2 * most_ms).cast_signed() - most_ms.cast_signed();
+            (ahead_ms, self.dice.below(400).cast_signed() - 200)
         };
         let before_ms = self.world.clocks(node).wall_ms;
-        let ahead_ms = self.dice.below(2 * most_ms).cast_signed() - most_ms.cast_signed();
-        let drift_ppm = self.dice.below(400).cast_signed() - 200;
         self.world.set_clock(node, ahead_ms, drift_ppm);
         self.promises.note_clock(ahead_ms);
         let after_ms = self.world.clocks(node).wall_ms;

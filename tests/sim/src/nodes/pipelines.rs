@@ -1,5 +1,6 @@
 //! The clients that do not wait for answers. Each opens a connection to a random core, and sends a
-//! few requests on two new keys of one slot, which must take effect in their order.
+//! few requests on two new keys of one slot, which must take effect in their order. Half of them mostly
+//! read, while a rival writes the same keys.
 //!
 //! They run in every seed: at a steady rate, and just before each fault. `judge` has the promises.
 
@@ -16,16 +17,15 @@ use harness::random::Dice;
 use proto::key::Key;
 use proto::message::Answer;
 
-use self::judge::{End, Promise, judge};
-use self::pipeline::{Pipeline, any_step};
+use self::judge::{End, Promise, Step, judge};
+use self::pipeline::{Pipeline, any_step, mostly_read};
 pub use self::tally::Tally;
 use super::clients::Heard;
+use super::entries::{NATIVE, is_native};
 use super::marks::Mark;
 use super::net::nanos;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
-use super::swarm::Variant;
-use super::tally::FaultKind;
 use super::world::Connection;
 
 pub(super) struct Pipelines {
@@ -45,6 +45,9 @@ struct Client {
     boot: u32,
     /// The number of requests that the client has sent.
     sent: usize,
+    /// The client that has chosen the keys. Its final read and its verdict cover its rival too.
+    first: usize,
+    rival: Option<usize>,
     /// Whether a final read has succeeded, and no write can follow it.
     is_settled: bool,
     is_counted: bool,
@@ -66,35 +69,77 @@ impl Pipelines {
         self.keys.contains(key)
     }
 
+    /// Whether all requests of a client and of its rival have ended.
+    fn have_ended(&self, client: usize) -> bool {
+        let mut both = self.clients[client].rival.into_iter().chain([client]);
+        both.all(|it| self.clients[it].pipeline.has_ended())
+    }
+
+    /// The clients that have chosen keys, and have no final verdict yet.
+    fn unsettled(&self) -> Vec<usize> {
+        let all = self.clients.iter().enumerate();
+        let unsettled = all.filter(|(client, it)| it.first == *client && !it.is_settled);
+        unsettled.map(|(client, _)| client).collect()
+    }
+
     /// A random time below `end`.
     pub(super) fn time_below(&mut self, end: Duration) -> Duration {
         Duration::from_nanos(self.dice.below(nanos(end)))
     }
 }
 
-/// Opens a connection, and sends its first requests.
+/// Opens a connection, and perhaps that of a rival, and sends their first requests.
 pub(super) fn open(run: &mut Run) {
+    let (first, has_rival) = (run.pipelines.clients.len(), run.pipelines.dice.one_in(2));
     let Some(node) = any_serving(run) else { return };
+    connect(
+        run,
+        node,
+        first,
+        if has_rival { mostly_read } else { any_step },
+    );
+    if has_rival && let Some(node) = any_serving(run) {
+        run.pipelines.clients[first].rival = Some(first + 1);
+        connect(run, node, first, any_step);
+    }
+    for client in (first..run.pipelines.clients.len()).rev() {
+        send_more(run, client);
+    }
+}
+
+/// Adds the client `first`, or its rival if that client exists.
+fn connect(run: &mut Run, node: usize, first: usize, any_step: fn(&mut Dice) -> Step) {
     let (pipelines, setup) = (&mut run.pipelines, &run.swarm.setup);
-    let (client, dice) = (pipelines.clients.len(), &mut pipelines.dice);
+    let dice = &mut pipelines.dice;
+    let number = u32::try_from(pipelines.clients.len() + 1).expect("few clients");
     let connection = Connection {
         node,
         core: u8::try_from(dice.below(setup.cores.into())).expect("few cores"),
-        number: u32::try_from(client + 1).expect("few clients"),
+        number: if dice.one_in(5) {
+            number | NATIVE
+        } else {
+            number
+        },
     };
-    let slot = setup.slots[dice.index(setup.slots.len())];
-    let steps = (0..2 + dice.index(STEPS_MAX - 1)).map(|_| any_step(dice));
-    let pipeline = Pipeline::new(connection.number, slot, steps.collect());
+    let count = 2 + dice.index(STEPS_MAX - 1);
+    let steps = std::iter::repeat_with(|| any_step(dice));
+    let steps = steps.filter(|it| !(it.is_program() && is_native(connection.number)));
+    let steps = steps.take(count).collect();
+    let pipeline = match pipelines.clients.get(first) {
+        Some(first) => first.pipeline.rival(steps),
+        None => Pipeline::new(number, setup.slots[dice.index(setup.slots.len())], steps),
+    };
     pipelines.keys.extend(pipeline.keys());
     pipelines.clients.push(Client {
         pipeline,
         connection,
         boot: run.world.hosts[node].boots,
         sent: 0,
+        first,
+        rival: None,
         is_settled: false,
         is_counted: false,
     });
-    send_more(run, client);
 }
 
 /// Sends the next requests of a client, and plans the rest.
@@ -125,9 +170,8 @@ pub(super) fn hear(run: &mut Run, heard: &Heard) -> Result<(), String> {
 
 /// Reads the keys of unsettled pipelines in the healed ring, where all late writes have arrived.
 pub(super) fn read_again(run: &mut Run) -> Result<(), String> {
-    for client in 0..run.pipelines.clients.len() {
-        let it = &run.pipelines.clients[client];
-        if !it.is_settled && it.pipeline.has_ended() {
+    for client in run.pipelines.unsettled() {
+        if run.pipelines.have_ended(client) {
             read(run, client);
         }
         // One at a time, because some nodes take only a few requests at once.
@@ -140,10 +184,8 @@ pub(super) fn read_again(run: &mut Run) -> Result<(), String> {
 
 /// Judges the replies of all pipelines, also of those without a final read, and counts them.
 pub(super) fn finish(run: &mut Run) -> Result<(), String> {
-    for client in 0..run.pipelines.clients.len() {
-        if !run.pipelines.clients[client].is_settled {
-            check(run, client, None)?;
-        }
+    for client in run.pipelines.unsettled() {
+        check(run, client, None)?;
     }
     Ok(())
 }
@@ -152,15 +194,16 @@ pub(super) fn finish(run: &mut Run) -> Result<(), String> {
 fn advance(run: &mut Run, client: usize) {
     let it = &mut run.pipelines.clients[client];
     let is_open = !run.is_liveness && run.world.hosts[it.connection.node].boots == it.boot;
-    it.pipeline.give(it.sent, |request| {
+    it.pipeline.give(it.connection, it.sent, |request| {
         let (world, history) = (&mut run.world, &run.history);
         let ask = || run.clients.call_on(world, history, it.connection, request);
         let ticket = is_open.then(ask)??;
         run.pipelines.requests.insert(ticket, client);
         Some(ticket)
     });
-    if it.pipeline.has_ended() {
-        read(run, client);
+    let first = it.first;
+    if run.pipelines.have_ended(first) {
+        read(run, first);
     }
 }
 
@@ -175,17 +218,18 @@ fn read(run: &mut Run, client: usize) {
 
 /// Judges a pipeline, with this answer to its final read.
 fn check(run: &mut Run, client: usize, answer: Option<&Answer<Vec<u8>>>) -> Result<(), String> {
-    let clock_faults = CLOCK_FAULTS.map(|kind| run.world.tally().of(kind));
-    // A time limit travels as wall time and ends by a timer, so a rate is a drift between the two.
-    let clocks_agree = clock_faults == [0; 3] && run.world.variant != Variant::LeasedReads;
+    let clients = &run.pipelines.clients;
+    let rival = clients[client].rival;
+    let rival = rival.map_or(Vec::new(), |it| clients[it].pipeline.given.clone());
     let it = &mut run.pipelines.clients[client];
     let (history, given) = (it.pipeline.history(answer)?, &it.pipeline.given);
     let is_certain = !given
         .iter()
+        .chain(&rival)
         .any(|it| it.0.is_write() && it.1 == End::Unknown);
     // A write that a full disk has dropped may be there after a restart, although reads have missed it.
     let may_return = !is_certain && run.marks.of(Mark::WritesDropped) > 0;
-    let promise = if !is_certain && !clocks_agree {
+    let promise = if !is_certain && !run.promises.clocks_agree() {
         Promise::Acknowledged
     } else if run.swarm.setup.doubt.needs_majority && run.workload.is_active() && !may_return {
         Promise::Exact
@@ -194,21 +238,23 @@ fn check(run: &mut Run, client: usize, answer: Option<&Answer<Vec<u8>>>) -> Resu
     };
     if !std::mem::replace(&mut it.is_counted, true) {
         run.marks.count_pipelines(Tally::of(given, promise));
+        run.marks.count_pipelines(Tally::of(&rival, promise));
     }
     let is_healed = run.world.now() >= run.stale_until;
     it.is_settled = is_healed && is_certain && matches!(history.last(), Some((_, End::Done(_))));
     // A local read keeps the order of the writes, but may miss some unless the ring has healed.
-    let mut current = history.clone();
+    let (mut current, mut current_rival) = (history.clone(), rival.clone());
     if !run.stale_until.is_zero() {
         let early = current
             .iter_mut()
             .take(history.len() - usize::from(is_healed));
         early
+            .chain(&mut current_rival)
             .filter(|it| !it.0.is_write())
             .for_each(|it| it.1 = End::Unknown);
     }
-    let judged =
-        judge(&history, promise.min(Promise::Ordered)).and_then(|()| judge(&current, promise));
+    let judged = judge([&history, &rival], promise.min(Promise::Ordered))
+        .and_then(|()| judge([&current, &current_rival], promise));
     judged.map_err(|why| {
         let (connection, [first, second]) = (it.connection, it.pipeline.keys());
         format!(
@@ -236,12 +282,6 @@ const PAUSES_MAX: [Duration; 3] = [
     Duration::from_millis(3),
     Duration::from_millis(60),
     Duration::from_millis(1_200),
-];
-
-const CLOCK_FAULTS: [FaultKind; 3] = [
-    FaultKind::SkewWithin,
-    FaultKind::SkewBeyond,
-    FaultKind::ClockBack,
 ];
 
 const POLL: Duration = Duration::from_millis(2);

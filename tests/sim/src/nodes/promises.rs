@@ -69,6 +69,11 @@ impl Promises {
         self.ahead_ms = (self.ahead_ms.0.min(ahead_ms), self.ahead_ms.1.max(ahead_ms));
     }
 
+    /// Whether all clocks have stayed within the documented distance of each other.
+    pub(super) const fn clocks_agree(&self) -> bool {
+        self.ahead_ms.0.abs_diff(self.ahead_ms.1) <= SKEW_MS_MAX
+    }
+
     fn note_core(&mut self, core: &Core) {
         let report = core.doubt_report();
         self.has_presumed |= report.presumed > 0;
@@ -93,7 +98,6 @@ impl Run {
             return Err(format!("a node has presumed a slot under {rules:?}"));
         }
         let is_void = promises.was_refounded || promises.lacks_keys || promises.has_given_up;
-        let is_skewed = promises.ahead_ms.0.abs_diff(promises.ahead_ms.1) > SKEW_MS_MAX;
         Ok(
             if is_void || !promises.has_marks() || !self.swarm.is_strict() {
                 Rule::Written
@@ -101,7 +105,7 @@ impl Run {
                 Rule::Complete
             } else if rules.needs_majority {
                 Rule::Writes
-            } else if self.cuts() > 0 || promises.has_presumed || is_skewed {
+            } else if self.cuts() > 0 || promises.has_presumed || !promises.clocks_agree() {
                 Rule::Complete
             } else {
                 Rule::Reads

@@ -11,7 +11,6 @@ use engine::core::room::{Demand, RoomEvent};
 use engine::request::{Asker, Ticket};
 use proto::time::Now;
 
-use super::entries::CLIENT_LINKS;
 use super::host::Place;
 use super::net::nanos;
 use super::world::{Connection, Event, World};
@@ -111,7 +110,7 @@ impl World {
 fn ticket_of(asker: Asker) -> Ticket {
     match asker {
         Asker::Front { ticket, .. } => ticket,
-        Asker::Client(reply) => Ticket(reply.link - CLIENT_LINKS),
+        Asker::Client(reply) => Ticket(reply.request.0),
         Asker::Gateway(_) => panic!("another gateway has its own room"),
     }
 }

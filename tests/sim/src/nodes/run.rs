@@ -246,6 +246,7 @@ impl Run {
     }
 
     pub(super) fn run(&mut self) -> Result<(), String> {
+        self.skew_clocks();
         self.begin()?;
         self.run_to(self.swarm.safety)?;
         self.count_promises()?;

@@ -176,7 +176,7 @@ impl World {
             Effect::Send { to, frames } => self.send(from, &to, frames),
             Effect::EndIfStuck { peer, .. } => self.end_if_stuck(from, &peer),
             Effect::Reply { link, frames } if link >= CLIENT_LINKS => {
-                self.reply_to_client(from, link, &frames);
+                self.reply_to_client(from, &frames);
             }
             Effect::Reply { link, frames } => self.reply(from, LinkId::of_core(link), frames),
             Effect::Close { link, reason } => {

@@ -1,9 +1,10 @@
-//! Judges whether the requests of one connection on two keys of a slot took effect in their order.
+//! Judges whether the requests of a connection on two keys of a slot took effect in their order. A second
+//! connection, its *rival*, may use the same keys at the same time.
 //!
-//! Each write stores its own position in the pipeline. So a value lists the writes that made it, in
-//! the order in which they were applied.
+//! Each write stores its own [`mark`]. So a value lists the writes that made it, in the order in which
+//! they were applied.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A request. The number in it is that of a key, 0 or 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,6 +18,8 @@ pub(super) enum Step {
     Run,
     /// A program that returns both values.
     Query,
+    /// A program that returns one value, and so waits for no write of the other key.
+    Peek(usize),
 }
 
 /// The end of a request.
@@ -28,8 +31,18 @@ pub(super) enum End {
     Unknown,
 }
 
-/// The positions of the writes in a value. An absent key has none.
+/// The marks of the writes in a value. An absent key has none.
 pub(super) type Value = Vec<u16>;
+
+/// The requests of a connection, and those of its rival. The last request of the first side has begun
+/// after the end of all others.
+pub(super) type Sides<'a> = [&'a [(Step, End)]; 2];
+
+/// The number that a write stores.
+pub(super) fn mark(side: usize, position: usize) -> u16 {
+    assert!(position < POSITIONS, "a pipeline is short");
+    u16::try_from(side * POSITIONS + position).expect("there are two sides")
+}
 
 /// The promise of a ring. Each includes the ones before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -40,22 +53,26 @@ pub(super) enum Promise {
     /// Writes with an unknown outcome keep their place too. This needs clocks that agree, because
     /// only its time limit stops a late attempt.
     Ordered,
-    /// Each answer shows exactly the writes before it.
+    /// The requests of both sides have one order, in which each answer shows exactly the writes before it.
     Exact,
 }
 
 impl Step {
     pub(super) const fn is_write(self) -> bool {
-        !matches!(self, Self::Get(_) | Self::Query)
+        !matches!(self, Self::Get(_) | Self::Query | Self::Peek(_))
     }
 
-    fn apply(self, position: u16, values: &mut [Value; 2]) {
+    pub(super) const fn is_program(self) -> bool {
+        matches!(self, Self::Run | Self::Query | Self::Peek(_))
+    }
+
+    fn apply(self, mark: u16, values: &mut [Value; 2]) {
         match self {
-            Self::Append(key) => values[key].push(position),
-            Self::Put(key) => values[key] = vec![position],
+            Self::Append(key) => values[key].push(mark),
+            Self::Put(key) => values[key] = vec![mark],
             Self::Delete(key) => values[key].clear(),
-            Self::Run => values.iter_mut().for_each(|it| it.push(position)),
-            Self::Get(_) | Self::Query => {}
+            Self::Run => values.iter_mut().for_each(|it| it.push(mark)),
+            Self::Get(_) | Self::Query | Self::Peek(_) => {}
         }
     }
 }
@@ -69,89 +86,130 @@ impl End {
     }
 }
 
-/// Fails if the requests break the promise. The error shows those before the first wrong answer.
-pub(super) fn judge(requests: &[(Step, End)], promise: Promise) -> Result<(), String> {
-    let mut checked = check_values(requests, promise);
+/// Fails if the requests break the promise. The error shows those around the first wrong answer.
+pub(super) fn judge(sides: Sides<'_>, promise: Promise) -> Result<(), String> {
+    let mut checked = check_values(sides, promise);
     if promise == Promise::Exact {
-        checked = checked.and_then(|()| replay(requests));
+        checked = checked.and_then(|()| replay(sides));
     }
-    checked.map_err(|(position, why)| {
-        let lines = requests.iter().enumerate().take(position + LINES_AFTER + 1);
-        let lines = lines.skip(position.saturating_sub(LINES_BEFORE));
-        let lines = lines.map(|(at, (step, end))| format!("    {at}: {step:?} -> {end:?}\n"));
-        format!("request {position} {why}\n{}", String::from_iter(lines))
+    checked.map_err(|(positions, why)| {
+        let is_near = |side: usize, at| {
+            (positions[side].saturating_sub(LINES_BEFORE)..=positions[side] + LINES_AFTER)
+                .contains(&at)
+        };
+        let near = requests(sides).filter(|(side, at, _)| is_near(*side, *at));
+        let lines = near.map(|(side, at, (step, end))| {
+            format!("    {}: {step:?} -> {end:?}\n", mark(side, at))
+        });
+        format!("{why}\n{}", String::from_iter(lines))
     })
 }
 
-/// The position of a wrong answer, and its fault.
-type Finding = (usize, String);
+/// The place of a fault on each side, and the fault.
+type Finding = ([usize; 2], String);
+
+/// All requests, with their sides and positions.
+fn requests(sides: Sides<'_>) -> impl Iterator<Item = (usize, usize, &(Step, End))> {
+    (0..2).flat_map(move |side| (0..).zip(sides[side]).map(move |(at, it)| (side, at, it)))
+}
 
 /// Checks each value by itself.
-fn check_values(requests: &[(Step, End)], promise: Promise) -> Result<(), Finding> {
-    for (position, (_, end)) in requests.iter().enumerate() {
+fn check_values(sides: Sides<'_>, promise: Promise) -> Result<(), Finding> {
+    for (reader, position, (_, end)) in requests(sides) {
         for (_, value) in end.shown() {
-            let mut last = None;
+            let mut last = [None; 2];
             for write in value.iter().copied().map(usize::from) {
-                let fault = match requests.get(write).filter(|_| write <= position) {
+                let (side, at) = (write / POSITIONS, write % POSITIONS);
+                let is_given = side != reader || at <= position;
+                let fault = match sides[side].get(at).filter(|_| is_given) {
                     None => "which was given later",
                     Some((_, End::Refused)) => "which was refused",
                     Some((_, End::Unknown)) if promise < Promise::Ordered => continue,
-                    Some(_) if last == Some(write) => "which was applied twice",
-                    Some(_) if last > Some(write) => "which was applied after a later one",
+                    Some(_) if last[side] == Some(at) => "which was applied twice",
+                    Some(_) if last[side] > Some(at) => "which was applied after a later one",
                     Some(_) => {
-                        last = Some(write);
+                        last[side] = Some(at);
                         continue;
                     }
                 };
-                return Err((position, format!("sees write {write}, {fault}")));
+                let request = mark(reader, position);
+                let why = format!("request {request} sees write {write}, {fault}");
+                return Err(([position; 2], why));
             }
         }
     }
     Ok(())
 }
 
-/// Applies the requests in their order, and compares each answer with the values that are possible.
-///
-/// A write with an unknown outcome counts as applied if any answer shows it. Otherwise it makes no
-/// difference, unless it is a delete: then both cases stay possible.
-fn replay(requests: &[(Step, End)]) -> Result<(), Finding> {
-    let shown = requests.iter().flat_map(|(_, end)| end.shown());
-    let seen: BTreeSet<u16> = shown.flat_map(|(_, value)| value).copied().collect();
-    let mut possible = BTreeSet::from([<[Value; 2]>::default()]);
-    // A write may still take effect, because no later request has succeeded. A plain read does not
-    // count: it gives no such promise.
-    let mut is_unsettled = false;
-    for (position, (step, end)) in (0u16..).zip(requests) {
-        let applied = possible.iter().cloned().map(|mut values| {
-            step.apply(position, &mut values);
-            values
-        });
-        let mut applied = BTreeSet::from_iter(applied);
-        match (step, end) {
-            (_, End::Refused) => {}
-            (Step::Get(_) | Step::Query, End::Unknown) => {}
-            (Step::Get(_), End::Done(_)) if is_unsettled => {}
-            (_, End::Unknown) => {
-                is_unsettled = true;
-                if seen.contains(&position) {
-                    possible = applied;
-                } else if matches!(step, Step::Delete(_)) {
-                    possible.append(&mut applied);
+/// Searches for an order of all requests that keeps the order of each side, and explains all answers.
+fn replay(sides: Sides<'_>) -> Result<(), Finding> {
+    let (seen, ends) = (Seen::of(sides), sides.map(<[_]>::len));
+    // The number of requests that each side has behind it, and the values after them.
+    let mut states = BTreeSet::from([([0; 2], <[Value; 2]>::default())]);
+    for _ in 0..ends[0] + ends[1] {
+        let mut next = BTreeSet::new();
+        for (done, values) in &states {
+            for side in (0..2).filter(|side| done[*side] < ends[*side]) {
+                let mut after = *done;
+                after[side] += 1;
+                if after[0] < ends[0] || after == ends {
+                    let request = &sides[side][done[side]];
+                    let results = seen.results(mark(side, done[side]), request, values);
+                    next.extend(results.map(|values| (after, values)));
                 }
-            }
-            (_, End::Done(shown)) => {
-                is_unsettled = false;
-                let fits = |values: &[Value; 2]| shown.iter().all(|(key, it)| values[*key] == *it);
-                if !applied.iter().any(fits) {
-                    return Err((position.into(), format!("should see one of {applied:?}")));
-                }
-                applied.retain(fits);
-                possible = applied;
             }
         }
+        if next.is_empty() {
+            let (done, values) = states.pop_last().expect("the search has come so far");
+            let [own, rival] = [0, 1].map(|side| mark(side, done[side]));
+            let why = format!("neither request {own} nor {rival} can follow the values {values:?}");
+            return Err((done, why));
+        }
+        states = next;
     }
     Ok(())
 }
+
+/// For each key and each write that an answer shows in it: the value right after that write.
+struct Seen<'a>(BTreeMap<(usize, u16), &'a [u16]>);
+
+impl<'a> Seen<'a> {
+    fn of(sides: Sides<'a>) -> Self {
+        let mut seen = BTreeMap::new();
+        for (key, value) in requests(sides).flat_map(|(_, _, (_, end))| end.shown()) {
+            seen.extend((0..value.len()).map(|at| ((*key, value[at]), &value[..=at])));
+        }
+        Self(seen)
+    }
+
+    /// The values that a request can leave if it finds those `before`.
+    ///
+    /// A write with an unknown outcome counts as applied if any answer shows it. Otherwise it makes no
+    /// difference, unless it is a delete: then both cases stay possible.
+    fn results(
+        &self,
+        mark: u16,
+        (step, end): &(Step, End),
+        before: &[Value; 2],
+    ) -> impl Iterator<Item = [Value; 2]> + use<> {
+        let shown_later = [0, 1].map(|key| self.0.get(&(key, mark)));
+        let (may_apply, may_skip) = match end {
+            End::Refused => (false, true),
+            End::Unknown if shown_later == [None; 2] => (matches!(step, Step::Delete(_)), true),
+            End::Unknown | End::Done(_) => (true, false),
+        };
+        let mut after = before.clone();
+        step.apply(mark, &mut after);
+        // Without the second test, the search would try every order of two sides' unknown writes.
+        let fits = end.shown().iter().all(|(key, it)| after[*key] == *it)
+            && (0..2).all(|key| shown_later[key].is_none_or(|it| after[key] == *it));
+        let applied = (may_apply && fits).then_some(after);
+        applied.into_iter().chain(may_skip.then(|| before.clone()))
+    }
+}
+
+/// The marks of the rival begin at this number.
+const POSITIONS: usize = 1_000;
 
 const LINES_BEFORE: usize = 16;
 const LINES_AFTER: usize = 8;
@@ -174,7 +232,7 @@ mod tests {
     /// The weakest promise that the requests break.
     fn broken(requests: &[(Step, End)]) -> Option<Promise> {
         let mut promises = [Acknowledged, Ordered, Exact].into_iter();
-        promises.find(|it| judge(requests, *it).is_err())
+        promises.find(|it| judge([requests, &[]], *it).is_err())
     }
 
     #[test]
@@ -204,12 +262,29 @@ mod tests {
     }
 
     #[test]
-    fn a_program_ends_the_time_of_an_unknown_write_and_a_plain_read_does_not() {
+    fn an_unknown_write_does_not_appear_after_a_read_has_missed_it() {
         let reads = |step| {
             let late = (Query, both(&[0], &[]));
             broken(&[(Put(0), Unknown), (step, first(&[])), late])
         };
-        assert_eq!([Get(0), Query].map(reads), [None, Some(Exact)]);
+        assert_eq!([Get(0), Query].map(reads), [Some(Exact); 2]);
+    }
+
+    #[test]
+    fn reads_do_not_go_back_in_the_writes_of_a_rival() {
+        let write = [mark(1, 0)];
+        let is_legal = |get: &[u16], query: &[u16], last: &[u16]| {
+            let other_key = End::Done(vec![(1, query.into())]);
+            let reads = [
+                (Get(0), first(get)),
+                (Get(1), other_key),
+                (Query, both(last, last)),
+            ];
+            judge([&reads, &[(Run, both(&write, &write))]], Exact).is_ok()
+        };
+        assert!(is_legal(&[], &[], &write) && is_legal(&[], &write, &write));
+        assert!(!is_legal(&write, &[], &write));
+        assert!(!is_legal(&[], &[], &[]), "the last read follows the write");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The requests of one connection on two keys of a slot, as the Redis server gives them to a core,
-//! and their answers.
+//! The requests of one connection on two keys of a slot, as the Redis server or a native client gives
+//! them to a core, and their answers.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +13,16 @@ use proto::slot::Slot;
 use redis_commands::bulks::Bulks;
 use redis_commands::program::{Mode, Outcome, Program};
 
-use super::judge::{End, Step, Value};
+use super::judge::{End, Step, Value, mark};
+use crate::nodes::entries::is_native;
 use crate::nodes::tags::tag_of;
+use crate::nodes::world::Connection;
 
 pub(super) struct Pipeline {
     /// The names of its keys. They are so short that they are not hashed.
     names: [String; 2],
+    /// 1 for a rival, and otherwise 0.
+    side: usize,
     steps: Vec<Step>,
     /// The requests that the core has got. An open one counts as unknown.
     pub(super) given: Vec<(Step, End)>,
@@ -32,6 +36,18 @@ impl Pipeline {
         let tag = tag_of(slot);
         Self {
             names: [0, 1].map(|key| format!("{{{tag}}}pipe-{number}.{key}")),
+            side: 0,
+            steps,
+            given: Vec::new(),
+            open: BTreeMap::new(),
+        }
+    }
+
+    /// The requests of another connection on the same keys.
+    pub(super) fn rival(&self, steps: Vec<Step>) -> Self {
+        Self {
+            names: self.names.clone(),
+            side: 1,
             steps,
             given: Vec::new(),
             open: BTreeMap::new(),
@@ -42,17 +58,18 @@ impl Pipeline {
         self.names.each_ref().map(Key::from_name)
     }
 
-    /// Gives the requests before position `end` to `ask`, without waiting for answers. Only a write
-    /// waits, for the plain reads before it. The pipeline ends where `ask` returns no ticket.
+    /// Gives the requests before position `end` to `ask`, without waiting for answers. Only the Redis server
+    /// lets a write wait, for the plain reads before it. The pipeline ends where `ask` returns no ticket.
     pub(super) fn give(
         &mut self,
+        connection: Connection,
         end: usize,
         mut ask: impl FnMut(Request<Vec<u8>>) -> Option<Ticket>,
     ) {
         for position in self.given.len()..end.min(self.steps.len()) {
             let step = self.steps[position];
             let is_get = |it: &usize| matches!(self.steps[*it], Step::Get(_));
-            if step.is_write() && self.open.values().any(is_get) {
+            if step.is_write() && !is_native(connection.number) && self.open.values().any(is_get) {
                 return;
             }
             let Some(ticket) = ask(self.request(step, position)) else {
@@ -97,8 +114,10 @@ impl Pipeline {
     }
 
     fn request(&self, step: Step, position: usize) -> Request<Vec<u8>> {
-        let position = u16::try_from(position).expect("a short pipeline");
-        let (keys, mark) = (self.keys(), position.to_be_bytes().to_vec());
+        let (keys, mark) = (
+            self.keys(),
+            mark(self.side, position).to_be_bytes().to_vec(),
+        );
         match step {
             Step::Append(key) => {
                 let change = Change {
@@ -111,6 +130,11 @@ impl Pipeline {
             Step::Put(key) => Request::put(keys[key], 0, mark),
             Step::Delete(key) => Request::delete(keys[key]),
             Step::Get(key) => Request::get(keys[key]),
+            Step::Peek(key) => {
+                let mut program = Program::default();
+                program.push(Mode::default(), &[b"get", self.names[key].as_bytes()]);
+                program.request(keys[key]).expect("a short program")
+            }
             Step::Run | Step::Query => {
                 let mode = Mode {
                     may_write: step.is_write(),
@@ -142,6 +166,17 @@ pub(super) fn any_step(dice: &mut Dice) -> Step {
     }
 }
 
+/// A random step of a client that mostly reads.
+pub(super) fn mostly_read(dice: &mut Dice) -> Step {
+    let key = dice.index(2);
+    match dice.below(8) {
+        0..=3 => Step::Get(key),
+        4 | 5 => Step::Peek(key),
+        6 => Step::Query,
+        _ => any_step(dice),
+    }
+}
+
 fn end_of(step: Step, answer: Option<&Answer<Vec<u8>>>) -> Result<End, String> {
     let Some(answer) = answer else {
         return Ok(End::Unknown);
@@ -156,23 +191,29 @@ fn end_of(step: Step, answer: Option<&Answer<Vec<u8>>>) -> Result<End, String> {
         (Step::Append(key), Answer::Changed(it)) => {
             it.value.as_ref().map(|it| vec![(key, value_of(it))])
         }
-        (Step::Run | Step::Query, _) => match Outcome::of(&answer.borrowed()) {
-            Outcome::Done { replies, .. } => values_in(&replies),
-            Outcome::Conflict | Outcome::Failed(_) => None,
-        },
+        (Step::Run | Step::Query, _) => values_in(answer, &[0, 1]),
+        (Step::Peek(key), _) => values_in(answer, &[key]),
         _ => None,
     };
     let done = shown.map(End::Done);
     done.ok_or_else(|| format!("{step:?} of a pipeline is answered by {answer:?}"))
 }
 
-/// The values in the last two replies of a program, unless any reply is an error.
-fn values_in(replies: &[u8]) -> Option<Vec<(usize, Value)>> {
-    let replies = Vec::from_iter(Bulks(replies));
+/// The values of these keys in the last replies of a program, unless any reply is an error.
+fn values_in(answer: &Answer<Vec<u8>>, keys: &[usize]) -> Option<Vec<(usize, Value)>> {
+    let Outcome::Done { replies, .. } = Outcome::of(&answer.borrowed()) else {
+        return None;
+    };
+    let replies = Vec::from_iter(Bulks(&replies));
     let has_error = replies.iter().any(|it| it.starts_with(b"-"));
-    let reads = replies.last_chunk::<2>().filter(|_| !has_error)?;
-    let values = reads.map(|it| value_of(Bulks(it).next().unwrap_or_default()));
-    Some(values.into_iter().enumerate().collect())
+    let reads = replies
+        .rchunks_exact(keys.len())
+        .next()
+        .filter(|_| !has_error)?;
+    let values = reads
+        .iter()
+        .map(|it| value_of(Bulks(it).next().unwrap_or_default()));
+    Some(keys.iter().copied().zip(values).collect())
 }
 
 fn value_of(bytes: &[u8]) -> Value {

@@ -12,8 +12,10 @@ use proto::planted::Shortcut;
 use storage::shard::Phase;
 
 use super::judge::{End, Promise, Step, judge};
-use super::pipeline::{Pipeline, any_step};
+use super::pipeline::{Pipeline, any_step, mostly_read};
+use crate::nodes::entries::{NATIVE, is_native};
 use crate::nodes::host::{Asked, Input};
+use crate::nodes::net::Path;
 use crate::nodes::node_events::NodeState;
 use crate::nodes::setup::Setup;
 use crate::nodes::world::{Connection, World};
@@ -38,6 +40,66 @@ fn no_write_passes_a_refused_program() -> Outcome {
         }
         all_succeed(&history)
     })
+}
+
+/// A client mixes all kinds of reads while a rival writes their keys, without any fault.
+fn reads_do_not_go_back() -> Outcome {
+    play(&[Via::Other, Via::Owner], |story| {
+        all_succeed(&story.read_beside_rival(|_, _| {})?)?;
+        story.connection.number |= NATIVE;
+        all_succeed(&story.read_beside_rival(|_, _| {})?)
+    })
+}
+
+/// The same while the owner claims its slot again and again, so that reads are repeated.
+#[cfg(test)]
+fn repeated_reads_do_not_go_back() -> Outcome {
+    (0..16_u8).try_for_each(|seed| {
+        let via = [Via::Other, Via::Owner][usize::from(seed / 2 % 2)];
+        let mut story = Story::new(seed.into(), via, seed % 2, true, seed & 4 != 0)?;
+        story.connection.number |= NATIVE * u32::from(seed / 8);
+        let owner = story.owner;
+        let history = story.read_beside_rival(|world, sent| {
+            if sent.is_multiple_of(24) {
+                world.tell_all(owner, || Input::Engine(engine::core::Core::handle_pause));
+            } else if sent % 24 == 8 {
+                world.run_for(Duration::from_millis(300));
+            }
+        });
+        let mut gets = history.map_err(|why| format!("seed {seed}: {why}"))?;
+        gets.retain(|(step, _)| matches!(step, Step::Get(_)));
+        all_succeed(&gets)
+    })
+}
+
+/// A write is on a slow link until after its gateway has given it up, and the next one takes a tunnel. An
+/// owner whose clock is behind still accepts the first write then.
+fn a_late_write_does_not_replace_the_next_one() -> Outcome {
+    let cases = [
+        (-450, 0, 1_100),
+        (-500, 0, 1_230),
+        (0, 500, 1_230),
+        (0, -500, 1_100),
+    ];
+    for (owner_ms, gateway_ms, delay_ms) in cases {
+        play(&[Via::Other], |story| {
+            let (world, gateway) = (&mut story.world, story.connection.node);
+            world.set_clock(story.owner, owner_ms, 0);
+            world.set_clock(gateway, gateway_ms, 0);
+            let delay = Duration::from_millis(delay_ms);
+            let slow = Path {
+                delay_min: delay,
+                delay_max: delay,
+                ..Path::default()
+            };
+            world.set_path(gateway, story.owner, slow);
+            let history = story.send(vec![Step::Put(0); 2], 1, |world, sent| {
+                world.run_for(Duration::from_millis(if sent == 1 { 100 } else { 4_000 }));
+            })?;
+            all_succeed(&history[1..])
+        })?;
+    }
+    Ok(())
 }
 
 /// Dependent requests of all kinds share the batches of the logs, each of which is one sync.
@@ -123,6 +185,8 @@ struct Story {
     world: World,
     owner: usize,
     connection: Connection,
+    /// The steps that a client of the owner sends beside the next pipeline, on the same keys.
+    rival_steps: Vec<Step>,
     dice: Dice,
 }
 
@@ -133,7 +197,7 @@ enum Via {
     Other,
 }
 
-fn play(gateways: &[Via], story: fn(&mut Story) -> Outcome) -> Outcome {
+fn play(gateways: &[Via], story: impl Fn(&mut Story) -> Outcome) -> Outcome {
     for via in gateways {
         for (seed, (core, refuses)) in (0..).zip([(0, true), (1, true), (0, false), (1, false)]) {
             Story::new(seed, *via, core, refuses, false)
@@ -173,6 +237,7 @@ impl Story {
                 core,
                 number: 0,
             },
+            rival_steps: Vec::new(),
             dice: Dice::new(seed),
         };
         all_succeed(&story.send(vec![Step::Run], 1, |_, _| {})?)?;
@@ -181,6 +246,24 @@ impl Story {
 
     fn any_steps(&mut self) -> impl Iterator<Item = Step> {
         std::iter::repeat_with(|| any_step(&mut self.dice))
+    }
+
+    /// Sends reads of all kinds and a few writes, while a rival writes faster than the disks sync.
+    fn read_beside_rival(
+        &mut self,
+        between: impl Fn(&mut World, usize),
+    ) -> Result<Vec<(Step, End)>, String> {
+        let (dice, has_programs) = (&mut self.dice, !is_native(self.connection.number));
+        // The reads of the second key often need not wait, and a put leaves its value only to the disk.
+        let writes = [Step::Append(0), Step::Append(0), Step::Put(0), Step::Run];
+        self.rival_steps = (0..60).map(|_| writes[dice.index(4)]).collect();
+        let steps = std::iter::repeat_with(|| mostly_read(dice));
+        let steps = steps.filter(|it| has_programs || !it.is_program());
+        let steps = steps.take(240).collect();
+        self.send(steps, 4, |world, sent| {
+            between(world, sent);
+            world.run_for(Duration::from_micros(400));
+        })
     }
 
     /// Sends a pipeline that begins before an event at the owner, and lasts beyond the failover.
@@ -216,17 +299,29 @@ impl Story {
         let (world, connection, count) = (&mut self.world, self.connection, steps.len());
         let mut pipeline = Pipeline::new(connection.number, world.setup().slots[0], steps);
         let (mut sent, limit) = (0, world.now() + PATIENCE);
-        while !pipeline.has_ended() {
+        let mut rival = pipeline.rival(std::mem::take(&mut self.rival_steps));
+        let of_rival = Connection {
+            node: self.owner,
+            core: 0,
+            number: RIVAL,
+        };
+        while !pipeline.has_ended() || !rival.has_ended() {
             let is_sending = sent < count;
             sent += portion;
-            pipeline.give(sent, |request| world.ask_on(connection, request));
+            rival.give(of_rival, sent / portion, |it| world.ask_on(of_rival, it));
+            pipeline.give(connection, sent, |request| {
+                world.ask_on(connection, request)
+            });
             if is_sending {
                 between(world, sent);
             } else if world.step().is_none() || world.now() > limit {
                 return Err("a request has no answer".into());
             }
             while let Some((_, ticket, answer)) = world.poll_answer() {
-                pipeline.hear(ticket, Some(&answer))?;
+                match Connection::number_of(ticket) {
+                    RIVAL => rival.hear(ticket, Some(&answer))?,
+                    _ => pipeline.hear(ticket, Some(&answer))?,
+                }
             }
         }
         world.ask(connection.node, 0, Asked::Key(pipeline.final_read()));
@@ -235,7 +330,7 @@ impl Story {
         }
         let answer = world.poll_answer().map(|(_, _, answer)| answer);
         let history = pipeline.history(answer.as_ref())?;
-        judge(&history, Promise::Exact)?;
+        judge([&history, &rival.given], Promise::Exact)?;
         Ok(history)
     }
 
@@ -281,11 +376,28 @@ fn slow_stopwatch() -> Duration {
 }
 
 const NODES: usize = 3;
+/// The number of the rival's connection.
+const RIVAL: u32 = 1_000;
 const PROGRAM_TIME: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn reads_do_not_go_back() {
+        assert_eq!(super::reads_do_not_go_back(), Ok(()));
+    }
+
+    #[test]
+    fn repeated_reads_do_not_go_back() {
+        assert_eq!(super::repeated_reads_do_not_go_back(), Ok(()));
+    }
+
+    #[test]
+    fn a_late_write_does_not_replace_the_next_one() {
+        assert_eq!(super::a_late_write_does_not_replace_the_next_one(), Ok(()));
+    }
+
     #[test]
     fn a_displaced_read_returns_its_grant() {
         assert_eq!(super::a_displaced_read_returns_its_grant(), Ok(()));
