@@ -76,7 +76,7 @@ async fn read(
     if watched.is_some() || is_on(query.watch.as_deref()) {
         return watch::follow(node, key, &headers);
     }
-    match ask(&node, Request::get(key)).await? {
+    match ask_in_order(&node, Request::get(key)).await? {
         Answer::Value(found) => {
             let tag = tag(found.version);
             let head = [
@@ -147,7 +147,7 @@ async fn write(
         Edit::Put
     };
     let stored = if conditions.is_empty() && edit == Edit::Put {
-        stored(ask(&node, named(Request::put(key, ttl_s, value))).await?)?
+        stored(ask_in_order(&node, named(Request::put(key, ttl_s, value))).await?)?
     } else {
         let put = Change {
             edit,
@@ -220,7 +220,7 @@ async fn change_if(
             version,
             ..change.clone()
         });
-        let current = match ask(node, request(action)).await? {
+        let current = match ask_in_order(node, request(action)).await? {
             Answer::Changed(changed) if !changed.is_applied => changed.version,
             answer => return stored(answer),
         };
@@ -299,7 +299,7 @@ async fn delete(
     let key = key_of(uri.path(), &query)?;
     let conditions = Conditions::of_write(&headers)?;
     let stored = if conditions.is_empty() {
-        stored(ask(&node, Request::delete(key)).await?)?
+        stored(ask_in_order(&node, Request::delete(key)).await?)?
     } else {
         let put = Change::put(Condition::Always, Expiry::Never, Vec::new());
         let edit = Edit::Delete;
@@ -330,6 +330,19 @@ pub(super) async fn ask(
     node: &Node,
     request: Request<Vec<u8>>,
 ) -> Result<Answer<Vec<u8>>, Refusal> {
+    ask_for(node, None, request).await
+}
+
+/// The same for a client's own request. A write of its connection that has timed out cannot replace it later.
+async fn ask_in_order(node: &Node, request: Request<Vec<u8>>) -> Result<Answer<Vec<u8>>, Refusal> {
+    ask_for(node, CONNECTION.try_with(|it| *it).ok(), request).await
+}
+
+async fn ask_for(
+    node: &Node,
+    connection: Option<u32>,
+    request: Request<Vec<u8>>,
+) -> Result<Answer<Vec<u8>>, Refusal> {
     let is_write = request.is_write();
     let cannot_tell = |refusal: Refusal| match refusal {
         Refusal(StatusCode::GATEWAY_TIMEOUT, why) if !is_write => {
@@ -337,11 +350,18 @@ pub(super) async fn ask(
         }
         refusal => refusal,
     };
-    let answer = node.ask(0, |reply| Call::Request(request, reply)).await;
+    let answer = node
+        .ask(0, |reply| Call::Request(request, connection, reply))
+        .await;
     match answer.map_err(|error| cannot_tell(error.into()))? {
         Answer::Failed(failed) => Err(cannot_tell(failed.into())),
         answer => Ok(answer),
     }
+}
+
+tokio::task_local! {
+    /// The number of the HTTP connection that the task serves.
+    pub(super) static CONNECTION: u32;
 }
 
 fn absent() -> Refusal {

@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{self, IpAddr};
 use std::pin::pin;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::HttpBody as _;
@@ -29,7 +29,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::access::{self, Asked, Grant};
-use super::{questions, router, serving, values_router};
+use super::{kv, questions, router, serving, values_router};
 use crate::limits::{
     ACCEPT_PAUSE, ADMIN_CONNECTIONS_MAX, ADMIN_PEER_DEADLINE, LINGER_DEADLINE, PLACE_PAUSE,
 };
@@ -40,11 +40,13 @@ use crate::rate_limits::{Client, RateLimits, Service};
 pub(crate) async fn serve(node: Arc<Node>, listeners: Vec<(Service, net::TcpListener)>) {
     tokio::spawn(questions::serve(Arc::clone(&node)));
     tokio::spawn(serving::watch(Arc::clone(&node)));
+    let connections = Arc::default();
     let servers = listeners.into_iter().map(|(service, listener)| {
         let server = Server {
             service,
             node: Arc::clone(&node),
             limits: Arc::clone(&node.rate_limits),
+            connections: Arc::clone(&connections),
             pages: TowerToHyperService::new(router(Arc::clone(&node))),
             values: TowerToHyperService::new(values_router(Arc::clone(&node))),
         };
@@ -59,6 +61,8 @@ struct Server {
     service: Service,
     node: Arc<Node>,
     limits: Arc<RateLimits>,
+    /// Numbers the connections of all addresses.
+    connections: Arc<AtomicU32>,
     pages: TowerToHyperService<axum::Router>,
     values: TowerToHyperService<axum::Router>,
 }
@@ -232,10 +236,13 @@ impl Server {
         seat: Arc<Seat>,
     ) {
         let (server, seat) = (self, &seat);
+        let number = self.connections.fetch_add(1, Relaxed);
         let answer = service_fn(|request| async move {
             seat.has_asked.store(true, Relaxed);
             seat.is_busy.store(true, Relaxed);
-            let answer = server.answer(visitor, request).await?;
+            let answer = kv::CONNECTION
+                .scope(number, server.answer(visitor, request))
+                .await?;
             let has_end = answer.body().size_hint().exact().is_some();
             seat.is_busy.store(!has_end, Relaxed);
             Ok::<_, Infallible>(answer)

@@ -4,7 +4,7 @@
 //! | bits | 62–63 | 32–61 | 0–31 |
 //! |---|---|---|---|
 //! | client | 0 asked, 1 write, 3 part | connection's place | number on the connection |
-//! | operator | 2 | the same as the next | number of the request |
+//! | operator | 2 | see [`Front::of_http`] | number of the request |
 
 use engine::request::Ticket;
 
@@ -45,9 +45,15 @@ impl Front {
                 Number::Part(number) => (KIND_PART, place, number),
                 Number::Task(number) => (KIND_PART, place, number | OF_TASK),
             },
-            Self::Operator(number) => (KIND_OPERATOR, number, number),
+            Self::Operator(number) => (KIND_OPERATOR, OF_OPERATOR | (number % OF_HTTP), number),
         };
         Ticket(kind << 62 | u64::from(place & PLACE_MASK) << 32 | u64::from(number))
+    }
+
+    /// Gives an operator's ticket the place of an HTTP connection. Otherwise each request has a place of its own.
+    pub(crate) fn of_http(ticket: Ticket, connection: u32) -> Ticket {
+        let place = OF_OPERATOR | OF_HTTP | (connection % OF_HTTP);
+        Ticket(ticket.0 & !(u64::from(PLACE_MASK) << 32) | u64::from(place) << 32)
     }
 }
 
@@ -66,10 +72,32 @@ const KIND_PART: u64 = 3;
 /// Tells the request of a task from a part.
 pub(super) const OF_TASK: u32 = 1 << 31;
 const PLACE_MASK: u32 = (1 << 30) - 1;
+/// These bits of a place keep the engine from taking two kinds of clients for one connection.
+const OF_OPERATOR: u32 = 1 << 29;
+const OF_HTTP: u32 = 1 << 28;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_requests_of_one_http_connection_share_a_place() {
+        let (own, place) = (
+            |number| Front::Operator(number).ticket(),
+            |it: Ticket| (it.0 >> 32) as u32 & PLACE_MASK,
+        );
+        let [first, second] = [1, 2].map(|number| Front::of_http(own(number), 7));
+        assert_eq!(
+            (place(first), Front::of(second)),
+            (place(second), Front::Operator(2))
+        );
+        let others = [
+            own(7),
+            Front::of_http(own(1), 8),
+            Number::Asked(1).ticket(7),
+        ];
+        assert!(!others.map(place).contains(&place(first)));
+    }
 
     #[test]
     fn a_ticket_finds_its_way_back() {

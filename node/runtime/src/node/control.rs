@@ -33,6 +33,7 @@ use super::connections::Connections;
 use super::pending::Waiting;
 use super::worker::Listeners;
 use crate::front::connections::ApiConnections;
+use crate::front::ticket::Front;
 use crate::link::{Drain, LinkCounts};
 use crate::notify::race;
 use crate::shell::Shell;
@@ -41,7 +42,12 @@ use crate::shell::slices::Slices;
 pub(crate) enum Call {
     /// An operator's request; core 0 knows the ring.
     Admin(AdminRequest, oneshot::Sender<AdminAnswer>),
-    Request(Request<Vec<u8>>, oneshot::Sender<Answer<Vec<u8>>>),
+    /// A request on a key, in order with those of the HTTP connection that has this number.
+    Request(
+        Request<Vec<u8>>,
+        Option<u32>,
+        oneshot::Sender<Answer<Vec<u8>>>,
+    ),
     Lookup(Id, LookupMode, oneshot::Sender<Answer<Vec<u8>>>),
     /// Do something that ends at once.
     Run(Box<Work>),
@@ -354,8 +360,9 @@ pub(crate) async fn serve(
                 let ticket = pending.start(Waiting::Admin(reply));
                 shell.input(|core, now| core.handle_admin(ticket, request, now));
             }
-            Call::Request(request, reply) => {
+            Call::Request(request, connection, reply) => {
                 let ticket = pending.start(Waiting::Client(reply));
+                let ticket = connection.map_or(ticket, |it| Front::of_http(ticket, it));
                 let request = request.borrowed();
                 let _ = shell.input(|core, now| core.handle_request(ticket, request, now));
             }
