@@ -235,6 +235,12 @@ pub enum Shortcut {
     /// A release ends the promise of a later round.
     #[doc(hidden)]
     LateReleaseEndsPromise,
+    /// A plain read takes its value after its wait for a write, and so after the reads behind it.
+    #[doc(hidden)]
+    ReadTakesLaterValue,
+    /// A connection goes on as soon as the time limit of its lost write has passed on the gateway's clock.
+    #[doc(hidden)]
+    NoWaitForSlowClock,
 }
 
 /// Whether this thread takes this shortcut.

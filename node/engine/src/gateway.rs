@@ -3,7 +3,7 @@
 //! The owner comes from the arc cache or from a lookup. If it does not own the key any more, or
 //! does not answer, the gateway looks again. Every request is answered by its deadline, unless it
 //! waits for room: see [`demands`].
-//! Requests travel in runs, and keep the order of their connection: see [`pipeline`].
+//! Requests travel in runs, and keep the order of their connection: see [`pipeline`] and [`stragglers`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
 //! After any call that takes `&mut self`, call [`Gateway::poll_own`] until it returns `None`,
@@ -20,6 +20,7 @@ mod pipeline;
 mod retries;
 mod runs;
 mod slot_map;
+mod stragglers;
 #[cfg(test)]
 mod tests;
 
@@ -44,6 +45,7 @@ pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Length, Operation, Operations, Stage, Task};
 use self::order::{Access, Line, Order};
 use self::runs::Runs;
+use self::stragglers::{GivenUp, Stragglers};
 use crate::outbox::effect::{Demand, RoomEvent};
 
 use self::slot_map::SlotMap;
@@ -54,6 +56,7 @@ use crate::cluster::formats::Capabilities;
 use crate::config::CoreConfig;
 use crate::ids::{Seeker, TAG_OPERATION};
 use crate::outbox::Outbox;
+use crate::owner::Owner;
 
 /// The requests of one core to other nodes.
 pub(super) struct Gateway {
@@ -69,6 +72,7 @@ pub(super) struct Gateway {
     pub(super) runs: Runs,
     pub(super) capabilities: Capabilities,
     order: Order,
+    stragglers: Stragglers,
     pub(crate) fences: Fences,
     pub(super) slot_map: SlotMap,
     /// Until when there may be operations on keys that this node serves.
@@ -95,6 +99,7 @@ pub(super) struct Gateway {
 pub(super) struct Context<'a> {
     pub(super) router: &'a mut Router,
     pub(super) outbox: &'a mut Outbox,
+    pub(super) owner: &'a Owner,
     pub(super) now: Now,
 }
 
@@ -122,6 +127,7 @@ impl Gateway {
             runs: Runs::default(),
             capabilities,
             order: Order::new(config.shard.seed),
+            stragglers: Stragglers::default(),
             fences: Fences::new(),
             own_until: Duration::ZERO,
             slot_map: SlotMap::default(),
@@ -187,7 +193,7 @@ impl Gateway {
     /// Whether a line may have requests in progress.
     #[inline]
     fn holds_line(&self, line: Line) -> bool {
-        self.runs.is_marked(line) || self.order.holds(line)
+        self.runs.is_marked(line) || self.order.holds(line) || self.stragglers.has(line)
     }
 
     /// Whether a request on a key of this node has to wait here, because an earlier one of its connection
@@ -202,10 +208,11 @@ impl Gateway {
         must_wait
     }
 
-    /// Whether this gateway may have operations on keys that this node serves.
+    /// Whether this gateway may hold lines of keys that this node serves.
     #[inline]
     pub(super) fn may_hold_own(&self, now: Now) -> bool {
         self.len() > 0 && (now.mono < self.own_until || self.operations.long > 0)
+            || !self.stragglers.is_empty()
     }
 
     /// The keys that this node serves may be others from now on.
@@ -299,10 +306,9 @@ impl Gateway {
         {
             return self.put_off(index, bytes.min(LONG_FRAME_BODY_BYTES_MAX));
         }
-        if !is_awaited || self.gives_way(index) {
+        if !is_awaited {
             return;
         }
-        let operation = self.operations.at(index);
         if let Message::Late { at_ms } = message {
             self.clocks.note(from.clone(), at_ms, cx.now);
             operation.was_late = true;
@@ -342,7 +348,7 @@ impl Gateway {
                 }
             }
             // Another host may have taken over, and may have the write.
-            (Some(Unknown), _) if operation.is_write() => self.missed(index, cx),
+            (Some(Unknown), _) if operation.is_write() => self.missed(index, GivenUp::ByPeer, cx),
             // The owner has changed nothing. Ask it again soon: it will have room then.
             (Some(Overloaded), message) => {
                 if !matches!(message, Message::Late { .. }) {
@@ -354,7 +360,7 @@ impl Gateway {
             }
             (_, Message::Answer(mut answer)) => {
                 add_route(&mut answer, operation.route);
-                self.end(index, answer, cx);
+                self.end_in_order(index, answer, cx);
             }
             _ => {}
         }
@@ -367,6 +373,9 @@ impl Gateway {
             return;
         }
         self.promote_late(cx);
+        if let Some(end) = self.stragglers.sweep(cx.now) {
+            self.sweep.expect(end);
+        }
         self.sending.retain(|_, until| *until > cx.now.mono);
         let now = cx.now.mono;
         let is_due = |it: &Operation| it.due() <= now;
@@ -385,7 +394,7 @@ impl Gateway {
                     true => FailureCode::NotMember,
                     false => FailureCode::NoRoute,
                 };
-                self.unanswered.extend(operation.note_silence(cx.now));
+                self.note_silence(index, GivenUp::Here, cx.now);
                 self.fail(index, code, cx);
             } else if !operation.is_write()
                 && let Stage::Owner(name) = &operation.stage
@@ -421,7 +430,7 @@ impl Gateway {
                     self.operations.at(index).stage = Stage::Lookup;
                     self.begin(index, cx);
                 }
-                (Step::Serve, Some(index)) if !self.gives_way(index) => return Some(index),
+                (Step::Serve, Some(index)) => return Some(index),
                 // Something else may have ended the pause or the operation in the meantime.
                 _ => {}
             }
@@ -480,7 +489,7 @@ impl Gateway {
             self.promote(member, cx.router);
         }
         if self.order.join(line, index, Access::of(request)) {
-            return Some(index);
+            return (!self.waits_for_stragglers(index, cx.now)).then_some(index);
         }
         self.add_followers(line, cx);
         None
@@ -507,20 +516,30 @@ impl Gateway {
 
     /// Removes an operation. The next requests of its line may begin then.
     pub(crate) fn remove(&mut self, index: u16) {
-        if let Some(line) = self.operations.remove(index) {
-            let (operations, steps) = (&self.operations, &mut self.steps);
-            let begin = |next| steps.push_back((Step::Begin, operations.number_of(next)));
-            self.order.leave(line, index, begin);
+        let line = self.operations.remove(index);
+        if let Some(next) = line.and_then(|it| self.order.leave(it, index)) {
+            self.plan(Step::Begin, next);
         }
     }
 
-    /// Begins an operation, or its next attempt.
+    /// Begins an operation, or its next attempt. It is the first of its line.
     fn begin(&mut self, index: u16, cx: &mut Context<'_>) {
+        if let Some(answer) = self.operations.take_early(index) {
+            return self.end(index, answer.borrowed(), cx);
+        }
         let operation = self.operations.at(index);
         if operation.is_overtaken && operation.lost_write.is_none() {
             return self.end(index, Answer::Failed(pipeline::overtaken()), cx);
         }
+        self.drop_early(index);
+        if self.waits_for_stragglers(index, cx.now) {
+            return;
+        }
+        let operation = self.operations.at(index);
         if let Length::Long(bytes) = operation.length {
+            if operation.is_behind_reads(cx.owner) {
+                return self.pause_briefly(index, cx.now);
+            }
             operation.stage = Stage::Room;
             let asker = operation.terms.asker;
             // Its value counts for its client. Here it could keep out the write that frees the memory.
@@ -586,8 +605,7 @@ impl Gateway {
         }
         let place = self.slot_map.place(&name);
         let operation = self.attempt(index, name, cx.router, cx.now);
-        // After a refusal the request tries alone.
-        let line = operation.line.filter(|_| operation.failures == 0);
+        let line = operation.line;
         let tag = operation.passed_tag().filter(|_| operation.is_diverted);
         operation.may_be_passed_on |= tag.is_some();
         let Some(run) = place.and_then(|it| self.run_of(index, it, Some(cx.now))) else {
@@ -630,7 +648,7 @@ impl Gateway {
             && (self.avoided.contains(peer) || !operation.wait_longer(cx.now))
         {
             self.counters.owner_timeouts += 1;
-            self.missed(index, cx);
+            self.missed(index, GivenUp::Here, cx);
         }
     }
 
@@ -646,6 +664,9 @@ impl Gateway {
         let operation = self.operations.at(index);
         if let Some(write) = operation.lost_write {
             answer = write.answer(answer);
+            if let Some(line) = operation.line.filter(|_| !answer.is_failed()) {
+                self.stragglers.forget_write(line, write.id);
+            }
         }
         let (is_write, is_chained) = (operation.began_as_write(), operation.is_chained);
         let Operation { terms, task, .. } = operation;

@@ -17,6 +17,7 @@ mod copies;
 mod disk_watch;
 mod doubt;
 mod eviction;
+mod lines;
 mod marks;
 mod reads;
 mod recency;
@@ -119,11 +120,9 @@ pub struct Owner {
     pub(crate) reads_locally: bool,
     /// Requests whose wait has failed, each with whether it is a write.
     failed: VecDeque<(Terms, bool, Failed)>,
-    /// Reads that have waited in slots which another host has claimed meanwhile.
-    displaced: Vec<(Terms, Key)>,
+    /// Reads that have waited here and have to be repeated. Of each line, the last one comes first.
+    pub(crate) displaced: VecDeque<(Terms, Request<Vec<u8>>)>,
     pub(crate) room: Room,
-    /// Reads that have waited for a write, and found no room for a value of this length then.
-    pub(crate) long_reads: VecDeque<(Terms, Key, usize)>,
     /// By the lowest byte of the hash of a key: until when the pending values of its puts are kept, as
     /// those of changes always are.
     watched: Box<[Duration; 256]>,
@@ -230,9 +229,8 @@ impl Owner {
             read_counts: ReadCounts::default(),
             reads_locally: false,
             failed: VecDeque::new(),
-            displaced: Vec::new(),
+            displaced: VecDeque::new(),
             room: Room::new(),
-            long_reads: VecDeque::new(),
             watched: Box::new([Duration::ZERO; _]),
             seen: None,
             committed: (Lsn(0), 0, [false; 2]),
@@ -576,7 +574,7 @@ impl Owner {
         terms.settle(Answer::Failed(failed))
     }
 
-    /// Keeps the pending values of a key's puts from now on, because a change has met one of its writes.
+    /// Keeps the pending values of a key's puts from now on, because a read or a change has met one of its writes.
     #[inline(always)]
     fn watch(&mut self, probe: Probe, now: Now) {
         self.watched[usize::from(probe.hash() as u8)] = now.mono + WATCH_TIME;
@@ -605,6 +603,6 @@ fn margin(request_deadline: Duration) -> Duration {
     (SWEEP_INTERVAL * 2).min(request_deadline / 8)
 }
 
-/// The time for which a key is watched after a change has met a pending write. It is longer than
-/// the pause before the change is tried again.
+/// The time for which a key is watched after a request has met a pending write. It is longer than
+/// the pause before the request is tried again.
 const WATCH_TIME: Duration = Duration::from_millis(500);

@@ -11,12 +11,17 @@ use replication::{Effect, ReplicaOutput};
 use storage::wal::recovery::FoundFile;
 
 use crate::owner::{LocalRead, Located, Owner, Prepared};
-use crate::request::Asker;
+use crate::request::{Asker, Terms};
 
 impl Owner {
     /// The next answer that had to wait, and where it goes.
     pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
         self.pass_answer(now, |asker, answer| (asker, answer))
+    }
+
+    /// The key of the next read that has waited here, and that another host has to answer now.
+    pub fn poll_displaced(&mut self) -> Option<(Terms, Key)> {
+        self.displaced.pop_back().map(|(terms, it)| (terms, it.key))
     }
 
     /// Call this at the time given by [`Owner::poll_timeout`].

@@ -293,12 +293,21 @@ impl Core {
         }
     }
 
-    /// Passes on a read that has waited here, and that another host has to answer now.
+    /// Begins a read again that has waited in the owner.
     #[cold]
-    pub(super) fn turn_away(&mut self, terms: &Terms, key: Key) {
-        let request = &mut Request::get(key);
-        let way = self.owner.way_around(&terms.asker, request, self.now);
-        self.follow(way, terms, request, None);
+    pub(super) fn repeat(&mut self, terms: &Terms, read: &mut Request<&[u8]>) {
+        if terms.asker.is_client() {
+            self.owner.hasten(read.slot(), self.now);
+            self.withdraw_grant(terms);
+            return self.steer_gateway(|it, cx| it.take_displaced(terms, read, cx));
+        }
+        // Later reads of its run may have their values already. Only the gateway can repeat those too.
+        let way = match (terms.asker.is_batched(), self.owner.is_serving(read)) {
+            (true, true) => Way::Refuse(Refusal::Failed(FailureCode::Overloaded)),
+            (true, false) => Way::Refuse(Refusal::Failed(FailureCode::NotMember)),
+            (false, _) => self.owner.way_around(&terms.asker, read, self.now),
+        };
+        self.follow(way, terms, read, None);
     }
 
     #[inline(always)]

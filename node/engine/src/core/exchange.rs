@@ -92,20 +92,19 @@ impl Core {
             #[inline(always)]
             |asker, answer| self.outbox.answer(asker, &answer),
         ) {}
-        if self.owner.has_unserved_reads() {
-            self.pass_unserved_reads();
+        if self.owner.has_read_news() {
+            self.pass_read_news();
         }
     }
 
-    /// Passes on the reads that have waited in the owner, and cannot be answered there.
+    /// Repeats the reads that the owner cannot answer, and wakes the writes that have waited for reads.
     #[cold]
-    fn pass_unserved_reads(&mut self) {
-        while let Some((terms, key)) = self.owner.poll_displaced() {
-            self.turn_away(&terms, key);
+    fn pass_read_news(&mut self) {
+        while let Some((terms, read)) = self.owner.displaced.pop_front() {
+            self.repeat(&terms, &mut read.borrowed());
         }
-        while let Some((terms, key, bytes)) = self.owner.long_reads.pop_front() {
-            self.put_off(&terms, &Request::get(key), bytes);
-        }
+        let slots = self.owner.take_ended_lines();
+        self.gateway.wake_served(|slot| slots.contains(&slot));
         self.settle();
     }
 
@@ -325,6 +324,7 @@ impl Core {
         let mut cx = Context {
             router: &mut self.router,
             outbox: &mut self.outbox,
+            owner: &self.owner,
             now: self.now,
         };
         input(&mut self.gateway, &mut cx)

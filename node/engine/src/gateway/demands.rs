@@ -1,6 +1,6 @@
 //! Operations whose long answers wait for room: see [`crate::core::room`].
 //!
-//! Such an operation is under way alone in its line, like a write. The time until its grant counts
+//! Such an operation is under way alone in its line. The time until its grant counts
 //! neither towards its deadline, nor towards those of the operations behind it.
 
 use std::time::Duration;
@@ -43,29 +43,6 @@ impl Gateway {
             self.operations.long += usize::from(is_new);
             self.requeue(index);
         }
-    }
-
-    /// Lets a read wait if it was put off, or would overtake an operation that was. Returns whether it waits.
-    #[inline]
-    pub(super) fn gives_way(&mut self, index: u16) -> bool {
-        if self.operations.long == 0 {
-            return false;
-        }
-        let read = self.operations.at(index);
-        if matches!(read.length, Length::Long(_)) {
-            return true;
-        }
-        let Some(line) = read.line.filter(|_| !read.began_as_write()) else {
-            return false;
-        };
-        let is_behind = self
-            .order
-            .earlier(line, index)
-            .any(|it| self.operations.at(it).length != Length::Unknown);
-        if is_behind {
-            self.requeue(index);
-        }
-        is_behind
     }
 
     /// The request of an operation that this node has to serve, and whether it has its grant.

@@ -12,6 +12,7 @@ use proto::time::Now;
 use proto::version::WriteId;
 
 use super::operation::Stage;
+use super::stragglers::GivenUp;
 use super::{Context, Gateway, add_route, elapsed_us};
 use crate::ids::TAG_OPERATION;
 use crate::request::{Asker, Terms};
@@ -64,11 +65,11 @@ impl Gateway {
             operation.relay_at = cx.now.mono + delay;
             return;
         };
+        self.note_silence(index, GivenUp::Here, cx.now);
         let operation = self.operations.next_attempt(index);
         // The silent owner may be dead: the next request has to look it up again.
         cx.router.forget(&operation.position);
         self.counters.relayed_requests += 1;
-        self.unanswered.extend(operation.note_silence(cx.now));
         let until = cx.now.mono + self.request_deadline / 2;
         operation.limit_write(until, self.clocks.ahead_ms(&name, cx.now), cx.now);
         operation.may_be_passed_on = true;
@@ -98,6 +99,14 @@ impl Gateway {
             }
             _ => return self.pause(index, cx),
         };
+        // After a timeout, a write may have succeeded only with a later attempt of the third node.
+        let was_repeated =
+            operation.is_repeatable() && answer.route_mut().is_some_and(|it| it.timeouts > 0);
+        if was_repeated || matches!(&answer, Answer::Failed(it) if it.code == FailureCode::Unknown)
+        {
+            self.note_straggler(index, GivenUp::ByPeer, cx.now);
+        }
+        let operation = self.operations.at(index);
         if let Answer::Failed(failed) = &answer {
             match failed.code {
                 FailureCode::Unknown if !operation.is_repeatable() => {

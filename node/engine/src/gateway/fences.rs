@@ -4,6 +4,8 @@
 //! if the ring names another node for the slot later, this core first mails a *fence*. The other core
 //! returns the fence if it holds no request of this core on the slot. A fence that does not return
 //! is mailed again.
+//!
+//! A read that waits in the owner counts as held, because it may return to the gateway.
 
 use std::collections::BTreeMap;
 
@@ -46,8 +48,11 @@ impl Fences {
 }
 
 impl Gateway {
-    /// Mails a fence if an operation must not leave the node yet. Returns whether it does.
+    /// Whether an operation must not leave the node yet. Mails a fence if it waits for another core.
     pub(super) fn hold_for_fence(&mut self, index: u16, cx: &mut Context<'_>) -> bool {
+        if self.operations.at(index).is_behind_reads(cx.owner) {
+            return true;
+        }
         let slot = self.operations.at(index).slot_of_client();
         let fences = &mut self.fences;
         let Some(slot) = slot.filter(|it| fences.is_needed(*it)) else {
@@ -65,7 +70,7 @@ impl Gateway {
         let is_before = |it: &Operation| {
             it.terms.asker.core() == from && it.slot_of_client() == Some(fence.slot)
         };
-        !self.operations.iter().any(is_before)
+        !self.operations.iter().any(is_before) && !self.stragglers.has_slot(from, fence.slot)
     }
 
     pub(crate) fn handle_fence(&mut self, Fence { slot, number }: Fence) {

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use proto::chord::Router;
 use proto::id::Id;
-use proto::message::{Action, Lookup, LookupMode, Message, ReplyTo, Request, RequestId, Route};
+use proto::message::{
+    Action, Answer, Lookup, LookupMode, Message, ReplyTo, Request, RequestId, Route,
+};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 use proto::time::Now;
@@ -17,7 +19,9 @@ use proto::version::WriteId;
 
 use super::order::Line;
 use super::outcome::LostWrite;
+use super::stragglers::SKEW_MS_MAX;
 use crate::ids::{self, DIRECT, PASSED_TAGS, TAG_MEMBER, TAG_OPERATION};
+use crate::owner::Owner;
 use crate::request::{Asker, Terms};
 
 /// The request of an operation, owned for as long as the operation lasts.
@@ -98,6 +102,10 @@ pub(super) struct Operation {
     pub(super) is_taken_back: bool,
     /// Whether the path on which it was last sent has ended, so that no answer comes.
     pub(super) is_stranded: bool,
+    /// Whether its last attempt cannot be on its way any more, although the outcome may be unknown.
+    pub(super) has_landed: bool,
+    /// The id with which another gateway has sent the write. It has that gateway's time limit.
+    pub(super) given_id: Option<WriteId>,
     /// Whether a peer has read an attempt too late.
     pub(super) was_late: bool,
     /// Whether it is a write that is sent again only after a refusal, whatever it does.
@@ -114,7 +122,10 @@ pub(super) struct Operation {
 
 impl Operation {
     pub(super) fn new(terms: Terms, task: Task, position: Id, relay_at: Duration) -> Self {
+        let write = task.request().and_then(Request::write_id);
         Self {
+            given_id: write.filter(|_| !terms.asker.is_client()),
+            has_landed: false,
             terms,
             task,
             position,
@@ -145,6 +156,13 @@ impl Operation {
     /// The slot of the request, if a client of this node has sent it.
     pub(super) fn slot_of_client(&self) -> Option<proto::slot::Slot> {
         self.line.and(self.task.request()?.slot)
+    }
+
+    /// Whether earlier reads of its line wait in the owner of this core. They may return to the front of the line,
+    /// so it must neither leave the node nor take its client's only grant.
+    pub(super) fn is_behind_reads(&self, owner: &Owner) -> bool {
+        let slot = self.slot_of_client();
+        slot.is_some_and(|slot| owner.is_reading(&self.terms.asker, || slot))
     }
 
     /// The line and the request of an operation that is in a line.
@@ -233,7 +251,14 @@ impl Operation {
             && let Some(id) = request.write_id()
         {
             let left = until.min(self.terms.deadline).saturating_sub(now.mono);
-            request.set_write_id(id.valid_until(limit_ms(left, ahead_ms, now)));
+            let limit_ms = match self.given_id.and_then(|it| it.left_ms(now.wall_ms)) {
+                // The other gateway relies on its own limit, so only a clock beyond the promise extends that.
+                Some(given_ms) if ahead_ms <= SKEW_MS_MAX => {
+                    limit_ms(left.min(Duration::from_millis(given_ms)), 0, now)
+                }
+                _ => limit_ms(left, ahead_ms, now),
+            };
+            request.set_write_id(id.valid_until(limit_ms));
         }
     }
 
@@ -380,6 +405,8 @@ pub(super) struct Operations {
     pub(super) long: usize,
     /// The first number of each operation that began as the member of a run.
     by_former_id: BTreeMap<RequestId, RequestId>,
+    /// The early answers of reads, with the lengths of their values.
+    early: BTreeMap<u16, (Answer<Vec<u8>>, usize)>,
 }
 
 #[derive(Debug)]
@@ -470,8 +497,34 @@ impl Operations {
         if operation.began_as_write() && operation.was_sent {
             slot.generation = slot.generation.wrapping_add(1);
         }
-        (operation.was_sent, operation.is_stranded) = (true, false);
+        operation.was_sent = true;
+        operation.is_stranded = false;
+        operation.has_landed = false;
         operation
+    }
+
+    /// Gives an operation a new number, so that nothing with its old number finds it.
+    pub(super) fn renumber(&mut self, index: u16) {
+        let slot = &mut self.slots[usize::from(index)];
+        slot.generation = slot.generation.wrapping_add(1);
+    }
+
+    pub(super) fn keep_early(&mut self, index: u16, answer: Answer<&[u8]>) {
+        let mut bytes = 0;
+        let answer = answer.map(|value| {
+            bytes = value.len();
+            value.to_vec()
+        });
+        self.held_bytes += bytes;
+        let former = self.early.insert(index, (answer, bytes));
+        assert!(former.is_none(), "a read with an answer is not sent");
+    }
+
+    #[inline]
+    pub(super) fn take_early(&mut self, index: u16) -> Option<Answer<Vec<u8>>> {
+        let (answer, bytes) = self.early.remove(&index)?;
+        self.held_bytes -= bytes;
+        Some(answer)
     }
 
     /// Replaces a write with a read of its key. The operation gets a new number, so that a
@@ -487,6 +540,7 @@ impl Operations {
 
     /// Removes an operation. Returns its line.
     pub(super) fn remove(&mut self, index: u16) -> Option<Line> {
+        self.take_early(index);
         let slot = &mut self.slots[usize::from(index)];
         let operation = slot.operation.as_ref().expect("it is in progress");
         self.held_bytes -= operation.held_bytes();

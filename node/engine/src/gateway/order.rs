@@ -2,7 +2,7 @@
 //! repeated.
 //!
 //! An owner may refuse a request and accept the next one. So the requests of a line are under way
-//! together only if they are all reads, or if they travel in one run. The others wait.
+//! together only if they travel in one run. The others wait.
 
 use std::collections::VecDeque;
 
@@ -17,7 +17,7 @@ use crate::request::Asker;
 
 /// The hash of a client's connection and a slot. If two hashes are equal by chance, a request only
 /// waits without need.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Line(pub(super) u64);
 
 /// The lines that have operations. An operation is named by its index.
@@ -43,9 +43,9 @@ struct Place {
 /// The way in which a request reads or writes its slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Access {
-    /// A read that the owner may answer with a later value, or pass on. No write travels behind it.
+    /// A plain read. No write travels behind it, so that it can always be repeated.
     Get,
-    /// A program that reads the slot as it is when the program arrives.
+    /// A program that only reads.
     Query,
     Write,
 }
@@ -92,11 +92,8 @@ impl Order {
 
     /// Adds an operation. Returns whether it may begin now.
     pub(super) fn join(&mut self, line: Line, operation: u16, access: Access) -> bool {
-        let entry = self.lines.entry(line.0, |it| it.0 == line, |it| it.0.0);
-        let (_, queue) = entry.or_insert_with(|| (line, Queue::default())).into_mut();
-        let is_read_under_way = |it: &Place| it.access != Access::Write && it.is_under_way();
-        let may_begin = queue.places.is_empty()
-            || access != Access::Write && queue.places.iter().all(is_read_under_way);
+        let queue = self.open(line);
+        let may_begin = queue.places.is_empty();
         queue.under_way += usize::from(may_begin);
         queue.places.push_back(Place {
             operation,
@@ -108,6 +105,19 @@ impl Order {
             },
         });
         may_begin
+    }
+
+    /// Puts an operation before all others, and lets it begin. Returns the one that has to wait for it now.
+    pub(super) fn lead(&mut self, line: Line, operation: u16, access: Access) -> Option<u16> {
+        let queue = self.open(line);
+        let former = queue.places.front().map(|it| it.operation);
+        queue.under_way += 1;
+        queue.places.push_front(Place {
+            operation,
+            access,
+            state: State::UnderWay,
+        });
+        former
     }
 
     /// An operation is under way in a run.
@@ -128,7 +138,9 @@ impl Order {
         let State::InRun(run) = first.state else {
             return None;
         };
-        let may_lead = |it: &Place| it.state == first.state && it.access != Access::Get;
+        let may_lead = |it: &Place| {
+            it.state == first.state && (it.access, next.access) != (Access::Get, Access::Write)
+        };
         let mut earlier = queue.places.range(..queue.under_way);
         earlier.all(may_lead).then_some((next.operation, run))
     }
@@ -147,34 +159,35 @@ impl Order {
         earlier.into_iter().flatten().rev().map(|it| it.operation)
     }
 
-    /// Lets an operation wait again, in its place. Calls `begin` for each one that may begin now.
-    pub(super) fn requeue(
-        &mut self,
-        line: Line,
-        (operation, access): (u16, Access),
-        begin: impl FnMut(u16),
-    ) {
-        if let Some(queue) = self.queue_mut(line)
-            && let Some(at) = queue.find(operation)
-        {
-            queue.under_way -= usize::from(queue.places[at].is_under_way());
-            (queue.places[at].state, queue.places[at].access) = (State::Waiting, access);
-            queue.go_on(begin);
-        }
+    /// Lets an operation wait again, in its place. Returns the one that may begin now.
+    pub(super) fn requeue(&mut self, line: Line, operation: u16, access: Access) -> Option<u16> {
+        let queue = self.queue_mut(line)?;
+        let at = queue.find(operation)?;
+        queue.under_way -= usize::from(queue.places[at].is_under_way());
+        queue.places[at].state = State::Waiting;
+        queue.places[at].access = access;
+        queue.go_on()
     }
 
-    /// Removes an operation. Calls `begin` for each one that may begin now.
-    pub(super) fn leave(&mut self, line: Line, operation: u16, begin: impl FnMut(u16)) {
-        let Ok(mut entry) = self.lines.find_entry(line.0, |it| it.0 == line) else {
-            return;
-        };
+    /// Removes an operation. Returns the one that may begin now.
+    pub(super) fn leave(&mut self, line: Line, operation: u16) -> Option<u16> {
+        let mut entry = self.lines.find_entry(line.0, |it| it.0 == line).ok()?;
         let (_, queue) = entry.get_mut();
         let place = queue.find(operation).and_then(|at| queue.places.remove(at));
         queue.under_way -= usize::from(place.is_some_and(|it| it.is_under_way()));
-        queue.go_on(begin);
+        let next = queue.go_on();
         if queue.places.is_empty() {
             entry.remove();
         }
+        next
+    }
+
+    fn open(&mut self, line: Line) -> &mut Queue {
+        let entry = self.lines.entry(line.0, |it| it.0 == line, |it| it.0.0);
+        &mut entry
+            .or_insert_with(|| (line, Queue::default()))
+            .into_mut()
+            .1
     }
 
     fn queue(&self, line: Line) -> Option<&Queue> {
@@ -191,19 +204,12 @@ impl Queue {
         self.places.iter().position(|it| it.operation == operation)
     }
 
-    /// If no operation is under way, begins the first write, or all reads before it.
-    fn go_on(&mut self, mut begin: impl FnMut(u16)) {
-        if self.under_way == 0 {
-            let reads = self
-                .places
-                .iter()
-                .take_while(|it| it.access != Access::Write);
-            self.under_way = reads.count().max(1).min(self.places.len());
-            for place in self.places.range_mut(..self.under_way) {
-                place.state = State::UnderWay;
-                begin(place.operation);
-            }
-        }
+    /// If no operation is under way, begins the first one.
+    fn go_on(&mut self) -> Option<u16> {
+        let first = self.places.front_mut().filter(|_| self.under_way == 0)?;
+        first.state = State::UnderWay;
+        self.under_way = 1;
+        Some(first.operation)
     }
 }
 

@@ -14,7 +14,7 @@ use crate::request::failure;
 /// A write that may have been applied, with all that its answer needs besides the record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LostWrite {
-    id: WriteId,
+    pub(super) id: WriteId,
     form: Form,
 }
 

@@ -5,11 +5,16 @@
 //! until the whole chain has settled, and the rest is sent again in order. A request is not sent again
 //! once a later one may have taken effect: it is *overtaken*, and fails. Only plain writes with
 //! `minority = serve` are all repeated.
+//!
+//! A read does not overtake a read. If its answer is *early*, the gateway keeps that until the reads before
+//! it have ended, and drops it if one of them is repeated.
+
+use std::time::Duration;
 
 use proto::chord::Router;
 use proto::codec::{batch, kind, run};
 use proto::frame::Frame;
-use proto::message::{Answer, Failed, FailureCode, RequestId, Route};
+use proto::message::{Answer, Failed, FailureCode, Request, RequestId, Route};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
@@ -19,6 +24,7 @@ use super::order::{Access, Line};
 use super::runs::Run;
 use super::{Context, Gateway, Step};
 use crate::ids;
+use crate::request::Terms;
 
 impl Gateway {
     /// Turns the members of some runs into operations.
@@ -68,6 +74,13 @@ impl Gateway {
 
     /// Sends the operations that wait in a line, as far as they can join the run of the earlier ones.
     pub(super) fn add_followers(&mut self, line: Line, cx: &mut Context<'_>) {
+        // After a failure the first one tries alone. The answer to an earlier attempt may still end a read,
+        // and that attempt could have run after the followers.
+        let first = self.order.all(line).next();
+        if first.is_some_and(|it| self.operations.at(it).failures > 0) || self.stragglers.has(line)
+        {
+            return;
+        }
         while let Some((index, last)) = self.order.follower(line)
             && !self.operations.at(index).is_overtaken
             && let Some(host) = self.runs.get(last).map(|it| it.host.clone())
@@ -124,10 +137,7 @@ impl Gateway {
     pub(super) fn requeue(&mut self, index: u16) {
         let operation = self.operations.at(index);
         let (line, request) = operation.in_line();
-        let access = match operation.length {
-            Length::Unknown => Access::of(request),
-            Length::Long(_) | Length::Granted => Access::Write,
-        };
+        let access = Access::of(request);
         let may_be_applied = operation.terms.is_doubtful;
         (operation.stage, operation.is_chained) = (Stage::Queue, false);
         // The first of the line tries alone next, so that a refusal is not repeated for all of them.
@@ -135,9 +145,58 @@ impl Gateway {
         if may_be_applied {
             self.overtake(index, true);
         }
-        let (operations, steps) = (&self.operations, &mut self.steps);
-        let begin = |next| steps.push_back((Step::Begin, operations.number_of(next)));
-        self.order.requeue(line, (index, access), begin);
+        // No late answer and no planned step may take it out of its place.
+        self.operations.renumber(index);
+        if let Some(next) = self.order.requeue(line, index, access) {
+            self.plan(Step::Begin, next);
+        }
+    }
+
+    /// Ends an operation with its owner's answer, unless that is early.
+    pub(super) fn end_in_order(&mut self, index: u16, answer: Answer<&[u8]>, cx: &mut Context<'_>) {
+        let it = self.operations.at(index);
+        let line = it.line.filter(|_| it.is_chained && !it.began_as_write());
+        let is_read = |earlier| !self.operations.at(earlier).began_as_write();
+        if line.is_some_and(|line| self.order.earlier(line, index).any(is_read)) {
+            self.operations.keep_early(index, answer);
+            self.requeue(index);
+        } else {
+            self.end(index, answer, cx);
+        }
+    }
+
+    /// An operation is about to be repeated, so the early answers behind it are too old.
+    pub(super) fn drop_early(&mut self, index: u16) {
+        let it = self.operations.at(index);
+        if let Some(line) = it.line.filter(|_| it.was_sent) {
+            for later in self.order.all(line) {
+                self.operations.take_early(later);
+            }
+        }
+    }
+
+    /// Takes a client's read that has waited in the owner, and repeats it after a pause. It is older than all
+    /// operations of its line.
+    pub(crate) fn take_displaced(
+        &mut self,
+        terms: &Terms,
+        read: &Request<&[u8]>,
+        cx: &mut Context<'_>,
+    ) {
+        self.own_until = self.own_until.max(terms.deadline);
+        let Some(index) = self.admit(self.operation(*terms, *read, Duration::MAX), cx) else {
+            return;
+        };
+        let (line, _) = self.operations.at(index).in_line();
+        if let Some(former) = self.order.lead(line, index, Access::of(read)) {
+            let it = self.operations.at(former);
+            debug_assert!(
+                it.peer().is_none() && it.stage != Stage::Room,
+                "it was behind reads"
+            );
+            self.requeue(former);
+        }
+        self.pause_briefly(index, cx.now);
     }
 
     /// An operation of a chain ends with this answer.

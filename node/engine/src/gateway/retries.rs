@@ -11,6 +11,7 @@ use proto::time::Now;
 
 use super::operation::{Operation, Stage, Task};
 use super::outcome::LostWrite;
+use super::stragglers::GivenUp;
 use super::{Context, Gateway, Step};
 use crate::ids::Origin;
 use crate::owner::admission::Way;
@@ -50,8 +51,13 @@ impl Gateway {
             is_dead && it.peer() == Some(host) && !(it.is_write() && it.may_be_passed_on)
         };
         for index in self.operations.select(has_died) {
-            self.operations.at(index).until = cx.now.mono;
+            let operation = self.operations.at(index);
+            operation.until = cx.now.mono;
+            operation.has_landed = true;
             self.sweep.expect(cx.now.mono);
+        }
+        if is_dead {
+            self.stragglers.forget_host(host);
         }
         // A held write may have come through that peer, and an old gateway now waits no longer.
         for index in self.operations.select(|it| it.is_held() && it.is_write()) {
@@ -214,7 +220,7 @@ impl Gateway {
         self.pause_until(index, now.mono + pause + PAUSE_PER_MIB * mebibytes as u32);
     }
 
-    fn pause_until(&mut self, index: u16, mut until: Duration) {
+    pub(super) fn pause_until(&mut self, index: u16, mut until: Duration) {
         let operation = self.operations.at(index);
         if operation.is_chained {
             return self.requeue(index);
@@ -228,14 +234,14 @@ impl Gateway {
 
     /// A peer has not answered in time. Tries again, unless the request must not be applied twice,
     /// or is a write that the gateway of another node repeats by itself.
-    pub(super) fn missed(&mut self, index: u16, cx: &mut Context<'_>) {
+    pub(super) fn missed(&mut self, index: u16, given_up: GivenUp, cx: &mut Context<'_>) {
+        self.note_silence(index, given_up, cx.now);
         let delay = self.relay_delay();
         let operation = self.operations.at(index);
         if matches!(operation.stage, Stage::Relay(_)) {
             // Another node may reach the owner. If the owner has the write, it answers at once.
             operation.relay_at = cx.now.mono + delay;
         }
-        self.unanswered.extend(operation.note_silence(cx.now));
         let is_passed_on = operation.is_passed_on(cx.router) && operation.is_write();
         let is_avoided = operation.peer().is_some_and(|it| self.avoided.contains(it));
         if operation.is_repeatable() && !is_passed_on && is_avoided {

@@ -72,7 +72,11 @@ impl Gateway {
     ) -> Option<()> {
         let (slot, bytes) = (request.slot(), request.held_bytes());
         let line = self.order.line_of(asker, &request.key, slot)?;
-        if is_for_broker(request) || self.holds_line(line) || !self.has_room_for(1, bytes) {
+        if is_for_broker(request)
+            || self.holds_line(line)
+            || cx.owner.is_reading(asker, || slot)
+            || !self.has_room_for(1, bytes)
+        {
             return None;
         }
         let place = self.slot_map.owner(slot, cx.router)?;

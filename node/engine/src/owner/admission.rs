@@ -93,6 +93,12 @@ impl Owner {
             self.way_around(asker, request, now)
         } else if !asker.is_client() && !self.can_run(request, probe, now) {
             Way::Refuse(Refusal::Failed(FailureCode::Overloaded))
+        } else if matches!(asker, Asker::Client(_))
+            && request.is_write()
+            && self.await_reads(asker, &request.key)
+        {
+            // The servers of the other protocols hold such a write back themselves.
+            Way::Hold(None)
         } else {
             Way::Serve(probe)
         }

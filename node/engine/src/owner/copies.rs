@@ -26,7 +26,6 @@ use storage::wal::names::Lsn;
 use super::Owner;
 use super::replies::Until;
 use super::settling::Change;
-use crate::request::Terms;
 
 impl Owner {
     /// Takes over a new routing view. The copies follow when it has settled.
@@ -287,15 +286,6 @@ impl Owner {
     #[must_use]
     pub const fn replica(&self) -> &Replica {
         &self.replica
-    }
-
-    pub(crate) fn has_unserved_reads(&self) -> bool {
-        !self.displaced.is_empty() || !self.long_reads.is_empty()
-    }
-
-    /// The key of the next read that has waited here, and that another host has to answer now.
-    pub fn poll_displaced(&mut self) -> Option<(Terms, Key)> {
-        self.displaced.pop()
     }
 
     /// Whether the state of the log has changed since the copies were told.

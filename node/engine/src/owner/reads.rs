@@ -1,16 +1,22 @@
 //! Reads at the owner. A read is answered at once, unless it has to wait for a write of its key, or for a
 //! majority to confirm that this host still serves its slot.
+//!
+//! A read shows the newest value at its arrival, as a program does. With a later value, the next read of its
+//! connection could go back in time.
 
 use proto::key::Key;
 use proto::label::Kind;
 use proto::message::{Answer, FailureCode, Request};
+use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 use proto::time::Now;
 use storage::store::Probe;
+use storage::store::record::RecordRef;
 
-use super::replies::{Asked, Waiter};
+use super::lines::Line;
+use super::replies::{Asked, Until, Waiter};
 use super::{LocalRead, Located, Owner, Prepared};
-use crate::request::{Terms, failure};
+use crate::request::{Asker, Terms, failure};
 
 /// The requests for which the owner has written nothing, by the way in which they were confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -42,6 +48,7 @@ impl Owner {
         let slot = || located.slot.unwrap_or_else(|| key.slot());
         if needs_lease && !self.replica.use_lease(slot(), now)
             || self.pending(probe, key, located.slot).is_some()
+            || self.replies.lines.may_have(slot)
         {
             return LocalRead::Pending;
         }
@@ -76,7 +83,7 @@ impl Owner {
         });
         let until = self.pending(probe, key, request.slot);
         let needs_round = self.must_confirm(false) && !self.use_lease(slot(), now);
-        if until.is_none() && !needs_round {
+        if until.is_none() && !needs_round && !self.is_reading(&terms.asker, slot) {
             return self.answer_read(terms, probe, key, now);
         }
         if !self.has_room(0) {
@@ -89,29 +96,87 @@ impl Owner {
             self.join_round(place, true, slot(), now);
         }
         self.counters.waited_reads += u64::from(until.is_some());
-        let is_in_flight = until.is_some() && self.shard.pending().last_write(probe, key).is_some();
-        if is_in_flight || self.hold_value(place, probe, key, now) {
-            self.replies.wait(place, until);
+        if !self.take_value(place, probe, key, until, now) {
+            self.replies.end(place);
+        } else if let Some(connection) = terms.asker.connection() {
+            let slot = slot();
+            self.replies.join(place, Line { connection, slot });
         }
         None
     }
 
-    /// Goes on with a read whose key has had a write on its way to the disk.
+    /// Goes on with a read whose value was not in memory, or was dropped by the log.
     pub(super) fn resume_read(&mut self, place: usize, now: Now) {
-        let &Waiter { terms, asked, .. } = self.replies.get(place);
+        let &Waiter {
+            terms,
+            asked,
+            stamp,
+            ..
+        } = self.replies.get(place);
         let Asked::Read(key) = asked else {
             unreachable!("only a read waits without an answer")
         };
         let serves_in_doubt =
             || self.replica.protocol().serves_in_doubt() && self.replica.is_in_doubt(|| key.slot());
         if !self.is_known(&key) && !serves_in_doubt() {
-            self.replies.end(place);
-            self.displaced.push((terms, key));
-        } else if self.hold_value(place, self.shard.prepare(&key), &key, now) {
-            self.replies.wait(place, self.unconfirmed(&key, None));
-        } else if let Some(bytes) = self.room.lacked.take() {
-            self.long_reads.push_back((terms, key, bytes));
+            return self.displace(place);
         }
+        let probe = self.shard.prepare(&key);
+        let stored = self.shard.read(probe, &key, now).map(|it| it.version.stamp);
+        let goes_on = if stored == Some(stamp) || planted::takes(Shortcut::ReadTakesLaterValue) {
+            self.replies.wait(place, self.unconfirmed(&key, None));
+            self.hold_committed(place, probe, &key, now)
+        } else {
+            // The value of its arrival is gone. A later one suits only the last read of a line, and a run does
+            // not tell which one that is.
+            let is_last = !terms.asker.is_batched() && self.replies.later(place).next().is_none();
+            is_last && self.take_value(place, probe, &key, self.pending(probe, &key, None), now)
+        };
+        if !goes_on {
+            // The next attempt finds out again if the value has no room.
+            self.room.lacked = None;
+            self.displace(place);
+        }
+    }
+
+    /// The line of a client's connection and a slot, if reads wait in it.
+    #[inline(always)]
+    pub(super) fn line(&self, asker: &Asker, slot: impl Fn() -> Slot) -> Option<Line> {
+        let lines = Some(&self.replies.lines).filter(|it| it.may_have(&slot))?;
+        let (connection, slot) = (asker.connection()?, slot());
+        Some(Line { connection, slot }).filter(|it| lines.has(*it))
+    }
+
+    /// Whether reads of a client's connection and a slot wait here, and may still be repeated.
+    #[inline(always)]
+    pub(crate) fn is_reading(&self, asker: &Asker, slot: impl Fn() -> Slot) -> bool {
+        self.line(asker, slot).is_some()
+    }
+
+    /// The same for any connection of a core.
+    pub(crate) fn is_reading_for(&self, core: u8, slot: Slot) -> bool {
+        let (lines, asker) = (&self.replies.lines, |place| {
+            self.replies.get(place).terms.asker
+        });
+        lines.may_have(|| slot) && lines.tails(slot).any(|place| asker(place).core() == core)
+    }
+
+    /// Whether a client's write has to wait for reads, which would see it if they were repeated. Their end
+    /// shows in [`Owner::take_ended_lines`].
+    #[inline(never)]
+    pub(super) fn await_reads(&mut self, asker: &Asker, key: &Key) -> bool {
+        let line = self.line(asker, || key.slot());
+        line.is_some_and(|it| self.replies.lines.await_end(it))
+    }
+
+    /// Whether reads have to be repeated, or writes need not wait for reads any longer.
+    #[inline]
+    pub(crate) fn has_read_news(&self) -> bool {
+        !self.displaced.is_empty() || !self.replies.lines.ended.is_empty()
+    }
+
+    pub(crate) fn take_ended_lines(&mut self) -> Vec<Slot> {
+        std::mem::take(&mut self.replies.lines.ended)
     }
 
     /// Whether the answer to a request has to be confirmed if nothing is written for it.
@@ -137,13 +202,66 @@ impl Owner {
         self.replica.hurry_read(slot, &mut self.shard, now);
     }
 
-    /// Copies the present value of a key for a later answer. A later value would have to wait longer, and a key
-    /// that is always being written could never be read. Without room, it ends the wait and returns false.
+    /// Gives a read the newest value of its key, which is durable at `until`. Returns false if that has no room.
     #[inline(always)]
-    fn hold_value(&mut self, place: usize, probe: Probe, key: &Key, now: Now) -> bool {
+    fn take_value(
+        &mut self,
+        place: usize,
+        probe: Probe,
+        key: &Key,
+        until: Option<Until>,
+        now: Now,
+    ) -> bool {
+        let is_in_flight = until.is_some() && self.shard.pending().last_write(probe, key).is_some();
+        let has_room = match is_in_flight {
+            true => self.hold_pending(place, probe, key, now),
+            false => self.hold_committed(place, probe, key, now),
+        };
+        if has_room {
+            self.replies.wait(place, until);
+        }
+        has_room
+    }
+
+    /// Copies the value of a key's last write in flight for a later answer, unless that has no room.
+    #[inline(never)]
+    fn hold_pending(&mut self, place: usize, probe: Probe, key: &Key, now: Now) -> bool {
+        self.watch(probe, now);
+        let (pending, waiter) = (self.shard.pending(), self.replies.get(place));
+        let newest = pending.read_newest(probe, key, now);
+        let Some(newest) = newest.filter(|_| !planted::takes(Shortcut::ReadTakesLaterValue)) else {
+            // The disk has the only copy. The store gets it with the commit.
+            let stamp = pending
+                .newest(probe, key, now)
+                .map_or(0, |it| it.version.stamp);
+            self.replies.defer(place, stamp);
+            return true;
+        };
+        let asker = &waiter.terms.asker;
+        let bytes = newest.map_or(0, |it| {
+            self.room.shown_bytes(asker, it.kind, it.value.len())
+        });
+        if !self.room.take(asker, bytes) {
+            return false;
+        }
+        self.evictor.recency.touch(probe, now);
+        let value = newest.map(|it| it.value.read(0..bytes)).unwrap_or_default();
+        let found = newest.map(|it| RecordRef {
+            value: &value,
+            version: it.version,
+            expiry_ms: it.expiry_ms,
+            kind: it.kind,
+        });
+        let answer = self.show_found(key, found, waiter.verdict.is_none() || self.is_known(key));
+        self.replies.set_answer(place, answer);
+        true
+    }
+
+    /// Copies the committed value of a key for a later answer, unless that has no room.
+    #[inline(always)]
+    fn hold_committed(&mut self, place: usize, probe: Probe, key: &Key, now: Now) -> bool {
         let (waiter, mut found) = (self.replies.get(place), self.shard.read(probe, key, now));
         if !self.room.take_found(&waiter.terms.asker, &mut found) {
-            self.replies.end(place);
             return false;
         }
         self.evictor.recency.touch(probe, now);

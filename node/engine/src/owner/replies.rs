@@ -1,17 +1,19 @@
 //! The table of the replies that wait. A reply waits for the last write that its request has read or
 //! written. If the request has written nothing, it may also wait for the verdict of a round, in which a
-//! majority confirms that this host still serves the slot. The two events come in any order.
+//! majority confirms that this host still serves the slot. The two events come in any order. A read also waits
+//! for the earlier reads of its line: see `lines`.
 //!
 //! A reply stays in its place, because to move it would cost as much as its request. The place is its
 //! ticket in the round, and keeps its buffer for the next reply, so that a short value allocates nothing.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use proto::key::Key;
-use proto::message::{Answer, Changed, Stored};
+use proto::message::{Answer, Changed, Request, Stored};
 use storage::store::prefetch_whole;
 use storage::wal::names::Lsn;
 
+use super::lines::{Line, Lines};
 use crate::request::Terms;
 
 #[derive(Debug, Default)]
@@ -19,8 +21,13 @@ pub(super) struct Replies {
     waiters: Vec<Waiter>,
     free: Vec<usize>,
     /// The places of the replies that wait for the commit, and of those that wait for other hosts.
-    for_commit: Line,
-    for_quorum: Line,
+    for_commit: Queue,
+    for_quorum: Queue,
+    pub(super) lines: Lines,
+    /// The requests of the queries that are in a line, by their places.
+    pub(super) queries: BTreeMap<usize, Request<Vec<u8>>>,
+    /// Places whose state has changed without an event of their own. To look at any place does no harm.
+    changed: Vec<usize>,
     /// The write whose replies leave now, and the number of hosts that have it.
     stored: Option<(Lsn, usize)>,
     /// The value of the last reply whose place does not keep its buffer.
@@ -30,7 +37,7 @@ pub(super) struct Replies {
 }
 
 /// In the order of the lsns, then of the arrival.
-type Line = VecDeque<(Lsn, usize)>;
+type Queue = VecDeque<(Lsn, usize)>;
 
 #[derive(Debug)]
 pub(super) struct Waiter {
@@ -39,10 +46,15 @@ pub(super) struct Waiter {
     pub(super) until: Option<Until>,
     /// Whether the reply may leave; `None` until the end of its round.
     pub(super) verdict: Option<bool>,
-    /// A read has none while a write of its key is on its way to the disk.
+    /// A read has none while its value is not in memory.
     pub(super) answer: Option<Answer<()>>,
+    /// The stamp of that value, or 0 if the read needs a new one.
+    pub(super) stamp: u64,
+    pub(super) in_line: InLine,
+    /// Whether it is a read whose value may never become durable.
+    pub(super) is_void: bool,
     value: Vec<u8>,
-    /// Bytes of the request's value, which the log keeps in memory.
+    /// Bytes of the request's value, which the log or `queries` keeps in memory.
     logged_bytes: usize,
     /// The place of a request that has ended stays taken until its verdict.
     pub(super) has_ended: bool,
@@ -55,6 +67,14 @@ pub(super) enum Asked {
     /// A program that only reads.
     Query,
     Write,
+}
+
+/// The place of a request in its line.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum InLine {
+    No,
+    First,
+    Behind,
 }
 
 /// The event that a request waits for.
@@ -89,6 +109,9 @@ impl Replies {
             until: None,
             verdict: (!needs_round).then_some(true),
             answer: None,
+            stamp: 0,
+            in_line: InLine::No,
+            is_void: false,
             value,
             logged_bytes,
             has_ended: false,
@@ -117,20 +140,64 @@ impl Replies {
         }));
     }
 
-    /// Lets a request that is in no line wait for a write.
+    /// Leaves a read without an answer, until it takes the value with this stamp.
+    pub(super) fn defer(&mut self, place: usize, stamp: u64) {
+        let waiter = &mut self.waiters[place];
+        self.held_bytes -= waiter.value.len();
+        waiter.value.clear();
+        waiter.answer = None;
+        waiter.stamp = stamp;
+    }
+
+    /// Marks a read that has to be repeated. It stays in its line, so that no later read overtakes it meanwhile.
+    pub(super) fn void(&mut self, place: usize) {
+        self.waiters[place].is_void = true;
+        self.changed.push(place);
+    }
+
     #[inline(always)]
-    pub(super) fn wait(&mut self, place: usize, until: Option<Until>) {
-        self.waiters[place].until = until;
-        let (line, lsn) = match until {
+    pub(super) fn join(&mut self, place: usize, line: Line) {
+        self.waiters[place].in_line = match self.lines.push(line, place) {
+            true => InLine::Behind,
+            false => InLine::First,
+        };
+    }
+
+    /// The reads behind a request in its line, the nearest first.
+    pub(super) fn later(&self, place: usize) -> impl Iterator<Item = usize> {
+        let is_in_line = self.waiters[place].in_line != InLine::No;
+        is_in_line
+            .then(|| self.lines.later(place))
+            .into_iter()
+            .flatten()
+    }
+
+    /// Ends the wait of a request for a write, if it has one.
+    pub(super) fn stop_waiting(&mut self, place: usize) {
+        let (queue, lsn) = match self.waiters[place].until.take() {
             Some(Until::Committed(lsn)) => (&mut self.for_commit, lsn),
             Some(Until::Confirmed(lsn)) => (&mut self.for_quorum, lsn),
             None => return,
         };
-        match line.back() {
+        let first = queue.partition_point(|it| it.0 < lsn);
+        let offset = queue.range(first..).position(|it| it.1 == place);
+        queue.remove(first + offset.expect("a request that waits is in its queue"));
+    }
+
+    /// Lets a request that is in no queue wait for a write.
+    #[inline(always)]
+    pub(super) fn wait(&mut self, place: usize, until: Option<Until>) {
+        self.waiters[place].until = until;
+        let (queue, lsn) = match until {
+            Some(Until::Committed(lsn)) => (&mut self.for_commit, lsn),
+            Some(Until::Confirmed(lsn)) => (&mut self.for_quorum, lsn),
+            None => return,
+        };
+        match queue.back() {
             Some(last) if last.0 > lsn => {
-                line.insert(line.partition_point(|it| it.0 <= lsn), (lsn, place));
+                queue.insert(queue.partition_point(|it| it.0 <= lsn), (lsn, place));
             }
-            _ => line.push_back((lsn, place)),
+            _ => queue.push_back((lsn, place)),
         }
     }
 
@@ -144,7 +211,7 @@ impl Replies {
         place
     }
 
-    /// The place of the next request whose wait for a write is over. `pop_stored` returns the next write that
+    /// The place of the next request whose wait for a write or in a line is over. `pop_stored` returns the next write that
     /// enough hosts have, and their number.
     #[inline]
     pub(super) fn pop(
@@ -169,7 +236,9 @@ impl Replies {
             return Some(place);
         }
         self.leaving = Vec::new();
-        let &(_, place) = self.for_commit.front().filter(|it| it.0 <= committed)?;
+        let Some(&(_, place)) = self.for_commit.front().filter(|it| it.0 <= committed) else {
+            return self.changed.pop();
+        };
         self.for_commit.pop_front();
         self.waiters[place].until = None;
         Some(place)
@@ -178,19 +247,19 @@ impl Replies {
     /// Ends the first wait for other hosts to have the record with this lsn, and returns its place.
     #[inline(always)]
     pub(super) fn pop_unconfirmed(&mut self, lsn: Lsn) -> Option<usize> {
-        let line = &mut self.for_quorum;
-        let (_, place) = if line.front()?.0 == lsn {
-            line.pop_front()
+        let queue = &mut self.for_quorum;
+        let (_, place) = if queue.front()?.0 == lsn {
+            queue.pop_front()
         } else {
-            let at = line.partition_point(|it| it.0 < lsn);
-            line.get(at).filter(|it| it.0 == lsn)?;
-            line.remove(at)
+            let at = queue.partition_point(|it| it.0 < lsn);
+            queue.get(at).filter(|it| it.0 == lsn)?;
+            queue.remove(at)
         }?;
         self.waiters[place].until = None;
         Some(place)
     }
 
-    /// Takes some requests out of the lines, and returns their places in the order of their lsns.
+    /// Takes some requests out of the queues, and returns their places in the order of their lsns.
     pub(super) fn extract(&mut self, is_meant: impl Fn(&Waiter) -> bool) -> Vec<usize> {
         // After a burst, the places with buffers have to come first again.
         self.free.sort_unstable_by_key(|it| std::cmp::Reverse(*it));
@@ -203,9 +272,12 @@ impl Replies {
         places
     }
 
-    /// Ends a request that is in no line. Returns it with the value of its answer.
+    /// Ends a request that is in no queue. Returns it with the value of its answer.
     #[inline(always)]
     pub(super) fn end(&mut self, place: usize) -> (&Waiter, &[u8]) {
+        if self.waiters[place].in_line != InLine::No {
+            self.leave_line(place);
+        }
         let waiter = &mut self.waiters[place];
         waiter.has_ended = true;
         self.len -= 1;
@@ -218,6 +290,17 @@ impl Replies {
         }
         self.leaving = std::mem::take(&mut waiter.value);
         (waiter, &self.leaving)
+    }
+
+    #[inline(always)]
+    fn leave_line(&mut self, place: usize) {
+        if matches!(self.waiters[place].asked, Asked::Query) {
+            self.queries.remove(&place);
+        }
+        if let Some(next) = self.lines.remove(place) {
+            self.waiters[next].in_line = InLine::First;
+            self.changed.push(next);
+        }
     }
 
     pub(super) fn get(&self, place: usize) -> &Waiter {

@@ -62,19 +62,16 @@ impl Room {
         else {
             return true;
         };
-        *long = self.shorten(asker, *long);
+        long.value = &long.value[..self.shown_bytes(asker, long.kind, long.value.len())];
         self.take(asker, long.value.len())
     }
 
-    /// Cuts a long collection off after its type, if the client of a GET needs no more.
-    fn shorten<'a>(&self, asker: &Asker, mut found: RecordRef<'a>) -> RecordRef<'a> {
-        if found.kind != Kind::String
-            && found.value.len() > self.short_bytes
-            && (self.string_readers.contains(asker) || self.type_suffices == Some(*asker))
-        {
-            found.value = &found.value[..1];
-        }
-        found
+    /// The part of a value that a GET shows. A long collection ends after its type, if the client needs no more.
+    pub(super) fn shown_bytes(&self, asker: &Asker, kind: Kind, bytes: usize) -> usize {
+        let is_cut = kind != Kind::String
+            && bytes > self.short_bytes
+            && (self.string_readers.contains(asker) || self.type_suffices == Some(*asker));
+        if is_cut { 1 } else { bytes }
     }
 
     /// Takes the room for an answer that goes straight into a connection of this core.
@@ -155,8 +152,10 @@ impl Owner {
         let (key, shard) = (&request.key, &self.shard);
         match &request.action {
             Action::Get => {
-                let found = shard.read(shard.prepare(key), key, now)?;
-                Some(self.room.shorten(asker, found).value.len())
+                let found = shard
+                    .pending()
+                    .read_newest(shard.prepare(key), key, now)??;
+                Some(self.room.shown_bytes(asker, found.kind, found.value.len()))
             }
             Action::Change(it) if it.edit.is_call() => {
                 let programs = (now.mono < self.room.programs_until).then_some(&self.room.programs);

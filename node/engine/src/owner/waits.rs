@@ -7,7 +7,7 @@ use storage::wal::names::Lsn;
 
 use super::Owner;
 use super::answers::{self, given_up};
-use super::replies::{Asked, Until, Waiter};
+use super::replies::{Asked, InLine, Until, Waiter};
 use super::txn::Trace;
 use crate::request::{Asker, Terms};
 
@@ -32,10 +32,12 @@ impl Owner {
                 let waiter = self.replies.get(place);
                 match (&waiter.answer, waiter.verdict) {
                     _ if waiter.has_ended || waiter.until.is_some() => break,
+                    _ if waiter.is_void => self.displace(place),
                     (None, _) => self.resume_read(place, now),
                     (_, None) => break,
                     // Another host may have served the slot when the request arrived.
-                    (_, Some(false)) => self.displace(place, answers::replaced),
+                    (_, Some(false)) => self.unsettle(place, answers::replaced),
+                    _ if waiter.in_line == InLine::Behind => break,
                     (_, Some(true)) => return Some(self.release(place, now, take)),
                 }
             }
@@ -60,14 +62,21 @@ impl Owner {
         let needs_round = !trace.has_written
             && self.must_confirm(is_write)
             && !(may_use_lease && self.use_lease(slot(), now));
-        if trace.until.is_none() && !needs_round {
+        // A query is not repeated by itself, so it begins no line.
+        let line = (!is_write).then(|| self.line(&terms.asker, slot)).flatten();
+        if trace.until.is_none() && !needs_round && line.is_none() {
             self.counters.count_answer(terms, is_write, false, now);
             let reply = std::mem::replace(reply, Answer::Absent(Route::default()));
             return Some(terms.settle(self.seen.insert(reply).as_deref()));
         }
         let asked = if is_write { Asked::Write } else { Asked::Query };
-        let logged_bytes = trace.until.map_or(0, |_| request.held_bytes());
+        let is_kept = trace.until.is_some() || line.is_some();
+        let logged_bytes = if is_kept { request.held_bytes() } else { 0 };
         let place = self.replies.push(terms, asked, needs_round, logged_bytes);
+        if let Some(line) = line {
+            self.replies.join(place, line);
+            self.replies.queries.insert(place, request.into_owned());
+        }
         match reply {
             // The most frequent reply saves its conversions.
             Answer::Stored(stored) => self.replies.set_answer(place, Answer::Stored(*stored)),
@@ -105,11 +114,30 @@ impl Owner {
         }
     }
 
-    /// Ends a wait in a slot that another host may serve now. A read goes there, and other requests fail.
-    pub(super) fn displace(&mut self, place: usize, failure: fn() -> Failed) {
+    /// Ends a wait whose answer may be wrong. A plain read is repeated. Other requests fail, because a later
+    /// write of their connection may have run.
+    fn unsettle(&mut self, place: usize, failure: fn() -> Failed) {
         match self.replies.get(place).asked {
-            Asked::Read(key) => self.displaced.push((self.replies.end(place).0.terms, key)),
+            Asked::Read(_) => self.replies.void(place),
             Asked::Query | Asked::Write => self.give_up(place, failure()),
+        }
+    }
+
+    /// Gives a plain read back to the core, with all reads behind it. No write has started behind it.
+    ///
+    /// Only `pass_answer` may call this: the core then puts the reads into the gateway before its next input.
+    #[cold]
+    pub(super) fn displace(&mut self, place: usize) {
+        let later = Vec::from_iter(self.replies.later(place));
+        for place in later.into_iter().rev().chain([place]) {
+            let request = match self.replies.get(place).asked {
+                Asked::Read(key) => Some(Request::get(key)),
+                Asked::Query | Asked::Write => self.replies.queries.remove(&place),
+            };
+            self.replies.stop_waiting(place);
+            let terms = self.replies.end(place).0.terms;
+            self.displaced
+                .push_back((terms, request.expect("a line has only reads")));
         }
     }
 
@@ -126,7 +154,7 @@ impl Owner {
                 // The gateway of another node repeats the write by itself. A client of this node hears
                 // that the outcome is unknown: its next write of the key may be on the way already.
                 Asked::Write => self.give_up(place, answers::unconfirmed()),
-                Asked::Read(_) | Asked::Query => self.displace(place, answers::unsettled),
+                Asked::Read(_) | Asked::Query => self.unsettle(place, answers::unsettled),
             }
         }
     }
@@ -145,7 +173,10 @@ impl Owner {
                     Asked::Write => self.give_up(place, given_up(&dropped, was_sent)),
                     Asked::Query => self.give_up(place, answers::unsettled()),
                     // A read gets the old value, because the new one was dropped.
-                    Asked::Read(_) => self.replies.wait(place, at_once),
+                    Asked::Read(_) => {
+                        self.replies.defer(place, 0);
+                        self.replies.wait(place, at_once);
+                    }
                 }
             }
         }
@@ -157,7 +188,12 @@ impl Owner {
         if !self.sweep.begin(usize::MAX, by) {
             return;
         }
-        for place in self.replies.extract(|it| it.terms.deadline <= by) {
+        // A read that only waits in its line leaves as soon as the earlier ones have ended.
+        let waits = |it: &Waiter| it.until.is_some() || it.verdict.is_none();
+        for place in self
+            .replies
+            .extract(|it| it.terms.deadline <= by && waits(it))
+        {
             let &Waiter { until, asked, .. } = self.replies.get(place);
             self.counters.disk_timeouts += u64::from(matches!(until, Some(Until::Committed(_))));
             self.give_up(place, overdue(until, asked));

@@ -90,6 +90,7 @@ impl Planted {
             .into_iter()
             .chain(read_stories::STORIES)
             .chain(stories::STORIES)
+            .chain(stories::LATE_STORIES)
         {
             let name = format!("{shortcut:?}");
             if name.contains(&self.filter) || self.filter == "shortcuts" {

@@ -25,6 +25,16 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 2] = [
     (Shortcut::OrderByKey, no_write_passes_a_refused_program),
 ];
 
+/// The stories of late reads and writes. The length of [`STORIES`] is part of its released type.
+#[doc(hidden)]
+pub const LATE_STORIES: [(Shortcut, fn() -> Outcome); 2] = [
+    (Shortcut::ReadTakesLaterValue, reads_do_not_go_back),
+    (
+        Shortcut::NoWaitForSlowClock,
+        a_late_write_does_not_replace_the_next_one,
+    ),
+];
+
 type Outcome = Result<(), String>;
 
 /// The owner refuses programs that have had their share of time. It could run the appends between

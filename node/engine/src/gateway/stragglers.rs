@@ -1,0 +1,172 @@
+//! Holds a line back while an attempt of an earlier write, a *straggler*, may still be applied.
+//!
+//! The gateway gives an attempt up at its time limit, and the client hears that at once. But an owner judges the
+//! limit by its own clock, which may be behind. So the next request of the line waits until the limit has passed on
+//! the slowest clock that the guarantees allow. A measured difference cannot shorten that, because a clock may step.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use proto::codec::kind;
+use proto::peer::NodeName;
+use proto::planted::{self, Shortcut};
+use proto::slot::Slot;
+use proto::time::Now;
+use proto::version::WriteId;
+
+use super::Gateway;
+use super::order::Line;
+
+#[derive(Default)]
+pub(super) struct Stragglers(BTreeMap<Line, Vec<Straggler>>);
+
+struct Straggler {
+    /// The id of the write, with the time limit of the attempt.
+    id: WriteId,
+    /// The core of its client.
+    core: u8,
+    slot: Slot,
+    /// The only host that can apply it, unless that host may pass it on.
+    host: Option<NodeName>,
+    /// The latest end of the wait, whatever the wall clock does.
+    until: Duration,
+}
+
+/// The host that has given an attempt up.
+#[derive(Clone, Copy)]
+pub(super) enum GivenUp {
+    Here,
+    /// The peer that has passed it on. Its own limit may be far shorter than this node's.
+    ByPeer,
+}
+
+impl Gateway {
+    /// The peer of an operation has not told its outcome.
+    pub(super) fn note_silence(&mut self, index: u16, given_up: GivenUp, now: Now) {
+        self.note_straggler(index, given_up, now);
+        self.unanswered
+            .extend(self.operations.at(index).note_silence(now));
+    }
+
+    /// Remembers the present attempt of an operation, if it is a client's write that may still be on its way.
+    pub(super) fn note_straggler(&mut self, index: u16, given_up: GivenUp, now: Now) {
+        let operation = self.operations.at(index);
+        let is_under_way =
+            operation.is_write() && operation.line.is_some() && !operation.has_landed;
+        let Some(peer) = operation.peer().filter(|_| is_under_way) else {
+            return;
+        };
+        // An earlier release passes writes on without permission.
+        let is_direct = !operation.may_be_passed_on && self.slot_map.kind(peer) == Some(kind::RUN);
+        let wait_ms_max = match given_up {
+            _ if planted::takes(Shortcut::NoWaitForSlowClock) => return,
+            // The owner itself has answered, so it has had the attempt.
+            GivenUp::ByPeer if is_direct => return,
+            GivenUp::ByPeer => SKEW_MS_MAX + SLEW_MS,
+            // The limit may have been extended for a clock that was ahead.
+            GivenUp::Here => 2 * (SKEW_MS_MAX + SLEW_MS),
+        };
+        let (line, request) = operation.in_line();
+        let straggler = Straggler {
+            id: request.write_id().expect("a write has an id"),
+            core: operation.terms.asker.core(),
+            slot: request.key.slot(),
+            host: is_direct.then(|| peer.clone()),
+            until: now.mono + Duration::from_millis(wait_ms_max),
+        };
+        if let Some(end) = straggler.end(now) {
+            self.sweep.expect(end);
+            self.stragglers.0.entry(line).or_default().push(straggler);
+        }
+    }
+
+    /// Pauses the first operation of a line if a straggler could take effect after it. Returns whether it does.
+    pub(super) fn waits_for_stragglers(&mut self, index: u16, now: Now) -> bool {
+        let operation = self.operations.at(index);
+        // The question for the outcome of a write promises nothing if it misses that write.
+        let line = operation.line.filter(|_| operation.lost_write.is_none());
+        let Some(stragglers) = line.and_then(|it| self.stragglers.0.get(&it)) else {
+            return false;
+        };
+        // A write that is repeated cannot overtake itself.
+        let own = operation.in_line().1.write_id();
+        let others = stragglers
+            .iter()
+            .filter(|it| !own.is_some_and(|own| it.is_of(own)));
+        let Some(end) = others.filter_map(|it| it.end(now)).max() else {
+            return false;
+        };
+        // A relay would take it past them.
+        let relay_at = end + self.relay_delay();
+        let operation = self.operations.at(index);
+        operation.relay_at = operation.relay_at.max(relay_at);
+        self.pause_until(index, end);
+        true
+    }
+}
+
+impl Stragglers {
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    #[inline]
+    pub(super) fn has(&self, line: Line) -> bool {
+        !self.is_empty() && self.0.contains_key(&line)
+    }
+
+    /// Whether any client of a core has one on a slot.
+    pub(super) fn has_slot(&self, core: u8, slot: Slot) -> bool {
+        self.0
+            .values()
+            .flatten()
+            .any(|it| it.core == core && it.slot == slot)
+    }
+
+    /// A write that was sent once is known to be applied.
+    pub(super) fn forget_write(&mut self, line: Line, write: WriteId) {
+        if let Some(stragglers) = self.0.get_mut(&line) {
+            stragglers.retain(|it| !it.is_of(write));
+            if stragglers.is_empty() {
+                self.0.remove(&line);
+            }
+        }
+    }
+
+    /// A dead host applies nothing.
+    pub(super) fn forget_host(&mut self, host: &NodeName) {
+        self.retain(|it| it.host.as_ref() != Some(host));
+    }
+
+    /// Forgets those that no host applies any more. Returns when to call this again.
+    pub(super) fn sweep(&mut self, now: Now) -> Option<Duration> {
+        self.retain(|it| it.end(now).is_some());
+        self.0.values().flatten().filter_map(|it| it.end(now)).min()
+    }
+
+    fn retain(&mut self, keeps: impl Fn(&Straggler) -> bool) {
+        self.0.retain(|_, stragglers| {
+            stragglers.retain(&keeps);
+            !stragglers.is_empty()
+        });
+    }
+}
+
+impl Straggler {
+    fn is_of(&self, write: WriteId) -> bool {
+        WriteId::new(self.id.0) == WriteId::new(write.0)
+    }
+
+    /// When the slowest clock will refuse it, unless it does already.
+    fn end(&self, now: Now) -> Option<Duration> {
+        let left_ms = self.id.left_ms(now.wall_ms.saturating_sub(SKEW_MS_MAX))?;
+        let end = self.until.min(now.mono + Duration::from_millis(left_ms));
+        (end > now.mono).then_some(end)
+    }
+}
+
+/// The difference between two hosts' clocks that docs/GUARANTEES.md allows.
+pub(super) const SKEW_MS_MAX: u64 = 500;
+/// Timers end early while a time service speeds their clocks up, by a twelfth of the limit and the wait.
+const SLEW_MS: u64 = 125;

@@ -1,0 +1,185 @@
+//! The waiting reads of this node's clients, by connection and slot.
+//!
+//! A plain read that waits may have to be repeated, and then gets a later value. So the later reads of its
+//! connection and slot, its *line*, are not answered before it, and are repeated with it. The gateway of
+//! another node does that for its own clients.
+//!
+//! A read is named by its place in the table of `replies`.
+
+use std::iter;
+
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
+use proto::slot::Slot;
+
+#[derive(Debug)]
+pub(super) struct Lines {
+    tails: HashTable<Tail>,
+    /// By place. Only those of the reads in a line are valid.
+    links: Vec<Link>,
+    /// The number of lines, by the low bits of their slots. The fast path of reads knows no connection.
+    counts: Box<[u32; COUNTS]>,
+    /// The slots of the awaited lines that have ended.
+    pub(super) ended: Vec<Slot>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Line {
+    pub(super) connection: u64,
+    pub(super) slot: Slot,
+}
+
+#[derive(Debug)]
+struct Tail {
+    line: Line,
+    place: usize,
+    /// Whether a request in the gateway waits for the end of the line.
+    is_awaited: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Link {
+    line: Line,
+    earlier: Option<usize>,
+    later: Option<usize>,
+}
+
+impl Default for Lines {
+    fn default() -> Self {
+        Self {
+            tails: HashTable::new(),
+            links: Vec::new(),
+            counts: Box::new([0; _]),
+            ended: Vec::new(),
+        }
+    }
+}
+
+impl Lines {
+    /// Whether any connection may have a line on a slot.
+    #[inline(always)]
+    pub(super) fn may_have(&self, slot: impl FnOnce() -> Slot) -> bool {
+        !self.tails.is_empty() && self.counts[count_of(slot())] > 0
+    }
+
+    pub(super) fn has(&self, line: Line) -> bool {
+        self.tails.find(line.hash(), |it| it.line == line).is_some()
+    }
+
+    /// The last read of each line on a slot.
+    pub(super) fn tails(&self, slot: Slot) -> impl Iterator<Item = usize> {
+        let tails = self.tails.iter().filter(move |it| it.line.slot == slot);
+        tails.map(|it| it.place)
+    }
+
+    /// The reads behind one that is in a line, the nearest first.
+    pub(super) fn later(&self, place: usize) -> impl Iterator<Item = usize> {
+        iter::successors(self.links[place].later, |it| self.links[*it].later)
+    }
+
+    /// Adds a read. Returns whether an earlier one is in its line.
+    #[inline(always)]
+    pub(super) fn push(&mut self, line: Line, place: usize) -> bool {
+        let earlier = match self
+            .tails
+            .entry(line.hash(), |it| it.line == line, |it| it.line.hash())
+        {
+            Entry::Occupied(mut tail) => {
+                let earlier = std::mem::replace(&mut tail.get_mut().place, place);
+                self.links[earlier].later = Some(place);
+                Some(earlier)
+            }
+            Entry::Vacant(entry) => {
+                self.counts[count_of(line.slot)] += 1;
+                entry.insert(Tail {
+                    line,
+                    place,
+                    is_awaited: false,
+                });
+                None
+            }
+        };
+        let link = Link {
+            line,
+            earlier,
+            later: None,
+        };
+        match self.links.get_mut(place) {
+            Some(former) => *former = link,
+            None => self.links.resize(place + 1, link),
+        }
+        earlier.is_some()
+    }
+
+    /// Removes a read that is in a line. Returns the read that is the first one in its stead.
+    #[inline(always)]
+    pub(super) fn remove(&mut self, place: usize) -> Option<usize> {
+        let Link {
+            line,
+            earlier,
+            later,
+        } = self.links[place];
+        if let Some(earlier) = earlier {
+            self.links[earlier].later = later;
+        }
+        if let Some(later) = later {
+            self.links[later].earlier = earlier;
+            return earlier.is_none().then_some(later);
+        }
+        let tail = self.tails.find_entry(line.hash(), |it| it.place == place);
+        let mut tail = tail.expect("the last read of a line is its tail");
+        if let Some(earlier) = earlier {
+            tail.get_mut().place = earlier;
+        } else {
+            self.counts[count_of(line.slot)] -= 1;
+            if tail.remove().0.is_awaited {
+                self.ended.push(line.slot);
+            }
+        }
+        None
+    }
+
+    /// Returns whether a line exists. Its end then shows in `ended`.
+    pub(super) fn await_end(&mut self, line: Line) -> bool {
+        let tail = self.tails.find_mut(line.hash(), |it| it.line == line);
+        tail.map(|it| it.is_awaited = true).is_some()
+    }
+}
+
+impl Line {
+    #[inline(always)]
+    fn hash(self) -> u64 {
+        let both = self.connection.rotate_left(24) ^ u64::from(self.slot.number());
+        both.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(24)
+    }
+}
+
+#[inline(always)]
+fn count_of(slot: Slot) -> usize {
+    usize::from(slot.number()) % COUNTS
+}
+
+const COUNTS: usize = 4_096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_leave_from_any_place_and_the_others_keep_their_order() {
+        let (mut lines, slot) = (Lines::default(), Slot::new(7));
+        let [line, other] = [1, 2].map(|connection| Line { connection, slot });
+        let behind = [3, 0, 2, 1].map(|place| lines.push(line, place));
+        assert_eq!(behind, [false, true, true, true]);
+        assert!(lines.await_end(line) && !lines.await_end(other));
+        assert_eq!([0, 1].map(|place| lines.remove(place)), [None; 2]);
+        assert!(lines.push(line, 0));
+        assert_eq!(Vec::from_iter(lines.later(3)), [2, 0]);
+        assert_eq!(
+            [3, 2, 0].map(|it| lines.remove(it)),
+            [Some(2), Some(0), None]
+        );
+        assert!(!lines.may_have(|| slot));
+        assert_eq!(lines.ended, [slot]);
+    }
+}
