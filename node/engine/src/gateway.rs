@@ -312,6 +312,11 @@ impl Gateway {
         if let Message::Late { at_ms } = message {
             self.clocks.note(from.clone(), at_ms, cx.now);
             operation.was_late = true;
+            if let Some(reply) = operation.outlived_gateway(at_ms) {
+                // Only that gateway may extend the limit, because its client's next write waits for it.
+                cx.outbox.reply(reply, &message);
+                return self.remove(index);
+            }
         }
         match operation.stage {
             Stage::Relay(_) => self.relay_answered(index, message, cx),
@@ -359,7 +364,11 @@ impl Gateway {
                 self.back_off(index, cx.now);
             }
             (_, Message::Answer(mut answer)) => {
+                let was_passed_on = answer.route_mut().is_some_and(|it| it.rpcs > 0);
                 add_route(&mut answer, operation.route);
+                if was_passed_on {
+                    self.note_detour(index);
+                }
                 self.end_in_order(index, answer, cx);
             }
             _ => {}

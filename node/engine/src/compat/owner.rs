@@ -19,7 +19,7 @@ impl Owner {
         self.pass_answer(now, |asker, answer| (asker, answer))
     }
 
-    /// The key of the next read that has waited here, and that another host has to answer now.
+    /// The key of the next read that has waited here, and has to be asked again, perhaps of another host.
     pub fn poll_displaced(&mut self) -> Option<(Terms, Key)> {
         self.displaced.pop_back().map(|(terms, it)| (terms, it.key))
     }

@@ -104,7 +104,9 @@ impl Core {
             self.repeat(&terms, &mut read.borrowed());
         }
         let slots = self.owner.take_ended_lines();
-        self.gateway.wake_served(|slot| slots.contains(&slot));
+        if !slots.is_empty() {
+            self.gateway.wake_served(|slot| slots.contains(&slot));
+        }
         self.settle();
     }
 

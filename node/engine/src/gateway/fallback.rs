@@ -133,6 +133,7 @@ impl Gateway {
         }
         (operation.route.rpcs, operation.route.cached) = (1, false);
         add_route(&mut answer, operation.route);
+        self.note_detour(index);
         self.end(index, answer, cx);
     }
 }

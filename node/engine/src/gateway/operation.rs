@@ -225,6 +225,19 @@ impl Operation {
             .is_none_or(has_time)
     }
 
+    /// The gateway that has sent this write in a run, if its time limit has passed on a clock that reads `at_ms`.
+    pub(super) fn outlived_gateway(&self, at_ms: u64) -> Option<ReplyTo> {
+        let Terms {
+            asker: asker @ Asker::Gateway(reply),
+            is_doubtful: false,
+            ..
+        } = self.terms
+        else {
+            return None;
+        };
+        (asker.is_batched() && self.given_id?.left_ms(at_ms)? == 0).then_some(reply)
+    }
+
     /// Whether it may still wait here. The other gateway cannot tell when this node begins to serve.
     pub(super) fn may_wait_here(&self, router: &Router, now: Now) -> bool {
         now.mono < self.held_until() && self.is_valid(now) && router.owns(&self.position)

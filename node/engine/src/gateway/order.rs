@@ -45,7 +45,7 @@ struct Place {
 pub(super) enum Access {
     /// A plain read. No write travels behind it, so that it can always be repeated.
     Get,
-    /// A program that only reads.
+    /// A program that only reads. A write may travel behind it, and then keeps it from being repeated.
     Query,
     Write,
 }

@@ -58,13 +58,14 @@ impl Gateway {
         };
         // An earlier release passes writes on without permission.
         let is_direct = !operation.may_be_passed_on && self.slot_map.kind(peer) == Some(kind::RUN);
-        let wait_ms_max = match given_up {
+        let wait = Duration::from_millis(SKEW_MS_MAX + SLEW_MS);
+        let until = match given_up {
             _ if planted::takes(Shortcut::NoWaitForSlowClock) => return,
             // The owner itself has answered, so it has had the attempt.
             GivenUp::ByPeer if is_direct => return,
-            GivenUp::ByPeer => SKEW_MS_MAX + SLEW_MS,
+            GivenUp::ByPeer => now.mono + wait,
             // The limit may have been extended for a clock that was ahead.
-            GivenUp::Here => 2 * (SKEW_MS_MAX + SLEW_MS),
+            GivenUp::Here => now.mono.max(operation.until) + 2 * wait,
         };
         let (line, request) = operation.in_line();
         let straggler = Straggler {
@@ -72,7 +73,7 @@ impl Gateway {
             core: operation.terms.asker.core(),
             slot: request.key.slot(),
             host: is_direct.then(|| peer.clone()),
-            until: now.mono + Duration::from_millis(wait_ms_max),
+            until,
         };
         if let Some(end) = straggler.end(now) {
             self.sweep.expect(end);

@@ -127,8 +127,9 @@ impl Owner {
             self.replies.wait(place, self.unconfirmed(&key, None));
             self.hold_committed(place, probe, &key, now)
         } else {
-            // The value of its arrival is gone. A later one suits only the last read of a line, and a run does
-            // not tell which one that is.
+            // The value of its arrival is gone. A key that is always being written must not do that to each attempt.
+            self.watch(probe, now);
+            // A later value suits only the last read of a line, and a run does not tell which one that is.
             let is_last = !terms.asker.is_batched() && self.replies.later(place).next().is_none();
             is_last && self.take_value(place, probe, &key, self.pending(probe, &key, None), now)
         };
@@ -226,7 +227,6 @@ impl Owner {
     /// Copies the value of a key's last write in flight for a later answer, unless that has no room.
     #[inline(never)]
     fn hold_pending(&mut self, place: usize, probe: Probe, key: &Key, now: Now) -> bool {
-        self.watch(probe, now);
         let (pending, waiter) = (self.shard.pending(), self.replies.get(place));
         let newest = pending.read_newest(probe, key, now);
         let Some(newest) = newest.filter(|_| !planted::takes(Shortcut::ReadTakesLaterValue)) else {

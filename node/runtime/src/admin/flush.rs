@@ -60,7 +60,11 @@ async fn remove(node: &Node, mut request: ScanRequest) -> Result<(), Refusal> {
                 .map(|name| Key::in_database(request.database, name)),
         );
         for some in found.unnamed.chunks(DELETES_MAX) {
-            try_join_all(some.iter().map(|key| kv::ask(node, Request::delete(*key)))).await?;
+            try_join_all(
+                some.iter()
+                    .map(|key| kv::ask_in_order(node, Request::delete(*key))),
+            )
+            .await?;
         }
         request.cursor = found.cursor;
         if found.cursor == 0 {

@@ -334,7 +334,10 @@ pub(super) async fn ask(
 }
 
 /// The same for a client's own request. A write of its connection that has timed out cannot replace it later.
-async fn ask_in_order(node: &Node, request: Request<Vec<u8>>) -> Result<Answer<Vec<u8>>, Refusal> {
+pub(super) async fn ask_in_order(
+    node: &Node,
+    request: Request<Vec<u8>>,
+) -> Result<Answer<Vec<u8>>, Refusal> {
     ask_for(node, CONNECTION.try_with(|it| *it).ok(), request).await
 }
 
