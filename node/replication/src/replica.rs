@@ -390,6 +390,19 @@ impl Replica {
         self.host.is_merging
     }
 
+    /// This host is alone after a pause, in which the others have probably served all slots. Returns
+    /// whether the slots wait for [`Replica::end_merge`].
+    #[doc(hidden)]
+    pub fn expect_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
+        if !self.has_partners() || !self.protocol().catches_up_first() {
+            return false;
+        }
+        self.host.is_merging = true;
+        let slots = self.slots.select(|it| !it.leadership.is_replica());
+        self.step_each(slots, copies, now, SlotState::give_way);
+        true
+    }
+
     /// The rings of both sides have become one.
     #[doc(hidden)]
     pub fn end_merge(&mut self, copies: &mut impl Copies, now: Now) {

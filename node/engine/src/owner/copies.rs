@@ -240,7 +240,21 @@ impl Owner {
 
     /// This core did not run for some time: see [`Replica::handle_pause`].
     pub fn handle_pause(&mut self, now: Now) {
+        self.settling.handle_pause(now.mono);
+        self.expect_merge(now);
         self.steer_copies(|it, shard| it.handle_pause(shard, now));
+    }
+
+    /// The running cores of a host can lose all neighbours while one core stands still. Alone, the
+    /// host would claim its slots without catching up, and so fail the writes of their present owners.
+    fn expect_merge(&mut self, now: Now) {
+        if self.view.hops.is_empty()
+            && self.view.is_serving()
+            && self.settling.take_waking(now.mono)
+            && self.replica.expect_merge(&mut self.shard, now)
+        {
+            self.settling.begin_merge(now.mono);
+        }
     }
 
     /// A host is about to leave the ring.
@@ -337,6 +351,7 @@ impl Owner {
             self.view.own.len() > 1 && !self.view.hops.is_empty(),
             now.mono,
         );
+        self.expect_merge(now);
         let shard = &mut self.shard;
         self.replica.handle_view(&self.view, shard, now);
         self.update_is_alone();

@@ -25,6 +25,8 @@ pub(super) struct Settling {
     pub(super) merged_at: Option<Duration>,
     /// A host that is still alone in its ring waits for the merge until then.
     merge_deadline: Duration,
+    /// After a pause, the views that arrive until then may be from the time of the pause.
+    waking_until: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -66,6 +68,15 @@ impl Settling {
         if let Some(wait) = &mut self.wait {
             wait.latest = wait.latest.min(wait.since + WAIT_MAX / 3);
         }
+    }
+
+    pub(super) fn handle_pause(&mut self, now: Duration) {
+        self.waking_until = Some(now + WAIT_MAX / 3);
+    }
+
+    /// Whether a pause has just ended. Tells that only once.
+    pub(super) fn take_waking(&mut self, now: Duration) -> bool {
+        self.waking_until.take().is_some_and(|until| now < until)
     }
 
     pub(super) fn begin_merge(&mut self, now: Duration) {
