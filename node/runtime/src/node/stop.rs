@@ -16,6 +16,7 @@ use std::{mem, process};
 
 use engine::operators::AdminRequest;
 use files::config::Config;
+use futures_util::future::join_all;
 use sd_notify::NotifyState;
 use tokio::runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -196,10 +197,14 @@ async fn stop(node: &Node, workers: Vec<JoinHandle<()>>, end: End) {
         return tracing::warn!("a shard stands still: ending without a handover");
     }
     if node.is_serving() {
-        retire(node, end).await;
+        tokio::select! {
+            () = retire(node, end) => {}
+            never = standstill::watch(node) => match never {},
+        }
     }
     for core in &node.cores {
-        let _ = core.send_async(Call::Finish).await;
+        // The queue of a shard that stands still fills up.
+        let _ = timeout(FINISH_DEADLINE, core.send_async(Call::Finish)).await;
     }
     let by = Instant::now() + FINISH_DEADLINE * 3;
     while workers.iter().any(|worker| !worker.is_finished()) && Instant::now() < by {
@@ -292,16 +297,14 @@ async fn drain(node: &Node, what: Drain) {
 
 /// Sends a call to all cores at once and waits for all answers.
 async fn all(node: &Node, call: impl Fn(oneshot::Sender<()>) -> Call) {
-    let mut asked = Vec::new();
-    for core in &node.cores {
+    let call = &call;
+    let answers = node.cores.iter().map(|core| async move {
         let (sender, receiver) = oneshot::channel();
         if core.send_async(call(sender)).await.is_ok() {
-            asked.push(receiver);
+            let _ = receiver.await;
         }
-    }
-    for receiver in asked {
-        let _ = receiver.await;
-    }
+    });
+    join_all(answers).await;
 }
 
 /// The signals that stop a node, and SIGXFSZ, which must not end it.
