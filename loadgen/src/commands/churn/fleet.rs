@@ -359,11 +359,14 @@ impl Fleet {
         let mut answers = JoinSet::new();
         for node in 0..self.nodes().len() {
             let fleet = Arc::clone(self);
-            answers.spawn(async move {
-                fleet.is_ready(node, "").await && fleet.is_ready(node, "?level=1").await
-            });
+            answers.spawn(async move { fleet.is_ready(node, "").await });
         }
-        !answers.join_all().await.contains(&false)
+        let mut are_back = !answers.join_all().await.contains(&false);
+        // Each of these questions makes its node ask the whole ring.
+        for node in 0..self.nodes().len() {
+            are_back = are_back && self.is_ready(node, "?level=1").await;
+        }
+        are_back
     }
 
     fn away(&self) -> MutexGuard<'_, BTreeMap<usize, &'static str>> {
