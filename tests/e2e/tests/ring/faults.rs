@@ -1,5 +1,5 @@
 //! The table of faults and modes. Each row is a case, and each column a [`Mode`]. A cell tells the tier
-//! in which the case runs on such a ring, as the test `MODE::FILE::CASE`.
+//! in which the case runs on such a ring, as the test `MODE::FILE::CASE`. With `none` it does not run there.
 
 mod clocks;
 mod copies;
@@ -61,7 +61,7 @@ table! {
     }
     cuts {
         gate  long  a_host_that_is_cut_off_starts_no_counter_and_grants_no_held_lock
-        long  none  no_lock_is_granted_on_both_sides
+        long  long  no_lock_is_granted_on_both_sides
     }
     restarts {
         gate  long  five_hosts_that_start_together_lose_nothing
@@ -104,7 +104,7 @@ table! {
         gate  long  no_read_fails_while_slots_move_to_a_joiner_and_back_at_sigterm
     }
     copies {
-        none  long  a_ring_that_grows_and_shrinks_keeps_its_values
+        long  long  a_ring_that_grows_and_shrinks_keeps_its_values
         none  long  values_outlive_the_disks_of_nodes_that_are_not_neighbours
         long  gate  a_node_that_is_retired_leaves_its_values_to_others
         none  long  values_outlive_a_zone
@@ -117,8 +117,8 @@ table! {
         gate  none  single_copies_can_be_read_while_a_node_joins_and_another_one_leaves
     }
     detours {
-        none  long  nodes_out_of_each_others_reach_serve_each_others_keys
-        none  gate  so_they_do_with_the_default_virtual_nodes
+        long  long  nodes_out_of_each_others_reach_serve_each_others_keys
+        long  gate  so_they_do_with_the_default_virtual_nodes
     }
     order {
         gate  long  pipelined_reads_never_go_back_while_others_write

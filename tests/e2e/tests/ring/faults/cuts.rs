@@ -7,8 +7,8 @@ use super::Mode;
 use super::losses::wait_copies;
 use super::stock::{KEYS, Stock, expect, pipe};
 
-fn ring(mode: Mode) -> (Hosts, Stock) {
-    let hosts = mode.ring(5).in_namespaces().start();
+fn ring(mode: Mode, settings: &[&str]) -> (Hosts, Stock) {
+    let hosts = mode.ring(5).set(settings).in_namespaces().start();
     let stock = hosts.at(0, || mode.stock(hosts.endpoint(0)));
     wait_copies(&hosts);
     (hosts, stock)
@@ -26,7 +26,7 @@ pub(super) fn a_host_that_is_cut_off_starts_no_counter_and_grants_no_held_lock(m
     if !namespace::are_available() {
         return;
     }
-    let (hosts, mut stock) = ring(mode);
+    let (hosts, mut stock) = ring(mode, &[]);
     stock.may_fork = mode == Mode::Serve;
     across(&hosts, 4, Switch::mute);
     hosts.at(4, || stock.wait_doubt(hosts.endpoint(4)));
@@ -41,7 +41,7 @@ pub(super) fn no_lock_is_granted_on_both_sides(mode: Mode) {
     if !namespace::are_available() {
         return;
     }
-    let (hosts, mut stock) = ring(mode);
+    let (hosts, mut stock) = ring(mode, &["minority = refuse"]);
     across(&hosts, 3, Switch::mute);
     let mut granted = Vec::new();
     // Once while the hosts notice the cut, and once afterwards.

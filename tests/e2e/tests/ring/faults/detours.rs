@@ -24,8 +24,7 @@ fn serve_each_other(mode: Mode, settings: &[&str]) {
         return;
     }
     let ring = mode
-        .ring(4)
-        .set(&["shards = 1", "data_dir ="])
+        .ring_with(4, &["shards = 1", "data_dir ="])
         .set(settings);
     let ring = ring.bootstrappers(1).in_namespaces().start();
     let (switch, circle) = (ring.switch(), ring.circle());

@@ -1,5 +1,7 @@
 //! The requests of a connection on one slot take effect in the order sent.
 
+use std::io::{self, Write as _};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
@@ -139,17 +141,22 @@ fn overtake<'a>(hosts: &Hosts, partitions: &Partitions, keys: &'a [String]) -> V
     let [gateway, owner] = [GATEWAY, OWNER].map(|it| hosts.plans[it].at(1));
     partitions.cut([[gateway.as_str(), &owner]]);
     let overtaken = thread::scope(|scope| {
-        let writers = Vec::from_iter(keys.iter().zip(clients).map(|(key, mut client)| {
-            // The first write raises the suspicion, so the later ones time out when the tunnel is near.
-            deadline::pass(millis(30));
-            scope.spawn(move || {
-                let sent = Instant::now();
-                let [first, second] = ["first", "second"].map(|it| set(&mut client, key, it));
-                println!("{key} after {:?}: {first:?}, {second:?}", sent.elapsed());
-                let is_unknown = matches!(first, Reply::Error(it) if it.starts_with("TIMEOUT"));
-                (is_unknown && second == *ok).then_some(key)
-            })
-        }));
+        let writers = Vec::from_iter(keys.iter().zip(clients).enumerate().map(
+            |(at, (key, mut client))| {
+                // The first write raises the suspicion, so the later ones time out when the tunnel is near.
+                deadline::pass(millis(30));
+                scope.spawn(move || {
+                    if at % 2 == 1 {
+                        return overtakes_over_http(hosts, key).then_some(key);
+                    }
+                    let sent = Instant::now();
+                    let [first, second] = ["first", "second"].map(|it| set(&mut client, key, it));
+                    println!("{key} after {:?}: {first:?}, {second:?}", sent.elapsed());
+                    let is_unknown = matches!(first, Reply::Error(it) if it.starts_with("TIMEOUT"));
+                    (is_unknown && second == *ok).then_some(key)
+                })
+            },
+        ));
         writers
             .into_iter()
             .filter_map(|it| it.join().unwrap())
@@ -157,6 +164,23 @@ fn overtake<'a>(hosts: &Hosts, partitions: &Partitions, keys: &'a [String]) -> V
     });
     partitions.mend();
     overtaken
+}
+
+/// Writes a key twice on one HTTP connection. Returns whether only the first write has timed out.
+fn overtakes_over_http(hosts: &Hosts, key: &str) -> bool {
+    let address = hosts.plans[GATEWAY].admin();
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(secs(60))).unwrap();
+    for (value, then) in [("first", "keep-alive"), ("second", "close")] {
+        let head = format!("PUT /kv/{key} HTTP/1.1\r\nHost: {address}\r\nConnection: {then}");
+        let request = format!("{head}\r\nContent-Length: {}\r\n\r\n{value}", value.len());
+        stream.write_all(request.as_bytes()).unwrap();
+    }
+    let answers = io::read_to_string(stream).unwrap();
+    let codes = Vec::from_iter(answers.split("HTTP/1.1 ").filter_map(|it| it.get(..3)));
+    println!("{key} over HTTP: {codes:?}");
+    assert!(codes.len() == 2 && !codes[0].starts_with('4'), "{answers}");
+    codes == ["504", "200"]
 }
 
 fn client(hosts: &Hosts, host: usize) -> Client {
