@@ -2,6 +2,7 @@
 //! of links, and the tickets of lookups.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use proto::message::RequestId;
 
@@ -20,7 +21,7 @@ pub(crate) const TAG_ROSTER: u8 = 9;
 /// Replication. The instance is the slot, and the sequence number is the exchange. The answers may
 /// come in sets of slots. Nodes without `FEATURE_PEERS` use the tag 5.
 pub(crate) const TAG_COPIES: u8 = 10;
-/// The failure detector. The sequence number is that of a tunnel.
+/// The failure detector. The sequence number is that of a tunnel, or the time of a ping.
 pub(crate) const TAG_PEERS: u8 = 11;
 /// A tunnel that this core carries as a witness.
 pub(crate) const TAG_CARRIED: u8 = 12;
@@ -34,6 +35,17 @@ pub(crate) const PASSED_TAGS: RangeInclusive<u8> = 16..=19;
 /// A bit in the tags of the gateway. A host that takes runs does not pass such a write on, but refuses it
 /// with `NoRoute`. So the write cannot be on its way any more once that host is dead.
 pub(crate) const DIRECT: u8 = 32;
+
+/// The id of a ping that the failure detector sends now.
+pub(crate) fn of_ping(core: u8, now: Duration) -> RequestId {
+    RequestId::of(core, TAG_PEERS, 0, now.as_millis() as u32)
+}
+
+/// The time since such a ping was sent.
+pub(crate) fn ping_age(id: RequestId, now: Duration) -> Option<Duration> {
+    let age_ms = (now.as_millis() as u32).wrapping_sub(id.sequence());
+    (id.tag() == TAG_PEERS).then(|| Duration::from_millis(age_ms.into()))
+}
 
 /// The id without [`DIRECT`], which earlier releases do not know.
 pub(crate) fn released(id: RequestId) -> RequestId {

@@ -200,11 +200,26 @@ impl Peers {
         }
     }
 
+    /// Whether a link with this round trip would not be given up. Only such a link ends a tunnel, or a slow
+    /// one would get the next writes again and again, and leave their outcomes unknown.
+    #[cold]
+    pub(crate) fn is_prompt(&self, host: &NodeName, round_trip: Duration, now: Duration) -> bool {
+        let limit = |it: &Peer| it.silence_max(self.reach_timeout, self.lateness.get(now), now);
+        self.table
+            .get(host)
+            .is_some_and(|it| round_trip < limit(it))
+    }
+
     /// A peer has answered on this core's own link. Returns false if that link is not its path.
     #[inline]
-    pub(crate) fn handle_answer(&mut self, host: &NodeName, is_pong: bool, now: Duration) -> bool {
+    pub(crate) fn handle_answer(
+        &mut self,
+        host: &NodeName,
+        is_prompt_pong: bool,
+        now: Duration,
+    ) -> bool {
         let is_known = |(last, at): &(NodeName, Duration)| *at == now && last == host;
-        self.heard.as_ref().is_some_and(is_known) || self.hear(host, is_pong, now)
+        self.heard.as_ref().is_some_and(is_known) || self.hear(host, is_prompt_pong, now)
     }
 
     /// A peer has sent requests on a link of its own.
@@ -477,8 +492,8 @@ impl Peers {
         self.tick_at = Some(self.tick_at.map_or(at, |planned| planned.min(at)));
     }
 
-    fn hear(&mut self, host: &NodeName, is_pong: bool, now: Duration) -> bool {
-        let may_reroute = is_pong && now >= self.reroute_at;
+    fn hear(&mut self, host: &NodeName, is_prompt_pong: bool, now: Duration) -> bool {
+        let may_reroute = is_prompt_pong && now >= self.reroute_at;
         let peer = self.entry(host, now);
         if peer.via().is_some() && !may_reroute {
             return false;

@@ -227,8 +227,10 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         self.now = now;
         self.counters.frames_in += 1;
-        let is_pong = frame.header.kind == kind::PONG;
-        let is_path = self.peers.handle_answer(from, is_pong, now.mono);
+        let is_prompt_pong = frame.header.kind == kind::PONG
+            && ids::ping_age(frame.header.request, now.mono)
+                .is_some_and(|age| self.peers.is_prompt(from, age, now.mono));
+        let is_path = self.peers.handle_answer(from, is_prompt_pong, now.mono);
         self.drain_peers();
         self.take_answer_frame(from, frame, is_path)
     }

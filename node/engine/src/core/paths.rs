@@ -14,7 +14,7 @@ use super::effect::Effect;
 use super::frames::{BrokenRule, Sender};
 use super::mail::Mail;
 use crate::cluster::peers::{Path, PeersOutput, Via};
-use crate::ids::{Origin, TAG_CARRIED, TAG_COPIES, TAG_PEERS};
+use crate::ids::{self, Origin, TAG_CARRIED, TAG_COPIES, TAG_PEERS};
 
 impl Core {
     /// Puts an output on its path. Returns it unless it has gone into a tunnel or was dropped.
@@ -209,6 +209,7 @@ impl Core {
         match output {
             PeersOutput::Ping(to) => {
                 let mut frames = Vec::new();
+                let id = ids::of_ping(self.config.core, now.mono);
                 codec::encode(&mut frames, id, &Message::Ping);
                 self.outbox.first.push_back(Effect::Send { to, frames });
             }
