@@ -95,7 +95,7 @@ impl Owner {
             Way::Refuse(Refusal::Failed(FailureCode::Overloaded))
         } else if matches!(asker, Asker::Client(_))
             && request.is_write()
-            && self.await_reads(asker, &request.key)
+            && self.waits_for_reads(asker, &request.key)
         {
             // The servers of the other protocols hold such a write back themselves.
             Way::Hold(None)

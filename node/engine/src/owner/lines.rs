@@ -140,7 +140,7 @@ impl Lines {
     }
 
     /// Returns whether a line exists. Its end then shows in `ended`.
-    pub(super) fn await_end(&mut self, line: Line) -> bool {
+    pub(super) fn watch_end(&mut self, line: Line) -> bool {
         let tail = self.tails.find_mut(line.hash(), |it| it.line == line);
         tail.map(|it| it.is_awaited = true).is_some()
     }
@@ -171,7 +171,7 @@ mod tests {
         let [line, other] = [1, 2].map(|connection| Line { connection, slot });
         let behind = [3, 0, 2, 1].map(|place| lines.push(line, place));
         assert_eq!(behind, [false, true, true, true]);
-        assert!(lines.await_end(line) && !lines.await_end(other));
+        assert!(lines.watch_end(line) && !lines.watch_end(other));
         assert_eq!([0, 1].map(|place| lines.remove(place)), [None; 2]);
         assert!(lines.push(line, 0));
         assert_eq!(Vec::from_iter(lines.later(3)), [2, 0]);

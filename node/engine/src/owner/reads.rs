@@ -165,9 +165,9 @@ impl Owner {
     /// Whether a client's write has to wait for reads, which would see it if they were repeated. Their end
     /// shows in [`Owner::take_ended_lines`].
     #[inline(never)]
-    pub(super) fn await_reads(&mut self, asker: &Asker, key: &Key) -> bool {
+    pub(super) fn waits_for_reads(&mut self, asker: &Asker, key: &Key) -> bool {
         let line = self.line(asker, || key.slot());
-        line.is_some_and(|it| self.replies.lines.await_end(it))
+        line.is_some_and(|it| self.replies.lines.watch_end(it))
     }
 
     /// Whether reads have to be repeated, or writes need not wait for reads any longer.
