@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::hint::black_box;
-use std::process::{Command, ExitCode};
+use std::process::{self, Command, ExitCode};
 use std::time::Duration;
 
 use engine::core::{Builder, Core, OPERATIONS_MAX};
@@ -194,7 +194,7 @@ fn count(path: &Path) -> u64 {
     let program = env::current_exe().expect("a process knows its program");
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
-        .arg("--toggle-collect=*counted_rounds*")
+        .args(["--instr-atstart=no", "--toggle-collect=*counted_rounds*"])
         .arg(program)
         .args([RUN, path.name])
         .output()
@@ -210,7 +210,19 @@ fn count(path: &Path) -> u64 {
 /// counted.
 fn rounds(mut round: impl FnMut(u64)) {
     round(0);
+    start_instrumentation();
     counted_rounds(black_box(&mut round));
+}
+
+/// With instrumentation from the start, callgrind would take minutes to found a ring.
+fn start_instrumentation() {
+    let mut vgdb = Command::new("vgdb")
+        .arg(format!("--pid={}", process::id()))
+        .args(["--max-invoke-ms=0", "instrumentation", "on"])
+        .spawn()
+        .expect("vgdb comes with valgrind");
+    // Without the right to trace this process, the command arrives only while it runs.
+    while vgdb.try_wait().expect("it is a child").is_none() {}
 }
 
 /// Callgrind counts only within the function of this name.
