@@ -4,7 +4,8 @@
 //! connection and slot, its *line*, are not answered before it, and are repeated with it. The gateway of
 //! another node does that for its own clients.
 //!
-//! A read is named by its place in the table of `replies`.
+//! A read is named by its place in the table of `replies`. Most reads meet no other one on their slot. Such a
+//! *lone* read is only noted under the slot, which saves a tenth of a confirmed read's instructions.
 
 use std::iter;
 
@@ -17,8 +18,10 @@ pub(super) struct Lines {
     tails: HashTable<Tail>,
     /// By place. Only those of the reads in a line are valid.
     links: Vec<Link>,
-    /// The number of lines, by the low bits of their slots. The fast path of reads knows no connection.
-    counts: Box<[u32; COUNTS]>,
+    /// By the low bits of the slot. The fast path of reads knows no connection.
+    buckets: Box<[Bucket; BUCKETS]>,
+    /// The number of lines and lone reads.
+    len: usize,
     /// The slots of the awaited lines that have ended.
     pub(super) ended: Vec<Slot>,
 }
@@ -27,6 +30,14 @@ pub(super) struct Lines {
 pub(super) struct Line {
     pub(super) connection: u64,
     pub(super) slot: Slot,
+}
+
+/// It has one lone read, or any number of lines.
+#[derive(Clone, Copy, Debug, Default)]
+struct Bucket {
+    len: u32,
+    /// The place of the lone read plus one, or 0.
+    lone: u32,
 }
 
 #[derive(Debug)]
@@ -49,7 +60,8 @@ impl Default for Lines {
         Self {
             tails: HashTable::new(),
             links: Vec::new(),
-            counts: Box::new([0; _]),
+            buckets: Box::new([Bucket::default(); _]),
+            len: 0,
             ended: Vec::new(),
         }
     }
@@ -59,7 +71,34 @@ impl Lines {
     /// Whether any connection may have a line on a slot.
     #[inline(always)]
     pub(super) fn may_have(&self, slot: impl FnOnce() -> Slot) -> bool {
-        !self.tails.is_empty() && self.counts[count_of(slot())] > 0
+        self.len > 0 && self.buckets[bucket_of(slot())].len > 0
+    }
+
+    /// Notes a lone read, unless other reads are in its bucket. Returns whether it does.
+    #[inline(always)]
+    pub(super) fn push_lone(&mut self, slot: Slot, place: usize) -> bool {
+        let bucket = &mut self.buckets[bucket_of(slot)];
+        let is_lone = bucket.len == 0;
+        if is_lone {
+            *bucket = Bucket {
+                len: 1,
+                lone: place as u32 + 1,
+            };
+            self.len += 1;
+        }
+        is_lone
+    }
+
+    /// The lone read in the bucket of a slot. It may have another slot.
+    pub(super) fn lone(&self, slot: Slot) -> Option<usize> {
+        (self.buckets[bucket_of(slot)].lone as usize).checked_sub(1)
+    }
+
+    #[inline(always)]
+    pub(super) fn remove_lone(&mut self, slot: Slot) {
+        debug_assert!(self.lone(slot).is_some());
+        self.buckets[bucket_of(slot)] = Bucket::default();
+        self.len -= 1;
     }
 
     pub(super) fn has(&self, line: Line) -> bool {
@@ -78,8 +117,8 @@ impl Lines {
     }
 
     /// Adds a read. Returns whether an earlier one is in its line.
-    #[inline(always)]
     pub(super) fn push(&mut self, line: Line, place: usize) -> bool {
+        debug_assert!(self.lone(line.slot).is_none());
         let earlier = match self
             .tails
             .entry(line.hash(), |it| it.line == line, |it| it.line.hash())
@@ -90,7 +129,8 @@ impl Lines {
                 Some(earlier)
             }
             Entry::Vacant(entry) => {
-                self.counts[count_of(line.slot)] += 1;
+                self.buckets[bucket_of(line.slot)].len += 1;
+                self.len += 1;
                 entry.insert(Tail {
                     line,
                     place,
@@ -112,7 +152,6 @@ impl Lines {
     }
 
     /// Removes a read that is in a line. Returns the read that is the first one in its stead.
-    #[inline(always)]
     pub(super) fn remove(&mut self, place: usize) -> Option<usize> {
         let Link {
             line,
@@ -131,7 +170,8 @@ impl Lines {
         if let Some(earlier) = earlier {
             tail.get_mut().place = earlier;
         } else {
-            self.counts[count_of(line.slot)] -= 1;
+            self.buckets[bucket_of(line.slot)].len -= 1;
+            self.len -= 1;
             if tail.remove().0.is_awaited {
                 self.ended.push(line.slot);
             }
@@ -155,11 +195,11 @@ impl Line {
 }
 
 #[inline(always)]
-fn count_of(slot: Slot) -> usize {
-    usize::from(slot.number()) % COUNTS
+fn bucket_of(slot: Slot) -> usize {
+    usize::from(slot.number()) % BUCKETS
 }
 
-const COUNTS: usize = 4_096;
+const BUCKETS: usize = 4_096;
 
 #[cfg(test)]
 mod tests {

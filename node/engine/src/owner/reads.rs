@@ -98,14 +98,14 @@ impl Owner {
         self.counters.waited_reads += u64::from(until.is_some());
         if !self.take_value(place, probe, key, until, now) {
             self.replies.end(place);
-        } else if let Some(connection) = terms.asker.connection() {
-            let slot = slot();
-            self.replies.join(place, Line { connection, slot });
+        } else if terms.asker.is_client() {
+            self.replies.join(place, slot());
         }
         None
     }
 
     /// Goes on with a read whose value was not in memory, or was dropped by the log.
+    #[cold]
     pub(super) fn resume_read(&mut self, place: usize, now: Now) {
         let &Waiter {
             terms,
@@ -143,9 +143,11 @@ impl Owner {
     /// The line of a client's connection and a slot, if reads wait in it.
     #[inline(always)]
     pub(super) fn line(&self, asker: &Asker, slot: impl Fn() -> Slot) -> Option<Line> {
-        let lines = Some(&self.replies.lines).filter(|it| it.may_have(&slot))?;
+        if !self.replies.lines.may_have(&slot) {
+            return None;
+        }
         let (connection, slot) = (asker.connection()?, slot());
-        Some(Line { connection, slot }).filter(|it| lines.has(*it))
+        Some(Line { connection, slot }).filter(|it| self.replies.has_line(*it))
     }
 
     /// Whether reads of a client's connection and a slot wait here, and may still be repeated.
@@ -156,10 +158,11 @@ impl Owner {
 
     /// The same for any connection of a core.
     pub(crate) fn is_reading_for(&self, core: u8, slot: Slot) -> bool {
-        let (lines, asker) = (&self.replies.lines, |place| {
-            self.replies.get(place).terms.asker
-        });
-        lines.may_have(|| slot) && lines.tails(slot).any(|place| asker(place).core() == core)
+        self.replies.lines.may_have(|| slot)
+            && self
+                .replies
+                .tails(slot)
+                .any(|it| it.terms.asker.core() == core)
     }
 
     /// Whether a client's write has to wait for reads, which would see it if they were repeated. Their end
@@ -167,7 +170,7 @@ impl Owner {
     #[inline(never)]
     pub(super) fn waits_for_reads(&mut self, asker: &Asker, key: &Key) -> bool {
         let line = self.line(asker, || key.slot());
-        line.is_some_and(|it| self.replies.lines.watch_end(it))
+        line.is_some_and(|it| self.replies.watch_end(it))
     }
 
     /// Whether reads have to be repeated, or writes need not wait for reads any longer.

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use proto::key::Key;
 use proto::message::{Answer, Changed, Request, Stored};
+use proto::slot::Slot;
 use storage::store::prefetch_whole;
 use storage::wal::names::Lsn;
 
@@ -73,6 +74,7 @@ pub(super) enum Asked {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum InLine {
     No,
+    Lone(Slot),
     First,
     Behind,
 }
@@ -155,8 +157,66 @@ impl Replies {
         self.changed.push(place);
     }
 
+    /// Puts a client's read behind the others of its connection and slot.
     #[inline(always)]
-    pub(super) fn join(&mut self, place: usize, line: Line) {
+    pub(super) fn join(&mut self, place: usize, slot: Slot) {
+        if self.lines.push_lone(slot, place) {
+            self.waiters[place].in_line = InLine::Lone(slot);
+        } else {
+            self.line_up_lone(slot);
+            self.line_up(place, slot);
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn has_line(&self, line: Line) -> bool {
+        match self.lone(line.slot) {
+            Some((place, slot)) => self.line_of(place, slot) == line,
+            None => self.lines.has(line),
+        }
+    }
+
+    /// The last read of each connection on a slot.
+    pub(super) fn tails(&self, slot: Slot) -> impl Iterator<Item = &Waiter> {
+        let lone = self.lone(slot).filter(|it| it.1 == slot).map(|it| it.0);
+        self.lines
+            .tails(slot)
+            .chain(lone)
+            .map(|place| &self.waiters[place])
+    }
+
+    /// See [`Lines::watch_end`].
+    pub(super) fn watch_end(&mut self, line: Line) -> bool {
+        self.line_up_lone(line.slot);
+        self.lines.watch_end(line)
+    }
+
+    /// The lone read in the bucket of a slot, and its own slot.
+    fn lone(&self, slot: Slot) -> Option<(usize, Slot)> {
+        let place = self.lines.lone(slot)?;
+        let InLine::Lone(slot) = self.waiters[place].in_line else {
+            unreachable!("a read leaves its bucket when it ends or gets a line")
+        };
+        Some((place, slot))
+    }
+
+    fn line_of(&self, place: usize, slot: Slot) -> Line {
+        let connection = self.waiters[place].terms.asker.connection();
+        let connection = connection.expect("only clients have lines");
+        Line { connection, slot }
+    }
+
+    #[inline(never)]
+    fn line_up_lone(&mut self, slot: Slot) {
+        if let Some((place, slot)) = self.lone(slot) {
+            self.lines.remove_lone(slot);
+            self.line_up(place, slot);
+        }
+    }
+
+    #[inline(never)]
+    fn line_up(&mut self, place: usize, slot: Slot) {
+        let line = self.line_of(place, slot);
         self.waiters[place].in_line = match self.lines.push(line, place) {
             true => InLine::Behind,
             false => InLine::First,
@@ -165,7 +225,7 @@ impl Replies {
 
     /// The reads behind a request in its line, the nearest first.
     pub(super) fn later(&self, place: usize) -> impl Iterator<Item = usize> {
-        let is_in_line = self.waiters[place].in_line != InLine::No;
+        let is_in_line = matches!(self.waiters[place].in_line, InLine::First | InLine::Behind);
         is_in_line
             .then(|| self.lines.later(place))
             .into_iter()
@@ -275,8 +335,10 @@ impl Replies {
     /// Ends a request that is in no queue. Returns it with the value of its answer.
     #[inline(always)]
     pub(super) fn end(&mut self, place: usize) -> (&Waiter, &[u8]) {
-        if self.waiters[place].in_line != InLine::No {
-            self.leave_line(place);
+        match self.waiters[place].in_line {
+            InLine::No => {}
+            InLine::Lone(slot) => self.lines.remove_lone(slot),
+            InLine::First | InLine::Behind => self.leave_line(place),
         }
         let waiter = &mut self.waiters[place];
         waiter.has_ended = true;
@@ -292,7 +354,7 @@ impl Replies {
         (waiter, &self.leaving)
     }
 
-    #[inline(always)]
+    #[inline(never)]
     fn leave_line(&mut self, place: usize) {
         if matches!(self.waiters[place].asked, Asked::Query) {
             self.queries.remove(&place);

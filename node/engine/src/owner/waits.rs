@@ -37,7 +37,7 @@ impl Owner {
                     (_, None) => break,
                     // Another host may have served the slot when the request arrived.
                     (_, Some(false)) => self.unsettle(place, answers::replaced),
-                    _ if waiter.in_line == InLine::Behind => break,
+                    _ if matches!(waiter.in_line, InLine::Behind) => break,
                     (_, Some(true)) => return Some(self.release(place, now, take)),
                 }
             }
@@ -74,7 +74,7 @@ impl Owner {
         let logged_bytes = if is_kept { request.held_bytes() } else { 0 };
         let place = self.replies.push(terms, asked, needs_round, logged_bytes);
         if let Some(line) = line {
-            self.replies.join(place, line);
+            self.replies.join(place, line.slot);
             self.replies.queries.insert(place, request.into_owned());
         }
         match reply {
