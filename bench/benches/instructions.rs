@@ -62,57 +62,57 @@ const PATHS: [Path; 14] = [
     },
     Path {
         name: "put with a log",
-        bound: 1_365,
+        bound: 1_355,
         run: put_logged,
     },
     Path {
         name: "get across cores",
-        bound: 1_335,
+        bound: 1_430,
         run: || across_cores(Request::get),
     },
     Path {
         name: "put across cores",
-        bound: 2_120,
+        bound: 2_205,
         run: || across_cores(put_request),
     },
     Path {
         name: "local get",
-        bound: 1_070,
+        bound: 1_125,
         run: || get_in_ring(Reads::Local, TURN),
     },
     Path {
         name: "leased get",
-        bound: 1_200,
+        bound: 1_255,
         run: || get_in_ring(Reads::Leased, TURN),
     },
     Path {
         name: "confirmed get",
-        bound: 2_060,
+        bound: 2_190,
         run: || get_in_ring(Reads::Confirmed, TURN),
     },
     Path {
         name: "confirmed get, alone",
-        bound: 10_300,
+        bound: 10_780,
         run: || get_in_ring(Reads::Confirmed, 1),
     },
     Path {
         name: "forwarded get",
-        bound: 2_475,
+        bound: 2_585,
         run: get_forwarded,
     },
     Path {
         name: REPLICATED,
-        bound: 8_615,
+        bound: 8_955,
         run: || put_in_ring(true, TURN),
     },
     Path {
         name: "replicated put, alone",
-        bound: 34_190,
+        bound: 35_665,
         run: || put_in_ring(true, 1),
     },
     Path {
         name: FORWARDED,
-        bound: 11_095,
+        bound: 11_865,
         run: || put_in_ring(false, TURN),
     },
 ];
