@@ -98,7 +98,7 @@ impl Object {
         self.open -= usize::from(call.is_write());
         match (call, outcome) {
             (Call::SetIfAbsent(value), Outcome::Answer(it)) if *it == [Some(1)] => {
-                self.token = value
+                self.token = value;
             }
             (_, Outcome::Unknown(_)) => self.unknown += usize::from(call.is_write()),
             _ => {}

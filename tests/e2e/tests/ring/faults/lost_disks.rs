@@ -41,7 +41,7 @@ pub(super) fn a_salvaged_folder_removes_no_acknowledged_write(mode: Mode) {
 
 pub(super) fn an_emptied_folder_removes_no_acknowledged_write(mode: Mode) {
     lose_writes(mode, |dir| {
-        fs::remove_dir_all(dir.join("data")).expect("it is there")
+        fs::remove_dir_all(dir.join("data")).expect("it is there");
     });
 }
 
