@@ -354,8 +354,8 @@ fn filled_ring(reads: Reads, is_local: bool) -> (TestNet, Vec<Key>) {
 }
 
 /// Founds a ring with the sizes of real nodes.
-fn found(plan: Plan) -> TestNet {
-    let adjust = |Builder { config, .. }: &mut Builder| {
+fn found(mut plan: Plan) -> TestNet {
+    plan.adjust = |Builder { config, .. }: &mut Builder| {
         config.virtual_nodes = 32;
         config.params.value_max = 8 << 20;
         config.shard = SHARD;
@@ -365,13 +365,9 @@ fn found(plan: Plan) -> TestNet {
             log.segment_bytes = log_config().segment_bytes;
         }
     };
-    let ring = Plan {
-        slots: Slot::all().collect(),
-        disk: MemoryDisk::that_forgets(),
-        adjust,
-        ..plan
-    }
-    .found();
+    plan.slots = Slot::all().collect();
+    plan.disk = MemoryDisk::that_forgets();
+    let ring = plan.found();
     assert!(ring.cores().all(Core::has_format_5));
     ring
 }

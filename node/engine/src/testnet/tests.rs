@@ -96,7 +96,7 @@ fn a_host_keeps_a_clock_that_is_a_little_behind() {
     let true_ms = net.now().wall_ms;
     for (host, behind_ms) in [(0, 0), (1, 450)] {
         net.on((host, 1), |_, now| {
-            assert_eq!(now.wall_ms + behind_ms, true_ms)
+            assert_eq!(now.wall_ms + behind_ms, true_ms);
         });
     }
 }

@@ -70,7 +70,7 @@ fn expect_served(world: &mut World, writer: usize, reader: usize) {
     for number in 0..KEYS {
         match (put(world, writer, number), get(world, reader, number)) {
             (Answer::Stored(stored), Answer::Value(found)) => {
-                assert_eq!(found.version, stored.version)
+                assert_eq!(found.version, stored.version);
             }
             other => panic!("key {number}: {other:?}"),
         }
