@@ -166,7 +166,7 @@ fn a_majority_serves_all_slots_soon_after_one_of_two_hangs_has_ended() {
                 hosts.wait_page(2, "/readyz?verbose", 503, "the disk hangs");
                 drop(frozen.remove(ending));
                 // The slow retries took minutes. The simulator bounds the time more closely.
-                wait_writable(hosts, secs(45));
+                wait_writable(hosts, secs(20));
                 expect_served(hosts);
                 drop(frozen);
                 hosts.wait_level();
