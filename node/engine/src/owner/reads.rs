@@ -156,7 +156,7 @@ impl Owner {
         self.line(asker, slot).is_some()
     }
 
-    /// The same for any connection of a core.
+    /// Whether any connection of a core has reads of a slot that wait here.
     pub(crate) fn is_reading_for(&self, core: u8, slot: Slot) -> bool {
         self.replies.lines.may_have(|| slot)
             && self

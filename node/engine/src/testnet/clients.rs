@@ -47,7 +47,7 @@ impl TestNet {
         self.begin_all(place, &[request])[0]
     }
 
-    /// The same for several requests of one connection, which arrive in one turn.
+    /// Begins several requests of one connection, which arrive in one turn.
     pub fn begin_all(&mut self, place: Place, requests: &[Request<&[u8]>]) -> Vec<Ticket> {
         let tickets = Vec::from_iter(requests.iter().map(|_| self.ticket()));
         self.on(place, |core, now| {

@@ -333,7 +333,7 @@ pub(super) async fn ask(
     ask_for(node, None, request).await
 }
 
-/// The same for a client's own request. A write of its connection that has timed out cannot replace it later.
+/// Sends a request in the order of its HTTP connection, so that no write that has timed out replaces it later.
 pub(super) async fn ask_in_order(
     node: &Node,
     request: Request<Vec<u8>>,
