@@ -45,8 +45,6 @@ pub(crate) struct ReadyQueue {
     handshakes: Line,
     client_handshakes: Line,
     joined: Notify,
-    /// Notified when handshakes have been served.
-    handshakes_served: Notify,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,6 +67,8 @@ struct Line {
     len: Cell<usize>,
     /// The connections that this pass still serves when its time is used up.
     owed: Cell<usize>,
+    /// Notified when the line has room again. The acceptors of several ports may wait for that.
+    shortened: tokio::sync::Notify,
 }
 
 impl ReadyQueue {
@@ -144,8 +144,10 @@ impl ReadyQueue {
     /// Waits until another handshake of this kind may start. Until then, new connections wait in
     /// the kernel's queue.
     pub(crate) async fn handshakes_wanted(&self, want: Want) {
-        while self.line(want).len.get() >= HANDSHAKES_WAITING_MAX {
-            self.handshakes_served.notified().await;
+        let line = self.line(want);
+        // Each waiting port gets its turn, even if another one has filled the line again.
+        if line.is_full() {
+            line.shortened.notified().await;
         }
     }
 
@@ -207,14 +209,21 @@ impl ReadyQueue {
         }
         // Handshakes come last, because a stranger chooses how much of the time they take.
         for line in [&self.handshakes, &self.client_handshakes] {
+            let was_full = line.is_full();
             line.owed.set(HANDSHAKES_PER_PASS);
             line.wake(HANDSHAKES_PER_PASS);
+            if was_full && !line.is_full() {
+                line.shortened.notify_waiters();
+            }
         }
-        self.handshakes_served.notify();
     }
 }
 
 impl Line {
+    fn is_full(&self) -> bool {
+        self.len.get() >= HANDSHAKES_WAITING_MAX
+    }
+
     fn push(&self, line: &RefCell<VecDeque<Rc<Notify>>>, reader: &Rc<Notify>) {
         line.borrow_mut().push_back(Rc::clone(reader));
         self.len.set(self.len.get() + 1);
@@ -293,6 +302,7 @@ const TICK: Duration = Duration::from_millis(1);
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
+    use std::task::{Context, Waker};
 
     use files::config::IoDriver;
 
@@ -316,6 +326,25 @@ mod tests {
             steps,
             [[WAITING, WAITING, HANDSHAKES_PER_PASS, HANDSHAKES_PER_PASS]; PASSES]
         );
+    }
+
+    /// Only the last port that had begun to wait was woken, and the others accepted no client any more.
+    #[test]
+    fn all_ports_accept_again_when_the_line_of_handshakes_has_room() {
+        let (queue, task) = (ReadyQueue::default(), Rc::default());
+        let line = &queue.client_handshakes;
+        let fill = || (0..HANDSHAKES_WAITING_MAX).for_each(|_| line.push(&line.waiting, &task));
+        let context = &mut Context::from_waker(Waker::noop());
+        fill();
+        let mut ports = [(); 2].map(|()| Box::pin(queue.handshakes_wanted(Want::ClientHandshake)));
+        for port in &mut ports {
+            assert!(port.as_mut().poll(context).is_pending());
+        }
+        queue.serve_next(Supply::default());
+        for port in &mut ports {
+            assert!(port.as_mut().poll(context).is_ready());
+            fill();
+        }
     }
 
     /// Counts the steps of each of [`LINES`], whose connections always want another one of this cost.
