@@ -220,15 +220,25 @@ fn until_full(writer: &mut Writer, node: &Durable) {
 
 /// Checks how an operator and a client see a full disk, and that reads go on.
 fn is_full(writers: &mut [Writer], node: &Durable) {
-    node.wait_readyz(503, &["full"], secs(20));
     deadline::until("load balancers keep the node", secs(20), || {
         let probe = http::get(node.plan.admin(), "/readyz?serving", secs(20));
         (probe.ok()?.status == 200).then_some(())
     });
-    // The log tries again every second, and for a moment the disk may not look full.
-    deadline::until("the metric shows a full disk", secs(20), || {
-        (node.metric("chordite_wal_full") == Some(1.0)).then_some(())
-    });
+    deadline::until(
+        "the probe and the metric show a full disk",
+        secs(20),
+        || {
+            let probe = http::get(node.plan.admin(), "/readyz", secs(20)).ok()?;
+            let is_shown = probe.status == 503
+                && probe.body.contains("full")
+                && node.metric("chordite_wal_full") == Some(1.0);
+            // Compaction may have freed a segment since the last write, and the log then has room until it is used.
+            if !is_shown {
+                until_full(&mut writers[0], node);
+            }
+            is_shown.then_some(())
+        },
+    );
     durable::verify(writers, node);
     let identity: PathBuf = node.client_pems().write(&node.plan.dir.join("client"));
     let (identity, name) = (identity.display().to_string(), node.plan.at(1));
