@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _};
 use std::path::PathBuf;
+use std::thread;
 
 use clap::Args;
 use data::set_aside::{Bytes, Line};
@@ -69,27 +70,38 @@ impl Load {
         let checked = last_lines.values().copied().max().unwrap_or(0);
         let newest: HashSet<_> = last_lines.into_values().collect();
         file.rewind().map_err(unreadable)?;
+        let mut wanted = lines(&mut file, key)
+            .filter(|(number, _)| *number > checked || newest.contains(number))
+            .peekable();
         let (mut stored, mut present, mut expired) = (0_u64, 0_u64, 0_u64);
-        for (number, line) in
-            lines(&mut file, key).filter(|(number, _)| *number > checked || newest.contains(number))
-        {
-            let line = line.map_err(unreadable)?;
-            let failed = |exit, why| {
-                Failure::new(
-                    exit,
-                    format!("{name}, line {number}: {why}; {stored} stored so far"),
-                )
-            };
-            let Some((path, value)) = request(&line).map_err(|why| failed(Exit::Usage, why))?
-            else {
-                expired += 1;
-                continue;
-            };
-            let (_, answer) = self.admin.ask("POST", &path, &value)?;
-            match answer.status {
-                200 => stored += 1,
-                412 => present += 1,
-                _ => return Err(failed(Exit::Network, answer.text().trim().into())),
+        while wanted.peek().is_some() {
+            let (mut batch, mut bytes) = (Vec::new(), 0);
+            while batch.len() < BATCH_LINES
+                && bytes < BATCH_BYTES
+                && let Some((number, line)) = wanted.next()
+            {
+                bytes += line.as_ref().map_or(0, Vec::len);
+                let request = line.map_err(unreadable).and_then(|line| {
+                    request(&line).map_err(|why| self.failure(Exit::Usage, number, &why))
+                });
+                let is_bad = request.is_err();
+                batch.push((number, request));
+                // The lines after a bad one are not stored, because their keys may come again.
+                if is_bad {
+                    break;
+                }
+            }
+            let mut first_failure = None;
+            for outcome in self.store_all(batch) {
+                match outcome {
+                    Ok(Outcome::Stored) => stored += 1,
+                    Ok(Outcome::Present) => present += 1,
+                    Ok(Outcome::Expired) => expired += 1,
+                    Err(failure) => first_failure = first_failure.or(Some(failure)),
+                }
+            }
+            if let Some(failure) = first_failure {
+                return Err(failure.and(&format!("{stored} stored so far")));
             }
         }
         let said = format!("{stored} stored, {present} had a value already, {expired} expired");
@@ -99,6 +111,51 @@ impl Load {
             json!({ "stored": stored, "present": present, "expired": expired }),
         )
     }
+
+    /// Sends the requests of some lines at the same time, so that their writes share the syncs of the logs.
+    fn store_all(
+        &self,
+        batch: Vec<(u64, Result<Request, Failure>)>,
+    ) -> Vec<Result<Outcome, Failure>> {
+        thread::scope(|scope| {
+            let begin = |(number, request): (u64, Result<_, _>)| {
+                scope.spawn(move || self.store(number, request?))
+            };
+            let threads = Vec::from_iter(batch.into_iter().map(begin));
+            let outcomes = threads
+                .into_iter()
+                .map(|it| it.join().expect("a request does not panic"));
+            outcomes.collect()
+        })
+    }
+
+    fn store(&self, number: u64, request: Request) -> Result<Outcome, Failure> {
+        let Some((path, value)) = request else {
+            return Ok(Outcome::Expired);
+        };
+        let (_, answer) = self.admin.ask("POST", &path, &value)?;
+        match answer.status {
+            200 => Ok(Outcome::Stored),
+            412 => Ok(Outcome::Present),
+            _ => Err(self.failure(Exit::Network, number, answer.text().trim())),
+        }
+    }
+
+    fn failure(&self, exit: Exit, number: u64, why: &str) -> Failure {
+        Failure::new(
+            exit,
+            format!("{}, line {number}: {why}", self.file.display()),
+        )
+    }
+}
+
+/// The path and the body that store the value of a line; `None` if it has expired.
+type Request = Option<(String, Vec<u8>)>;
+
+enum Outcome {
+    Stored,
+    Present,
+    Expired,
 }
 
 /// The lines that are not blank, with their numbers, and without the byte order mark of an editor.
@@ -141,8 +198,7 @@ fn decrypted(number: u64, line: Vec<u8>, key: Option<MasterKey>) -> io::Result<V
     text.map_err(|why| io::Error::other(format!("line {number} {why}")))
 }
 
-/// The path and the body that store the value of a line; `None` if it has expired.
-fn request(line: &[u8]) -> Result<Option<(String, Vec<u8>)>, String> {
+fn request(line: &[u8]) -> Result<Request, String> {
     let line =
         Line::parse(line).map_err(|error| format!("not a value that was set aside ({error})"))?;
     let decode = |bytes: Bytes| bytes.decode().map_err(|error| format!("hex: {error}"));
@@ -180,6 +236,10 @@ fn read_line(file: &mut BufReader<File>, line: &mut Vec<u8>) -> io::Result<usize
     }
     Ok(line.len())
 }
+
+/// A batch ends with so many lines, or once it has so many bytes.
+const BATCH_LINES: usize = 8;
+const BATCH_BYTES: usize = 1 << 20;
 
 const SHORT_LINE_BYTES: u64 = 1 << 20;
 
