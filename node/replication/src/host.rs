@@ -26,6 +26,7 @@ use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
 use crate::message::{Request, Round};
 use crate::output::Output;
+use crate::report::WorkCounts;
 use crate::rounds::Rounds;
 use crate::rounds::promises::Promises;
 use crate::rules::{Protocol, Rules};
@@ -61,6 +62,7 @@ pub(crate) struct Host {
     /// See [`crate::DoubtReport`].
     pub(crate) presumed: u64,
     pub(crate) given_up: u64,
+    pub(crate) work: Unhashed<WorkCounts>,
     /// The groups of recent marks. Most slots have the same group as many others.
     groups: Unhashed<BTreeSet<Arc<[NodeName]>>>,
 }
@@ -87,6 +89,7 @@ impl Host {
             ticket: 0,
             presumed: 0,
             given_up: 0,
+            work: Unhashed::default(),
             groups: Unhashed::default(),
         }
     }

@@ -121,6 +121,8 @@ pub use self::host::hang::DiskState;
 pub use self::host::placement::{Placement, choose_hosts};
 pub use self::output::Output;
 pub use self::replica::Replica;
+#[doc(hidden)]
+pub use self::report::WorkCounts;
 pub use self::report::{CopiesReport, DoubtReport};
 pub use self::rounds::Question;
 pub use self::rules::Protocol;

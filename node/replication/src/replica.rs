@@ -37,7 +37,6 @@ use crate::slot::table::Slots;
 use crate::slot::{Loss, SlotState};
 use crate::stream::queue::Mark;
 use crate::stream::receipts::Receipts;
-use crate::unhashed::Unhashed;
 
 /// The copies of a core's slots.
 ///
@@ -60,7 +59,6 @@ pub struct Replica {
     recheck_at: Option<Duration>,
     /// No slot has anything to do before this time.
     timer_at: Option<Duration>,
-    steps: Unhashed<u64>,
 }
 
 impl Replica {
@@ -86,7 +84,6 @@ impl Replica {
             untold: BTreeSet::new(),
             recheck_at: None,
             timer_at: None,
-            steps: Unhashed(0),
         }
     }
 
@@ -559,6 +556,10 @@ impl Replica {
             match output {
                 // A later request of the same turn counts on the records.
                 Output::Drop { slot } if !self.slots.get_mut(slot).follower.is_dropping => {}
+                Output::Request { .. } | Output::Response { .. } => {
+                    self.host.work.0.messages += 1;
+                    return Some(output);
+                }
                 _ => return Some(output),
             }
         }
@@ -587,12 +588,17 @@ impl Replica {
         input: impl FnOnce(&mut SlotState, &mut Context<'_>),
     ) {
         let was_whole = self.is_whole();
-        self.steps.0 += 1;
+        self.host.work.0.steps += 1;
+        let was_asking = self.host.scheduler.is_asking(slot);
         let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
         input(state, &mut cx);
         state.advance(&mut cx);
+        let has_request = !cx.stream.is_empty() || cx.host.scheduler.hurried == Some(slot);
         self.host.scheduler.note_step(slot);
         self.reindex(slot, copies, now);
+        if !was_asking && !has_request && self.host.scheduler.is_asking(slot) {
+            self.host.work.0.exchanges += 1;
+        }
         if self.is_whole() && !was_whole {
             self.host.reach.reminding.clear();
             self.host.is_new = false;

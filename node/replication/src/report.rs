@@ -43,3 +43,16 @@ pub struct DoubtReport {
     /// Slots whose loss was accepted since the start, by an operator or by `give_up_after`.
     pub given_up: u64,
 }
+
+/// The work of a core on its slots since the start, without that for reads and writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[doc(hidden)]
+pub struct WorkCounts {
+    pub steps: u64,
+    /// The requests and responses about single slots that the core has sent.
+    pub messages: u64,
+    /// How often a slot without a request of a client has begun to wait for other hosts.
+    pub exchanges: u64,
+    /// How often the core has added a host to the group of a slot, or has removed one.
+    pub group_changes: u64,
+}

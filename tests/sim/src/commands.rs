@@ -1,8 +1,10 @@
 //! The subcommands of `sim`, one file each: `seed` and `many` run whole nodes under faults,
-//! `failover` does so at the scale of a deployed ring, `planted` counts the seeds until planted bugs are found, `model` explores small rings
+//! `failover` does so at the scale of a deployed ring, `changes` counts the work of such a ring,
+//! `planted` counts the seeds until planted bugs are found, `model` explores small rings
 //! exhaustively, `papers` and `churn` measure large rings, and `hops` and `replay` predict the
 //! lookups of a given ring.
 
+mod changes;
 mod churn;
 mod copies;
 mod failover;
@@ -35,6 +37,8 @@ enum What {
     Many(many::Many),
     /// Let hosts come and go in rings of full scale, and show what clients notice.
     Failover(failover::Failover),
+    /// Count the work of a founding, of a kill with its return, and of restarts.
+    Changes(changes::Changes),
     /// Count the seeds until each planted bug is found.
     #[cfg(feature = "planted")]
     Planted(planted::Planted),
@@ -66,6 +70,7 @@ impl Sim {
             What::Seed(seed) => seed.run(),
             What::Many(many) => many.run(),
             What::Failover(failover) => failover.run(),
+            What::Changes(changes) => changes.run(),
             #[cfg(feature = "planted")]
             What::Planted(planted) => planted.run(),
             What::Model(model) => model.run(),

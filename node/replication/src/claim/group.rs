@@ -338,6 +338,7 @@ impl Group {
         assert!(hosts.contains(cx.host.name()), "the owner keeps the slot");
         self.former = Some(std::mem::replace(&mut self.mark.group, hosts.into()));
         self.mark.step += 1;
+        cx.host.work.0.group_changes += 1;
         cx.log_mark(&mut self.mark, true);
         self.ticket = Some(cx.host.ticket);
     }

@@ -231,6 +231,11 @@ impl Scheduler {
         }
     }
 
+    /// Whether a slot waits for the answer of any host.
+    pub(crate) fn is_asking(&self, slot: Slot) -> bool {
+        self.awaited.contains_key(&slot)
+    }
+
     pub(crate) fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
         let owing = self.accounts.iter().filter(|(_, it)| it.open > 0);
         owing.map(|(host, _)| host)

@@ -13,7 +13,7 @@ use crate::SharedView;
 use crate::claim::catch_up::CatchUp;
 use crate::copies::Copies;
 use crate::host::placement::Placement;
-use crate::report::{CopiesReport, DoubtReport};
+use crate::report::{CopiesReport, DoubtReport, WorkCounts};
 use crate::rules::Protocol;
 use crate::slot::SlotState;
 
@@ -60,7 +60,13 @@ impl Replica {
     /// The number of steps that the slots have taken, as a measure of work.
     #[must_use]
     pub const fn steps(&self) -> u64 {
-        self.steps.0
+        self.host.work.0.steps
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn work(&self) -> WorkCounts {
+        self.host.work.0
     }
 
     /// The ticket of the last standing that was set.

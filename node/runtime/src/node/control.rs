@@ -23,7 +23,7 @@ use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::{Answer, LookupMode, Request};
 use proto::peer::NodeName;
-use replication::{CopiesReport, DiskState, DoubtReport};
+use replication::{CopiesReport, DiskState, DoubtReport, WorkCounts};
 use storage::shard::{Phase, ShardCounters, ShardMemory};
 use storage::wal::log::{AppendError, LogReport};
 use storage::wal::recovery::RecoveryReport;
@@ -150,6 +150,7 @@ pub(crate) struct CoreReport {
     pub(crate) shard: ShardCounters,
     pub(crate) index_bytes: u64,
     pub(crate) reads: ReadCounts,
+    pub(crate) slot_work: WorkCounts,
     pub(crate) memory: ShardMemory,
     /// The figures of the log, if it is open.
     pub(crate) log: Option<LogReport>,
@@ -255,6 +256,7 @@ impl CoreReport {
                 clock_skew_ms: core.clock_skew_ms(),
                 shard: *core.shard().counters(),
                 reads: core.read_counts(),
+                slot_work: core.replica().work(),
                 index_bytes: core.index_bytes() as u64,
                 memory: core.shard().memory(),
                 log,

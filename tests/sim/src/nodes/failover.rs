@@ -2,6 +2,8 @@
 //! that take time for their work. Clients count all the while. A seed chooses the size of the ring,
 //! its `minority`, and the order of the events.
 
+#[doc(hidden)]
+pub mod changes;
 mod counting;
 
 use std::fmt;
@@ -16,6 +18,8 @@ use proto::peer::RingParams;
 use storage::wal::settings::SyncPolicy;
 
 use self::counting::{Clients, Results};
+#[doc(hidden)]
+pub use super::work::Cost;
 use super::{DiskMood, LogSetup, NodeEvent, NodeState, Setup, World};
 
 /// The load and the faults that clients have met during one event.
@@ -36,6 +40,11 @@ pub struct Outcome {
     pub steps: u64,
     /// How often a core gave up a host that ran and was in reach.
     pub live_given_up: u64,
+    #[doc(hidden)]
+    pub cost: Cost,
+    /// The simulated time that the event has taken.
+    #[doc(hidden)]
+    pub time: Duration,
     /// The promise that the ring has broken, if any.
     pub failure: Option<String>,
 }
@@ -78,8 +87,20 @@ impl Failover {
     #[must_use]
     pub fn new(seed: u64, is_kademlia: bool) -> Self {
         let hosts = if seed.is_multiple_of(2) { 5 } else { 3 };
-        let mut world = World::new(Setup {
-            cores: 1 + (seed / 4 % 2) as u8,
+        let mut setup = Self::setup(seed, hosts + 1);
+        setup.cores = 1 + (seed / 4 % 2) as u8;
+        setup.doubt.needs_majority = (seed / 2).is_multiple_of(2);
+        setup.kademlia = is_kademlia.then(KademliaConfig::default);
+        let mut ring = Self::unstarted(setup, hosts);
+        ring.world.start(0, &[]);
+        (1..hosts).for_each(|node| ring.world.start(node, &[0]));
+        ring
+    }
+
+    /// The settings of `chordite init`, with one core for each host.
+    fn setup(seed: u64, hosts: usize) -> Setup {
+        Setup {
+            cores: 1,
             params: RingParams {
                 ring: format!("sim{seed}").into(),
                 successors: 16,
@@ -89,22 +110,24 @@ impl Failover {
             virtual_nodes: VIRTUAL_NODES,
             repair_delay: Duration::from_secs(30),
             doubt: DoubtRules {
-                needs_majority: (seed / 2).is_multiple_of(2),
+                needs_majority: true,
                 ..DoubtRules::standard(true)
             },
             compares_clocks: true,
-            kademlia: is_kademlia.then(KademliaConfig::default),
             log: Some(LogSetup {
                 sync: SyncPolicy::Always,
                 segment_bytes: 1 << 20,
                 space_percent: 200,
             }),
-            ..Setup::new(seed, hosts + 1)
-        });
+            ..Setup::new(seed, hosts)
+        }
+    }
+
+    fn unstarted(setup: Setup, hosts: usize) -> Self {
+        let seed = setup.seed;
+        let mut world = World::new(setup);
         world.work.is_charged = true;
         world.compare_interval = Duration::from_secs(60);
-        world.start(0, &[]);
-        (1..hosts).for_each(|node| world.start(node, &[0]));
         Self {
             world,
             clients: Clients::new(seed),
@@ -372,18 +395,15 @@ impl Failover {
     ) {
         self.world.note(0, None, || format!("event: {event}"));
         self.clients.began = self.world.now();
-        let work = |world: &World| [world.work.frames, world.work.bytes, world.work.steps];
-        let before = work(&self.world);
+        let began = self.world.now();
         let ended = happen(self).and_then(|()| self.clients.finish(&mut self.world));
-        let after = work(&self.world);
-        let [frames, bytes, steps] = [0, 1, 2].map(|at| after[at] - before[at]);
+        let cost = std::mem::take(&mut self.world.work.cost);
         let Results {
             first,
             repeated,
             errors,
             has_outwaited,
         } = self.clients.take_results();
-        let live_given_up = std::mem::take(&mut self.world.work.live_given_up);
         let (wait_max, errors_until) = match promise {
             Promise::Unnoticed => (UNNOTICED_WAIT_MAX, None),
             Promise::Delayed => (UNNOTICED_WAIT_MAX + self.world.setup.reach_timeout, None),
@@ -399,7 +419,7 @@ impl Failover {
         let failure = ended.err().or_else(|| {
             if let Some((_, error)) = errors.iter().find(|(at, _)| Some(*at) > errors_until) {
                 Some(format!("a client got an error: {error}"))
-            } else if live_given_up > 0 {
+            } else if cost.live_given_up > 0 {
                 Some("a live host was given up".into())
             } else if promise == Promise::Silence && !has_outwaited {
                 Some("no connection without an error has needed the silent host".into())
@@ -414,10 +434,12 @@ impl Failover {
             longest_wait: first.wait,
             longest_unknown_wait: repeated.wait,
             errors: errors.into_iter().map(|(_, error)| error).collect(),
-            frames,
-            bytes,
-            steps,
-            live_given_up,
+            frames: cost.frames,
+            bytes: cost.bytes,
+            steps: cost.steps,
+            live_given_up: cost.live_given_up,
+            cost,
+            time: self.world.now() - began,
             failure,
         });
     }

@@ -75,6 +75,7 @@ impl World {
                 eviction: self.setup.eviction,
                 doubt_rules: self.setup.doubt,
                 hosts_wanted: self.work.is_charged.then_some(self.setup.copies + 1),
+                founding_rule: self.founding_rule,
                 ..Builder::new(config)
             };
             if self.room.is_scarce {

@@ -70,7 +70,7 @@ impl World {
                 && !self.hosts[other].closed_to.contains(&node)
         };
         let live = down.filter(|(host, _)| is_live(Setup::node_of(host)));
-        self.work.live_given_up += live.count() as u64;
+        self.work.cost.live_given_up += live.count() as u64;
     }
 
     pub(super) fn observe_timeout(&mut self, to: Place) {

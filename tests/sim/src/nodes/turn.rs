@@ -125,7 +125,7 @@ impl World {
         };
         let mut inbox = mem::take(&mut seat.inbox);
         let given_up = seat.core.peers().given_up();
-        let (epoch, steps) = (epoch_of(&seat.core), seat.core.replica().steps());
+        let (epoch, before) = (epoch_of(&seat.core), seat.core.replica().work());
         if self.setup.compares_clocks {
             seat.core.handle_clock(now, uptime);
             assert_eq!(
@@ -154,9 +154,9 @@ impl World {
         if seat.inbox.is_empty() {
             seat.inbox = inbox;
         }
-        let steps = seat.core.replica().steps() - steps;
+        let after = seat.core.replica().work();
         self.ring_changed |= epoch != epoch_of(&seat.core);
-        self.work.count_steps(steps);
+        self.work.count_turn(before, after);
         self.count_given_up(to, given_up);
         self.set_alarm(to);
         self.keep_busy(to);
@@ -372,10 +372,10 @@ impl World {
             self.tally.count(FaultKind::Stall);
             busy += self.dice.below(nanos(stall_max));
         }
-        let until = self.now + busy;
+        let (now, until) = (self.now, self.work.schedule(busy, self.now));
         if let Some(seat) = self.seat(to) {
             seat.busy_until = until;
-            seat.slept = busy;
+            seat.slept = until - now;
         }
     }
 

@@ -2,26 +2,42 @@
 
 use proto::codec::{frames, kind, run};
 use proto::frame::Frame;
+use replication::WorkCounts;
 
 #[derive(Default)]
 pub(super) struct Work {
     /// Whether a turn takes time for its work, as in a deployed ring.
     pub(super) is_charged: bool,
-    /// The frames and bytes that nodes have sent to each other, and the steps of their slots.
-    pub(super) frames: u64,
-    pub(super) bytes: u64,
-    pub(super) steps: u64,
-    /// How often a core gave up a host that ran and was in reach.
-    pub(super) live_given_up: u64,
+    /// When the processor is free again, in nanoseconds, if all hosts share one.
+    pub(super) shared_until: Option<u64>,
+    pub(super) cost: Cost,
     /// The cost of the present turn, in nanoseconds.
     turn_ns: u64,
+}
+
+/// The work of all cores together.
+#[derive(Clone, Copy, Debug, Default)]
+#[doc(hidden)]
+pub struct Cost {
+    /// The frames and bytes that nodes have sent to each other.
+    pub frames: u64,
+    pub bytes: u64,
+    /// See [`WorkCounts`].
+    pub steps: u64,
+    pub messages: u64,
+    pub group_changes: u64,
+    /// The most steps and exchanges in one turn of a core.
+    pub turn_steps_max: u64,
+    pub turn_exchanges_max: u64,
+    /// How often a core gave up a host that ran and was in reach.
+    pub live_given_up: u64,
 }
 
 impl Work {
     pub(super) fn count_sent(&mut self, bytes: &[u8]) {
         if self.is_charged {
-            self.frames += frames(bytes).count() as u64;
-            self.bytes += bytes.len() as u64;
+            self.cost.frames += frames(bytes).count() as u64;
+            self.cost.bytes += bytes.len() as u64;
             self.count_received(bytes);
         }
     }
@@ -39,11 +55,26 @@ impl Work {
         }
     }
 
-    pub(super) const fn count_steps(&mut self, steps: u64) {
+    /// Takes the counts of a core before and after its turn.
+    pub(super) fn count_turn(&mut self, before: WorkCounts, after: WorkCounts) {
         if self.is_charged {
-            self.steps += steps;
+            let (cost, steps) = (&mut self.cost, after.steps - before.steps);
+            cost.steps += steps;
+            cost.messages += after.messages - before.messages;
+            cost.group_changes += after.group_changes - before.group_changes;
+            cost.turn_steps_max = cost.turn_steps_max.max(steps);
+            cost.turn_exchanges_max = cost
+                .turn_exchanges_max
+                .max(after.exchanges - before.exchanges);
             self.turn_ns += steps * STEP_NS;
         }
+    }
+
+    /// When a turn ends that needs so much processor time. A shared processor first finishes the earlier turns.
+    pub(super) fn schedule(&mut self, time_ns: u64, now_ns: u64) -> u64 {
+        let end = self.shared_until.unwrap_or(0).max(now_ns) + time_ns;
+        self.shared_until = self.shared_until.map(|_| end);
+        end
     }
 
     /// The time for the work since the last call, in nanoseconds.

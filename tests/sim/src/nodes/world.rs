@@ -14,6 +14,7 @@ use engine::core::mail::Parcel;
 use engine::operators::AdminRequest;
 use engine::request::Ticket;
 use harness::random::Dice;
+use proto::chord::FoundingRule;
 use proto::chord::Phase;
 use proto::chord::invariant::MemberState;
 use proto::message::{Answer, Request};
@@ -60,6 +61,7 @@ pub struct World {
     pub(super) room: Room,
     /// The time between two comparisons of the same copies.
     pub(super) compare_interval: Duration,
+    pub(super) founding_rule: Option<FoundingRule>,
     watcher: Option<Watcher>,
     tickets: u64,
     steps: u64,
@@ -157,6 +159,7 @@ impl World {
             digest: None,
             doubts: BTreeMap::new(),
             work: Work::default(),
+            founding_rule: None,
             room: Room::default(),
             compare_interval: COMPARE_INTERVAL,
             watcher: None,

@@ -31,9 +31,9 @@ fn at_rest(hosts: usize, virtual_nodes: u16, compares_clocks: bool) -> World {
 
 /// The frames that one host receives in a second.
 fn idle_frames(world: &mut World, hosts: usize) -> f64 {
-    let before = world.work.frames;
+    let before = world.work.cost.frames;
     world.run_for(seconds(60));
-    (world.work.frames - before) as f64 / 60.0 / hosts as f64
+    (world.work.cost.frames - before) as f64 / 60.0 / hosts as f64
 }
 
 /// Checks that so many hosts form an ideal ring within a time, and lets them come to rest.

@@ -1,0 +1,164 @@
+//! The processor time that real hosts spend on changes of their ring: a founding, a restart of all,
+//! and a kill with its return. The ring has the settings of `chordite init`, and one shard on each host.
+//!
+//! `cargo bench --bench changes` also starts 33 hosts on one core. It fails if they give up a live host.
+
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use bench::ratio;
+use clap::Parser;
+use harness::binaries;
+use harness::builder::RingBuilder;
+use harness::deadline::{self, millis, secs};
+use harness::hosts::Hosts;
+use harness::resp::{Client, Reply};
+use harness::usage::Cpu;
+use proto::key::Key;
+use proto::slot::SLOTS;
+use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
+
+#[derive(Parser)]
+struct Options {
+    /// Run only this case.
+    #[arg(value_parser = ["five", "crowd"])]
+    case: Option<String>,
+    /// Measure these builds of `chordite` in turns, and compare each with the last one.
+    #[arg(long = "program", value_name = "FILE")]
+    programs: Vec<PathBuf>,
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// Cargo passes this flag. Without it, or with `--test`, a single round shows that the benchmark works.
+    #[arg(long)]
+    bench: bool,
+    #[arg(long)]
+    test: bool,
+}
+
+fn main() {
+    let mut options = Options::parse();
+    if options.programs.is_empty() {
+        options.programs.push(binaries::chordite());
+    }
+    let is_full = options.bench && !options.test;
+    let is_wanted = |name| options.case.as_deref().is_none_or(|it| it == name);
+    if is_wanted("five") {
+        compare(&options.programs, if is_full { options.rounds } else { 1 });
+    }
+    if is_wanted("crowd") && is_full {
+        crowd(&options.programs[0]);
+    }
+}
+
+fn compare(programs: &[PathBuf], rounds: usize) {
+    let round = |_| Vec::from_iter(programs.iter().map(|it| five_hosts(it)));
+    let rounds = Vec::from_iter((0..rounds).map(round));
+    for (event, name) in EVENTS.iter().enumerate() {
+        println!("{name}, processor seconds of five hosts");
+        let times_of = |program: usize| Vec::from_iter(rounds.iter().map(|it| it[program][event]));
+        for (index, program) in programs.iter().enumerate() {
+            let times = times_of(index);
+            let ratio = ratio::of_rounds(&times, &times_of(programs.len() - 1));
+            let median = ratio.expect("each event takes time").median;
+            println!("  {}: {times:.2?}, ratio {median:.2}", program.display());
+        }
+    }
+}
+
+/// The processor seconds for each of [`EVENTS`].
+fn five_hosts(program: &Path) -> [f64; EVENTS.len()] {
+    let mut hosts = plan(5);
+    let founding = start_all(&mut hosts, program);
+    hosts.kill(0..5);
+    let empty_restart = start_all(&mut hosts, program);
+    write_all_slots(&hosts);
+    let before = cpu(&hosts, 4);
+    hosts.kill([4]);
+    deadline::pass(secs(3));
+    hosts.launch(4, program);
+    wait_in_sync(&hosts);
+    let kill = cpu(&hosts, 5).since(&before).as_secs_f64();
+    hosts.kill(0..5);
+    [
+        founding,
+        empty_restart,
+        kill,
+        start_all(&mut hosts, program),
+    ]
+}
+
+fn crowd(program: &Path) {
+    let mut core = CpuSet::new();
+    core.set(sched_getcpu());
+    sched_setaffinity(None, &core).expect("this thread runs on that core");
+    let mut hosts = plan(CROWD);
+    for event in &EVENTS[..2] {
+        let began = Instant::now();
+        let used = start_all(&mut hosts, program);
+        let took = began.elapsed();
+        println!("{event} of {CROWD} hosts on one core: {took:.1?}, {used:.1} processor seconds");
+        assert_eq!(sum(&hosts, "chordite_peers_given_up_total"), Some(0.0));
+        hosts.kill(0..CROWD);
+    }
+}
+
+fn plan(hosts: usize) -> Hosts {
+    RingBuilder::new(hosts).set(&["shards = 1"]).shared().plan()
+}
+
+/// Returns the processor seconds until all slots have their copies.
+fn start_all(hosts: &mut Hosts, program: &Path) -> f64 {
+    let count = hosts.plans.len();
+    (0..count).for_each(|host| hosts.launch(host, program));
+    wait_in_sync(hosts);
+    cpu(hosts, count).since(&Cpu::default()).as_secs_f64()
+}
+
+/// Asks seldom, and one host at a time, because each probe costs the hosts processor time too.
+fn wait_in_sync(hosts: &Hosts) {
+    let last = hosts.plans.len() - 1;
+    let probes = (0..=last).map(|host| (host, "/readyz"));
+    for (host, path) in probes.chain([(last, "/readyz?level")]) {
+        let is_ready = || hosts.page(host, path).filter(|it| it.status == 200);
+        let ready = deadline::poll(secs(100), millis(500), is_ready);
+        assert!(ready.is_some(), "host {host}: {:?}", hosts.page(host, path));
+    }
+    // The offers and reminders of a change are due a second later.
+    deadline::pass(millis(1_500));
+}
+
+fn write_all_slots(hosts: &Hosts) {
+    let mut is_taken = vec![false; SLOTS.into()];
+    let is_first = |name: &String| {
+        let slot = usize::from(Key::from_name(name).slot().number());
+        !std::mem::replace(&mut is_taken[slot], true)
+    };
+    let names = (0..u32::MAX).map(|number| format!("key{number}"));
+    let names = Vec::from_iter(names.filter(is_first).take(SLOTS.into()));
+    let mut client = Client::dial(hosts.resp(0));
+    for batch in names.chunks(256) {
+        let pairs = batch.iter().flat_map(|name| [name, "value"]);
+        let command = Vec::from_iter(["MSET"].into_iter().chain(pairs));
+        assert_eq!(client.ask(&[&command]).ok(), Some(Reply::Text("OK".into())));
+    }
+    wait_in_sync(hosts);
+}
+
+/// The processor time of the first hosts.
+fn cpu(hosts: &Hosts, count: usize) -> Cpu {
+    let pids = Vec::from_iter((0..count).map(|host| hosts.running[&host].process.pid()));
+    Cpu::of_all(&pids).expect("the hosts run")
+}
+
+fn sum(hosts: &Hosts, metric: &str) -> Option<f64> {
+    let of_host = |host: &usize| hosts.page(*host, "/metrics")?.metric(metric);
+    hosts.running.keys().map(of_host).sum()
+}
+
+const EVENTS: [&str; 4] = [
+    "founding",
+    "restart without keys",
+    "kill and return with keys",
+    "restart with keys",
+];
+const CROWD: usize = 33;

@@ -1,0 +1,118 @@
+//! Counts the work of a founding, of a kill with its return, and of restarts of all hosts.
+
+use std::time::Duration;
+
+use proto::chord::FoundingRule;
+use proto::key::Key;
+use proto::message::{Answer, Request};
+use proto::slot::{SLOTS, Slot, SlotSet};
+
+use super::{Failover, Outcome, Promise};
+use crate::nodes::Asked;
+
+/// A ring of `chordite init`, and the machines on which it runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Changes {
+    pub seed: u64,
+    pub hosts: usize,
+    /// Whether every slot gets a key after the founding.
+    pub has_keys: bool,
+    /// Whether all hosts run on one processor, so that the ring can starve itself.
+    pub shares_processor: bool,
+}
+
+impl Changes {
+    /// The events that may follow the founding.
+    pub const EVENTS: [&str; 3] = ["restart", "kill", "staggered"];
+
+    /// Founds the ring, and goes through the events whose names `is_wanted` accepts.
+    pub fn run(self, is_wanted: impl Fn(&str) -> bool) -> Vec<Outcome> {
+        let mut ring = Failover::unstarted(Failover::setup(self.seed, self.hosts), self.hosts);
+        ring.world.founding_rule = Some(FoundingRule::All);
+        ring.world.work.shared_until = self.shares_processor.then_some(0);
+        ring.observe("found", Promise::Unnoticed, Failover::found);
+        if self.has_keys {
+            ring.observe("write", Promise::Unnoticed, Failover::write_all_slots);
+        }
+        if is_wanted("restart") {
+            ring.observe("restart", Promise::Unnoticed, |it| {
+                it.restart_all(Duration::ZERO)
+            });
+        }
+        if is_wanted("kill") {
+            let victim = self.hosts - 1;
+            ring.clients.gateways = (0..victim).collect();
+            ring.observe("rest", Promise::Unnoticed, |it| {
+                it.run_for(Duration::from_secs(1))
+            });
+            ring.kill(victim);
+            ring.clients.gateways.clear();
+        }
+        if is_wanted("staggered") {
+            ring.observe("staggered", Promise::Unnoticed, |it| {
+                it.restart_all(STAGGER)
+            });
+        }
+        ring.outcomes
+    }
+}
+
+impl Failover {
+    fn found(&mut self) -> Result<(), String> {
+        self.start_all(Duration::ZERO)?;
+        match self.world.hosts.iter().filter(|it| it.is_founder).count() {
+            1 => Ok(()),
+            founders => Err(format!("the ring has {founders} founders")),
+        }
+    }
+
+    fn restart_all(&mut self, pause: Duration) -> Result<(), String> {
+        for node in 0..self.hosts {
+            self.world.kill(node);
+        }
+        self.run_for(Duration::from_secs(1))?;
+        self.start_all(pause)
+    }
+
+    /// Starts the hosts with this pause between them. Real ones do not start in the same instant either.
+    fn start_all(&mut self, pause: Duration) -> Result<(), String> {
+        let bootstrappers = Vec::from_iter(0..self.hosts.min(BOOTSTRAPPERS));
+        for node in 0..self.hosts {
+            self.world.start(node, &bootstrappers);
+            let jitter = Duration::from_millis(self.dice.below(1_000 / self.hosts as u64));
+            self.run_for(pause + jitter)?;
+        }
+        self.settle()
+    }
+
+    fn write_all_slots(&mut self) -> Result<(), String> {
+        let mut taken = SlotSet::up_to(Slot::new(SLOTS - 1));
+        let is_first = |key: &Key| {
+            let is_first = !taken.contains(key.slot());
+            taken.set(key.slot(), true);
+            is_first
+        };
+        let keys = (0..u32::MAX).map(|number| Key::from_name(format!("key{number}")));
+        let keys = Vec::from_iter(keys.filter(is_first).take(SLOTS.into()));
+        for batch in keys.chunks(WRITES_AT_ONCE) {
+            for key in batch {
+                self.world
+                    .ask(0, 0, Asked::Key(Request::put(*key, 0, vec![1])));
+            }
+            // Each request has a deadline, so this ends.
+            let mut open = batch.len();
+            while open > 0 {
+                match self.world.poll_answer() {
+                    Some((.., Answer::Stored(_))) => open -= 1,
+                    Some((.., answer)) => return Err(format!("a write got {answer:?}")),
+                    None => self.world.run_for(Duration::from_millis(1)),
+                }
+            }
+        }
+        self.settle()
+    }
+}
+
+const BOOTSTRAPPERS: usize = 3;
+const STAGGER: Duration = Duration::from_secs(5);
+const WRITES_AT_ONCE: usize = 256;
