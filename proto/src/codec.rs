@@ -19,6 +19,7 @@ mod code;
 mod compat;
 mod copies;
 mod decode;
+mod decoder;
 mod encode;
 mod error;
 mod group;
@@ -41,6 +42,8 @@ pub use compat::encode_rank_level;
 pub use decode::decode;
 #[doc(hidden)]
 pub use decode::decode_success;
+#[doc(hidden)]
+pub use decoder::Decoder;
 #[doc(hidden)]
 pub use encode::encode_answer;
 pub use encode::{encode, encode_flagged};

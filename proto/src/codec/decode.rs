@@ -17,6 +17,7 @@ use rkyv::rancor::Failure;
 use rkyv::vec::ArchivedVec;
 
 use super::code::Code;
+use super::decoder::Decoder;
 use super::error::DecodeError;
 use super::{copies, group, kind, labelled, scan, stream};
 use crate::copy_rules::{CopyRules, ZONE_BYTES_MAX, Zone};
@@ -40,12 +41,27 @@ use crate::wire;
 
 /// Reads the body of a frame of `kind`. Ids of peers are computed under `params` and compared with
 /// those in the message.
+#[inline]
 pub fn decode<'a>(
     params: &RingParams,
     kind: u8,
     body: &'a [u8],
 ) -> Result<Message<'a>, DecodeError> {
-    let body = Body { params, kind, body };
+    decode_with(params, None, kind, body)
+}
+
+pub(super) fn decode_with<'a>(
+    params: &RingParams,
+    known: Option<&Decoder>,
+    kind: u8,
+    body: &'a [u8],
+) -> Decoded<'a> {
+    let body = Body {
+        params,
+        known,
+        kind,
+        body,
+    };
     match kind {
         kind::GET => body.get(),
         kind::PUT => body.put(),
@@ -91,8 +107,8 @@ pub fn decode<'a>(
         kind::LEAVE => body.leave(),
         kind::COPIES_ASK => body.copies_ask(),
         kind::ASK_IN_TERM => group::read_in_term(params, body.body).ok_or_else(|| body.malformed()),
-        kind::GROUP_ASK => group::read_ask(body.root()?).ok_or_else(|| body.malformed()),
-        kind::GROUP_REPLY => group::read_reply(body.root()?).ok_or_else(|| body.malformed()),
+        kind::GROUP_ASK => group::read_ask(body.root()?, known).ok_or_else(|| body.malformed()),
+        kind::GROUP_REPLY => group::read_reply(body.root()?, known).ok_or_else(|| body.malformed()),
         kind::COPIES_REPLY => body.copies_reply(),
         kind::LEAVING => body.empty(Message::Leaving),
         kind::GET_SUMMARY => body.empty(Message::GetSummary),
@@ -125,7 +141,12 @@ pub fn decode<'a>(
 /// Like [`decode`], for the kinds that tell the success of a request on a key.
 #[inline]
 pub fn decode_success<'a>(params: &RingParams, kind: u8, body: &'a [u8]) -> Success<'a> {
-    let body = Body { params, kind, body };
+    let body = Body {
+        params,
+        known: None,
+        kind,
+        body,
+    };
     match kind {
         kind::VALUE => body.value(),
         kind::STORED => body.stored(),
@@ -139,6 +160,7 @@ pub fn decode_success<'a>(params: &RingParams, kind: u8, body: &'a [u8]) -> Succ
 #[derive(Clone, Copy)]
 struct Body<'p, 'a> {
     params: &'p RingParams,
+    known: Option<&'p Decoder>,
     kind: u8,
     body: &'a [u8],
 }
@@ -399,6 +421,13 @@ impl<'a> Body<'_, 'a> {
 
     /// Checks that the id of a peer is the one that follows from its address.
     fn peer(&self, wire: &wire::ArchivedPeer<'_>) -> Result<Peer, DecodeError> {
+        match self.known {
+            Some(known) => known.peer(wire, || self.verify(wire)),
+            None => self.verify(wire),
+        }
+    }
+
+    fn verify(&self, wire: &wire::ArchivedPeer<'_>) -> Result<Peer, DecodeError> {
         let name = NodeName::parse(&wire.name)?;
         let vnode = wire.vnode.to_native();
         let Some(peer) = Peer::derive(self.params, &name, vnode) else {
@@ -433,7 +462,12 @@ impl<'a> Body<'_, 'a> {
             let got = wire.len();
             return Err(DecodeError::TooManyPeers { got, max });
         }
-        wire.iter().map(|peer| self.peer(peer)).collect()
+        let mut peers = self.known.map(Decoder::take_list).unwrap_or_default();
+        peers.reserve(wire.len());
+        for peer in wire.iter() {
+            peers.push(self.peer(peer)?);
+        }
+        Ok(peers)
     }
 
     fn path(

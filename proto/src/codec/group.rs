@@ -1,9 +1,12 @@
 //! Encodes and decodes the messages about the group of a slot.
 
+use std::sync::Arc;
+
 use rkyv::Archived;
 use rkyv::rancor::Failure;
 
 use super::code::Code;
+use super::decoder::Decoder;
 use super::encode::append;
 use super::kind;
 use crate::key::Key;
@@ -126,11 +129,14 @@ pub(super) fn read_in_term(params: &RingParams, body: &[u8]) -> Option<Message<'
     }
 }
 
-pub(super) fn read_ask(ask: &wire::ArchivedGroupAsk) -> Option<Message<'static>> {
+pub(super) fn read_ask(
+    ask: &wire::ArchivedGroupAsk,
+    known: Option<&Decoder>,
+) -> Option<Message<'static>> {
     use wire::ArchivedGroupAsk as Read;
     let ask = match ask {
         Read::Mark { mark, clock, copy } => GroupAsk::Mark {
-            mark: read_mark(mark)?,
+            mark: read_mark(mark, known)?,
             clock: clock.to_native(),
             copy: Code::from_byte(*copy)?,
         },
@@ -152,7 +158,7 @@ pub(super) fn read_ask(ask: &wire::ArchivedGroupAsk) -> Option<Message<'static>>
             at_ms,
             is_gone,
         } => GroupAsk::Offer {
-            holding: read_holding(holding)?,
+            holding: read_holding(holding, known)?,
             at_ms: at_ms.to_native(),
             is_gone: *is_gone,
         },
@@ -171,11 +177,14 @@ pub(super) fn read_ask(ask: &wire::ArchivedGroupAsk) -> Option<Message<'static>>
     Some(Message::CopiesAsk(Ask::Group(ask)))
 }
 
-pub(super) fn read_reply(reply: &wire::ArchivedGroupReply) -> Option<Message<'static>> {
+pub(super) fn read_reply(
+    reply: &wire::ArchivedGroupReply,
+    known: Option<&Decoder>,
+) -> Option<Message<'static>> {
     use wire::ArchivedGroupReply as Read;
     let reply = match reply {
         Read::Held { holding, clock } => GroupReply::Held {
-            holding: read_holding(holding)?,
+            holding: read_holding(holding, known)?,
             clock: clock.to_native(),
         },
         Read::Outdated(term) => GroupReply::Outdated(read_term(term)),
@@ -208,31 +217,47 @@ fn read_term([counter, tie]: &Archived<[u64; 2]>) -> Term {
     }
 }
 
-/// The mark, if its group has valid names in ascending order, and not too many.
-fn read_mark(mark: &wire::ArchivedMark) -> Option<Mark> {
-    let names = mark.group.split(' ').take(GROUP_HOSTS_MAX + 1);
-    let group: Vec<_> = names
-        .map(|name| NodeName::parse(name).ok())
-        .collect::<Option<_>>()?;
-    let is_valid = group.len() <= GROUP_HOSTS_MAX && group.is_sorted_by(|one, next| one < next);
-    is_valid.then(|| Mark {
+/// The hosts of a list, if they have valid names in ascending order, and are not too many.
+fn read_hosts(text: &str, known: Option<&Decoder>) -> Option<Arc<[NodeName]>> {
+    let parse = || {
+        let names = text.split(' ').take(GROUP_HOSTS_MAX + 1);
+        let hosts: Vec<_> = names
+            .map(|name| NodeName::parse(name).ok())
+            .collect::<Option<_>>()?;
+        let is_valid = hosts.len() <= GROUP_HOSTS_MAX && hosts.is_sorted_by(|one, next| one < next);
+        is_valid.then(|| hosts.into())
+    };
+    match known {
+        Some(known) => known.group(text, parse),
+        None => parse(),
+    }
+}
+
+fn read_mark(mark: &wire::ArchivedMark, known: Option<&Decoder>) -> Option<Mark> {
+    Some(Mark {
         term: read_term(&mark.term),
         step: mark.step.to_native(),
         origin: mark.origin.to_native(),
-        group: group.into(),
+        group: read_hosts(&mark.group, known)?,
     })
 }
 
-fn read_holding(holding: &wire::ArchivedHolding) -> Option<Box<Holding>> {
+fn read_holding(holding: &wire::ArchivedHolding, known: Option<&Decoder>) -> Option<Box<Holding>> {
     let mark = match holding.mark.as_ref() {
-        Some(mark) => Some(read_mark(mark)?),
+        Some(mark) => Some(read_mark(mark, known)?),
         None => None,
     };
-    let name = holding.name.as_deref().map(NodeName::parse);
+    let name = match holding.name.as_deref() {
+        Some(text) => match &*read_hosts(text, known)? {
+            [name] => Some(name.clone()),
+            _ => return None,
+        },
+        None => None,
+    };
     let standing = Standing {
         term: read_term(&holding.term),
         mark,
-        name: name.transpose().ok()?,
+        name,
         is_void: holding.is_void,
         is_stale: holding.is_stale,
         floor: 0,

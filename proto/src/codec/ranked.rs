@@ -41,11 +41,20 @@ pub fn decode_ranked<'a>(
     kind: u8,
     body: &'a [u8],
 ) -> Result<(Rank, Message<'a>), DecodeError> {
+    split_ranked(kind, body, |kind, body| decode(params, kind, body))
+}
+
+/// Reads the rank, and lets `decode` read the message after it.
+pub(super) fn split_ranked<'a>(
+    kind: u8,
+    body: &'a [u8],
+    decode: impl FnOnce(u8, &'a [u8]) -> Result<Message<'a>, DecodeError>,
+) -> Result<(Rank, Message<'a>), DecodeError> {
     let malformed = || DecodeError::malformed(kind, body);
     let (rank, rest) = body.split_first_chunk().ok_or_else(malformed)?;
     let (inner, rest) = rest.split_first().ok_or_else(malformed)?;
     let rank = Rank::from_bytes(rank).ok_or_else(malformed)?;
-    match (kind, decode(params, *inner, rest)?) {
+    match (kind, decode(*inner, rest)?) {
         (kind::RANKED_ASK, message @ Message::CopiesAsk(_))
         | (kind::RANKED_REPLY, message @ Message::CopiesReply(_)) => Ok((rank, message)),
         _ => Err(malformed()),
