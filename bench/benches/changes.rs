@@ -103,7 +103,11 @@ fn crowd(program: &Path) {
 }
 
 fn plan(hosts: usize) -> Hosts {
-    RingBuilder::new(hosts).set(&["shards = 1"]).shared().plan()
+    RingBuilder::new(hosts)
+        .set(&["shards = 1"])
+        .bootstrappers(hosts)
+        .shared()
+        .plan()
 }
 
 /// Returns the processor seconds until all slots have their copies.

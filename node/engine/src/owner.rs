@@ -17,6 +17,7 @@ mod copies;
 mod disk_watch;
 mod doubt;
 mod eviction;
+mod forming;
 mod lines;
 mod marks;
 mod reads;
@@ -62,6 +63,7 @@ use self::calls::Programs;
 use self::clocks::PeerClocks;
 use self::disk_watch::DiskWatch;
 use self::eviction::Evictor;
+use self::forming::Forming;
 use self::marks::Marking;
 #[doc(hidden)]
 pub use self::reads::ReadCounts;
@@ -110,6 +112,7 @@ pub struct Owner {
     /// The number of this host's virtual nodes.
     pub(crate) members: usize,
     settling: Settling,
+    forming: Option<Forming>,
     /// Whether this node is the only one in the ring, and so owns every key.
     is_alone: bool,
     /// The memory for the probes of a frame of copies.
@@ -223,6 +226,7 @@ impl Owner {
             named: SlotSet::default(),
             members: 1,
             settling: Settling::default(),
+            forming: None,
             is_alone: false,
             probes: Vec::new(),
             replies: Replies::default(),
@@ -338,7 +342,7 @@ impl Owner {
     /// Whether this core serves the slot of a request, or has it in doubt.
     #[inline(always)]
     pub(super) fn takes<V>(&self, request: &mut Request<V>) -> bool {
-        self.is_serving(request) || self.replica.is_in_doubt(|| request.slot())
+        self.is_serving(request) || self.replica.stays_in_doubt(|| request.slot())
     }
 
     /// Whether this core serves a slot, which a node that is alone does not compute.
@@ -472,6 +476,13 @@ impl Owner {
         if self.settling.due().is_some_and(|at| at <= now.mono) {
             self.follow_view(now);
         }
+        if self
+            .forming
+            .as_ref()
+            .is_some_and(|it| it.ends_at() <= now.mono)
+        {
+            self.end_forming(now);
+        }
         if self.settling.merged_at.is_some()
             && self
                 .settling
@@ -502,6 +513,7 @@ impl Owner {
             self.sweep.next.map(|it| it.saturating_sub(self.margin)),
             copies,
             self.settling.due().or(self.settling.merged_at),
+            self.forming.as_ref().map(Forming::ends_at),
             self.marking.poll_timeout(),
             self.disk_watch.poll_timeout(),
             self.evictor.poll_timeout(self.shard.store()),

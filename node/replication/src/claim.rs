@@ -16,6 +16,7 @@ use proto::message::group::{Holding, Mandate};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
 use proto::rank::Rank;
+use proto::slot::Slot;
 
 use self::catch_up::{CatchUp, next_source};
 use self::evidence::Evidence;
@@ -80,6 +81,8 @@ struct Doubt {
     /// Whether clients hear of the doubt. At first they wait, because most doubts end at once.
     is_declared: bool,
     accepts_loss: bool,
+    /// Whether a host that the last claim has missed is there now.
+    has_news: bool,
     /// The hosts of the group that the last claim has missed.
     awaited: Vec<NodeName>,
     /// Further hosts to ask, because they have shown a copy.
@@ -93,6 +96,16 @@ impl Leadership {
 
     pub(crate) const fn is_claiming(&self) -> bool {
         matches!(self.role, Role::Claiming(_))
+    }
+
+    /// Whether this host claims the slot, or is about to. One that has left it to a deputy is not.
+    pub(crate) fn is_taking_over(&self) -> bool {
+        self.is_claiming() || self.catch_up().is_some_and(|it| !it.is_delegated())
+    }
+
+    /// Whether this host is more than a replica, or was until the last change of the ring.
+    pub(crate) fn has_duty(&self) -> bool {
+        self.is_named || !matches!(self.role, Role::Replica) || self.awaited().is_some()
     }
 
     /// Whether the claim has ended. Clients may still have to wait.
@@ -267,13 +280,22 @@ impl Leadership {
 
     /// Whether another claim may end the doubt: a time is over, or the ring has a new host.
     pub(crate) fn should_retry_claim(&self, cx: &Context<'_>) -> bool {
+        let is_over = |doubt: &Doubt| doubt.accepts_loss || cx.is_due(doubt.ends_at(cx.host));
+        self.doubtful().is_some()
+            && (self.doubt.as_deref().is_some_and(is_over)
+                || self.has_new_witness(cx.slot, cx.host))
+    }
+
+    /// Whether a slot in doubt could get an answer that its last claim has lacked.
+    pub(crate) fn has_new_witness(&self, slot: Slot, host: &Host) -> bool {
         self.doubtful()
             .zip(self.doubt.as_ref())
             .is_some_and(|(evidence, doubt)| {
-                let mut hosts = cx.host.placement.hosts_after(cx.slot);
-                doubt.accepts_loss
-                    || cx.is_due(doubt.ends_at(cx.host))
-                    || hosts.any(|it| !evidence.asked.contains(it))
+                doubt.has_news
+                    || host
+                        .placement
+                        .hosts_after(slot)
+                        .any(|it| !evidence.has_asked(it))
             })
     }
 
@@ -281,6 +303,13 @@ impl Leadership {
         if let Some(doubt) = &mut self.doubt {
             doubt.witnesses.insert(host.clone());
         }
+    }
+
+    /// Lets the next step claim a slot in doubt again, and ask this host too.
+    pub(crate) fn retry_with(&mut self, host: &NodeName) {
+        let doubt = self.doubt.as_mut().expect("the slot is in doubt");
+        doubt.witnesses.insert(host.clone());
+        doubt.has_news = true;
     }
 
     /// Lets the hosts in reach suffice for the next verdict.
@@ -359,13 +388,22 @@ impl Leadership {
             host.reach
                 .reminding
                 .iter()
+                .chain(&host.reach.founder)
                 .chain(left)
                 .chain(witnesses)
                 .cloned(),
         );
         // A replica that the ring does not name would forget its claim while it waits.
         let may_wait = self.is_named && !std::mem::take(&mut self.is_successor);
-        if may_wait && !cx.admit(Work::Urgent, &hosts) {
+        // A host that knows no other one goes on to ask those in its mark, so it needs their credit.
+        let marked = own
+            .standing
+            .mark
+            .iter()
+            .filter(|_| hosts.is_empty())
+            .flat_map(|mark| mark.group.iter());
+        let marked = Vec::from_iter(marked.filter(|it| *it != host.name()));
+        if may_wait && !cx.admit(Work::Claim, hosts.iter().chain(marked)) {
             return false;
         }
         if cx.protocol().advances_clock_early() {
@@ -441,7 +479,7 @@ impl Leadership {
                 hosts.extend(
                     others
                         .into_iter()
-                        .filter(|it| !evidence.asked.contains(it))
+                        .filter(|it| !evidence.has_asked(it))
                         .cloned(),
                 );
             }
@@ -476,7 +514,7 @@ impl Leadership {
         }
         let verdict = evidence.verdict(criteria);
         if verdict == Verdict::InDoubt {
-            if cx.protocol().logs_unanswered_terms() || evidence.answers.len() > 1 {
+            if cx.protocol().logs_unanswered_terms() || evidence.answers().count() > 1 {
                 cx.log_term(self.term);
             }
             let since = cx.now.mono;
@@ -487,6 +525,7 @@ impl Leadership {
                 })
             });
             doubt.judged_at = cx.now.mono;
+            doubt.has_news = false;
             doubt.half_since = evidence
                 .has_half()
                 .then(|| doubt.half_since.unwrap_or(since));
@@ -600,11 +639,11 @@ fn skip_stale(
         if !cx.set_aside() {
             return false;
         }
-        evidence.skipped.insert(cx.host.name().clone());
+        evidence.skip(cx.host.name());
     }
     for host in unwanted {
         if repair.abort(&host).is_some() {
-            evidence.skipped.insert(host);
+            evidence.skip(&host);
         }
     }
     true

@@ -1,8 +1,10 @@
 //! The state that all slots of a core share: the rules, the other hosts, and the pace of work.
 
 pub(crate) mod context;
+pub(crate) mod credit;
 pub(crate) mod floor_table;
 pub(crate) mod hang;
+pub(crate) mod pace;
 pub(crate) mod placement;
 pub(crate) mod reach;
 mod refusals;
@@ -138,6 +140,12 @@ impl Host {
     /// notices a silent host much sooner, so this concerns a host whose disk or core hangs.
     pub(crate) fn urgent_timeout(&self) -> Duration {
         self.timeout() / 2
+    }
+
+    /// The claims of this host need the founder no longer, or cannot have it.
+    pub(crate) fn forget_founder(&mut self) {
+        self.reach.founder = None;
+        self.scheduler.credit.0.share(None);
     }
 
     /// The routes of all slots have to be computed again.

@@ -387,7 +387,7 @@ impl Repair {
                 let bytes = records::bytes(records);
                 cx.host.scheduler.windows.0.note_fetched(from, bytes);
                 if !self.is_claim {
-                    cx.pace(bytes);
+                    cx.throttle(bytes);
                 }
             }
             _ => {}

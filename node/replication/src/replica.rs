@@ -6,12 +6,14 @@ mod disk;
 mod leaving;
 mod queries;
 mod reads;
+mod steps;
 mod timers;
 mod writes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use proto::chord::Joiners;
 use proto::copy_rules::Zone;
 use proto::doubt::DoubtRules;
 use proto::message::ReplyTo;
@@ -22,14 +24,13 @@ use proto::slot::Slot;
 use proto::time::{Now, earliest};
 use storage::wal::names::Lsn;
 
+use self::steps::PartnerCheck;
 use crate::SharedView;
 use crate::claim::evidence::Evidence;
 use crate::config::ReplicaConfig;
 use crate::copies::Copies;
 use crate::host::Host;
-use crate::host::context::Context;
 use crate::host::placement::Placement;
-use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
 use crate::host::scheduler::Scheduler;
 use crate::message::{Request, Response, Round};
 use crate::output::Output;
@@ -59,6 +60,7 @@ pub struct Replica {
     recheck_at: Option<Duration>,
     /// No slot has anything to do before this time.
     timer_at: Option<Duration>,
+    partner_check: PartnerCheck,
 }
 
 impl Replica {
@@ -84,6 +86,7 @@ impl Replica {
             untold: BTreeSet::new(),
             recheck_at: None,
             timer_at: None,
+            partner_check: PartnerCheck::default(),
         }
     }
 
@@ -123,7 +126,7 @@ impl Replica {
             cx.log_rank(None);
         });
         if is_new {
-            self.advance_all(copies, now);
+            self.claim_all(copies, now);
         }
     }
 
@@ -157,7 +160,7 @@ impl Replica {
     /// Makes the slots that are in doubt known, with the records of the hosts in reach.
     pub fn accept_loss(&mut self, copies: &mut impl Copies, now: Now) {
         let is_in_doubt = |state: &SlotState| state.leadership.awaited().is_some();
-        self.step_all(is_in_doubt, copies, now, |state, _| {
+        self.step_each(self.slots.select(is_in_doubt), copies, now, |state, _| {
             state.leadership.accept_loss();
         });
     }
@@ -194,7 +197,7 @@ impl Replica {
         let named = view.own_slots();
         for slot in self.slots.all() {
             let is_named = !self.host.is_leaving && named.contains(slot);
-            if !is_named && !is_back && !self.slots.active.contains(slot) {
+            if is_named == self.slots.named.contains(slot) && !is_back {
                 continue;
             }
             self.slots.active.set(slot, true);
@@ -203,12 +206,13 @@ impl Replica {
             if is_back {
                 state.follower.owe(false, false, now.mono);
             }
+            self.slots.classify(slot);
             let is_served = self.is_serving(slot) || self.is_in_doubt(|| slot);
             self.slots.unserved.set(slot, is_named && !is_served);
         }
         self.host.is_new &= !is_member || !self.is_whole();
-        self.check_partners(copies, now);
-        self.advance_all(copies, now);
+        self.check_partners();
+        self.claim_all(copies, now);
     }
 
     /// Notes the zone of a host.
@@ -261,22 +265,14 @@ impl Replica {
             && !self.slots.doubtful.is_empty()
             && self.host.reach.reminding.insert(from.clone())
         {
-            let has_missed = |it: &SlotState| {
-                it.leadership
-                    .doubtful()
-                    .is_some_and(|it| !it.asked.contains(from))
-            };
-            self.step_all(has_missed, copies, now, |state, cx| {
-                state.leadership.add_witness(from);
-                state.reclaim(cx);
-            });
+            self.retry_doubts(from, |evidence| !evidence.has_asked(from));
         }
         let is_back = self.host.reach.hear(from);
         self.step(slot, copies, now, |state, cx| {
             state.handle_request((from, to), request, cx);
         });
         if is_back {
-            self.advance_after_return(copies, now);
+            self.advance_all(copies, now);
         }
     }
 
@@ -319,15 +315,9 @@ impl Replica {
                 let peer = self.host.outbox.senders.id(from);
                 self.host.outbox.senders.end_base(peer, slot);
             }
-            // Slots in doubt refuse requests, so they claim again at once, without waiting for a sweep.
             Response::Pong => {
-                let misses = |evidence: &Evidence| evidence.missing().any(|it| it == from);
-                self.step_all(
-                    |it| it.leadership.doubtful().is_some_and(misses),
-                    copies,
-                    now,
-                    SlotState::reclaim,
-                );
+                self.retry_doubts(from, |evidence| evidence.missing().any(|it| it == from));
+                self.resume(copies, now);
             }
             response => self.step(slot, copies, now, |state, cx| {
                 if is_refusal {
@@ -350,7 +340,7 @@ impl Replica {
             }),
         }
         if is_back {
-            self.advance_after_return(copies, now);
+            self.advance_all(copies, now);
         }
     }
 
@@ -363,14 +353,14 @@ impl Replica {
     /// The core has had requests of clients, so background work has to leave time for the next ones.
     #[doc(hidden)]
     pub fn note_clients(&mut self, now: Now) {
-        self.host.scheduler.note_clients(now.mono);
+        self.host.scheduler.pace.0.note_clients(now.mono);
     }
 
     /// A host has a path again.
     #[doc(hidden)]
     pub fn handle_up(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         if self.host.reach.hear(host) {
-            self.advance_after_return(copies, now);
+            self.advance_all(copies, now);
         }
     }
 
@@ -404,7 +394,36 @@ impl Replica {
     #[doc(hidden)]
     pub fn end_merge(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.is_merging = false;
-        self.advance_all(copies, now);
+        self.claim_all(copies, now);
+    }
+
+    /// Further hosts are about to join, so slots would move to places that they leave seconds later. All
+    /// background work waits for [`Replica::end_forming`], and only requests claim their slots.
+    #[doc(hidden)]
+    pub fn begin_forming(&mut self, joiners: &Joiners, copies: &mut impl Copies, now: Now) {
+        self.host.scheduler.pace.0.is_held = true;
+        if let Some(founder) = &joiners.founder {
+            self.host.reach.founder = Some(founder.clone());
+            self.host
+                .scheduler
+                .credit
+                .0
+                .share(Some((founder, joiners.hosts.len())));
+        }
+        // A slot in doubt is claimed again even if the ring names another host by then, but a replica is not.
+        self.step_each(
+            self.slots.doubtful.iter().collect(),
+            copies,
+            now,
+            SlotState::give_way,
+        );
+    }
+
+    #[doc(hidden)]
+    pub fn end_forming(&mut self, copies: &mut impl Copies, now: Now) {
+        self.host.scheduler.pace.0.is_held = false;
+        self.host.reach.expect_claims(now.mono);
+        self.resume(copies, now);
     }
 
     /// A client waits for a slot, so its next step needs no credit.
@@ -413,12 +432,6 @@ impl Replica {
         if self.host.scheduler.is_waiting(slot) && !self.is_serving(slot) {
             self.step_hurried(slot, copies, now);
         }
-    }
-
-    #[cold]
-    fn step_hurried(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
-        self.host.scheduler.hurried = Some(slot);
-        self.step(slot, copies, now, |_, _| {});
     }
 
     /// Whether a slot has become known since the last call.
@@ -470,7 +483,7 @@ impl Replica {
         self.refuse_receipts(kept, copies);
         let has_lost = |slot: &Slot| self.last_unconfirmed(*slot) > Some(kept);
         let mut slots = BTreeSet::from_iter(self.slots.writing.iter().filter(has_lost));
-        slots.extend(self.slots.select(|it| it.is_waiting(kept)));
+        slots.extend(self.slots.select(|it| it.disk_wait(kept).is_some()));
         self.step_each(slots.into_iter().collect(), copies, now, |state, cx| {
             state.handle_dropped(kept, cx);
         });
@@ -482,9 +495,16 @@ impl Replica {
             .flush(copies.committed(), &mut self.host.outbox.outputs);
         self.release_writes(copies.committed());
         if !self.slots.waiting.is_empty() {
-            for slot in std::mem::take(&mut self.slots.waiting) {
-                self.step(slot, copies, now, |_, _| {});
-            }
+            // If the disk will not get there, the slots have to refuse the requests that wait for it.
+            let is_hopeless = copies.is_stuck() || self.host.hang.is_aside();
+            let (lsn, ticket) = (copies.committed(), copies.standings_synced());
+            let mut slots = Vec::new();
+            self.slots.waiting.retain(|slot, wait| {
+                let has_ended = is_hopeless || wait.lsn <= lsn && wait.ticket <= ticket;
+                slots.extend(has_ended.then_some(*slot));
+                !has_ended
+            });
+            self.step_each(slots, copies, now, |_, _| {});
         }
         self.after_answers(copies, now);
         if self.protocol().delegates_when_full()
@@ -526,7 +546,7 @@ impl Replica {
         let host = &self.host;
         earliest([
             self.timer_at,
-            host.scheduler.sweep_at,
+            host.scheduler.due,
             host.rounds.due,
             host.promises.due,
         ])
@@ -567,154 +587,29 @@ impl Replica {
 }
 
 impl Replica {
-    /// Passes an input to a slot, and lets it take its next steps. Then the slots go on that have
-    /// waited for the credit that it returns.
-    fn step(
-        &mut self,
-        slot: Slot,
-        copies: &mut dyn Copies,
-        now: Now,
-        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
-    ) {
-        self.step_alone(slot, copies, now, input);
-        self.resume(copies, now);
-    }
-
-    fn step_alone(
-        &mut self,
-        slot: Slot,
-        copies: &mut dyn Copies,
-        now: Now,
-        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
-    ) {
-        let was_whole = self.is_whole();
-        self.host.work.0.steps += 1;
-        let was_asking = self.host.scheduler.is_asking(slot);
-        let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
-        input(state, &mut cx);
-        state.advance(&mut cx);
-        let has_request = !cx.stream.is_empty() || cx.host.scheduler.hurried == Some(slot);
-        self.host.scheduler.note_step(slot);
-        self.reindex(slot, copies, now);
-        if !was_asking && !has_request && self.host.scheduler.is_asking(slot) {
-            self.host.work.0.exchanges += 1;
-        }
-        if self.is_whole() && !was_whole {
-            self.host.reach.reminding.clear();
-            self.host.is_new = false;
+    /// Like `advance_all`, after news that may let this host claim slots. Without other hosts, one step makes
+    /// a slot ready, so a single node serves as soon as it has its view.
+    fn claim_all(&mut self, copies: &mut dyn Copies, now: Now) {
+        if self.places().is_member() && !self.places().has_others() {
+            self.step_each(
+                self.slots.of_interest.iter().collect(),
+                copies,
+                now,
+                |_, _| {},
+            );
+        } else {
+            self.advance_all(copies, now);
         }
     }
 
-    fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
-        while let Some(slot) = self.host.scheduler.next(now.mono) {
-            self.step_alone(slot, copies, now, |_, _| {});
-        }
-        self.wake_by(self.host.scheduler.next_due(now.mono));
-    }
-
-    /// Passes an input to each active slot that `is_meant`, and steps it.
-    fn step_all(
-        &mut self,
-        is_meant: impl Fn(&SlotState) -> bool,
-        copies: &mut dyn Copies,
-        now: Now,
-        input: impl Fn(&mut SlotState, &mut Context<'_>),
-    ) {
-        self.step_each(self.slots.select(is_meant), copies, now, input);
-    }
-
-    fn step_each(
-        &mut self,
-        slots: Vec<Slot>,
-        copies: &mut dyn Copies,
-        now: Now,
-        input: impl Fn(&mut SlotState, &mut Context<'_>),
-    ) {
-        for slot in slots {
-            self.step_alone(slot, copies, now, &input);
-        }
-        self.resume(copies, now);
-    }
-
-    /// Lets all slots take a step that may have something to do: those with writes or in doubt
-    /// now, and the others in a sweep.
-    fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
-        if !self.places().has_others() {
-            // Without other hosts, one step makes a slot ready.
-            return self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
-        }
-        self.sweep_all(self.slots.doubtful.iter().collect(), copies, now);
-    }
-
-    /// A host is in reach again. The slots in doubt wait for the sweep too: after a partition all hosts
-    /// return at once, and a pass over these slots for each host would stall the core.
-    fn advance_after_return(&mut self, copies: &mut dyn Copies, now: Now) {
-        self.sweep_all(Vec::new(), copies, now);
-    }
-
-    /// Steps the `urgent` slots and those with requests now, and the others in a sweep.
-    fn sweep_all(&mut self, urgent: Vec<Slot>, copies: &mut dyn Copies, now: Now) {
-        self.host.void_routes();
-        self.host
-            .scheduler
-            .sweep(self.slots.active.iter(), now.mono);
-        let urgent = self.busy_slots().into_iter().chain(urgent);
-        self.step_each(urgent.collect(), copies, now, |_, _| {});
-        self.sweep(copies, now);
-    }
-
-    /// Passes an input to these slots. Those at rest take their next steps in a sweep.
-    fn tell_each(
-        &mut self,
-        slots: Vec<Slot>,
-        copies: &mut dyn Copies,
-        now: Now,
-        input: impl Fn(&mut SlotState, &mut Context<'_>),
-    ) {
-        for slot in slots {
-            let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
-            if !state.is_at_rest(cx.stream) {
-                self.step_alone(slot, copies, now, &input);
-                continue;
+    /// Lets the slots in doubt claim again whose last claims have missed a host.
+    fn retry_doubts(&mut self, host: &NodeName, has_missed: impl Fn(&Evidence) -> bool) {
+        for slot in Vec::from_iter(self.slots.doubtful.iter()) {
+            let leadership = &mut self.slots.get_mut(slot).leadership;
+            if leadership.doubtful().is_some_and(&has_missed) {
+                leadership.retry_with(host);
+                self.host.scheduler.push(slot, true);
             }
-            input(state, &mut cx);
-            // A slot without a majority must answer no further request.
-            if state.is_at_rest(cx.stream) && !state.lacks_majority(cx.host) {
-                self.slots.withdraw(slot);
-                self.host.scheduler.sweep([slot].into_iter(), now.mono);
-            } else {
-                self.step_alone(slot, copies, now, |_, _| {});
-            }
-        }
-        self.sweep(copies, now);
-    }
-
-    fn sweep(&mut self, copies: &mut dyn Copies, now: Now) {
-        let is_meant = |slot| self.slots.get(slot).is_some_and(SlotState::is_of_interest);
-        let portion = self.host.scheduler.take_portion(is_meant, now.mono);
-        self.step_each(portion, copies, now, |_, _| {});
-    }
-
-    fn reindex(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
-        let due = self
-            .slots
-            .reindex(slot, &mut self.host, copies.committed(), now.mono);
-        self.wake_by(due.map(|at| {
-            if at < now.mono {
-                now.mono + TIMER_PAUSE
-            } else {
-                at
-            }
-        }));
-        self.wake_by(
-            self.host
-                .setting_aside
-                .first()
-                .map(|_| now.mono + TIMER_PAUSE),
-        );
-        if self.recheck_at.is_none() && !self.slots.doubtful.is_empty() {
-            self.recheck_at = Some(now.mono + RECHECK_PAUSE);
-            self.wake_by(self.recheck_at);
         }
     }
 
@@ -759,6 +654,9 @@ impl Replica {
             self.host.rounds.reset(peer, self.host.rounds.link(peer));
         }
         self.host.reach.detours.0.lose(host);
+        if self.host.reach.founder.as_ref() == Some(host) {
+            self.host.forget_founder();
+        }
         let retry_at = self.host.reach.lose(host, now.mono);
         self.wake_by(Some(retry_at));
         // Each send to a dead host ends here, which must not cost a pass over all slots.
@@ -777,33 +675,6 @@ impl Replica {
         self.tell_each(slots.into_iter().collect(), copies, now, |state, cx| {
             state.lose(host, loss, cx);
         });
-    }
-
-    /// After a change of the ring, asks each followed host about one slot, and each host of a group
-    /// that is not a replica any more. Nothing else would tell that such a host is gone.
-    fn check_partners(&mut self, copies: &mut dyn Copies, now: Now) {
-        let mut asked = BTreeMap::new();
-        for (slot, state) in self.slots.iter_active() {
-            let replicas = state
-                .leadership
-                .group()
-                .map(|_| self.places().replicas(slot));
-            let is_former = |it: &&NodeName| replicas.as_ref().is_some_and(|all| !all.contains(it));
-            let in_sync = state.repair.in_sync.iter();
-            for host in in_sync.filter(is_former).chain(state.followed()) {
-                if !asked.contains_key(host) {
-                    asked.insert(host.clone(), slot);
-                }
-            }
-        }
-        for (host, slot) in asked {
-            self.step(slot, copies, now, |state, cx| {
-                match state.leadership.is_complete() {
-                    true => state.repair.compare(&host, true, cx),
-                    false => state.follower.check(cx),
-                }
-            });
-        }
     }
 }
 

@@ -61,6 +61,29 @@ pub(crate) enum Loss {
     Refusal,
 }
 
+/// The record and the standing that the disk has to have before a slot can go on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct DiskWait {
+    pub(crate) lsn: Lsn,
+    pub(crate) ticket: u64,
+}
+
+impl DiskWait {
+    /// Any progress of the disk ends this wait.
+    pub(crate) const NEXT: Self = Self {
+        lsn: Lsn(0),
+        ticket: 0,
+    };
+
+    /// A wait that ends no later than either.
+    pub(crate) fn or(self, other: Self) -> Self {
+        Self {
+            lsn: self.lsn.min(other.lsn),
+            ticket: self.ticket.min(other.ticket),
+        }
+    }
+}
+
 impl SlotState {
     /// The host that this one follows.
     #[must_use]
@@ -121,11 +144,18 @@ impl SlotState {
             && replicas.iter().all(|it| self.repair.is_in_sync(it))
     }
 
-    /// Whether a step waits for this host's disk.
-    pub(crate) fn is_waiting(&self, committed: Lsn) -> bool {
-        self.owed().next().is_some()
-            || self.repair.is_waiting(committed)
-            || self.leadership.group().is_some_and(Group::is_logging)
+    /// The progress of this host's disk for which a step waits, if any does.
+    pub(crate) fn disk_wait(&self, committed: Lsn) -> Option<DiskWait> {
+        let mark = self.leadership.group().and_then(Group::ticket);
+        let waits = [
+            self.follower.disk_wait(),
+            self.repair.is_waiting(committed).then_some(DiskWait::NEXT),
+            mark.map(|ticket| DiskWait {
+                ticket,
+                ..DiskWait::NEXT
+            }),
+        ];
+        waits.into_iter().flatten().reduce(DiskWait::or)
     }
 
     /// Whether nothing is in progress: this host serves or follows, and no host waits for another.
@@ -154,12 +184,12 @@ impl SlotState {
 
     /// Whether a change of the ring may give this slot work.
     pub(crate) fn is_of_interest(&self) -> bool {
-        let leadership = &self.leadership;
-        let was_named = leadership.catch_up().is_some() || leadership.awaited().is_some();
-        leadership.is_named
-            || was_named
-            || !leadership.is_replica()
-            || self.follower.next_due().is_none()
+        self.leadership.has_duty() || self.follower.next_due().is_none()
+    }
+
+    /// Whether this host at most keeps a copy, and need not hand it over.
+    pub(crate) fn is_passive(&self) -> bool {
+        !self.leadership.has_duty() && !self.follower.is_needed
     }
 
     /// Whether this host has no part in the slot, apart from a planned offer.
@@ -429,8 +459,14 @@ impl SlotState {
             return;
         }
         let (targets, group) = (self.targets(cx.slot, cx.host), self.leadership.group());
-        self.repair
-            .end_claim(|it| group.is_some() && targets.contains(it), cx);
+        // A substitute's copy of an empty slot is equal too. In sync, it would replace a host that is about to return.
+        let may_count = |other: &NodeName| {
+            group.is_some()
+                && targets.contains(other)
+                && (has_part(other, group, &self.learners)
+                    || !cx.host.placement.is_substitute(cx.slot, other))
+        };
+        self.repair.end_claim(may_count, cx);
         open_stream(self.leadership.floor, cx);
     }
 
@@ -457,22 +493,27 @@ impl SlotState {
             }
             let (slot, sending) = (cx.slot, self.sending(cx.stream, cx.host));
             let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
+            // The founder of a ring would build the groups of all slots, only to hand them over.
+            let is_passing = !self.leadership.is_named
+                && group.is_some_and(|it| it.mark.group.len() == 1)
+                && cx.host.reach.expects_claims(cx.now.mono)
+                && !cx.copies.has_records(slot);
             let may_wait = |other: &NodeName, cx: &Context<'_>| {
                 // A write that began before the host was a replica waits for it.
                 let is_needed = cx
                     .stream
                     .queue()
                     .is_some_and(|it| it.has_missed(cx.host.outbox.senders.find(other)))
-                    || learners.contains(other)
-                    || group.is_some_and(|it| it.involves(other));
+                    || has_part(other, group, learners);
                 group.is_some_and(|it| it.is_busy_with(other))
                     || learners.lack_of(other) == Some(Lack::Nothing) && cx.stream.is_empty()
                     || !is_needed
-                        && (self.repair_at.is_some()
+                        && (is_passing
+                            || self.repair_at.is_some()
                             || cx.host.placement.is_substitute(slot, other))
             };
             // A comparison may set a stale copy aside, so this host has to remember its own one first.
-            if !group.is_some_and(|it| it.is_logging() && !it.is_open) {
+            if !group.is_some_and(|it| it.ticket().is_some() && !it.is_open) {
                 self.repair.advance(&targets, may_wait, sending, cx);
             }
             if self.end_sessions(cx) {
@@ -747,7 +788,9 @@ impl SlotState {
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
         // If the named host has begun with other slots, a reminder might cross its claim: it would
         // start over. Other hosts need not wait for it, or many joiners would come one by one.
-        let may_remind = self.learners.is_empty() && !planted::is(Bug::NoReminder);
+        let may_remind = self.learners.is_empty()
+            && !cx.host.reach.expects_claims(cx.now.mono)
+            && !planted::is(Bug::NoReminder);
         let is_claiming = |cx: &Context<'_>| {
             self.follower
                 .peek_nearest(cx)
@@ -776,6 +819,11 @@ impl SlotState {
             }
         }
     }
+}
+
+/// Whether a host needs all records now, even if it is a replica only as a substitute.
+fn has_part(host: &NodeName, group: Option<&Group>, learners: &Learners) -> bool {
+    learners.contains(host) || group.is_some_and(|it| it.involves(host))
 }
 
 fn open_stream(floor: u64, cx: &mut Context<'_>) {

@@ -86,6 +86,15 @@ pub enum FoundingRule {
     Now,
 }
 
+/// The hosts that were looking for a ring too, at the moment when this one became a member.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub struct Joiners {
+    pub hosts: BTreeSet<NodeName>,
+    /// The host that had this one's vote, and so has probably founded the ring.
+    pub founder: Option<NodeName>,
+}
+
 /// The polls and the vote of one host.
 #[derive(Clone, Debug)]
 pub(super) struct Founding {
@@ -104,6 +113,8 @@ pub(super) struct Founding {
     poll: Option<Poll>,
     /// The hosts that have answered the poll before.
     met: BTreeSet<NodeName>,
+    /// The hosts in reach that have answered the last poll which found no ring.
+    outsiders: BTreeSet<NodeName>,
     /// The hosts that prevent a start, each with the time at which that is forgotten.
     obstacles: BTreeMap<NodeName, (Waiting, Duration)>,
     /// The candidate that has this host's vote, and until when.
@@ -137,6 +148,7 @@ impl Founding {
             request,
             poll: None,
             met: BTreeSet::new(),
+            outsiders: BTreeSet::new(),
             obstacles: BTreeMap::new(),
             vote: None,
             is_reached: None,
@@ -223,6 +235,14 @@ impl Founding {
         }
     }
 
+    /// Call this once the host is a member.
+    pub(super) fn take_joiners(&mut self) -> Option<Joiners> {
+        (!self.outsiders.is_empty()).then(|| Joiners {
+            hosts: std::mem::take(&mut self.outsiders),
+            founder: self.vote.take().map(|(candidate, _)| candidate),
+        })
+    }
+
     pub(super) const fn is_poll(request: RequestId) -> bool {
         matches!(request.instance(), QUESTION | BALLOT)
     }
@@ -302,6 +322,7 @@ impl Founding {
     }
 
     pub(super) fn handle_unreachable(&mut self, host: &NodeName) {
+        self.outsiders.remove(host);
         if let Some(poll) = &mut self.poll {
             poll.open.remove(host);
         }
@@ -327,6 +348,14 @@ impl Founding {
         let has_won = poll.is_standing && self.stands_at.is_some() && self.waiting.is_none();
         // A host tells its level after its first answer. That may show that the ring is not new.
         let knows_levels = self.rule.is_none() || poll.answered.is_subset(&self.met);
+        // The hosts of a running ring would not wait for the claims of this one.
+        if !self
+            .obstacles
+            .values()
+            .any(|(why, _)| matches!(why, Waiting::Member(_)))
+        {
+            self.outsiders.clone_from(&poll.answered);
+        }
         self.met = poll.answered;
         self.due = Some(match self.stands_at {
             _ if has_won => now,

@@ -11,7 +11,7 @@ use crate::message::{Hello, Join, Message, Notify, ReplyTo, RequestId, RequestId
 use crate::peer::{NodeName, Peer};
 use crate::time::Now;
 
-use super::founding::{Founding, FoundingRule, Waiting};
+use super::founding::{Founding, FoundingRule, Joiners, Waiting};
 use super::inbox::not_member;
 use super::misbehaviour::{REQUEST_EXPECTED, unexpected};
 use super::siblings;
@@ -476,6 +476,14 @@ impl Ring {
         self.shown_at = self.now;
         self.view = Arc::new(RoutingView::new(changes, own, hops.collect()));
         Some(Arc::clone(&self.view))
+    }
+
+    /// The hosts that are about to join, if this one has just become a member. Call this after `poll_view`.
+    #[doc(hidden)]
+    pub fn take_joiners(&mut self) -> Option<Joiners> {
+        self.view
+            .is_serving()
+            .then(|| self.founding.take_joiners())?
     }
 
     /// The routing view as `poll_view` last gave it.

@@ -410,7 +410,11 @@ impl Core {
         request: &Request<&[u8]>,
     ) -> Taker {
         let slot = request.key.slot();
-        self.owner.hasten(slot, self.now);
+        // A hop to the former host takes less time than the syncs of a claim. If that host refuses, the next
+        // attempt hastens the claim.
+        if host.is_none() || request.is_write() || !self.replica().is_newcomer() {
+            self.owner.hasten(slot, self.now);
+        }
         // That may have begun the claim, so that no other host has to be asked.
         let host = host.and_then(|_| self.owner.former_host(slot, self.now));
         if let Some(bytes) = self.lacked_by_call(terms, *request) {

@@ -180,7 +180,13 @@ impl Core {
             self.router.note_round_trip(&host, round_trip, self.now);
         }
         let view = ring.poll_view();
+        let joiners = ring.take_joiners();
         ring.note_drained(Ring::poll_timeout);
+        // Without the need for a majority, clients expect a host to serve at once, whatever others do.
+        if let Some(joiners) = joiners.filter(|_| self.formats.doubt_rules.needs_majority) {
+            self.mail_others(|| Mail::Joiners(joiners.clone()));
+            self.owner.expect_joiners(&joiners, self.now);
+        }
         if let Some(view) = view {
             if view.is_serving() && view.hops.is_empty() {
                 self.found_formats();
@@ -384,14 +390,20 @@ impl Core {
     }
 }
 
-/// The other hosts in the successor lists and predecessors of a view, with repetitions.
-fn neighbours<'a>(
-    view: &'a SharedView,
-    own: &'a NodeName,
-) -> impl Iterator<Item = &'a NodeName> + Clone {
-    let near = view.own.iter();
-    let near = near.flat_map(|it| it.successors.iter().chain(&it.predecessor));
-    near.map(Peer::name).filter(move |host| *host != own)
+/// The other hosts in the successor lists and predecessors of a view.
+fn neighbours<'a>(view: &'a SharedView, own: &NodeName) -> std::vec::IntoIter<&'a NodeName> {
+    let near = view
+        .own
+        .iter()
+        .flat_map(|it| it.successors.iter().chain(&it.predecessor));
+    // Hundreds of entries name a few hosts, and to sort names costs more than to find equal ones.
+    let mut hosts = Vec::new();
+    for host in near.map(Peer::name) {
+        if host != own && !hosts.contains(&host) {
+            hosts.push(host);
+        }
+    }
+    hosts.into_iter()
 }
 
 /// The lookup that a message ends. It is also the request id of the frame, so that the receiving

@@ -128,6 +128,7 @@ impl Core {
             Mail::Page(id, page) => self
                 .scans
                 .handle_page(id, &self.config.name, page, self.now),
+            Mail::Joiners(joiners) => self.owner.expect_joiners(&joiners, self.now),
             Mail::View(view) => self.take_view(&view),
             Mail::Close { link, reason } => self.outbox.close(self.config.core, link, reason),
         }
@@ -175,6 +176,7 @@ impl Core {
             | Mail::Leaving(_)
             | Mail::Level(..)
             | Mail::Clock(_)
+            | Mail::Joiners(_)
             | Mail::View(_)
             | Mail::Close { .. } => true,
         });

@@ -1,6 +1,7 @@
 //! Messages between the cores of one node. They are moved, never shared. The shell delivers all
 //! mail that a turn has for a core at once.
 
+use proto::chord::Joiners;
 use proto::codec::run;
 use proto::frame::Header;
 use proto::message::level::Level;
@@ -123,6 +124,8 @@ pub(crate) enum Mail {
     Scan(RequestId, Scan),
     /// The answer to `Scan`.
     Page(RequestId, Page),
+    /// Further hosts are about to join. This comes before the first view in which the node is a member.
+    Joiners(Joiners),
     /// The routing view that core 0 publishes.
     View(SharedView),
     /// Close a link that the receiving core holds: its peer broke the rules.

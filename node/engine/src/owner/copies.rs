@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use proto::chord::Joiners;
 use proto::codec::Appended;
 use proto::copy_rules::Zone;
 
@@ -24,6 +25,7 @@ use storage::store::{Probe, to_warm};
 use storage::wal::names::Lsn;
 
 use super::Owner;
+use super::forming::Forming;
 use super::replies::Until;
 use super::settling::Change;
 
@@ -43,6 +45,9 @@ impl Owner {
         };
         let (is_followed, is_new) = (view.own == followed.own, view.own != self.view.own);
         self.view = Arc::clone(view);
+        if let Some(forming) = self.forming.as_mut().filter(|_| is_new) {
+            forming.handle_view(view, now.mono);
+        }
         let has_moved =
             is_new && std::mem::replace(&mut self.named, view.own_slots()) != self.named;
         if !is_followed && (is_new || is_urgent || self.settling.due().is_none()) {
@@ -98,8 +103,46 @@ impl Owner {
     pub(crate) fn handle_up(&mut self, host: &NodeName, is_back: bool, now: Now) {
         if is_back && self.replica.begin_merge(&mut self.shard, now) {
             self.settling.begin_merge(now.mono);
+        } else if self.waits_for_join_of(host) {
+            let joiners = Joiners {
+                hosts: [host.clone()].into(),
+                founder: None,
+            };
+            self.expect_joiners(&joiners, now);
         }
         self.steer_copies(|it, shard| it.handle_up(host, shard, now));
+    }
+
+    /// Whether a host that has begun to answer is about to join a ring that forms. It answers claims before
+    /// that, so a host that is alone would win all slots.
+    fn waits_for_join_of(&self, host: &NodeName) -> bool {
+        match self.forming {
+            Some(_) => self.view.hops.iter().all(|hop| hop.name() != host),
+            None => {
+                self.view.hops.is_empty()
+                    && self.replica.has_doubts()
+                    && self.replica.protocol().writes_need_majority()
+            }
+        }
+    }
+
+    /// Holds the claims until these hosts are in the ring too.
+    pub(crate) fn expect_joiners(&mut self, joiners: &Joiners, now: Now) {
+        self.forming
+            .get_or_insert(Forming::new(now.mono))
+            .expect(&joiners.hosts, now.mono);
+        self.steer_copies(|it, shard| it.begin_forming(joiners, shard, now));
+    }
+
+    pub(super) fn end_forming(&mut self, now: Now) {
+        if self.forming.take().is_none() {
+            return;
+        }
+        // The claims have to begin with the last view, or the hold was in vain.
+        if self.settling.due().is_some() {
+            self.follow_view(now);
+        }
+        self.steer_copies(|it, shard| it.end_forming(shard, now));
     }
 
     /// Handles a request of another host about the copies of a slot.
@@ -266,6 +309,8 @@ impl Owner {
     /// again.
     pub fn retire(&mut self, is_for_good: bool, now: Now) {
         self.steer_copies(|it, shard| it.retire(is_for_good, shard, now));
+        // The hand-over is background work too.
+        self.end_forming(now);
     }
 
     /// A host knows that this node leaves.
@@ -286,6 +331,10 @@ impl Owner {
             // The ring has changed, and other hosts may have to get copies.
             report.lacking = report.served;
             report.unserved = self.replica.count_unserved(&self.view);
+        }
+        if self.forming.is_some() {
+            // A founder has claimed all slots, but is not ready while their copies wait.
+            report.unserved += std::mem::take(&mut report.served);
         }
         report
     }

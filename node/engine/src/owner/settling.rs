@@ -110,11 +110,11 @@ impl Settling {
 
 const URGENT_PAUSE: Duration = Duration::from_millis(10);
 const JOIN_PAUSE: Duration = Duration::from_millis(150);
-const VIEW_PAUSE: Duration = Duration::from_millis(400);
+pub(super) const VIEW_PAUSE: Duration = Duration::from_millis(400);
 /// The longest wait after the last change of the own arcs.
-const WAIT_MAX: Duration = Duration::from_secs(3);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(3);
 /// The longest wait in a ring that forms. To move slots meanwhile would slow that down.
-const FORMING_MAX: Duration = Duration::from_secs(15);
+pub(super) const FORMING_MAX: Duration = Duration::from_secs(15);
 
 #[cfg(test)]
 mod tests {

@@ -129,7 +129,10 @@ pub(crate) fn next_source(
     cx: &Context<'_>,
 ) -> Option<NodeName> {
     let host = &*cx.host;
-    let mut hosts = hint.into_iter().chain(host.placement.hosts_after(cx.slot));
+    let mut hosts = hint
+        .into_iter()
+        .chain(&host.reach.founder)
+        .chain(host.placement.hosts_after(cx.slot));
     hosts
         .find(|it| *it != host.name() && !tried.contains(it) && !host.reach.is_lost(it))
         .cloned()

@@ -1,6 +1,6 @@
 //! The answers to a claim, on which the rules decide whether the slot is known and which copy counts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use proto::mark::Mark;
 use proto::message::group::Holding;
@@ -13,54 +13,96 @@ use crate::rules::ranked::{self, Choice};
 /// The answers to one claim, the claimant's own among them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Evidence {
-    /// The answer of a host is removed if the host is lost before its last page is taken.
-    pub(crate) answers: BTreeMap<NodeName, Holding>,
-    pub(crate) asked: BTreeSet<NodeName>,
-    /// Hosts with stale copies whose records the claimant has not taken.
-    pub(crate) skipped: BTreeSet<NodeName>,
+    /// The hosts that were asked, in the order of their names.
+    witnesses: Vec<Witness>,
     /// The newest mark in any answer, also in one that was removed.
     newest: Option<Mark>,
-    /// The rank in each answer, if the slot has ranks.
-    ranks: BTreeMap<NodeName, Rank>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Witness {
+    host: NodeName,
+    /// The answer is removed if the host is lost before its last page is taken.
+    answer: Option<Holding>,
+    /// The rank in its last answer, if the slot has ranks.
+    rank: Option<Rank>,
+    /// Whether it has a stale copy whose records the claimant has not taken.
+    is_skipped: bool,
 }
 
 impl Evidence {
     pub(crate) fn note_asked(&mut self, host: &NodeName) {
-        self.asked.insert(host.clone());
-        self.remove(host);
+        if self.has_asked(host) {
+            return self.remove(host);
+        }
+        let witness = Witness {
+            host: host.clone(),
+            answer: None,
+            rank: None,
+            is_skipped: false,
+        };
+        let place = self.witnesses.partition_point(|it| it.host < *host);
+        self.witnesses.insert(place, witness);
     }
 
     pub(crate) fn add(&mut self, host: &NodeName, holding: Holding) {
         if holding.standing.mark > self.newest {
             self.newest.clone_from(&holding.standing.mark);
         }
-        self.answers.insert(host.clone(), holding);
-    }
-
-    pub(crate) fn has_ranks(&self) -> bool {
-        !self.ranks.is_empty()
+        self.asked(host).answer = Some(holding);
     }
 
     pub(crate) fn set_rank(&mut self, host: &NodeName, rank: Option<Rank>) {
-        self.ranks.extend(rank.map(|it| (host.clone(), it)));
+        if rank.is_some() {
+            self.asked(host).rank = rank;
+        }
+    }
+
+    pub(crate) fn skip(&mut self, host: &NodeName) {
+        self.asked(host).is_skipped = true;
+    }
+
+    pub(crate) fn remove(&mut self, host: &NodeName) {
+        if let Some(witness) = self.witnesses.iter_mut().find(|it| it.host == *host) {
+            witness.answer = None;
+            witness.is_skipped = false;
+        }
+    }
+
+    pub(crate) fn has_asked(&self, host: &NodeName) -> bool {
+        self.find(host).is_some()
+    }
+
+    pub(crate) fn has_answered(&self, host: &NodeName) -> bool {
+        self.answer(host).is_some()
+    }
+
+    pub(crate) fn is_skipped(&self, host: &NodeName) -> bool {
+        self.find(host).is_some_and(|it| it.is_skipped)
+    }
+
+    pub(crate) fn has_ranks(&self) -> bool {
+        self.witnesses.iter().any(|it| it.rank.is_some())
+    }
+
+    pub(crate) fn answers(&self) -> impl Iterator<Item = (&NodeName, &Holding)> {
+        self.witnesses
+            .iter()
+            .filter_map(|it| Some((&it.host, it.answer.as_ref()?)))
     }
 
     /// The copy that the claimant `me` has to take, if the slot has ranks.
     pub(crate) fn choice(&self, me: &NodeName) -> Option<Choice<&NodeName>> {
-        let me = self.answers.keys().find(|it| *it == me);
-        self.choose(me, |host, _| !self.skipped.contains(host))
+        let me = self.answers().map(|(host, _)| host).find(|it| *it == me);
+        self.choose(me, |host, _| !self.is_skipped(host))
     }
 
     /// Whether a host's copy does not stem from the founding that the group goes back to.
     pub(crate) fn is_foreign(&self, host: &NodeName) -> bool {
-        let mark = self
-            .answers
-            .get(host)
-            .and_then(|it| it.standing.mark.as_ref());
+        let mark = self.answer(host).and_then(|it| it.standing.mark.as_ref());
         mark.is_some_and(|it| Some(it.origin) != self.origin())
             || self
-                .ranks
-                .get(host)
+                .rank(host)
                 .is_some_and(|it| it.state == RankState::Foreign)
     }
 
@@ -69,37 +111,48 @@ impl Evidence {
         me: Option<&'a NodeName>,
         counts: impl Fn(&NodeName, &Holding) -> bool,
     ) -> Option<Choice<&'a NodeName>> {
-        let answers = self.answers.iter().filter(|(host, it)| counts(host, it));
+        let answers = self.answers().filter(|(host, it)| counts(host, it));
         let ranks = answers.map(|(host, holding)| {
-            let rank = self.ranks.get(host).filter(|_| self.is_marked(holding));
-            (host, rank.copied().unwrap_or_default())
+            let rank = self.rank(host).filter(|_| self.is_marked(holding));
+            (host, rank.unwrap_or_default())
         });
         self.has_ranks()
             .then(|| ranked::choose(&Vec::from_iter(ranks), &Vec::from_iter(self.group()), me))
     }
 
-    pub(crate) fn remove(&mut self, host: &NodeName) {
-        self.answers.remove(host);
-        self.skipped.remove(host);
+    fn find(&self, host: &NodeName) -> Option<&Witness> {
+        self.witnesses.iter().find(|it| it.host == *host)
+    }
+
+    fn answer(&self, host: &NodeName) -> Option<&Holding> {
+        self.find(host)?.answer.as_ref()
+    }
+
+    fn rank(&self, host: &NodeName) -> Option<Rank> {
+        self.find(host)?.rank
+    }
+
+    fn asked(&mut self, host: &NodeName) -> &mut Witness {
+        let witness = self.witnesses.iter_mut().find(|it| it.host == *host);
+        witness.expect("a claim takes answers only in the sessions that it has begun")
     }
 
     /// The hosts that were asked and have not answered.
     pub(crate) fn missing(&self) -> impl Iterator<Item = &NodeName> {
-        self.asked
-            .iter()
-            .filter(|host| !self.answers.contains_key(host))
+        let silent = self.witnesses.iter().filter(|it| it.answer.is_none());
+        silent.map(|it| &it.host)
     }
 
     /// The hosts that the answers name, and that were not asked yet. After a partition, live hosts of
     /// another group than the newest have records as well.
     pub(crate) fn unasked(&self) -> BTreeSet<NodeName> {
-        let live = self.answers.values().filter(|it| it.is_live);
+        let live = self.answers().map(|(_, it)| it).filter(|it| it.is_live);
         let others = live
             .flat_map(|it| &it.standing.mark)
             .flat_map(|mark| mark.group.iter());
         let named = self.group().chain(others);
         named
-            .filter(|host| !self.asked.contains(host))
+            .filter(|host| !self.has_asked(host))
             .cloned()
             .collect()
     }
@@ -123,15 +176,14 @@ impl Evidence {
 
     /// Whether a host of the group has answered with a copy that was complete once.
     pub(crate) fn is_keeper(&self, host: &NodeName) -> bool {
-        self.answers.get(host).is_some_and(|it| self.is_marked(it)) && self.is_in_group(host)
+        self.answer(host).is_some_and(|it| self.is_marked(it)) && self.is_in_group(host)
     }
 
     /// Whether the whole group has answered, and a live host among them.
     pub(crate) fn is_conclusive(&self) -> bool {
-        self.group().all(|it| self.answers.contains_key(it))
+        self.group().all(|it| self.has_answered(it))
             && self
-                .answers
-                .iter()
+                .answers()
                 .any(|(host, it)| it.is_live && self.is_keeper(host))
             && self.choose(None, |_, _| true) != Some(Choice::Wait)
     }
@@ -148,16 +200,15 @@ impl Evidence {
 
     /// The verdict on the copies that the claimant has taken.
     pub(crate) fn verdict(&self, criteria: Criteria) -> Verdict {
-        self.judge(criteria, |host, _| !self.skipped.contains(host))
+        self.judge(criteria, |host, _| !self.is_skipped(host))
     }
 
     /// The hosts with stale copies that the claimant must not take: the slot is known without them,
     /// or is in doubt even with them. A copy of another origin may be the only one of its values.
     pub(crate) fn unwanted(&self, criteria: Criteria) -> Vec<NodeName> {
         let stale = self
-            .answers
-            .iter()
-            .filter(|(host, it)| it.standing.is_stale && !self.skipped.contains(host));
+            .answers()
+            .filter(|(host, it)| it.standing.is_stale && !self.is_skipped(host));
         let unwanted = stale.filter(|(host, holding)| {
             let mut marks = holding.standing.mark.iter();
             let is_related = marks.all(|mark| Some(mark.origin) == self.origin());
@@ -177,7 +228,7 @@ impl Evidence {
         let mut votes = Votes::default();
         for host in self.group() {
             votes.hosts += 1;
-            if let Some(holding) = self.answers.get(host).filter(|it| counts(host, it)) {
+            if let Some(holding) = self.answer(host).filter(|it| counts(host, it)) {
                 votes.answered += 1;
                 votes.marked += usize::from(self.is_marked(holding));
                 votes.has_live |= holding.is_live && self.is_marked(holding);

@@ -75,7 +75,7 @@ impl Group {
         let mut hosts: Vec<_> = evidence.group().filter(|_| !is_lost).cloned().collect();
         // A group at its limit makes room for this host.
         if planted::is(Bug::AbsentForgotten) || hosts.len() == GROUP_HOSTS_MAX {
-            hosts.retain(|host| evidence.answers.contains_key(host));
+            hosts.retain(|host| evidence.has_answered(host));
             hosts.truncate(GROUP_HOSTS_MAX - 1);
         }
         if hosts.is_empty() || !cx.protocol().changes_need_majority() {
@@ -84,16 +84,15 @@ impl Group {
         // After a long stop of all hosts, the absent ones must not set their newer records aside.
         let is_guess = verdict == Verdict::Presumed
             && evidence
-                .answers
-                .iter()
+                .answers()
                 .any(|(host, it)| it.standing.is_stale && evidence.is_keeper(host));
         let origin = evidence.origin().filter(|_| !is_lost && !is_guess);
         let mut group = Self::new(term, origin.unwrap_or(term.tie ^ term.counter), hosts, cx);
-        for (host, holding) in &evidence.answers {
+        for (host, holding) in evidence.answers() {
             let standing = &holding.standing;
             let is_named = standing.mark.is_some() && group.mark.names(host);
             if *host != me && (is_named || standing.is_member()) {
-                group.member(host).copy = match evidence.skipped.contains(host) {
+                group.member(host).copy = match evidence.is_skipped(host) {
                     true => CopyState::Unseen,
                     false => CopyState::Merged,
                 };
@@ -126,8 +125,8 @@ impl Group {
         }
     }
 
-    pub(crate) const fn is_logging(&self) -> bool {
-        self.ticket.is_some()
+    pub(crate) const fn ticket(&self) -> Option<u64> {
+        self.ticket
     }
 
     /// Whether the group has all `replicas`, and every host has confirmed the mark.

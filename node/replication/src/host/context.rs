@@ -67,9 +67,9 @@ impl Context<'_> {
     }
 
     /// Notes the bytes of records that were sent or taken to make copies equal.
-    pub(crate) fn pace(&mut self, bytes: usize) {
+    pub(crate) fn throttle(&mut self, bytes: usize) {
         let rate = self.host.config.repair_rate;
-        self.host.scheduler.pace(bytes, rate, self.now.mono);
+        self.host.scheduler.throttle(bytes, rate, self.now.mono);
     }
 
     /// The time of the slot's comparison, so many intervals from now. Each slot has its own time within

@@ -152,13 +152,20 @@ impl Placement {
     /// The distance from a slot to a virtual node of a host. `None` if the ring allows no virtual
     /// node with this number.
     pub(crate) fn distance(&self, slot: Slot, host: &NodeName, vnode: u16) -> Option<Id> {
-        let peer = Peer::derive(&self.params, host, vnode)?;
-        Some(slot.position().distance_to(&peer.id()))
+        // Nearly always the host means the nearest member, whose id the view has without a hash.
+        let id = match self.other(slot, |_| true) {
+            Some(nearest) if nearest.vnode() == vnode && nearest.name() == host => nearest.id(),
+            _ => Peer::derive(&self.params, host, vnode)?.id(),
+        };
+        Some(slot.position().distance_to(&id))
     }
 
     /// The distance from a slot to this host's nearest virtual node.
     pub(crate) fn own_distance(&self, slot: Slot) -> Option<Id> {
-        self.distance(slot, &self.name, self.vnode_number(slot))
+        match self.view.member_after(&slot.position()) {
+            Some(member) => Some(slot.position().distance_to(&member.me.id())),
+            None => self.distance(slot, &self.name, 0),
+        }
     }
 
     /// Notes the zone of a host. Returns whether it has changed.

@@ -26,6 +26,8 @@ pub(crate) struct Reach {
     heard_at: Unhashed<BTreeMap<NodeName, Duration>>,
     /// The hosts that have lately claimed slots which this one served, and when they last did.
     claimed_at: BTreeMap<NodeName, Duration>,
+    /// After the ring has formed: until when the other hosts need no reminder to claim their slots.
+    patient_until: Duration,
     /// The deadlines of progress count on this time beyond `reach_timeout`.
     pub(crate) slack: Unhashed<Duration>,
     pub(crate) detours: Unhashed<Detours>,
@@ -33,6 +35,8 @@ pub(crate) struct Reach {
     pub(crate) left: BTreeSet<NodeName>,
     /// Hosts that serve slots of this one. They may not be among the hosts after this one.
     pub(crate) reminding: BTreeSet<NodeName>,
+    /// The host that has just founded the ring, and so has all slots. In a large ring it is seldom near.
+    pub(crate) founder: Option<NodeName>,
 }
 
 impl Reach {
@@ -86,8 +90,17 @@ impl Reach {
 
     /// A host has sent something. Returns whether it was away before.
     pub(crate) fn hear(&mut self, host: &NodeName) -> bool {
-        let was_away = self.away.remove(host);
         self.askers.0.remove(host);
+        self.forget(host)
+    }
+
+    /// Stops trying a host, and returns whether it was away. Its askers are still noted, or the next failed
+    /// send to it would cost a pass over all slots.
+    pub(crate) fn forget(&mut self, host: &NodeName) -> bool {
+        if self.askers.0.len() > ASKED_HOSTS_MAX {
+            self.askers.0.remove(host);
+        }
+        let was_away = self.away.remove(host);
         self.epoch.0 += u64::from(was_away);
         was_away
     }
@@ -108,6 +121,19 @@ impl Reach {
     pub(crate) fn note_claim(&mut self, by: &NodeName, now: Duration) {
         self.claimed_at.retain(|_, at| now < *at + RETRY);
         self.claimed_at.insert(by.clone(), now);
+        if self.expects_claims(now) {
+            self.expect_claims(now);
+        }
+    }
+
+    /// The ring has formed, and the other hosts notice that at about the same time.
+    pub(crate) fn expect_claims(&mut self, now: Duration) {
+        self.patient_until = now + RETRY * 2;
+    }
+
+    /// Whether the claims that follow the forming of the ring are still coming.
+    pub(crate) fn expects_claims(&self, now: Duration) -> bool {
+        now < self.patient_until
     }
 
     /// Whether another host takes over slots of this one, and claims the next ones soon.
@@ -138,6 +164,9 @@ impl Reach {
         (self.away.iter().cloned().collect(), retried)
     }
 }
+
+/// The askers of hosts that never return are kept for at most so many hosts.
+const ASKED_HOSTS_MAX: usize = 1_024;
 
 /// The time until a host reminds another one that has to serve now, and between two questions of a
 /// leaving host whether another one has its records.

@@ -1,75 +1,84 @@
-//! Decides when a slot may begin background work: a catch-up, claim, comparison or offer. All slots
-//! want to at the same time, and clients' requests would queue behind theirs on the links.
+//! Decides when a slot may do background work: a catch-up, claim, comparison or offer. All slots want to
+//! at the same time, and clients' requests would queue behind theirs.
 //!
-//! Each peer has a *credit*: the number of slots that may wait for its answers. An answer returns
-//! the credit, and the next slots in that peer's queue go on. Slots for which clients wait go first.
-//!
-//! News about a host or the ring concerns thousands of slots, and a core that stepped them all would
-//! stand still. So these slots are *swept*, a portion at a time.
+//! News about a host or the ring, timers and returned credit only put slots into the *backlog*, which
+//! the replica works off at one [`Pace`]. Received messages never wait here, because their order with the
+//! streams matters. Neither does a slot that has to stop serving, or for which a client waits.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
-use smallvec::SmallVec;
 
+use super::credit::{Credit, Queue};
+use super::pace::Pace;
 use super::window::Windows;
 use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Scheduler {
-    accounts: BTreeMap<NodeName, Account>,
+    pub(crate) pace: Unhashed<Pace>,
+    pub(crate) credit: Unhashed<Credit>,
     pub(crate) windows: Unhashed<Windows>,
-    /// The hosts whose answers each slot waits for.
-    awaited: BTreeMap<Slot, SmallVec<[NodeName; 4]>>,
-    /// The slots in the queues. An entry of a queue counts only if its slot is here.
-    waiting: BTreeMap<Slot, Work>,
+    /// The slots that wait for the pace. An entry counts only while its slot is `outdated` or `overdue`.
+    /// Slots that this host has yet to serve go first: clients and deputies depend on their steps.
+    unserved: VecDeque<Slot>,
+    backlog: VecDeque<Slot>,
+    /// The slots that have an entry in `unserved`. They may have an older one in `backlog` too.
+    in_unserved: SlotSet,
+    /// The slots that have taken no step since some news, and those whose timers are due.
+    outdated: SlotSet,
+    overdue: SlotSet,
+    /// The slots that wait for credit or for `repair_rate`, for each kind of [`Work`]. An entry of those queues
+    /// counts only while its slot is here.
+    blocked: [SlotSet; 4],
     /// The slots that wait for `repair_rate`, and when the records so far have used up their share.
-    paced: VecDeque<Slot>,
-    paced_until: Duration,
-    /// The slots that the sweep has yet to visit, the last one that it has visited, and when it goes on.
-    pub(crate) unswept: SlotSet,
-    swept: Option<Slot>,
-    pub(crate) sweep_at: Option<Duration>,
-    /// The number of slots in a portion of the sweep.
-    portion: usize,
-    /// Until when the core counts as having clients.
-    busy_until: Duration,
-    /// Whether this host leaves for good, and had clients until then.
-    leaves_clients: bool,
-    /// The slot that needs no credit in its present step.
-    pub(crate) hurried: Option<Slot>,
-}
-
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Account {
-    open: usize,
-    /// Whether the credit has run out, and less than half of it has returned since. So the next slots
-    /// go on together, and share frames.
-    is_spent: bool,
-    queue: VecDeque<Slot>,
+    throttled: Queue,
+    throttled_until: Duration,
+    /// When the next portion is due.
+    pub(crate) due: Option<Duration>,
+    /// The privilege of the slot that takes a step now.
+    privilege: Privilege,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Work {
-    /// The slot is not served, or writes wait for it.
+    /// Requests or another host wait for it, so it needs only credit.
     Urgent,
+    /// The slot is not served meanwhile, so it is the first to get credit.
+    Claim,
     Background,
     /// It may move records, so `repair_rate` applies too.
     Repair,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) enum Privilege {
+    #[default]
+    None,
+    /// The slot has requests or an exchange in progress, so the pace does not apply.
+    Unpaced,
+    /// A client waits for the step, so it needs no credit either.
+    Hurried,
+}
+
 impl Scheduler {
     /// The scheduler of a core with these slots, in ascending order.
     pub(crate) fn new(slots: &[Slot]) -> Self {
-        Self {
-            unswept: slots
+        let none = || {
+            slots
                 .last()
                 .copied()
                 .map(SlotSet::up_to)
-                .unwrap_or_default(),
-            portion: (slots.len() / 32).clamp(PORTION_MIN, PORTION_MAX),
+                .unwrap_or_default()
+        };
+        Self {
+            pace: Unhashed(Pace::new(slots.len())),
+            in_unserved: none(),
+            outdated: none(),
+            overdue: none(),
+            blocked: [(); 4].map(|()| none()),
             ..Self::default()
         }
     }
@@ -82,39 +91,103 @@ impl Scheduler {
         hosts: impl IntoIterator<Item = &'a NodeName>,
         now: Duration,
     ) -> bool {
-        let is_spent = |host: &&NodeName| self.accounts.get(*host).is_some_and(|it| it.is_spent);
-        let spent = hosts.into_iter().find(is_spent);
-        let must_rest = work == Work::Repair && self.rests_until(now).is_some();
-        if self.hurried == Some(slot) || spent.is_none() && !must_rest {
-            self.waiting.remove(&slot);
+        let was_blocked = self.blocked[work as usize].contains(slot);
+        self.unblock(slot);
+        if self.privilege == Privilege::Hurried {
             return true;
         }
-        if self.waiting.insert(slot, work) != Some(work) {
-            match spent.and_then(|host| self.accounts.get_mut(host)) {
-                Some(account) if work == Work::Urgent => account.queue.push_front(slot),
-                Some(account) => account.queue.push_back(slot),
-                None => self.paced.push_back(slot),
+        let mut hosts = hosts.into_iter().peekable();
+        let is_paced =
+            work != Work::Urgent && self.privilege == Privilege::None && hosts.peek().is_some();
+        let must_rest = work == Work::Repair && self.rests_until(now).is_some();
+        let queue = self.credit.0.queue_of_spent(hosts);
+        if let Some(queue) = queue.or(must_rest.then_some(&mut self.throttled)) {
+            match work {
+                _ if was_blocked => {}
+                Work::Urgent => queue.urgent.push_back(slot),
+                Work::Claim => queue.paced.push_front(slot),
+                Work::Background | Work::Repair => queue.paced.push_back(slot),
             }
+            self.blocked[work as usize].set(slot, true);
+            return false;
         }
-        false
+        let must_wait = is_paced && !self.pace.0.allows_exchange(now);
+        if must_wait {
+            self.push(slot, work == Work::Claim);
+        }
+        !must_wait
     }
 
     /// Whether a slot that has credit may send or fetch records now. Otherwise it waits for the window.
     pub(crate) fn admit_records(&mut self, slot: Slot, host: &NodeName) -> bool {
-        self.windows.0.admit(host, slot, self.hurried == Some(slot))
+        self.windows
+            .0
+            .admit(host, slot, self.privilege == Privilege::Hurried)
     }
 
-    /// The next waiting slot that may try again.
-    pub(crate) fn next(&mut self, now: Duration) -> Option<Slot> {
-        if let Some(slot) = self.windows.0.next() {
-            return Some(slot);
+    /// A slot has to take a step.
+    pub(crate) fn push(&mut self, slot: Slot, is_unserved: bool) {
+        self.enqueue(slot, is_unserved);
+        self.outdated.set(slot, true);
+    }
+
+    /// A slot has to handle its timers.
+    pub(crate) fn push_overdue(&mut self, slot: Slot, is_unserved: bool) {
+        self.enqueue(slot, is_unserved);
+        self.overdue.set(slot, true);
+    }
+
+    /// Whether a slot has to handle its timers. Tells that only once.
+    pub(crate) fn take_overdue(&mut self, slot: Slot) -> bool {
+        let is_overdue = self.overdue.contains(slot);
+        self.overdue.set(slot, false);
+        is_overdue
+    }
+
+    pub(crate) fn has_unserved(&self) -> bool {
+        !self.unserved.is_empty()
+    }
+
+    /// Whether [`Scheduler::next`] may return a slot.
+    pub(crate) fn has_work(&self, now: Duration) -> bool {
+        self.has_unserved()
+            || !self.backlog.is_empty()
+            || self.credit.0.has_returned()
+            || !self.throttled.paced.is_empty() && self.rests_until(now).is_none()
+    }
+
+    /// The next slot that has got room in a window, or credit for urgent work. The credit bounds their number.
+    pub(crate) fn next_unpaced(&mut self) -> Option<Slot> {
+        while let Some(slot) = self.credit.0.next(|it| &mut it.urgent) {
+            if self.is_blocked(slot) {
+                self.unblock(slot);
+                return Some(slot);
+            }
         }
-        while !self.waiting.is_empty() {
-            let may_repair = self.rests_until(now).is_none();
-            let mut accounts = self.accounts.values_mut().filter(|it| !it.is_spent);
-            let next = accounts.find_map(|it| it.queue.pop_front());
-            let slot = next.or_else(|| may_repair.then(|| self.paced.pop_front())?)?;
-            if self.waiting.remove(&slot).is_some() {
+        self.windows.0.next()
+    }
+
+    /// The next slot of a portion. Those that have got credit were in the backlog before the others.
+    pub(crate) fn next(&mut self, now: Duration) -> Option<Slot> {
+        let may_repair = self.rests_until(now).is_none();
+        while let Some(slot) = self
+            .credit
+            .0
+            .next(|it| &mut it.paced)
+            .or_else(|| may_repair.then(|| self.throttled.paced.pop_front())?)
+        {
+            if self.is_blocked(slot) {
+                self.unblock(slot);
+                return Some(slot);
+            }
+        }
+        while let Some(slot) = self
+            .unserved
+            .pop_front()
+            .or_else(|| self.backlog.pop_front())
+        {
+            self.in_unserved.set(slot, false);
+            if self.is_in_backlog(slot) {
                 return Some(slot);
             }
         }
@@ -123,154 +196,68 @@ impl Scheduler {
 
     #[inline]
     pub(crate) fn is_waiting(&self, slot: Slot) -> bool {
-        self.unswept.contains(slot)
-            || self.waiting.contains_key(&slot)
-            || self.windows.0.is_waiting(slot)
+        self.is_in_backlog(slot) || self.is_blocked(slot) || self.windows.0.is_waiting(slot)
     }
 
-    /// The most slots whose timers one turn handles, and the time until the next such turn.
-    pub(crate) fn timer_portion(&self, now: Duration) -> (usize, Duration) {
-        match self.leaves_clients {
-            true => (self.portion, PAUSE_BUSY),
-            false => (self.portion * 4, self.pause(now)),
-        }
+    /// Whether a slot has yet to take a step after some news.
+    #[inline]
+    pub(crate) fn is_outdated(&self, slot: Slot) -> bool {
+        self.outdated.contains(slot)
     }
 
-    /// This host leaves for good. Its clients go to the others, for which each of its offers is work.
-    pub(crate) fn note_leaving(&mut self, now: Duration) {
-        self.leaves_clients = now < self.busy_until;
+    /// Any step takes all news into account.
+    pub(crate) fn begin_step(&mut self, slot: Slot, privilege: Privilege) {
+        assert_eq!(self.privilege, Privilege::None, "steps do not nest");
+        self.privilege = privilege;
+        self.outdated.set(slot, false);
     }
 
-    pub(crate) fn note_clients(&mut self, now: Duration) {
-        self.busy_until = now + BUSY_TIME;
-    }
-
-    fn pause(&self, now: Duration) -> Duration {
-        if now < self.busy_until {
-            PAUSE_BUSY
-        } else {
-            PAUSE_IDLE
-        }
-    }
-
-    pub(crate) fn sweep(&mut self, slots: impl Iterator<Item = Slot>, now: Duration) {
-        slots.for_each(|slot| self.unswept.set(slot, true));
-        self.sweep_at.get_or_insert(now);
-    }
-
-    /// The next portion of the sweep, if that is due. It has only slots that `is_meant` accepts.
-    pub(crate) fn take_portion(
-        &mut self,
-        is_meant: impl Fn(Slot) -> bool,
-        now: Duration,
-    ) -> Vec<Slot> {
-        if self.sweep_at.is_none_or(|at| at > now) {
-            return Vec::new();
-        }
-        // The sweep wraps around, or the last slots would wait for as long as news keeps coming.
-        let (all, swept) = (|| self.unswept.iter(), self.swept);
-        let later = all().skip_while(|it| Some(*it) <= swept);
-        let (mut visited, mut portion) = (Vec::new(), Vec::new());
-        for slot in later.chain(all().take_while(|it| Some(*it) <= swept)) {
-            if portion.len() == self.portion {
-                break;
-            }
-            visited.push(slot);
-            portion.extend(is_meant(slot).then_some(slot));
-        }
-        visited.iter().for_each(|it| self.unswept.set(*it, false));
-        let goes_on = self.unswept.iter().next().is_some();
-        self.swept = visited.pop().filter(|_| goes_on);
-        self.sweep_at = goes_on.then(|| now + self.pause(now));
-        portion
-    }
-
-    /// A slot has taken a step, so the sweep need not visit it.
-    pub(crate) fn note_step(&mut self, slot: Slot) {
-        self.hurried = None;
-        if self.sweep_at.is_some() {
-            self.unswept.set(slot, false);
-        }
-    }
-
-    /// Notes the hosts whose answers a slot waits for after its step.
-    pub(crate) fn set_awaited<'a>(
-        &mut self,
-        slot: Slot,
-        hosts: impl Iterator<Item = &'a NodeName> + Clone,
-    ) {
-        if hosts
-            .clone()
-            .eq(self.awaited.get(&slot).into_iter().flatten())
-        {
-            return;
-        }
-        let hosts = SmallVec::from_iter(hosts.cloned());
-        for host in &hosts {
-            let account = self.accounts.entry(NodeName::clone(host)).or_default();
-            account.open += 1;
-        }
-        let before = match hosts.is_empty() {
-            true => self.awaited.remove(&slot),
-            false => self.awaited.insert(slot, hosts),
-        };
-        for host in before.into_iter().flatten() {
-            let account = self
-                .accounts
-                .get_mut(&host)
-                .expect("it has an open request");
-            account.open -= 1;
-            account.is_spent &= account.open > CREDIT / 2;
-            if account.open == 0 && (account.queue.is_empty() || self.waiting.is_empty()) {
-                self.accounts.remove(&host);
-            }
-        }
-        for host in self.awaited.get(&slot).into_iter().flatten() {
-            let account = self.accounts.get_mut(host).expect("it was just counted");
-            account.is_spent |= account.open >= CREDIT;
-        }
-    }
-
-    /// Whether a slot waits for the answer of any host.
-    pub(crate) fn is_asking(&self, slot: Slot) -> bool {
-        self.awaited.contains_key(&slot)
-    }
-
-    pub(crate) fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
-        let owing = self.accounts.iter().filter(|(_, it)| it.open > 0);
-        owing.map(|(host, _)| host)
+    pub(crate) const fn end_step(&mut self) {
+        self.privilege = Privilege::None;
     }
 
     /// Notes the bytes of records that were sent or taken to make copies equal. `rate` is the most
     /// bytes in a second.
-    pub(crate) fn pace(&mut self, bytes: usize, rate: u64, now: Duration) {
+    pub(crate) fn throttle(&mut self, bytes: usize, rate: u64, now: Duration) {
         let nanos = (bytes as u64).saturating_mul(1_000_000_000) / rate.max(1);
-        self.paced_until = self.paced_until.max(now) + Duration::from_nanos(nanos);
+        self.throttled_until = self.throttled_until.max(now) + Duration::from_nanos(nanos);
     }
 
     /// The time until which no more records may be sent to make copies equal.
     pub(crate) fn rests_until(&self, now: Duration) -> Option<Duration> {
-        let until = self.paced_until.saturating_sub(BURST);
+        let until = self.throttled_until.saturating_sub(BURST);
         (until > now).then_some(until)
     }
 
-    /// When the next slot may go on, if it waits only for that time.
+    /// When the next slot may go on, if it waits only for `repair_rate`.
     pub(crate) fn next_due(&self, now: Duration) -> Option<Duration> {
-        self.rests_until(now).filter(|_| !self.paced.is_empty())
+        self.rests_until(now)
+            .filter(|_| !self.throttled.paced.is_empty())
+    }
+
+    fn enqueue(&mut self, slot: Slot, is_unserved: bool) {
+        if is_unserved && !self.in_unserved.contains(slot) {
+            self.in_unserved.set(slot, true);
+            self.unserved.push_back(slot);
+        } else if !is_unserved && !self.is_in_backlog(slot) {
+            self.backlog.push_back(slot);
+        }
+    }
+
+    #[inline]
+    fn is_in_backlog(&self, slot: Slot) -> bool {
+        self.outdated.contains(slot) || self.overdue.contains(slot)
+    }
+
+    #[inline]
+    fn is_blocked(&self, slot: Slot) -> bool {
+        self.blocked.iter().any(|it| it.contains(slot))
+    }
+
+    fn unblock(&mut self, slot: Slot) {
+        self.blocked.iter_mut().for_each(|it| it.set(slot, false));
     }
 }
-
-/// The most slots of a core that wait for one peer.
-const CREDIT: usize = 128;
-/// The least and the most slots in a portion of the sweep. A portion takes a fraction of a millisecond.
-const PORTION_MIN: usize = 8;
-const PORTION_MAX: usize = 64;
-/// The pauses between two portions, without and with clients. A portion causes work on
-/// several hosts, which must leave time for requests.
-const PAUSE_IDLE: Duration = Duration::from_millis(1);
-const PAUSE_BUSY: Duration = Duration::from_millis(6);
-/// A core has clients for so long after a request.
-const BUSY_TIME: Duration = Duration::from_millis(500);
 
 /// Records may be sent ahead of the rate limit by this time, because a core runs the timers of its slots
 /// only every 20 ms.
@@ -279,62 +266,81 @@ const BURST: Duration = Duration::from_millis(50);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::host::credit::{Awaited, CREDIT};
+
+    fn scheduler() -> Scheduler {
+        Scheduler::new(&Vec::from_iter(Slot::all()))
+    }
 
     #[test]
     fn only_an_answer_returns_credit_and_urgent_slots_get_it_first() {
         let [slow, other] = ["a:1", "b:1"].map(|it| NodeName::parse(it).unwrap());
-        let (mut scheduler, now) = (Scheduler::default(), Duration::ZERO);
-        for slot in (0..CREDIT as u16).map(Slot::new) {
+        let (mut scheduler, now) = (scheduler(), Duration::ZERO);
+        let mut rows = vec![Awaited::default(); CREDIT];
+        for (slot, row) in Slot::all().zip(&mut rows) {
             assert!(scheduler.admit(slot, Work::Background, [&slow, &other], now));
-            scheduler.set_awaited(slot, [&slow, &other].into_iter());
-            scheduler.set_awaited(slot, [&slow].into_iter());
+            scheduler
+                .credit
+                .0
+                .set_awaited(row, [&slow, &other].into_iter());
+            scheduler.credit.0.set_awaited(row, [&slow].into_iter());
         }
         let [first, urgent, hurried] = [1_000, 1_001, 1_002].map(Slot::new);
         assert!(scheduler.admit(first, Work::Background, [&other], now));
         assert!(!scheduler.admit(first, Work::Background, [&slow], now));
         assert!(!scheduler.admit(urgent, Work::Urgent, [&slow], now));
-        scheduler.hurried = Some(hurried);
+        scheduler.begin_step(hurried, Privilege::Hurried);
         assert!(scheduler.admit(hurried, Work::Background, [&slow], now));
         assert_eq!(scheduler.next(Duration::from_secs(60)), None);
-        for slot in (0..CREDIT as u16 / 2).map(Slot::new) {
+        for row in &mut rows[..CREDIT / 2] {
             assert_eq!(scheduler.next(now), None);
-            scheduler.set_awaited(slot, [].into_iter());
+            scheduler.credit.0.set_awaited(row, [].into_iter());
         }
-        assert_eq!(scheduler.next(now), Some(urgent));
+        assert_eq!(scheduler.next_unpaced(), Some(urgent));
         assert_eq!(scheduler.next(now), Some(first));
     }
 
     #[test]
-    fn the_sweep_goes_round_and_leaves_time_for_clients() {
-        let slots = Vec::from_iter((0..20).map(Slot::new));
-        let (mut scheduler, now) = (Scheduler::new(&slots), Duration::ZERO);
-        let is_meant = |slot: Slot| slot.number() != 1;
-        let next = |scheduler: &mut Scheduler| {
-            let portion = scheduler.take_portion(is_meant, scheduler.sweep_at.unwrap());
-            Vec::from_iter(portion.into_iter().map(Slot::number))
-        };
-        scheduler.sweep(slots.iter().copied(), now);
-        assert_eq!(next(&mut scheduler), [0, 2, 3, 4, 5, 6, 7, 8]);
-        assert_eq!(scheduler.take_portion(is_meant, now), []);
-        assert_eq!(scheduler.sweep_at, Some(PAUSE_IDLE));
-        scheduler.note_clients(now);
-        scheduler.note_step(Slot::new(9));
-        assert_eq!(next(&mut scheduler), [10, 11, 12, 13, 14, 15, 16, 17]);
-        assert_eq!(scheduler.sweep_at, Some(PAUSE_IDLE + PAUSE_BUSY));
-        scheduler.sweep(slots[..3].iter().copied(), now);
-        assert_eq!(next(&mut scheduler), [18, 19, 0, 2]);
-        assert_eq!(scheduler.sweep_at, None);
-        scheduler.note_leaving(now);
-        assert_eq!(
-            scheduler.timer_portion(BUSY_TIME),
-            (PORTION_MIN, PAUSE_BUSY)
-        );
+    fn a_step_settles_the_news_of_a_slot_but_not_its_timers() {
+        let (mut scheduler, [told, overdue, other]) = (scheduler(), [1, 2, 3].map(Slot::new));
+        scheduler.push(told, false);
+        scheduler.push_overdue(overdue, false);
+        scheduler.push(other, false);
+        scheduler.push(other, false);
+        scheduler.begin_step(told, Privilege::None);
+        scheduler.end_step();
+        scheduler.begin_step(overdue, Privilege::None);
+        let order = std::iter::from_fn(|| scheduler.next(Duration::ZERO));
+        assert_eq!(Vec::from_iter(order), [overdue, other]);
+    }
+
+    #[test]
+    fn a_slot_that_becomes_unserved_passes_the_backlog() {
+        let (mut scheduler, slots) = (scheduler(), [1, 2].map(Slot::new));
+        slots
+            .into_iter()
+            .for_each(|slot| scheduler.push(slot, false));
+        scheduler.push(slots[1], true);
+        assert_eq!(scheduler.next(Duration::ZERO), Some(slots[1]));
+    }
+
+    #[test]
+    fn a_held_pace_stops_only_the_exchanges_for_which_nothing_waits() {
+        let (mut scheduler, host) = (scheduler(), NodeName::parse("a:1").unwrap());
+        let (slot, now) = (Slot::new(1), Duration::ZERO);
+        scheduler.pace.0.is_held = true;
+        assert!(scheduler.admit(slot, Work::Claim, [], now));
+        assert!(scheduler.admit(slot, Work::Urgent, [&host], now));
+        assert!(!scheduler.admit(slot, Work::Claim, [&host], now));
+        assert!(scheduler.is_waiting(slot));
+        scheduler.begin_step(slot, Privilege::Unpaced);
+        assert!(scheduler.admit(slot, Work::Claim, [&host], now));
     }
 
     #[test]
     fn only_repairs_wait_for_the_rate() {
-        let (mut scheduler, second) = (Scheduler::default(), Duration::from_secs(1));
-        scheduler.pace(2_000, 1_000, Duration::ZERO);
+        let (mut scheduler, second) = (scheduler(), Duration::from_secs(1));
+        scheduler.throttle(2_000, 1_000, Duration::ZERO);
         assert!(scheduler.admit(Slot::new(1), Work::Urgent, [], second));
         assert!(!scheduler.admit(Slot::new(2), Work::Repair, [], second));
         assert_eq!(scheduler.next(second), None);

@@ -263,7 +263,7 @@ impl SyncSession {
             .0
             .begin_push(&self.host, cx.slot, bytes);
         if !sending.is_urgent {
-            cx.pace(bytes);
+            cx.throttle(bytes);
         }
         let request = Request::Store {
             authority: self.authority(sending.mandate, sending.position, cx),

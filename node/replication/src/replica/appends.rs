@@ -77,7 +77,7 @@ impl Replica {
         self.receipts
             .flush(copies.committed(), &mut self.host.outbox.outputs);
         if is_back {
-            self.advance_after_return(copies, now);
+            self.advance_all(copies, now);
         }
     }
 

@@ -12,7 +12,6 @@ use crate::copies::Copies;
 use crate::host::hang::DiskState;
 use crate::host::reach::RECHECK_PAUSE;
 use crate::message::Request;
-use crate::slot::SlotState;
 
 #[doc(hidden)]
 impl Replica {
@@ -106,9 +105,14 @@ impl Replica {
         }
     }
 
-    /// Writes fail here until their slots step aside, so they cannot wait for a sweep.
+    /// Writes fail here until their slots step aside, so they cannot wait in the backlog.
     fn give_up_slots(&mut self, copies: &mut impl Copies, now: Now) {
-        self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
+        self.step_each(
+            self.slots.of_interest.iter().collect(),
+            copies,
+            now,
+            |_, _| {},
+        );
     }
 }
 

@@ -12,7 +12,7 @@ impl Replica {
     pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
         (self.is_retired, self.host.is_gone) = (true, is_for_good);
         if is_for_good {
-            self.host.scheduler.note_leaving(now.mono);
+            self.host.scheduler.pace.0.note_leaving(now.mono);
         }
         if self.is_drained() {
             return self.leave(copies, now);

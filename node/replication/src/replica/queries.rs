@@ -32,6 +32,34 @@ impl Replica {
         !self.slots.in_doubt.is_empty() && self.slots.in_doubt.contains(slot())
     }
 
+    /// Whether a slot is in doubt, and has no news in the backlog that may end the doubt.
+    #[inline]
+    #[doc(hidden)]
+    pub fn stays_in_doubt(&self, mut slot: impl FnMut() -> Slot) -> bool {
+        self.is_in_doubt(&mut slot) && !self.will_reclaim(slot())
+    }
+
+    #[cold]
+    fn will_reclaim(&self, slot: Slot) -> bool {
+        self.host.scheduler.is_outdated(slot)
+            && self
+                .slots
+                .get(slot)
+                .is_some_and(|it| it.leadership.has_new_witness(slot, &self.host))
+    }
+
+    /// Whether this host has joined a running ring, whose hosts serve its slots until it has claimed them.
+    #[doc(hidden)]
+    pub const fn is_newcomer(&self) -> bool {
+        self.host.is_new && !self.host.scheduler.pace.0.is_held
+    }
+
+    /// Whether the last claim of any slot has ended in doubt.
+    #[doc(hidden)]
+    pub const fn has_doubts(&self) -> bool {
+        !self.slots.doubtful.is_empty()
+    }
+
     /// The hosts that a slot in doubt waits for.
     #[must_use]
     pub fn awaited(&self, slot: Slot) -> &[NodeName] {
@@ -110,7 +138,8 @@ impl Replica {
     #[must_use]
     pub fn lacks_hosts(&self) -> bool {
         let is_idle = self.slots.known.is_empty() && self.slots.doubtful.is_empty();
-        !is_idle && !self.has_neighbours()
+        let is_held = self.host.scheduler.pace.0.is_held && self.places().is_member();
+        (!is_idle || is_held) && !self.has_neighbours()
     }
 
     #[doc(hidden)]
@@ -289,7 +318,7 @@ impl Replica {
         let probes = self.host.rounds.awaited().map(|it| outbox.senders.name(it));
         streams
             .chain(probes)
-            .chain(self.host.scheduler.awaited_hosts())
+            .chain(self.host.scheduler.credit.0.awaited_hosts())
     }
 
     /// The host that serves a slot until this one has its records.
@@ -336,9 +365,18 @@ impl Replica {
     pub fn report(&self, copies: &impl Copies) -> CopiesReport {
         let mut report = CopiesReport::default();
         for (slot, state) in self.slots.iter() {
-            if self.slots.in_sync.contains(slot) && !self.host.scheduler.unswept.contains(slot) {
+            if self.slots.in_sync.contains(slot) && !self.host.scheduler.is_outdated(slot) {
                 debug_assert!(state.is_in_sync(&self.places().replicas(slot), copies.committed()));
                 report.served += 1;
+                continue;
+            }
+            if self.slots.passive.contains(slot) {
+                debug_assert!(
+                    state.is_passive()
+                        && state.follower.is_loose() == self.slots.loose.contains(slot)
+                );
+                let is_loose = self.slots.loose.contains(slot) && !self.host.is_leaving;
+                report.loose += u64::from(is_loose && copies.has_records(slot));
                 continue;
             }
             report.leaving += u64::from(state.follower.is_needed);
@@ -379,7 +417,11 @@ impl Replica {
         if self.is_whole() && self.slots.doubtful.is_empty() {
             return report;
         }
-        for (_, state) in self.slots.iter_active() {
+        for (_, state) in self
+            .slots
+            .iter_active()
+            .filter(|(slot, _)| !self.slots.passive.contains(*slot))
+        {
             if state.leadership.catch_up().is_some_and(CatchUp::lacks_room) {
                 report.without_room += 1;
             } else if let Some(awaited) = state.leadership.awaited() {

@@ -62,7 +62,7 @@ impl Replica {
     }
 
     /// Call this after [`Replica::join_round`]. If too few hosts count for a majority, their
-    /// comparisons must not wait for the sweep or for credit.
+    /// comparisons must not wait for the pace or for credit.
     #[inline]
     #[doc(hidden)]
     pub fn hurry_read(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {

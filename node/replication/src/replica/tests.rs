@@ -19,6 +19,7 @@ use storage::store::record::Record;
 
 use super::*;
 use crate::ReplicaOutput;
+use crate::host::reach::TIMER_PAUSE;
 use crate::wire::NO_ROUND;
 
 /// A host with a copy of one slot.

@@ -21,7 +21,9 @@ impl Replica {
     #[doc(hidden)]
     #[must_use]
     pub fn run_timers(&mut self, copies: &mut impl Copies, now: Now) -> BTreeSet<NodeName> {
-        self.sweep(copies, now);
+        if self.host.scheduler.due.is_some_and(|at| at <= now.mono) {
+            self.resume(copies, now);
+        }
         let mut stalled = self.run_read_timers(copies, now);
         if self.timer_at.take_if(|at| *at <= now.mono).is_none() {
             return stalled;
@@ -38,13 +40,13 @@ impl Replica {
             });
         }
         let timeout = self.host.urgent_timeout();
-        let (most, pause) = self.host.scheduler.timer_portion(now.mono);
-        let due = self.slots.take_due(most, timeout, now.mono);
-        let pause = if due.len() == most {
-            pause
-        } else {
-            TIMER_PAUSE
-        };
+        let mut due = self.slots.take_due(timeout, now.mono);
+        // Only a slot with work in progress has deadlines, and those must not wait in the backlog.
+        for slot in due.extract_if(.., |slot| !self.slots.is_in_progress(*slot)) {
+            self.host
+                .scheduler
+                .push_overdue(slot, self.slots.unserved.contains(slot));
+        }
         stalled.extend(self.check_streams(copies, now));
         for &slot in &due {
             let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
@@ -71,7 +73,7 @@ impl Replica {
             .into_iter()
             .flatten()
             .min()
-            .map(|at| at.max(now.mono + pause));
+            .map(|at| at.max(now.mono + TIMER_PAUSE));
         stalled
     }
 
@@ -87,23 +89,21 @@ impl Replica {
     /// that should have no copy.
     fn retry_away(&mut self, copies: &mut dyn Copies, now: Now) {
         let (hosts, refused) = self.host.reach.take_retries(now.mono);
-        for slot in refused {
-            self.step(slot, copies, now, |_, _| {});
-        }
+        self.step_each(refused, copies, now, |_, _| {});
         for host in hosts {
             let needs_it = |(slot, state): &(Slot, &SlotState)| {
-                state.leadership.is_complete() && state.targets(*slot, &self.host).contains(&host)
+                state.targets(*slot, &self.host).contains(&host)
             };
             let slot = self
                 .slots
-                .iter_active()
+                .iter_in(&self.slots.complete)
                 .find(needs_it)
                 .map(|(slot, _)| slot);
             match slot {
                 Some(slot) => self.step(slot, copies, now, |state, cx| {
                     state.repair.compare(&host, true, cx);
                 }),
-                None => drop(self.host.reach.hear(&host)),
+                None => drop(self.host.reach.forget(&host)),
             }
         }
     }
@@ -114,7 +114,7 @@ impl Replica {
             return;
         }
         let mut missing = BTreeMap::new();
-        for (slot, state) in self.slots.iter_active() {
+        for (slot, state) in self.slots.iter_in(&self.slots.doubtful) {
             let hosts = state
                 .leadership
                 .doubtful()
@@ -138,7 +138,7 @@ impl Replica {
         let portion =
             (self.host.config.repair_delay / REPAIR_SHARE).min(REPAIR_TIME_MAX) / REPAIR_PORTIONS;
         self.host.void_routes();
-        let slots = self.slots.select(SlotState::is_of_interest);
+        let slots = self.slots.of_interest.iter().collect();
         self.tell_each(slots, copies, now, |state, cx| {
             if !state.is_urgent(cx.stream)
                 && !cx.replicas().iter().all(|it| state.repair.is_in_sync(it))

@@ -198,7 +198,7 @@ impl Replica {
         self.release_writes(copies.committed());
         self.after_answers(copies, now);
         if is_back {
-            self.advance_after_return(copies, now);
+            self.advance_all(copies, now);
         }
     }
 

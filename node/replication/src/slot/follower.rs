@@ -16,6 +16,7 @@ use proto::rank::{Rank, RankState};
 use storage::store::copied::record_of;
 use storage::wal::names::Lsn;
 
+use super::DiskWait;
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
@@ -128,6 +129,19 @@ impl Follower {
 
     pub(crate) fn deferred(&self) -> impl Iterator<Item = (&NodeName, ReplyTo)> {
         self.deferred.iter().map(|it| (&it.host, it.to.0))
+    }
+
+    /// The answers keep their order, so only the first one counts.
+    pub(crate) fn disk_wait(&self) -> Option<DiskWait> {
+        self.deferred.front().map(|first| DiskWait {
+            lsn: first.lsn,
+            // Its rank is logged as soon as the records are committed.
+            ticket: if first.rank.is_some() {
+                0
+            } else {
+                first.ticket
+            },
+        })
     }
 
     pub(crate) fn next_due(&self) -> Option<Duration> {

@@ -436,7 +436,7 @@ impl SlotState {
         let is_unheard = self
             .leadership
             .doubtful()
-            .is_some_and(|it| !it.answers.contains_key(from));
+            .is_some_and(|it| !it.has_answered(from));
         if is_unheard || self.leadership.is_leading() && term > own {
             self.claim_again(cx);
         }
@@ -462,7 +462,7 @@ impl SlotState {
             }
         }
         if let Some(evidence) = self.leadership.evidence() {
-            let has_answered = evidence.answers.contains_key(from);
+            let has_answered = evidence.has_answered(from);
             let is_news = holding.standing.mark.is_some() && !has_answered;
             is_merged |= has_answered && self.leadership.protocol.mirrors();
             if (is_news || !is_merged) && self.repair.session(from).is_none() {

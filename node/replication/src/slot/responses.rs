@@ -87,7 +87,7 @@ impl SlotState {
                     && self
                         .leadership
                         .evidence()
-                        .is_some_and(|it| it.answers.contains_key(&host));
+                        .is_some_and(|it| it.has_answered(&host));
                 if !has_answered && self.repair.session(&host).is_none() {
                     self.leadership.ask(&host, false, &mut self.repair, cx);
                 }
@@ -176,7 +176,7 @@ impl SlotState {
         }
         let evidence = self.leadership.evidence().or(self.leadership.doubtful());
         let has_answered = match evidence {
-            Some(evidence) => evidence.answers.contains_key(from),
+            Some(evidence) => evidence.has_answered(from),
             None => self.repair.has_merged(from, None),
         };
         if is_current {

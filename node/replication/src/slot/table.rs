@@ -3,7 +3,7 @@
 
 mod writes;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::mark::Term;
@@ -13,10 +13,11 @@ use storage::store::prefetch_whole;
 use storage::wal::names::Lsn;
 
 use self::writes::SharedQueues;
-use super::SlotState;
+use super::{DiskWait, SlotState};
 use crate::copies::Copies;
 use crate::host::Host;
 use crate::host::context::Context;
+use crate::host::credit::Awaited;
 use crate::rules::ranked::Tip;
 use crate::stream::Stream;
 use crate::stream::route::PeerId;
@@ -32,6 +33,7 @@ pub(crate) struct Slots {
     separated: Unhashed<BTreeSet<Slot>>,
     inlets: Vec<Inlet>,
     states: Vec<SlotState>,
+    awaited: Unhashed<Vec<Awaited>>,
     /// The time of each slot in `plans`.
     planned: Vec<Option<Duration>>,
     /// The slots that may have something to do later, each with a time that is not too late.
@@ -40,7 +42,7 @@ pub(crate) struct Slots {
     /// change such a large set for each write.
     pub(crate) writing: Tally,
     /// The slots in which a step waits for this host's disk.
-    pub(crate) waiting: BTreeSet<Slot>,
+    pub(crate) waiting: BTreeMap<Slot, DiskWait>,
     /// Each request reads these two sets, because the states do not fit into the processor's cache.
     pub(crate) known: Tally,
     pub(crate) in_doubt: Tally,
@@ -53,7 +55,13 @@ pub(crate) struct Slots {
     /// The slots that were served, named and in sync after their last steps. A report need not read
     /// their states.
     pub(crate) in_sync: Tally,
-    /// The slots that are not idle. In a large ring these are few.
+    /// The slots by the properties of their states that passes over all slots look for. See [`Slots::classify`].
+    pub(crate) named: Tally,
+    pub(crate) complete: Tally,
+    pub(crate) of_interest: Tally,
+    pub(crate) passive: Tally,
+    pub(crate) loose: Tally,
+    /// The slots that were not idle after their last steps. In a large ring these are few.
     pub(crate) active: SlotSet,
     /// The slots that take no requests, and whose last requests were just answered.
     pub(crate) drained: Vec<Slot>,
@@ -94,14 +102,20 @@ impl Slots {
                 .unwrap_or_default(),
             len: 0,
         };
-        Self {
+        let mut table = Self {
+            named: none(),
+            complete: none(),
+            of_interest: none(),
+            passive: none(),
+            loose: none(),
+            awaited: Unhashed(vec![Awaited::default(); slots.len()]),
             known: none(),
             in_doubt: none(),
             doubtful: none(),
             unserved: none(),
             shared: none(),
             in_sync: none(),
-            active: slots.iter().copied().collect(),
+            active: none().slots,
             writing: none(),
             streams: vec![Stream::default(); slots.len()],
             inlets: vec![Inlet::default(); slots.len()],
@@ -116,7 +130,28 @@ impl Slots {
                 slots,
             },
             ..Self::default()
-        }
+        };
+        table
+            .all()
+            .into_iter()
+            .for_each(|slot| table.classify(slot));
+        table
+    }
+
+    /// Updates the sets that follow from a slot's machines alone. Call this after a change without a step.
+    pub(crate) fn classify(&mut self, slot: Slot) {
+        let state = &self.states[self.places.of(slot).expect("the core has the slot")];
+        self.named.set(slot, state.leadership.is_named);
+        self.complete.set(slot, state.leadership.is_complete());
+        self.of_interest.set(slot, state.is_of_interest());
+        self.passive.set(slot, state.is_passive());
+        self.loose.set(slot, state.follower.is_loose());
+    }
+
+    /// Whether a slot has requests of clients, or an exchange with other hosts.
+    pub(crate) fn is_in_progress(&self, slot: Slot) -> bool {
+        let place = self.places.of(slot).expect("the core has the slot");
+        !self.streams[place].is_empty() || !self.awaited.0[place].is_empty()
     }
 
     /// Brings the indexes up to date after a step of a slot. Returns when its next step is due.
@@ -128,6 +163,7 @@ impl Slots {
         now: Duration,
     ) -> Option<Duration> {
         let place = self.places.of(slot)?;
+        self.classify(slot);
         let (state, stream) = (&self.states[place], &self.streams[place]);
         self.inlets[place].admitted.0 = None;
         let leadership = &state.leadership;
@@ -151,13 +187,17 @@ impl Slots {
         self.in_sync.set(slot, is_in_sync);
         self.shared.set(slot, !state.is_private());
         self.active.set(slot, !state.is_idle());
-        let (due, is_waiting) = (state.next_due(host, now), state.is_waiting(committed));
-        if is_waiting {
-            self.waiting.insert(slot);
+        let (due, wait) = (state.next_due(host, now), state.disk_wait(committed));
+        if let Some(wait) = wait {
+            let noted = self.waiting.entry(slot).or_insert(wait);
+            *noted = noted.or(wait);
         }
         // A slot keeps its credit while it waits for the disk, because its next requests need none.
-        if !is_waiting || host.hang.is_aside() || state.asked().next().is_some() {
-            host.scheduler.set_awaited(slot, state.asked());
+        if wait.is_none() || host.hang.is_aside() || state.asked().next().is_some() {
+            host.scheduler
+                .credit
+                .0
+                .set_awaited(&mut self.awaited.0[place], state.asked());
         }
         let is_awaited = |it: &_| state.repair.is_transferring(it);
         host.scheduler.windows.0.release(slot, is_awaited);
@@ -274,16 +314,14 @@ impl Slots {
         }
     }
 
-    /// The first slots that may have something to do by now, up to `most`. The caller plans them again.
-    pub(crate) fn take_due(&mut self, most: usize, timeout: Duration, now: Duration) -> Vec<Slot> {
+    /// The slots that may have something to do by now. Their next steps plan them again.
+    pub(crate) fn take_due(&mut self, timeout: Duration, now: Duration) -> Vec<Slot> {
         let timeouts = self.write_timeouts(timeout);
         let late: Vec<_> = timeouts.filter(|(at, _)| *at <= now).collect();
         // Late slots pass through the plans, so that each is taken only once.
         late.into_iter().for_each(|(at, slot)| self.plan(slot, at));
         let mut due = Vec::new();
-        while due.len() < most
-            && let Some((_, slot)) = self.plans.first().copied().filter(|(at, _)| *at <= now)
-        {
+        while let Some((_, slot)) = self.plans.first().copied().filter(|(at, _)| *at <= now) {
             self.plans.pop_first();
             let place = self.places.of(slot).expect("the core has the slot");
             self.planned[place] = None;
@@ -322,6 +360,13 @@ impl Slots {
         self.active
             .iter()
             .filter_map(|slot| Some((slot, self.get(slot)?)))
+    }
+
+    pub(crate) fn iter_in<'a>(
+        &'a self,
+        set: &'a Tally,
+    ) -> impl Iterator<Item = (Slot, &'a SlotState)> {
+        set.iter().filter_map(|slot| Some((slot, self.get(slot)?)))
     }
 
     /// Chooses among the slots that are not idle.

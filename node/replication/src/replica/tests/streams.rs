@@ -457,7 +457,7 @@ fn a_claim_of_another_host_ends_the_admission_of_a_stream() {
 }
 
 #[test]
-fn a_replica_that_misses_a_write_before_the_sweep_is_not_in_sync() {
+fn a_replica_that_misses_a_write_before_its_next_step_is_not_in_sync() {
     let mut owner = owner(1);
     let node = owner.others[0].clone();
     assert!(owner.replica.is_in_sync(owner.slot, &node));

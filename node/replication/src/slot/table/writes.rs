@@ -11,6 +11,7 @@ use storage::wal::names::Lsn;
 
 use super::Slots;
 use crate::host::Host;
+use crate::slot::DiskWait;
 use crate::stream::Writes;
 use crate::stream::queue::{Mark, Queue, Write};
 use crate::stream::route::{PeerId, WriteQuorum};
@@ -33,8 +34,8 @@ impl Slots {
         let stream = &mut self.streams[place];
         stream.send(slot, record, &mut host.outbox, now);
         let route = stream.route.0.as_deref().expect("a write has a route");
-        if route.is_repairing || host.scheduler.unswept.contains(slot) {
-            self.waiting.insert(slot);
+        if route.is_repairing || host.scheduler.is_outdated(slot) {
+            self.waiting.insert(slot, DiskWait::NEXT);
         }
         let (number, bound, quorum) = (host.outbox.number, stream.bound(), &route.write_quorum);
         let write = |previous| Write {

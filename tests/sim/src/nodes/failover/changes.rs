@@ -76,7 +76,7 @@ impl Failover {
 
     /// Starts the hosts with this pause between them. Real ones do not start in the same instant either.
     fn start_all(&mut self, pause: Duration) -> Result<(), String> {
-        let bootstrappers = Vec::from_iter(0..self.hosts.min(BOOTSTRAPPERS));
+        let bootstrappers = Vec::from_iter(0..self.hosts);
         for node in 0..self.hosts {
             self.world.start(node, &bootstrappers);
             let jitter = Duration::from_millis(self.dice.below(1_000 / self.hosts as u64));
@@ -113,6 +113,5 @@ impl Failover {
     }
 }
 
-const BOOTSTRAPPERS: usize = 3;
 const STAGGER: Duration = Duration::from_secs(5);
 const WRITES_AT_ONCE: usize = 256;

@@ -1,0 +1,152 @@
+//! The *credit* of each peer: the number of slots that may wait for its answers. An answer returns the
+//! credit, and the next slots in that peer's queue go on. So a slow peer holds up only its own slots.
+
+use std::collections::VecDeque;
+
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use smallvec::SmallVec;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Credit {
+    accounts: Vec<Account>,
+    /// A host with less credit than the others.
+    shared: Option<(NodeName, usize)>,
+}
+
+/// The accounts of the hosts whose answers one slot waits for. It lies in the slot's row.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Awaited(SmallVec<[u32; 4]>);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Account {
+    host: NodeName,
+    open: usize,
+    /// Whether the credit has run out, and less than half of it has returned since. So the next slots
+    /// go on together, and share frames.
+    is_spent: bool,
+    queue: Queue,
+}
+
+/// The slots that wait for the same thing: those that then go on at once, and those that follow the pace.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Queue {
+    pub(crate) urgent: VecDeque<Slot>,
+    pub(crate) paced: VecDeque<Slot>,
+}
+
+impl Credit {
+    /// So many hosts claim all their slots from this one at the same time. With full credit each, their
+    /// requests would keep it from answering pings.
+    pub(crate) fn share(&mut self, source: Option<(&NodeName, usize)>) {
+        self.shared = source.map(|(host, claimants)| {
+            let limit =
+                CREDIT * CLAIMANTS_WITH_FULL_CREDIT / claimants.max(CLAIMANTS_WITH_FULL_CREDIT);
+            (host.clone(), limit.max(1))
+        });
+    }
+
+    /// The queue of the first of these hosts that has no credit left.
+    pub(crate) fn queue_of_spent<'a>(
+        &mut self,
+        mut hosts: impl Iterator<Item = &'a NodeName>,
+    ) -> Option<&mut Queue> {
+        let spent = |host: &NodeName| {
+            self.accounts
+                .iter()
+                .position(|it| it.is_spent && it.host == *host)
+        };
+        let place = hosts.find_map(spent)?;
+        Some(&mut self.accounts[place].queue)
+    }
+
+    /// Whether a paced slot has got credit.
+    pub(crate) fn has_returned(&self) -> bool {
+        self.accounts
+            .iter()
+            .any(|it| !it.is_spent && !it.queue.paced.is_empty())
+    }
+
+    /// The next slot in one `part` of the queue of a host that has credit again.
+    pub(crate) fn next(
+        &mut self,
+        part: impl Fn(&mut Queue) -> &mut VecDeque<Slot>,
+    ) -> Option<Slot> {
+        let mut accounts = self.accounts.iter_mut().filter(|it| !it.is_spent);
+        accounts.find_map(|it| part(&mut it.queue).pop_front())
+    }
+
+    /// Notes the hosts whose answers a slot waits for after its step.
+    pub(crate) fn set_awaited<'a>(
+        &mut self,
+        awaited: &mut Awaited,
+        hosts: impl Iterator<Item = &'a NodeName>,
+    ) {
+        let before = std::mem::take(&mut awaited.0);
+        // Count the new requests first, or an account could look unused and pass to another host.
+        hosts.for_each(|host| {
+            let place = self.place(host);
+            self.accounts[place].open += 1;
+            awaited.0.push(place as u32);
+        });
+        for place in before {
+            let account = &mut self.accounts[place as usize];
+            account.open = account
+                .open
+                .checked_sub(1)
+                .expect("the request was counted");
+            account.is_spent &= account.open > account.limit(self.shared.as_ref()) / 2;
+        }
+        for place in &awaited.0 {
+            let account = &mut self.accounts[*place as usize];
+            account.is_spent |= account.open >= account.limit(self.shared.as_ref());
+        }
+    }
+
+    pub(crate) fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
+        self.accounts
+            .iter()
+            .filter(|it| it.open > 0)
+            .map(|it| &it.host)
+    }
+
+    /// Finds or opens the account of a host. No row refers to an account without open requests.
+    fn place(&mut self, host: &NodeName) -> usize {
+        if let Some(place) = self.accounts.iter().position(|it| it.host == *host) {
+            return place;
+        }
+        if let Some(unused) = self
+            .accounts
+            .iter()
+            .position(|it| it.open == 0 && it.queue == Queue::default())
+        {
+            self.accounts[unused].host = host.clone();
+            return unused;
+        }
+        self.accounts.push(Account {
+            host: host.clone(),
+            open: 0,
+            is_spent: false,
+            queue: Queue::default(),
+        });
+        self.accounts.len() - 1
+    }
+}
+
+impl Account {
+    fn limit(&self, shared: Option<&(NodeName, usize)>) -> usize {
+        shared
+            .filter(|(host, _)| *host == self.host)
+            .map_or(CREDIT, |(_, limit)| *limit)
+    }
+}
+
+impl Awaited {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// The most slots of a core that wait for one peer. Distant peers and slow disks need so many.
+pub(super) const CREDIT: usize = 128;
+const CLAIMANTS_WITH_FULL_CREDIT: usize = 4;

@@ -1,0 +1,180 @@
+//! The pace of background work. The work comes in *portions*, and each portion is followed by a pause
+//! that grows with its cost.
+//!
+//! A step that begins an *exchange* with other hosts causes many more steps there, and requests queue
+//! behind those. So while the core has clients, a portion begins only a few exchanges.
+
+use std::time::Duration;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Pace {
+    /// The most steps of a portion while the core has clients.
+    steps_max: usize,
+    portion: Portion,
+    /// Until when the core counts as having clients.
+    busy_until: Duration,
+    /// Whether all background work waits, because the ring is still forming.
+    pub(crate) is_held: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct Portion {
+    steps: usize,
+    exchanges: usize,
+    /// The end of its pause.
+    ends_at: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Exchange {
+    /// A claim, or the catch-up before it. It takes several round trips and syncs on each host of the group.
+    Takeover,
+    Other,
+}
+
+impl Pace {
+    /// The pace of a core with so many slots.
+    pub(crate) fn new(slots: usize) -> Self {
+        Self {
+            steps_max: (slots / 32).clamp(STEPS_MIN, STEPS_MAX),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn note_clients(&mut self, now: Duration) {
+        self.busy_until = self.busy_until.max(now + BUSY_TIME);
+    }
+
+    /// This host leaves for good. Its clients go to the others, for which each of its offers is work.
+    pub(crate) fn note_leaving(&mut self, now: Duration) {
+        if self.has_clients(now) {
+            self.busy_until = Duration::MAX;
+        }
+    }
+
+    pub(crate) fn allows_exchange(&self, now: Duration) -> bool {
+        !self.is_held && (self.portion.exchanges < EXCHANGES_MAX || self.portion.ends_at <= now)
+    }
+
+    /// Any step may begin an exchange, so it needs room for one.
+    pub(crate) fn allows_step(&self, now: Duration) -> bool {
+        let factor = if self.has_clients(now) {
+            1
+        } else {
+            IDLE_FACTOR
+        };
+        self.allows_exchange(now)
+            && (self.portion.steps < self.steps_max * factor || self.portion.ends_at <= now)
+    }
+
+    pub(crate) fn note_step(&mut self, now: Duration) {
+        let pause = if self.has_clients(now) {
+            STEP_PAUSE
+        } else {
+            IDLE_STEP_PAUSE
+        };
+        self.prolong(pause, now).steps += 1;
+    }
+
+    /// Without clients, only the credit of the peers limits the exchanges.
+    pub(crate) fn note_exchange(&mut self, exchange: Exchange, now: Duration) {
+        // Messages of other hosts begin exchanges too, and must not prolong the pause without end.
+        if self.has_clients(now) && self.allows_exchange(now) {
+            let pause = match exchange {
+                Exchange::Takeover => TAKEOVER_PAUSE,
+                Exchange::Other => EXCHANGE_PAUSE,
+            };
+            self.prolong(pause, now).exchanges += 1;
+        }
+    }
+
+    /// No work is left. Only clients have a use for the rest of the pause.
+    pub(crate) fn note_done(&mut self, now: Duration) {
+        if !self.has_clients(now) {
+            self.portion = Portion::default();
+        }
+    }
+
+    /// When the next portion may begin.
+    pub(crate) fn next_at(&self) -> Option<Duration> {
+        (!self.is_held).then_some(self.portion.ends_at)
+    }
+
+    fn has_clients(&self, now: Duration) -> bool {
+        now < self.busy_until
+    }
+
+    fn prolong(&mut self, pause: Duration, now: Duration) -> &mut Portion {
+        if self.portion.ends_at <= now {
+            self.portion = Portion {
+                ends_at: now,
+                ..Portion::default()
+            };
+        }
+        self.portion.ends_at += pause;
+        &mut self.portion
+    }
+}
+
+const EXCHANGES_MAX: usize = 16;
+/// The range of the most steps in a portion, which takes a fraction of a millisecond.
+const STEPS_MIN: usize = 8;
+const STEPS_MAX: usize = 64;
+/// Without clients, a portion has so many times as many steps.
+const IDLE_FACTOR: usize = 4;
+/// The shares of a step and of an exchange in the pause after their portion.
+const IDLE_STEP_PAUSE: Duration = Duration::from_micros(4);
+const STEP_PAUSE: Duration = Duration::from_micros(25);
+const EXCHANGE_PAUSE: Duration = Duration::from_micros(100);
+const TAKEOVER_PAUSE: Duration = Duration::from_micros(350);
+/// A core has clients for so long after a request.
+const BUSY_TIME: Duration = Duration::from_millis(500);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the steps of a portion in which each step begins this exchange, and the pause after it.
+    fn portion(pace: &mut Pace, exchange: Option<Exchange>, now: Duration) -> (usize, Duration) {
+        let mut steps = 0;
+        while pace.allows_step(now) {
+            pace.note_step(now);
+            exchange
+                .into_iter()
+                .for_each(|it| pace.note_exchange(it, now));
+            steps += 1;
+        }
+        (steps, pace.next_at().unwrap() - now)
+    }
+
+    #[test]
+    fn clients_make_the_portions_small_and_costly_work_makes_the_pauses_long() {
+        let (pace, ms) = (&mut Pace::new(16_384), Duration::from_millis);
+        let takeover = Some(Exchange::Takeover);
+        assert_eq!(portion(pace, takeover, ms(0)), (256, IDLE_STEP_PAUSE * 256));
+        pace.note_clients(ms(100));
+        assert_eq!(portion(pace, None, ms(100)), (64, STEP_PAUSE * 64));
+        assert_eq!(
+            portion(pace, takeover, ms(200)),
+            (16, (STEP_PAUSE + TAKEOVER_PAUSE) * 16)
+        );
+        assert_eq!(portion(pace, takeover, ms(201)).0, 0);
+        assert_eq!(portion(pace, takeover, ms(700)).0, 256);
+    }
+
+    #[test]
+    fn a_host_that_leaves_its_clients_to_others_stays_slow() {
+        let pace = &mut Pace::new(16_384);
+        pace.note_clients(Duration::ZERO);
+        pace.note_leaving(Duration::ZERO);
+        assert_eq!(portion(pace, Some(Exchange::Other), BUSY_TIME * 9).0, 16);
+    }
+
+    #[test]
+    fn exchanges_beyond_the_portion_do_not_starve_the_queue() {
+        let (mut pace, now) = (Pace::new(16_384), Duration::ZERO);
+        pace.note_clients(now);
+        (0..10_000).for_each(|_| pace.note_exchange(Exchange::Other, now));
+        assert_eq!(pace.next_at(), Some(EXCHANGE_PAUSE * 16));
+    }
+}

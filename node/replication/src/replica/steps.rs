@@ -1,0 +1,245 @@
+//! The steps of slots: at once for an input, and in portions for the backlog of the scheduler.
+
+use std::collections::BTreeSet;
+
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::Replica;
+use crate::copies::Copies;
+use crate::host::context::Context;
+use crate::host::pace::Exchange;
+use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
+use crate::host::scheduler::Privilege;
+use crate::slot::SlotState;
+
+/// After a change of the ring, each followed host is asked about one slot, and so is each host of a group
+/// that is not a replica any more. Nothing else would tell that such a host is gone.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct PartnerCheck {
+    /// The slots that are left to look at, the next one last.
+    slots: Vec<Slot>,
+    asked: BTreeSet<NodeName>,
+}
+
+impl Replica {
+    /// Passes an input to a slot, and lets it take its next steps. Then the slots go on that have
+    /// waited for the credit that it returns.
+    pub(super) fn step(
+        &mut self,
+        slot: Slot,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        self.step_alone(slot, Privilege::None, copies, now, input);
+        self.resume(copies, now);
+    }
+
+    /// Lets a slot skip the backlog, because a client waits for it.
+    #[cold]
+    pub(super) fn step_hurried(&mut self, slot: Slot, copies: &mut dyn Copies, now: Now) {
+        self.step_waiting(slot, Privilege::Hurried, copies, now);
+        self.resume(copies, now);
+    }
+
+    /// The input takes effect in this turn, but the exchanges that follow from it keep the pace.
+    pub(super) fn step_each(
+        &mut self,
+        slots: Vec<Slot>,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for slot in slots {
+            self.step_alone(slot, Privilege::None, copies, now, &input);
+        }
+        self.resume(copies, now);
+    }
+
+    /// Lets all slots take a step that may have something to do after news of a host or of the ring.
+    pub(super) fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
+        self.host.void_routes();
+        if self.has_view() {
+            for slot in self.slots.of_interest.iter() {
+                self.host
+                    .scheduler
+                    .push(slot, self.slots.unserved.contains(slot));
+            }
+        }
+        self.step_each(
+            self.busy_slots().into_iter().collect(),
+            copies,
+            now,
+            |_, _| {},
+        );
+    }
+
+    /// Passes an input to these slots. Those at rest take their next steps from the backlog.
+    pub(super) fn tell_each(
+        &mut self,
+        slots: Vec<Slot>,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for slot in slots {
+            let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
+            if !state.is_at_rest(cx.stream) {
+                self.step_alone(slot, Privilege::None, copies, now, &input);
+                continue;
+            }
+            input(state, &mut cx);
+            // A slot without a majority must answer no further request.
+            if !state.is_at_rest(cx.stream) || state.lacks_majority(cx.host) {
+                self.step_alone(slot, Privilege::None, copies, now, |_, _| {});
+                continue;
+            }
+            self.slots.withdraw(slot);
+            self.slots.classify(slot);
+            if self.slots.of_interest.contains(slot) && self.has_view() {
+                self.host
+                    .scheduler
+                    .push(slot, self.slots.unserved.contains(slot));
+            }
+        }
+        self.resume(copies, now);
+    }
+
+    /// Begins the check anew, so that a burst of views costs one pass.
+    pub(super) fn check_partners(&mut self) {
+        self.partner_check = PartnerCheck::default();
+        self.partner_check.slots.extend(self.slots.active.iter());
+        self.partner_check.slots.reverse();
+    }
+
+    /// Works off as much of the backlog as the pace allows, and plans the next portion.
+    pub(super) fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
+        self.host.scheduler.due = loop {
+            let scheduler = &mut self.host.scheduler;
+            let is_checking = !self.partner_check.slots.is_empty();
+            if let Some(slot) = scheduler.next_unpaced() {
+                self.step_alone(slot, Privilege::None, copies, now, |_, _| {});
+            } else if !is_checking && !scheduler.has_work(now.mono) {
+                scheduler.pace.0.note_done(now.mono);
+                break None;
+            } else if !scheduler.pace.0.allows_step(now.mono) {
+                break scheduler.pace.0.next_at();
+            } else if is_checking && !scheduler.has_unserved() {
+                scheduler.pace.0.note_step(now.mono);
+                self.check_next_partners(copies, now);
+            } else if let Some(slot) = scheduler.next(now.mono) {
+                scheduler.pace.0.note_step(now.mono);
+                self.step_waiting(slot, Privilege::None, copies, now);
+            }
+        };
+        self.wake_by(self.host.scheduler.next_due(now.mono));
+    }
+
+    pub(super) fn reindex(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
+        let soon = now.mono + TIMER_PAUSE;
+        let due = self
+            .slots
+            .reindex(slot, &mut self.host, copies.committed(), now.mono);
+        self.wake_by(due.map(|at| if at < now.mono { soon } else { at }));
+        self.wake_by(self.host.setting_aside.first().map(|_| soon));
+        if self.recheck_at.is_none() && !self.slots.doubtful.is_empty() {
+            self.recheck_at = Some(now.mono + RECHECK_PAUSE);
+            self.wake_by(self.recheck_at);
+        }
+    }
+
+    /// Before the first view no slot has background work, and that view puts all into the backlog.
+    fn has_view(&self) -> bool {
+        !self.places().view().own.is_empty()
+    }
+
+    fn step_waiting(
+        &mut self,
+        slot: Slot,
+        privilege: Privilege,
+        copies: &mut dyn Copies,
+        now: Now,
+    ) {
+        let is_overdue = self.host.scheduler.take_overdue(slot);
+        self.step_alone(slot, privilege, copies, now, |state, cx| {
+            if is_overdue {
+                state.handle_timeout(cx);
+            }
+        });
+    }
+
+    fn step_alone(
+        &mut self,
+        slot: Slot,
+        mut privilege: Privilege,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        let was_whole = self.is_whole();
+        if privilege == Privilege::None && self.slots.is_in_progress(slot) {
+            privilege = Privilege::Unpaced;
+        }
+        self.host.work.0.steps += 1;
+        self.host.scheduler.begin_step(slot, privilege);
+        let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
+        input(state, &mut cx);
+        state.advance(&mut cx);
+        // A host that is alone asks only hosts that are away, which costs the ring nothing.
+        let exchange = match state.leadership.is_taking_over() && cx.host.placement.has_others() {
+            true => Exchange::Takeover,
+            false => Exchange::Other,
+        };
+        self.host.scheduler.end_step();
+        self.reindex(slot, copies, now);
+        if privilege == Privilege::None && self.slots.is_in_progress(slot) {
+            self.host.work.0.exchanges += 1;
+            self.host.scheduler.pace.0.note_exchange(exchange, now.mono);
+        }
+        if self.is_whole() && !was_whole {
+            self.host.reach.reminding.clear();
+            self.host.forget_founder();
+            self.host.is_new = false;
+        }
+    }
+
+    fn check_next_partners(&mut self, copies: &mut dyn Copies, now: Now) {
+        for _ in 0..LOOKS_PER_STEP {
+            let Some(slot) = self.partner_check.slots.pop() else {
+                break;
+            };
+            let state = self.slots.get(slot).expect("the core has its active slots");
+            let replicas = state
+                .leadership
+                .group()
+                .map(|_| self.places().replicas(slot));
+            let is_former =
+                |host: &&NodeName| replicas.as_ref().is_some_and(|all| !all.contains(host));
+            let partners = state
+                .repair
+                .in_sync
+                .iter()
+                .filter(is_former)
+                .chain(state.followed());
+            let unasked = partners.filter(|host| !self.partner_check.asked.contains(host));
+            for host in Vec::from_iter(unasked.cloned()) {
+                self.step_alone(slot, Privilege::None, copies, now, |state, cx| match state
+                    .leadership
+                    .is_complete()
+                {
+                    true => state.repair.compare(&host, true, cx),
+                    false => state.follower.check(cx),
+                });
+                self.partner_check.asked.insert(host);
+            }
+        }
+        if self.partner_check.slots.is_empty() {
+            self.partner_check = PartnerCheck::default();
+        }
+    }
+}
+
+/// To look at so many slots takes about as long as a step.
+const LOOKS_PER_STEP: usize = 32;
