@@ -29,6 +29,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::chord::{Ring, Router};
+use proto::codec::Decoder;
 use proto::copy_rules::Zone;
 use proto::key::slot_of_database;
 use proto::message::RequestIds;
@@ -53,7 +54,6 @@ use self::lazy::Lazy;
 use super::counters::Counters;
 use super::gateway::Gateway;
 pub use super::gateway::OPERATIONS_MAX;
-use super::operators::crawl::Crawl;
 use super::operators::inquiries::Inquiries;
 use super::operators::{AdminAnswer, AdminRequest, Operators};
 use super::owner::{Owner, OwnerConfig, ReadCounts};
@@ -75,6 +75,7 @@ pub use crate::outbox::{effect, mail};
 /// One core of a node. The module's documentation has the drain rule.
 pub struct Core {
     config: CoreConfig,
+    decoder: Decoder,
     ring: Option<Lazy<Ring>>,
     peers: Peers,
     tunnels: Tunnels,
@@ -149,6 +150,7 @@ impl Core {
         owner.programs.time_max = (config.copies.reach_timeout / 5).min(PROGRAM_TIME_MAX);
         let formats = Formats::new();
         Self {
+            decoder: Decoder::new(config.params.clone()),
             ring: (core == 0).then(make_ring).map(Lazy::new),
             peers: Peers::new(name.clone(), config.copies.reach_timeout),
             tunnels: Tunnels::default(),
@@ -268,6 +270,20 @@ impl Core {
         let (ring, router) = (self.ring.as_deref_mut(), &mut self.router);
         self.operators
             .handle_request(ticket, request, ring, router, now);
+    }
+
+    /// Lists the members of the ring without their pointers, and answers in `Effect::Admin`. This costs
+    /// each host about two answers. Only core 0 knows the ring.
+    #[doc(hidden)]
+    pub fn handle_census(&mut self, ticket: Ticket, now: Now) {
+        self.now = now;
+        // A host with few virtual nodes may be in none of the lists that the census gets to see.
+        let listed = self.roster.iter().flat_map(|roster| {
+            let members = roster.remembered().members.keys();
+            members.filter(|host| roster.down().all(|(down, _)| down != *host))
+        });
+        self.operators
+            .handle_census(ticket, &self.config, &self.view.hops, listed, now);
     }
 
     /// Handles a step of a scan, which gets an answer in `Effect::Admin`.
@@ -401,9 +417,7 @@ impl Core {
         if let Some(roster) = &mut self.roster {
             roster.handle_timeout(now);
         }
-        if let Some(crawl) = &mut self.operators.crawl {
-            crawl.handle_timeout(now);
-        }
+        self.operators.handle_timeout(now);
         self.scans.handle_timeout(now);
         self.pager.handle_timeout(now);
         self.router.handle_timeout(now);
@@ -425,7 +439,7 @@ impl Core {
             ring.and_then(|ring| ring.timeout(Ring::poll_timeout)),
             self.roster().and_then(Roster::poll_timeout),
             self.peers.poll_timeout(),
-            self.operators.crawl.as_ref().and_then(Crawl::poll_timeout),
+            self.operators.poll_timeout(),
             self.inquiries.poll_timeout(),
             self.clock.poll_timeout(),
             self.hold.poll_timeout(),

@@ -1,7 +1,8 @@
 //! Requests of operators: show this node's members, show the whole ring, or leave it. Core 0 serves
 //! them, because it holds the ring.
 
-pub(crate) mod crawl;
+mod census;
+mod crawl;
 pub mod inquiries;
 #[doc(hidden)]
 pub mod layout;
@@ -16,14 +17,16 @@ use proto::id::Id;
 use proto::kademlia::Goal;
 use proto::message::health::Doubt;
 use proto::message::{Message, Neighbours, RequestId, RequestIds};
-use proto::peer::NodeName;
-use proto::time::Now;
+use proto::peer::{NodeName, Peer};
+use proto::time::{Now, earliest};
 
-use self::crawl::{Crawl, named};
+use self::census::Census;
+use self::crawl::{Crawl, bare, named};
 use self::member::{MemberName, PeerStatus, RingMember, RingStatus};
 use self::traces::{Trace, Traces};
 use super::request::Ticket;
 use super::scan::{Listing, ScanError};
+use crate::config::CoreConfig;
 
 /// An operator's request, answered by core 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,8 +61,11 @@ pub enum AdminAnswer {
 }
 
 pub(super) struct Operators {
-    pub(super) crawl: Option<Crawl>,
+    crawl: Option<Crawl>,
+    /// The census in progress, and the requests that wait for it.
+    census: Option<(Census, Vec<Ticket>)>,
     pub(crate) traces: Traces,
+    /// All crawls and censuses share these, so that none takes the answer to another one for its own.
     crawl_ids: RequestIds,
     /// The requests that wait for the members of the ring, those that also wait for the state of
     /// its hosts, and those that wait until the node has left.
@@ -81,6 +87,7 @@ impl Operators {
     pub(super) fn new(crawl_ids: RequestIds) -> Self {
         Self {
             crawl: None,
+            census: None,
             traces: Traces::default(),
             crawl_ids,
             ring_tickets: Vec::new(),
@@ -108,7 +115,7 @@ impl Operators {
             AdminRequest::Ring | AdminRequest::Hosts => {
                 let crawl = self.crawl.get_or_insert_with(|| {
                     let members = own_members(ring.as_deref());
-                    Crawl::new(self.crawl_ids.clone(), members, now)
+                    Crawl::new(members, now)
                 });
                 if request == AdminRequest::Hosts {
                     crawl.summaries.are_wanted = true;
@@ -129,20 +136,101 @@ impl Operators {
         }
     }
 
+    /// Begins a census with the `known` members of the ring and some further hosts, unless one is in progress.
+    pub(super) fn handle_census<'a>(
+        &mut self,
+        ticket: Ticket,
+        config: &CoreConfig,
+        known: &[Peer],
+        hosts: impl Iterator<Item = &'a NodeName>,
+        now: Now,
+    ) {
+        let begin = || {
+            (
+                Census::new(&config.params, &config.name, config.virtual_nodes, now.mono),
+                Vec::new(),
+            )
+        };
+        let (census, tickets) = self.census.get_or_insert_with(begin);
+        known
+            .iter()
+            .for_each(|peer| census.note_neighbour(peer.name()));
+        hosts.for_each(|host| census.note_host(host));
+        tickets.push(ticket);
+    }
+
+    pub(super) fn handle_answer(
+        &mut self,
+        request: RequestId,
+        from: &NodeName,
+        answer: Message<'_>,
+    ) {
+        if let Some((census, _)) = &mut self.census {
+            census.handle_answer(request, from, &answer);
+        }
+        if let Some(crawl) = &mut self.crawl {
+            crawl.handle_answer(request, from, answer);
+        }
+    }
+
+    pub(super) fn handle_unreachable(&mut self, host: &NodeName) {
+        if let Some((census, _)) = &mut self.census {
+            census.handle_unreachable(host);
+        }
+        if let Some(crawl) = &mut self.crawl {
+            crawl.handle_unreachable(host);
+        }
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Now) {
+        if let Some((census, _)) = &mut self.census {
+            census.handle_timeout(now.mono);
+        }
+        if let Some(crawl) = &mut self.crawl {
+            crawl.handle_timeout(now);
+        }
+    }
+
+    #[inline]
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
+        earliest([
+            self.census.as_ref().and_then(|(it, _)| it.poll_timeout()),
+            self.crawl.as_ref().and_then(Crawl::poll_timeout),
+        ])
+    }
+
     /// Whether no request is in progress.
     pub(super) fn is_idle(&self) -> bool {
         self.crawl.is_none()
+            && self.census.is_none()
             && self.leave_tickets.is_empty()
             && self.traces.is_empty()
             && self.answers.is_empty()
     }
 
     pub(super) fn poll_output(&mut self, ring: Option<&Ring>, now: Now) -> Option<OperatorsOutput> {
-        if let Some((request, member, message)) =
-            self.crawl.as_mut().and_then(|it| it.poll_question(now))
+        if let Some((request, member, message)) = self
+            .crawl
+            .as_mut()
+            .and_then(|it| it.poll_question(&mut self.crawl_ids, now))
         {
             let host = member.name().clone();
             return Some(OperatorsOutput::Ask(host, request, message));
+        }
+        if let Some((census, _)) = &mut self.census
+            && let Some((host, request, message)) =
+                census.poll_question(&mut self.crawl_ids, now.mono)
+        {
+            return Some(OperatorsOutput::Ask(host, request, message));
+        }
+        if let Some((census, tickets)) = self.census.take_if(|(it, _)| it.is_done()) {
+            let own = ring.into_iter().flat_map(Ring::members);
+            let own = own.map(|member| bare(member.phase().as_str(), member.me()));
+            let mut members = Vec::from_iter(own.chain(census.members()));
+            members.sort_unstable_by(|one, other| one.id.cmp(&other.id));
+            let answer = AdminAnswer::Ring(members);
+            self.answers
+                .extend(tickets.into_iter().map(|it| (it, answer.clone())));
         }
         if let Some(crawl) = self.crawl.as_ref().filter(|it| it.has_members()) {
             let tickets = self.ring_tickets.drain(..);
@@ -150,7 +238,6 @@ impl Operators {
             self.answers.extend(answers);
         }
         if let Some(crawl) = self.crawl.take_if(|crawl| crawl.is_done()) {
-            self.crawl_ids = crawl.ids.clone();
             let answer = AdminAnswer::Ring(crawl.into_members());
             let tickets = self.hosts_tickets.drain(..);
             self.answers.extend(tickets.map(|it| (it, answer.clone())));

@@ -259,7 +259,7 @@ impl Core {
             kind::BATCH => self.steer_gateway(|it, cx| it.handle_answers(from, body, cx))?,
             // Replication counts on the order of the answers, which two paths do not keep.
             kind::RANKED_REPLY | kind::SLOTS if !is_path => {}
-            kind::RANKED_REPLY => match codec::decode_ranked(&self.config.params, kind, body)? {
+            kind::RANKED_REPLY => match self.decoder.decode_ranked(kind, body)? {
                 (rank, Message::CopiesReply(reply)) if id.tag() == TAG_COPIES => {
                     self.take_reply(id, from, reply, Some(rank));
                 }
@@ -296,7 +296,7 @@ impl Core {
                 self.drain_peers();
             }
             kind::TUNNEL => self.take_tunnel_answer(id, from, &codec::decode_tunnel(body)?),
-            _ => match codec::decode(&self.config.params, kind, body)? {
+            _ => match self.decoder.decode(kind, body)? {
                 Message::Append(_) => return Err(DecodeError::UnknownKind { kind }.into()),
                 message if ids::is_of_gateway(id) => {
                     self.steer_gateway(|it, cx| it.handle_answer(id, from, message, cx));
@@ -318,23 +318,24 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         let now = self.now;
         match request.tag() {
-            TAG_ROUTER => self.router.handle_answer(request, from, &message, now)?,
+            TAG_ROUTER => {
+                self.router.handle_answer(request, from, &message, now)?;
+                self.decoder.recycle(message);
+            }
             TAG_RING => {
                 if let Some(ring) = &mut self.ring {
                     ring.handle_answer(request, from, &message, now)?;
                 }
+                self.decoder.recycle(message);
             }
             TAG_ROSTER => {
                 if let (Some(roster), Some(ring)) = (&mut self.roster, &self.ring) {
                     roster.handle_probed(from, &message, ring, now);
                 }
+                self.decoder.recycle(message);
             }
             TAG_PEERS => {}
-            TAG_CRAWL => {
-                if let Some(crawl) = &mut self.operators.crawl {
-                    crawl.handle_answer(request, from, message);
-                }
-            }
+            TAG_CRAWL => self.operators.handle_answer(request, from, message),
             TAG_LEVEL | TAG_SCAN => match message {
                 Message::Level(report) => self.take_level(from, Format::Names, report),
                 Message::Page(page) => self.scans.handle_page(request, from, page, now),
@@ -419,7 +420,7 @@ impl Core {
                 }
             },
             kind::RANKED_ASK => {
-                if let (rank, Message::CopiesAsk(ask)) = codec::decode_ranked(params, kind, body)? {
+                if let (rank, Message::CopiesAsk(ask)) = self.decoder.decode_ranked(kind, body)? {
                     self.admit_ask(sender, ask, Some(rank), body.len());
                 }
             }
@@ -452,7 +453,7 @@ impl Core {
             kind::RUMOUR => self.take_rumour(sender.name, Some(reply), codec::decode_rumour(body)?),
             kind::TUNNEL => self.take_tunnel(sender, codec::decode_tunnel(body)?),
             _ => {
-                let message = self.capabilities.fit(codec::decode(params, kind, body)?);
+                let message = self.capabilities.fit(self.decoder.decode(kind, body)?);
                 self.take_message(sender, header, message)?;
             }
         }
@@ -493,7 +494,10 @@ impl Core {
                 self.router.handle_find(reply, from, find, now);
             }
             Message::FindNode(target) => self.router.handle_find_node(reply, from, &target, now),
-            Message::NextHop(step) => self.router.handle_next_hop(reply, &step, now),
+            Message::NextHop(ref step) => {
+                self.router.handle_next_hop(reply, step, now);
+                self.decoder.recycle(message);
+            }
             Message::Found(found) => self.router.handle_found(from, found, now)?,
             Message::LookupFailed(failed) => self.router.handle_lookup_failed(&failed, now),
             Message::GetSummary => {
@@ -564,6 +568,7 @@ impl Core {
                 if let Some(ring) = &mut self.ring {
                     ring.handle_request(reply, from, &message, now)?;
                 }
+                self.decoder.recycle(message);
             }
         }
         Ok(())

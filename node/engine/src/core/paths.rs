@@ -327,9 +327,7 @@ impl Core {
         for origin in self.tunnels.close(host) {
             self.close_tunnel(Some(origin));
         }
-        if let Some(crawl) = &mut self.operators.crawl {
-            crawl.handle_unreachable(host);
-        }
+        self.operators.handle_unreachable(host);
         self.tell_levels(|levels| levels.handle_unreachable(host));
         if let Some(roster) = &mut self.roster {
             roster.handle_unreachable(host);

@@ -20,9 +20,7 @@ use super::summaries::Summaries;
 /// One crawl. After every input, call `poll_question` until it returns `None`; `is_done` says when
 /// the list is complete.
 #[derive(Debug)]
-pub(crate) struct Crawl {
-    /// The next crawl continues these, so that it takes no late answer to this one for its own.
-    pub(super) ids: RequestIds,
+pub(super) struct Crawl {
     waiting: BTreeMap<Id, Peer>,
     asked: BTreeMap<RequestId, Question>,
     found: BTreeMap<Id, RingMember>,
@@ -41,9 +39,8 @@ struct Question {
 impl Crawl {
     /// Starts from this node's own `members` and their neighbours. Ends after [`CRAWL_DEADLINE`] at
     /// the latest, with the members found by then.
-    pub(super) fn new(ids: RequestIds, members: Vec<(RingMember, Neighbours)>, now: Now) -> Self {
+    pub(super) fn new(members: Vec<(RingMember, Neighbours)>, now: Now) -> Self {
         let mut crawl = Self {
-            ids,
             waiting: BTreeMap::new(),
             asked: BTreeMap::new(),
             found: BTreeMap::new(),
@@ -62,6 +59,7 @@ impl Crawl {
     /// The next question to ask, if one may be asked now.
     pub(super) fn poll_question(
         &mut self,
+        ids: &mut RequestIds,
         now: Now,
     ) -> Option<(RequestId, Peer, Message<'static>)> {
         if self.asked.len() >= QUESTIONS_MAX {
@@ -74,7 +72,7 @@ impl Crawl {
                 (member, Some(core))
             }
         };
-        let id = self.ids.issue();
+        let id = ids.issue();
         let instance = core.unwrap_or_default().into();
         let request = RequestId::of(id.core(), id.tag(), instance, id.sequence());
         let vnode = member.vnode();
@@ -91,7 +89,7 @@ impl Crawl {
         Some((request, member, message))
     }
 
-    pub(crate) fn handle_answer(
+    pub(super) fn handle_answer(
         &mut self,
         request: RequestId,
         from: &NodeName,
@@ -120,12 +118,12 @@ impl Crawl {
         }
     }
 
-    pub(crate) fn handle_unreachable(&mut self, name: &NodeName) {
+    pub(super) fn handle_unreachable(&mut self, name: &NodeName) {
         self.end_where(|question| question.member.name() == name);
     }
 
     /// Gives up on members that did not answer in time, and on all of them at the deadline.
-    pub(crate) fn handle_timeout(&mut self, now: Now) {
+    pub(super) fn handle_timeout(&mut self, now: Now) {
         if self.deadline <= now.mono {
             self.waiting.clear();
             self.summaries.give_up();
@@ -134,7 +132,7 @@ impl Crawl {
         self.end_where(|question| question.until <= now.mono);
     }
 
-    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
         let silent = self.asked.values().map(|question| question.until).min();
         silent.map(|until| until.min(self.deadline))
     }
@@ -202,7 +200,7 @@ fn silent(member: &Peer) -> RingMember {
     bare("unreachable", member)
 }
 
-fn bare(phase: &str, member: &Peer) -> RingMember {
+pub(super) fn bare(phase: &str, member: &Peer) -> RingMember {
     RingMember {
         id: member.id().to_string(),
         node: member.name().to_string(),
@@ -216,12 +214,12 @@ fn bare(phase: &str, member: &Peer) -> RingMember {
     }
 }
 
-const QUESTIONS_MAX: usize = 32;
-const MEMBERS_MAX: usize = 100_000;
+pub(super) const QUESTIONS_MAX: usize = 32;
+pub(super) const MEMBERS_MAX: usize = 100_000;
 /// How long a crawl may take. The limit is needed because a node could name members without end
 /// that do not exist.
-const CRAWL_DEADLINE: Duration = Duration::from_secs(8);
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CRAWL_DEADLINE: Duration = Duration::from_secs(8);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
@@ -257,15 +255,15 @@ mod tests {
     fn crawl(ring: &[Peer]) -> Crawl {
         let own = neighbours(ring, 0);
         let members = vec![(named("member", &own), own)];
-        Crawl::new(RequestIds::new(0, 4, 0), members, Now::at_ms(0))
+        Crawl::new(members, Now::at_ms(0))
     }
 
     #[test]
     fn everybody_named_is_asked_once_and_listed() {
         let ring = peers(40);
-        let mut crawl = crawl(&ring);
+        let (mut crawl, ids) = (crawl(&ring), &mut RequestIds::new(0, 4, 0));
         let mut questions = 0;
-        while let Some((request, member, _)) = crawl.poll_question(Now::at_ms(0)) {
+        while let Some((request, member, _)) = crawl.poll_question(ids, Now::at_ms(0)) {
             questions += 1;
             let index = ring
                 .iter()
@@ -282,8 +280,8 @@ mod tests {
     #[test]
     fn the_silent_are_listed_as_unreachable() {
         let ring = peers(3);
-        let mut crawl = crawl(&ring);
-        while crawl.poll_question(Now::at_ms(0)).is_some() {}
+        let (mut crawl, ids) = (crawl(&ring), &mut RequestIds::new(0, 4, 0));
+        while crawl.poll_question(ids, Now::at_ms(0)).is_some() {}
         crawl.handle_unreachable(ring[1].name());
         assert!(!crawl.is_done());
         assert_eq!(crawl.poll_timeout(), Some(TIMEOUT));

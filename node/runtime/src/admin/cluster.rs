@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::operators::AdminRequest;
+use engine::operators::AdminAnswer;
 use engine::operators::member::RingMember;
 use proto::slot::SLOTS;
 use redis_commands::reply;
@@ -15,6 +15,7 @@ use crate::aside::CLUSTER_DOWN;
 use crate::clock;
 use crate::cluster::{Host, Range, SlotMap};
 use crate::front::resp::question::Part;
+use crate::node::control::Call;
 use crate::node::{NoAnswer, Node};
 
 /// The map of the ring. If a silent node holds up a new one, the last one has to do.
@@ -53,7 +54,9 @@ async fn renew(node: Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
     if let Some(map) = node.cluster.last().filter(|map| !map.is_old(now)) {
         return Ok(map);
     }
-    let mut members = super::members(&node, AdminRequest::Ring).await?;
+    let AdminAnswer::Ring(mut members) = node.ask(0, Call::Census).await? else {
+        return Err(NoAnswer::Late);
+    };
     if is_deserted(&node, &members).await? {
         members.clear();
     }

@@ -51,6 +51,8 @@ pub(crate) enum Call {
     Lookup(Id, LookupMode, oneshot::Sender<Answer<Vec<u8>>>),
     /// Do something that ends at once.
     Run(Box<Work>),
+    /// List the members of the ring for a slot map.
+    Census(oneshot::Sender<AdminAnswer>),
     /// Take a step of a scan.
     Scan(ScanRequest, oneshot::Sender<AdminAnswer>),
     /// Ask a core of any host for its slots in doubt.
@@ -376,6 +378,10 @@ pub(crate) async fn serve(
             Call::Scan(request, reply) => {
                 let ticket = pending.start(Waiting::Admin(reply));
                 shell.input(|core, now| core.handle_scan(ticket, request, now));
+            }
+            Call::Census(reply) => {
+                let ticket = pending.start(Waiting::Admin(reply));
+                shell.input(|core, now| core.handle_census(ticket, now));
             }
             Call::Inquire(inquiry, reply) => {
                 let ticket = pending.start(Waiting::Admin(reply));

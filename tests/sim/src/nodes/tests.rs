@@ -2,6 +2,7 @@
 //! and a seed always gives the same run.
 
 mod applications;
+mod census;
 mod merge;
 mod overlaps;
 mod rest;
