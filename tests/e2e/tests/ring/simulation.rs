@@ -6,6 +6,7 @@ use std::thread;
 use harness::test_slots::{Permit, UNITS_PER_CORE};
 use sim::nodes::campaign::{Campaign, Totals};
 use sim::nodes::failover::Failover;
+use sim::nodes::failover::changes::Changes;
 use sim::nodes::marks::Mark;
 
 #[test]
@@ -62,6 +63,85 @@ fn clients_of_a_full_scale_ring_notice_no_restart_and_outlast_a_broken_link() {
 #[ignore = "long: all events in rings of each size and mode"]
 fn hosts_come_and_go_in_rings_of_full_scale() {
     (0..8).for_each(|seed| come_and_go(seed, seed % 3 == 2, |_| true));
+}
+
+#[test]
+fn a_host_whose_shard_runs_again_fails_no_write() {
+    come_and_go(5, false, |event| event == "standstill");
+}
+
+#[test]
+fn a_restart_and_a_return_move_no_empty_slot() {
+    count_changes(5, false, &["restart", "kill"]);
+}
+
+#[test]
+#[ignore = "long: large rings, and keys in every slot"]
+fn changes_of_rings_take_bounded_work() {
+    for (hosts, has_keys) in [(5, false), (5, true), (33, false), (33, true)] {
+        count_changes(hosts, has_keys, &Changes::EVENTS);
+    }
+}
+
+#[test]
+#[ignore = "long: large rings"]
+fn large_rings_start_without_giving_up_a_live_host() {
+    let _permit = Permit::take(UNITS_PER_CORE);
+    for (hosts, shares_processor) in [(33, true), (100, false)] {
+        let changes = Changes {
+            seed: 0,
+            hosts,
+            has_keys: false,
+            shares_processor,
+        };
+        for outcome in changes.run(|event| event == "restart") {
+            assert_eq!(outcome.failure, None, "{changes:?}: {}", outcome.event);
+        }
+    }
+}
+
+/// `sim changes` shows the counts.
+fn count_changes(hosts: usize, has_keys: bool, events: &[&str]) {
+    let _permit = Permit::take(UNITS_PER_CORE);
+    let changes = Changes {
+        seed: 0,
+        hosts,
+        has_keys,
+        shares_processor: false,
+    };
+    for outcome in changes.run(|event| events.contains(&event)) {
+        let (event, cost) = (outcome.event, outcome.cost);
+        let context = format!("{changes:?}: {event}: {cost:?}");
+        assert_eq!(outcome.failure, None, "{context}");
+        // The most steps and messages, in thousands.
+        let (steps_max, messages_max) = match (event, hosts) {
+            ("found", 5) => (1_200, 600),
+            ("found", _) => (2_800, 1_100),
+            ("restart", 5) => (530, 280),
+            ("restart", _) => (1_400, 580),
+            ("kill", _) => (120, 42),
+            ("start", _) => (210, 105),
+            ("staggered", 5) => (2_500, 1_300),
+            ("staggered", _) => (20_000, 10_000),
+            _ => continue,
+        };
+        assert!(
+            cost.steps <= steps_max * 1_000 && cost.messages <= messages_max * 1_000,
+            "{context}"
+        );
+        if matches!(event, "restart" | "kill" | "start") {
+            assert_eq!(cost.group_changes, 0, "{context}");
+        }
+        // Only these events have clients. A host that is alone steps all its slots at once.
+        let (steps_max, exchanges_max) = match event {
+            "kill" | "start" => (512, 64),
+            _ => (40_000, 512),
+        };
+        assert!(
+            cost.turn_steps_max <= steps_max && cost.turn_exchanges_max <= exchanges_max,
+            "{context}"
+        );
+    }
 }
 
 fn come_and_go(seed: u64, is_kademlia: bool, is_wanted: impl Fn(&str) -> bool) {
