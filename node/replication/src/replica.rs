@@ -211,7 +211,7 @@ impl Replica {
             self.slots.unserved.set(slot, is_named && !is_served);
         }
         self.host.is_new &= !is_member || !self.is_whole();
-        self.check_partners();
+        self.check_partners(copies, now);
         self.claim_all(copies, now);
     }
 

@@ -412,7 +412,11 @@ impl Group {
             .chain(replicas)
             .filter(|it| !hosts.contains(it) && !leaves(it));
         let may_grow = new.clone().any(|it| !host.reach.is_away(cx.slot, it));
-        if let Some(new) = new.find(|it| counts(it) && hosts.len() < GROUP_HOSTS_MAX) {
+        // A substitute may be in sync because a write has waited for it. The lost host still keeps its place.
+        let is_regular = |it: &NodeName| it == me || !host.placement.is_substitute(cx.slot, it);
+        if let Some(new) =
+            new.find(|it| counts(it) && is_regular(it) && hosts.len() < GROUP_HOSTS_MAX)
+        {
             return Some(hosts.iter().chain([new]).cloned().collect());
         }
         let is_surplus =

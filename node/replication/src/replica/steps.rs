@@ -108,10 +108,11 @@ impl Replica {
     }
 
     /// Begins the check anew, so that a burst of views costs one pass.
-    pub(super) fn check_partners(&mut self) {
+    pub(super) fn check_partners(&mut self, copies: &mut dyn Copies, now: Now) {
         self.partner_check = PartnerCheck::default();
         self.partner_check.slots.extend(self.slots.active.iter());
         self.partner_check.slots.reverse();
+        self.check_next_partners(copies, now);
     }
 
     /// Works off as much of the backlog as the pace allows, and plans the next portion.
