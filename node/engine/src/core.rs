@@ -19,6 +19,7 @@ mod lazy;
 #[cfg(test)]
 mod mail_tests;
 mod paths;
+mod probation;
 #[doc(hidden)]
 pub mod room;
 #[cfg(test)]
@@ -40,7 +41,7 @@ use proto::peer::{NodeName, Peer};
 use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::{Now, earliest};
-use replication::{CopiesReport, DoubtReport, Replica, ReplicaConfig, SharedView};
+use replication::{CopiesReport, DoubtReport, Probation, Replica, ReplicaConfig, SharedView};
 use storage::shard::Shard;
 use storage::wal::cipher::Encryption;
 use storage::wal::disk::DiskDone;
@@ -79,6 +80,8 @@ pub struct Core {
     ring: Option<Lazy<Ring>>,
     peers: Peers,
     tunnels: Tunnels,
+    /// The peers that have stalled in the last minute.
+    probations: BTreeMap<NodeName, Probation>,
     router: Router,
     gateway: Gateway,
     owner: Lazy<Owner>,
@@ -154,6 +157,7 @@ impl Core {
             ring: (core == 0).then(make_ring).map(Lazy::new),
             peers: Peers::new(name.clone(), config.copies.reach_timeout),
             tunnels: Tunnels::default(),
+            probations: BTreeMap::new(),
             router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(core)),
             gateway: Gateway::new(&config, formats.capabilities()),
             owner: Lazy::new(owner),
@@ -411,6 +415,9 @@ impl Core {
             self.outbox.answer_admin(ticket, AdminAnswer::Doubt(None));
         }
         self.judge_peers();
+        if !self.probations.is_empty() {
+            self.expire_probations();
+        }
         if let Some(ring) = &mut self.ring {
             ring.handle_timeout(now);
         }

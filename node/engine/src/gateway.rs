@@ -83,6 +83,8 @@ pub(super) struct Gateway {
     sweep: Sweep,
     /// The peers that are suspects or down. They get no requests.
     avoided: BTreeSet<NodeName>,
+    /// The peers on probation. The first attempt of a request goes to their deputies.
+    pub(crate) bypassed: BTreeSet<NodeName>,
     /// The peers that are sending long answers, and until when the reads behind those are not repeated.
     sending: BTreeMap<NodeName, Duration>,
     clocks: Clocks,
@@ -135,6 +137,7 @@ impl Gateway {
             unanswered: VecDeque::new(),
             sweep: Sweep::default(),
             avoided: BTreeSet::new(),
+            bypassed: BTreeSet::new(),
             sending: BTreeMap::new(),
             clocks: Clocks::default(),
             refuses_clients: false,
@@ -365,6 +368,13 @@ impl Gateway {
             }
             (_, Message::Answer(mut answer)) => {
                 let was_passed_on = answer.route_mut().is_some_and(|it| it.rpcs > 0);
+                if let Some(peer) = operation
+                    .peer()
+                    .filter(|_| !was_passed_on && !answer.is_failed())
+                {
+                    // A host that serves is not on probation.
+                    self.bypassed.remove(peer);
+                }
                 add_route(&mut answer, operation.route);
                 if was_passed_on {
                     self.note_detour(index);
@@ -577,7 +587,14 @@ impl Gateway {
         let (target, mut deadline) = (operation.position, operation.terms.deadline);
         operation.stage = Stage::Lookup;
         // The arc cache may be older than this node's own arcs.
-        let presumed = cx.router.cached(&target).filter(|_| !is_own);
+        let mut presumed = cx.router.cached(&target).filter(|_| !is_own);
+        if !self.bypassed.is_empty() && operation.failures == 0 && operation.line.is_some() {
+            match cx.owner.view.deputy_of(&target, &self.bypassed) {
+                Some(deputy) if *deputy.name() != self.name => presumed = Some(deputy),
+                Some(_) if !operation.is_taken_back => return self.plan(Step::Serve, index),
+                _ => {}
+            }
+        }
         let (mode, via) = match (&operation.task, presumed.map(Peer::name).cloned()) {
             (Task::Request(_), Some(name)) => {
                 operation.route.cached = true;

@@ -106,9 +106,10 @@ pub struct Owner {
     shard: Shard,
     pub(crate) replica: Replica,
     clock: VersionClock,
-    view: SharedView,
-    /// The slots for which `view` names this node.
+    pub(crate) view: SharedView,
+    /// The slots for which `view` names this node, also as the deputy of a host `on_probation`.
     named: SlotSet,
+    pub(crate) on_probation: BTreeSet<NodeName>,
     /// The number of this host's virtual nodes.
     pub(crate) members: usize,
     settling: Settling,
@@ -224,6 +225,7 @@ impl Owner {
             clock: VersionClock::new(config.id_high),
             view: SharedView::default(),
             named: SlotSet::default(),
+            on_probation: BTreeSet::new(),
             members: 1,
             settling: Settling::default(),
             forming: None,

@@ -6,6 +6,7 @@ pub(crate) mod floor_table;
 pub(crate) mod hang;
 pub(crate) mod pace;
 pub(crate) mod placement;
+pub(crate) mod probation;
 pub(crate) mod reach;
 mod refusals;
 pub(crate) mod room;
@@ -22,6 +23,7 @@ use proto::slot::Slot;
 use self::floor_table::Floors;
 use self::hang::{DiskState, Hang};
 use self::placement::Placement;
+use self::probation::Probation;
 use self::reach::Reach;
 use self::room::Room;
 use self::scheduler::Scheduler;
@@ -51,6 +53,7 @@ pub(crate) struct Host {
     pub(crate) promises: Promises,
     pub(crate) room: Room,
     pub(crate) hang: Hang,
+    pub(crate) probation: Probation,
     /// Whether this host has not served all its slots since it joined the ring.
     pub(crate) is_new: bool,
     /// Whether a partition has just healed. The ring still names this host for too many slots, so
@@ -84,6 +87,7 @@ impl Host {
             promises: Promises::default(),
             room: Room::default(),
             hang: Hang::default(),
+            probation: Probation::default(),
             is_new: true,
             is_merging: false,
             is_leaving: false,
@@ -118,7 +122,12 @@ impl Host {
 
     /// Whether this host leaves its slots with their deputies.
     pub(crate) fn stays_away(&self) -> bool {
-        self.room.is_lacking() || self.hang.stays_away()
+        self.room.is_lacking() || self.is_unreliable()
+    }
+
+    /// Whether this host stays away because it or its disk has lately stood still.
+    pub(crate) fn is_unreliable(&self) -> bool {
+        self.hang.stays_away() || self.probation.until().is_some()
     }
 
     /// Whether so many `able` hosts can serve without the other hosts of their `group`.

@@ -119,6 +119,8 @@ pub use self::config::ReplicaConfig;
 pub use self::copies::Copies;
 pub use self::host::hang::DiskState;
 pub use self::host::placement::{Placement, choose_hosts};
+#[doc(hidden)]
+pub use self::host::probation::Probation;
 pub use self::output::Output;
 pub use self::replica::Replica;
 #[doc(hidden)]

@@ -472,6 +472,10 @@ impl Replica {
     /// Other hosts have taken this one for down, and may have begun serving its slots.
     #[doc(hidden)]
     pub fn handle_given_up(&mut self, copies: &mut impl Copies, now: Now) {
+        if self.protocol().delegates_when_full() {
+            self.host.probation.note_return(now.mono);
+            self.wake_by(self.host.probation.until());
+        }
         if !planted::is(Bug::SleeperAnswers) {
             self.step_each(self.slots.all(), copies, now, SlotState::handle_given_up);
         }

@@ -3,6 +3,8 @@
 //! It answers two questions by binary search: whether a member of this node owns a position, and
 //! where a lookup goes next. Fingers only help with the second.
 
+use std::collections::BTreeSet;
+
 use crate::id::{Id, IdArc};
 use crate::peer::{NodeName, Peer};
 use crate::slot::SlotSet;
@@ -130,6 +132,38 @@ impl RoutingView {
         let members = self.own.iter();
         let ends = members.flat_map(|own| own.predecessor.iter().chain([&own.me]));
         SlotSet::from_arcs(ends.map(Peer::id), |at| self.owner_of(at).is_some())
+    }
+
+    /// The member that would own `target` without the hosts that are `aside`, if one of them seems to own it.
+    /// It may be a member of this node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn deputy_of(&self, target: &Id, aside: &BTreeSet<NodeName>) -> Option<&Peer> {
+        let is_aside = |peer: &Peer| aside.contains(peer.name());
+        let (own, owner) = (
+            &self.member_after(target)?.me,
+            self.closest_following(target, |_| true)?,
+        );
+        let distance = |peer: &&Peer| target.distance_to(&peer.id());
+        if !is_aside(owner) || distance(&own) < distance(&owner) {
+            return None;
+        }
+        let other = self.closest_following(target, |peer| !is_aside(peer));
+        other.into_iter().chain([own]).min_by_key(distance)
+    }
+
+    /// The own slots, and those for which [`RoutingView::deputy_of`] names a member of this node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn slots_without(&self, aside: &BTreeSet<NodeName>) -> SlotSet {
+        if aside.is_empty() {
+            return self.own_slots();
+        }
+        let ends = self.own.iter().map(|own| &own.me).chain(&self.hops);
+        let is_own = |peer: &Peer| self.own.iter().any(|own| own.me == *peer);
+        SlotSet::from_arcs(ends.map(Peer::id), |at| {
+            self.owner_of(at).is_some() || self.deputy_of(at, aside).is_some_and(is_own)
+        })
     }
 
     /// Whether this node is in a ring with others, and none of its members owns more than in an

@@ -258,6 +258,9 @@ impl Core {
                 if let Some(ring) = &mut self.ring {
                     ring.handle_down(&host, now);
                 }
+                if is_dead {
+                    self.forget_stalls(&host);
+                }
                 self.router.forget_node(&host);
                 self.router.retry_lookups(true, now);
                 self.steer_gateway(|it, cx| it.handle_down(&host, is_dead, cx));
@@ -274,6 +277,9 @@ impl Core {
                     self.tell_levels(|levels| levels.handle_up(&host));
                 }
                 self.take_features(&host, features);
+                if is_back {
+                    self.note_stall(&host);
+                }
                 self.owner.handle_up(&host, is_back, now);
                 if let Some(ring) = self.ring.as_mut().filter(|_| is_back) {
                     ring.handle_return(&host, now);

@@ -76,6 +76,12 @@ impl Gateway {
         }
     }
 
+    /// A peer is on probation.
+    pub(crate) fn bypass(&mut self, host: &NodeName) {
+        self.bypassed.insert(host.clone());
+        self.close_runs(host);
+    }
+
     /// The peers whose answers operations wait for.
     pub(crate) fn awaited(&self) -> Vec<NodeName> {
         let mut hosts = BTreeSet::from_iter(self.operations.iter().filter_map(Operation::peer));

@@ -174,7 +174,7 @@ impl Gateway {
     fn open_run(&mut self, place: usize, core: u8, now: Now) -> Option<u64> {
         let relay_delay = self.relay_delay();
         let (host, runs) = (&mut self.slot_map.hosts[place], &mut self.runs);
-        if self.avoided.contains(&host.name) {
+        if self.avoided.contains(&host.name) || self.bypassed.contains(&host.name) {
             return None;
         }
         // These are the time limits that an operation gives its first attempt.

@@ -48,8 +48,9 @@ impl Owner {
         if let Some(forming) = self.forming.as_mut().filter(|_| is_new) {
             forming.handle_view(view, now.mono);
         }
-        let has_moved =
-            is_new && std::mem::replace(&mut self.named, view.own_slots()) != self.named;
+        let has_moved = is_new
+            && std::mem::replace(&mut self.named, view.slots_without(&self.on_probation))
+                != self.named;
         if !is_followed && (is_new || is_urgent || self.settling.due().is_none()) {
             self.settling.handle_view(change, has_moved, now.mono);
         }
@@ -59,6 +60,12 @@ impl Owner {
             return self.follow_view(now);
         }
         self.update_is_alone();
+    }
+
+    /// Takes requests from all gateways for the slots that this node probably serves in place of these hosts.
+    pub(crate) fn deputise_for(&mut self, hosts: BTreeSet<NodeName>) {
+        self.named = self.view.slots_without(&hosts);
+        self.on_probation = hosts;
     }
 
     /// Speeds up the claim of a slot for which a request waits.

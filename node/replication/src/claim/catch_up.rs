@@ -1,6 +1,7 @@
 //! A host that the ring names copies a slot before it claims it. Meanwhile the old host keeps
 //! serving, sends the records, and gets the requests. That also lasts while the named host has no
-//! room, or its disk hangs. The old host finishes its writes before it tells the named one to claim, so
+//! room, its disk hangs, or it is on probation.
+//! The old host finishes its writes before it tells the named one to claim, so
 //! none ends as unknown.
 
 use std::time::Duration;
@@ -28,7 +29,7 @@ pub(crate) struct CatchUp {
     pub(crate) due: Duration,
     /// Whether the source has said that it serves.
     pub(crate) is_served: bool,
-    /// Whether this host could not store the records, and whether a hanging disk was the reason.
+    /// Whether this host could not store the records, and whether a hanging disk or a probation was the reason.
     is_full: bool,
     has_hung: bool,
 }
@@ -65,7 +66,7 @@ impl CatchUp {
 
     /// This host cannot store the records.
     pub(crate) fn note_full(&mut self, host: &Host) {
-        (self.is_full, self.has_hung) = (true, host.hang.stays_away());
+        (self.is_full, self.has_hung) = (true, host.is_unreliable());
     }
 
     /// The source, if it owes an answer.

@@ -48,6 +48,11 @@ impl Replica {
                 .is_some_and(|it| it.leadership.has_new_witness(slot, &self.host))
     }
 
+    #[doc(hidden)]
+    pub const fn is_on_probation(&self) -> bool {
+        self.host.probation.until().is_some()
+    }
+
     /// Whether this host has joined a running ring, whose hosts serve its slots until it has claimed them.
     #[doc(hidden)]
     pub const fn is_newcomer(&self) -> bool {

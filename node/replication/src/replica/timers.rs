@@ -28,6 +28,8 @@ impl Replica {
         if self.timer_at.take_if(|at| *at <= now.mono).is_none() {
             return stalled;
         }
+        // The catch-ups repeat their requests, and so notice the end by themselves.
+        self.host.probation.expire(now.mono);
         self.retry_away(copies, now);
         self.recheck_hosts(copies, now);
         self.replace_lost(copies, now);
@@ -66,6 +68,7 @@ impl Replica {
             self.places().next_given_up(),
             self.host.scheduler.next_due(now.mono),
             self.recheck_at,
+            self.host.probation.until(),
             self.leaves_by,
             self.host.setting_aside.first().map(|_| now.mono),
         ];

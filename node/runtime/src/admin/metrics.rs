@@ -483,12 +483,13 @@ fn counters() -> [Row; 67] {
 }
 
 #[rustfmt::skip]
-fn gauges() -> [Row; 32] {
+fn gauges() -> [Row; 33] {
     [
         ("store_records", "Records held", None, |c| c.memory.records),
         ("store_tombstones", "Tombstones held", None, |c| c.memory.tombstones),
         ("slots_served", "Slots served", None, |c| c.copies.served),
         ("slots_unserved", "Slots to serve that are not served yet", None, |c| c.copies.unserved),
+        ("on_probation", "Shards that leave their slots to other hosts after repeated stalls", None, |c| c.is_on_probation.into()),
         ("slots_lacking_copies", "Slots whose copies may lack values", None, |c| {
             c.copies.incomplete()
         }),

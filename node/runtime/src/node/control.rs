@@ -153,6 +153,7 @@ pub(crate) struct CoreReport {
     pub(crate) index_bytes: u64,
     pub(crate) reads: ReadCounts,
     pub(crate) slot_work: WorkCounts,
+    pub(crate) is_on_probation: bool,
     pub(crate) memory: ShardMemory,
     /// The figures of the log, if it is open.
     pub(crate) log: Option<LogReport>,
@@ -259,6 +260,7 @@ impl CoreReport {
                 shard: *core.shard().counters(),
                 reads: core.read_counts(),
                 slot_work: core.replica().work(),
+                is_on_probation: core.replica().is_on_probation(),
                 index_bytes: core.index_bytes() as u64,
                 memory: core.shard().memory(),
                 log,

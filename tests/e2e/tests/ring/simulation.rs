@@ -79,7 +79,7 @@ fn a_restart_and_a_return_move_no_empty_slot() {
 #[ignore = "long: large rings, and keys in every slot"]
 fn changes_of_rings_take_bounded_work() {
     for (hosts, has_keys) in [(5, false), (5, true), (33, false), (33, true)] {
-        count_changes(hosts, has_keys, &Changes::EVENTS);
+        count_changes(hosts, has_keys, &["restart", "kill", "staggered"]);
     }
 }
 
@@ -98,6 +98,24 @@ fn large_rings_start_without_giving_up_a_live_host() {
             assert_eq!(outcome.failure, None, "{changes:?}: {}", outcome.event);
         }
     }
+}
+
+#[test]
+fn a_host_that_keeps_stalling_holds_up_its_clients_only_twice() {
+    let _permit = Permit::take(UNITS_PER_CORE);
+    let changes = Changes {
+        seed: 0,
+        hosts: 5,
+        has_keys: false,
+        shares_processor: false,
+    };
+    let outcomes = changes.run(|event| event == "stalls");
+    for outcome in &outcomes {
+        assert_eq!(outcome.failure, None, "{}", outcome.event);
+    }
+    let waited = |event| outcomes.iter().find(|it| it.event == event).unwrap().waited;
+    let ratio = waited("stalls").div_duration_f64(waited("silent"));
+    assert!(ratio <= 2.5, "{ratio}");
 }
 
 /// `sim changes` shows the counts.

@@ -36,12 +36,12 @@ impl Changes {
         let outcomes =
             changes.run(|name| self.only.is_empty() || self.only.iter().any(|it| it == name));
         println!(
-            "event      seconds    steps messages   frames      kB  regroups  steps/turn  exchanges/turn  wait ms"
+            "event      seconds    steps messages   frames      kB  regroups  steps/turn  exchanges/turn  wait ms  waited s"
         );
         for outcome in &outcomes {
             let cost = outcome.cost;
             println!(
-                "{:10} {:7.1} {:8} {:8} {:8} {:7} {:9} {:11} {:15} {:8}",
+                "{:10} {:7.1} {:8} {:8} {:8} {:7} {:9} {:11} {:15} {:8} {:9.1}",
                 outcome.event,
                 outcome.time.as_secs_f64(),
                 cost.steps,
@@ -52,6 +52,7 @@ impl Changes {
                 cost.turn_steps_max,
                 cost.turn_exchanges_max,
                 outcome.longest_wait.as_millis(),
+                outcome.waited.as_secs_f64(),
             );
         }
         for outcome in outcomes {

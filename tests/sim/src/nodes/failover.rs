@@ -42,6 +42,9 @@ pub struct Outcome {
     pub live_given_up: u64,
     #[doc(hidden)]
     pub cost: Cost,
+    /// The sum of the waits that clients have noticed.
+    #[doc(hidden)]
+    pub waited: Duration,
     /// The simulated time that the event has taken.
     #[doc(hidden)]
     pub time: Duration,
@@ -76,6 +79,8 @@ enum Promise {
     DiskFailover,
     /// The same after the cores of a host have waited for one that stands still.
     CoreFailover,
+    /// Only the requests in progress at the first two stalls of a host may fail.
+    Stalls,
     /// They get no wrong answer, but too few hosts can write.
     Outage,
 }
@@ -403,6 +408,7 @@ impl Failover {
             repeated,
             errors,
             has_outwaited,
+            waited,
         } = self.clients.take_results();
         let (wait_max, errors_until) = match promise {
             Promise::Unnoticed => (UNNOTICED_WAIT_MAX, None),
@@ -414,6 +420,7 @@ impl Failover {
                 FAILOVER_WAIT_MAX + STANDSTILL,
                 Some(FAILOVER_WAIT_MAX + STANDSTILL),
             ),
+            Promise::Stalls => (FAILOVER_WAIT_MAX + STALL, Some(STALL * 3)),
             Promise::Outage => (Duration::MAX, Some(Duration::MAX)),
         };
         let failure = ended.err().or_else(|| {
@@ -439,6 +446,7 @@ impl Failover {
             steps: cost.steps,
             live_given_up: cost.live_given_up,
             cost,
+            waited,
             time: self.world.now() - began,
             failure,
         });
@@ -490,6 +498,8 @@ const UNNOTICED_WAIT_MAX: Duration = Duration::from_millis(300);
 const FAILOVER_WAIT_MAX: Duration = Duration::from_millis(1_400);
 /// The failure detector waits so much longer for a silent host that still sends requests.
 const GRACE: Duration = Duration::from_secs(2);
+/// A host that keeps stalling stands still for so long, and then runs for as long.
+const STALL: Duration = Duration::from_millis(1_500);
 /// A host waits so long for its disk.
 const HANG: Duration = Duration::from_secs(3);
 /// A core notices within this time that another one stands still.

@@ -1,4 +1,4 @@
-//! Counts the work of a founding, of a kill with its return, and of restarts of all hosts.
+//! Counts the work of a founding, of a kill with its return, of stalls, and of restarts of all hosts.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use proto::key::Key;
 use proto::message::{Answer, Request};
 use proto::slot::{SLOTS, Slot, SlotSet};
 
-use super::{Failover, Outcome, Promise};
+use super::{Failover, Outcome, Promise, STALL};
 use crate::nodes::Asked;
 
 /// A ring of `chordite init`, and the machines on which it runs.
@@ -23,7 +23,7 @@ pub struct Changes {
 
 impl Changes {
     /// The events that may follow the founding.
-    pub const EVENTS: [&str; 3] = ["restart", "kill", "staggered"];
+    pub const EVENTS: [&str; 4] = ["restart", "kill", "stalls", "staggered"];
 
     /// Founds the ring, and goes through the events whose names `is_wanted` accepts.
     pub fn run(self, is_wanted: impl Fn(&str) -> bool) -> Vec<Outcome> {
@@ -48,6 +48,9 @@ impl Changes {
             ring.kill(victim);
             ring.clients.gateways.clear();
         }
+        if is_wanted("stalls") {
+            ring.compare_stalls();
+        }
         if is_wanted("staggered") {
             ring.observe("staggered", Promise::Unnoticed, |it| {
                 it.restart_all(STAGGER)
@@ -64,6 +67,23 @@ impl Failover {
             1 => Ok(()),
             founders => Err(format!("the ring has {founders} founders")),
         }
+    }
+
+    /// One host falls silent once. Then another one runs for half of the time.
+    fn compare_stalls(&mut self) {
+        for (event, victim, stalls) in [("silent", 1, 1), ("stalls", 2, 7)] {
+            self.clients.gateways = (0..self.hosts).filter(|it| *it != victim).collect();
+            self.observe(event, Promise::Stalls, |it| {
+                (0..stalls).try_for_each(|_| {
+                    it.world.pause(victim);
+                    it.run_for(STALL)?;
+                    it.world.resume(victim);
+                    it.run_for(STALL)
+                })
+            });
+            self.observe("back", Promise::Unnoticed, Self::settle);
+        }
+        self.clients.gateways.clear();
     }
 
     fn restart_all(&mut self, pause: Duration) -> Result<(), String> {

@@ -38,6 +38,8 @@ pub(super) struct Results {
     pub(super) first: Slowest,
     /// The repeated requests, whose waits include the first attempt.
     pub(super) repeated: Slowest,
+    /// The sum of the long waits of first requests.
+    pub(super) waited: Duration,
     /// Each error, with the time from the event to its first attempt.
     pub(super) errors: Vec<(Duration, String)>,
     /// Whether a first request has succeeded after it had waited for a new owner.
@@ -165,6 +167,9 @@ impl Clients {
             let slot = key(number).slot().number();
             let request = || format!("request {} at {since:.3?} to {node}, slot {slot}", ticket.0);
             let (wait, results) = (world.now() - since, &mut self.results);
+            if !is_repeated && wait > NOTICED_WAIT {
+                results.waited += wait;
+            }
             let slowest = if is_repeated {
                 &mut results.repeated
             } else {
@@ -239,5 +244,6 @@ const COUNTERS: usize = 1_000;
 const LONG_KEYS: usize = 200;
 /// A request whose owner answers takes less time.
 const LONG_WAIT: Duration = Duration::from_millis(300);
+const NOTICED_WAIT: Duration = Duration::from_millis(20);
 /// The time between two requests.
 const PAUSE: Duration = Duration::from_millis(2);
