@@ -503,7 +503,7 @@ impl Follower {
         }
         // A host that leaves must not overlook records that are still on their way to its disk.
         let is_storing = cx.host.is_leaving && cx.copies.is_storing(cx.slot);
-        if !has_records && !is_storing && !cx.standing().is_member() {
+        if !has_records && !is_storing && !self.has_needed_mark(cx) {
             (self.is_owing, self.is_needed) = (false, false);
             self.has_led = false;
             return;
@@ -524,6 +524,13 @@ impl Follower {
         self.send_offer(cx);
     }
 
+    /// Whether the next owner may need this host's mark, even without records. An owner can lose the slot
+    /// before it is in the group. The group then still follows it, and offers nothing for minutes.
+    fn has_needed_mark(&self, cx: &Context<'_>) -> bool {
+        let standing = cx.standing();
+        standing.is_member() || self.has_led && standing.mark.is_some() && !cx.host.is_leaving
+    }
+
     /// Plans the next offer, unless there is one.
     pub(crate) fn plan(&mut self, will_claim: bool, cx: &mut Context<'_>) {
         if std::mem::take(&mut self.is_queued) && !will_claim {
@@ -535,7 +542,7 @@ impl Follower {
         let has_copy = || {
             !self.deferred.is_empty()
                 || cx.copies.has_records(cx.slot)
-                || cx.standing().is_member()
+                || self.has_needed_mark(cx)
                 || cx.copies.is_storing(cx.slot)
         };
         let is_awaited = self.is_owing || self.is_needed && cx.host.is_gone;

@@ -3,6 +3,7 @@
 
 mod applications;
 mod census;
+mod joins;
 mod merge;
 mod overlaps;
 mod rest;
