@@ -3,6 +3,7 @@
 //!
 //! `cargo bench --bench changes` also starts 33 hosts on one core. It fails if they give up a live host.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -16,7 +17,7 @@ use harness::resp::{Client, Reply};
 use harness::usage::Cpu;
 use proto::key::Key;
 use proto::slot::SLOTS;
-use rustix::thread::{CpuSet, sched_getcpu, sched_setaffinity};
+use rustix::thread::{CpuSet, Pid, sched_getcpu, sched_setaffinity};
 
 #[derive(Parser)]
 struct Options {
@@ -90,7 +91,18 @@ fn five_hosts(program: &Path) -> [f64; EVENTS.len()] {
 fn crowd(program: &Path) {
     let mut core = CpuSet::new();
     core.set(sched_getcpu());
-    sched_setaffinity(None, &core).expect("this thread runs on that core");
+    // A process inherits the cores of the thread that starts it, and the harness has its own thread for that.
+    for thread in fs::read_dir("/proc/self/task")
+        .expect("Linux lists the threads")
+        .flatten()
+    {
+        let id = thread
+            .file_name()
+            .to_string_lossy()
+            .parse()
+            .expect("a number");
+        sched_setaffinity(Pid::from_raw(id), &core).expect("this process may run on that core");
+    }
     let mut hosts = plan(CROWD);
     for event in &EVENTS[..2] {
         let began = Instant::now();
