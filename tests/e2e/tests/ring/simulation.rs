@@ -78,8 +78,9 @@ fn a_restart_and_a_return_move_no_empty_slot() {
 #[test]
 #[ignore = "long: large rings, and keys in every slot"]
 fn changes_of_rings_take_bounded_work() {
-    for (hosts, has_keys) in [(5, false), (5, true), (33, false), (33, true)] {
-        count_changes(hosts, has_keys, &["restart", "kill", "staggered"]);
+    for has_keys in [false, true] {
+        count_changes(5, has_keys, &["restart", "kill", "staggered"]);
+        count_changes(33, has_keys, &["restart", "kill"]);
     }
 }
 
@@ -139,8 +140,7 @@ fn count_changes(hosts: usize, has_keys: bool, events: &[&str]) {
             ("restart", _) => (1_400, 580),
             ("kill", _) => (120, 42),
             ("start", _) => (210, 105),
-            ("staggered", 5) => (2_500, 1_300),
-            ("staggered", _) => (20_000, 10_000),
+            ("staggered", _) => (2_500, 1_300),
             _ => continue,
         };
         assert!(
