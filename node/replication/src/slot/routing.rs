@@ -19,7 +19,7 @@ impl SlotState {
         stream: &'a mut Stream,
         host: &mut Host,
     ) -> &'a Route {
-        // The sweep may not have reached this slot, and a former replica misses the next write.
+        // This slot may still be in the backlog, and a former replica misses the next write.
         let targets = self.targets(slot, host);
         self.repair.keep_targets(&targets);
         if let Some(group) = self.leadership.group_mut() {
