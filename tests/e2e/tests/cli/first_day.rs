@@ -17,7 +17,7 @@ use rustix::process::Signal;
 
 #[test]
 fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
-    // The nodes need processor time to find each other within the ten seconds of the manual.
+    // A start takes seconds of processor time, and has to end within the ten of the manual.
     let _permit = Permit::take(12);
     let ring = RingBuilder::without_init(3).set(&["data_dir = data"]);
     let plans: [_; 3] = ring.plans(&Authority::create("same"));
@@ -25,14 +25,6 @@ fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
     for (round, order) in [[0, 1, 2], [2, 1, 0], [1, 2, 0]].into_iter().enumerate() {
         let nodes = order.map(|index| plans[index].clone().start());
         deadline::until("all three are one ring", secs(10), || {
-            order
-                .iter()
-                .zip(&nodes)
-                .all(|(index, it)| it.node(*index).member_count() == Some(96))
-                .then_some(())
-        });
-        // The claims of all slots take seconds of processor time, so their duration depends on the machine.
-        deadline::until("the ring serves all slots", secs(60), || {
             nodes.iter().all(is_ready_ring).then_some(())
         });
         if round == 0 {
