@@ -44,10 +44,19 @@ impl Replica {
         let timeout = self.host.urgent_timeout();
         let mut due = self.slots.take_due(timeout, now.mono);
         // Only a slot with work in progress has deadlines, and those must not wait in the backlog.
-        for slot in due.extract_if(.., |slot| !self.slots.is_in_progress(*slot)) {
-            self.host
-                .scheduler
-                .push_overdue(slot, self.slots.unserved.contains(slot));
+        let at_rest = due.extract_if(.., |slot| !self.slots.is_in_progress(*slot));
+        for slot in Vec::from_iter(at_rest) {
+            // A plan is never postponed, so after an exchange it still has the deadline of the answer.
+            match self
+                .share(slot)
+                .and_then(|it| it.next_due(&self.host, now.mono))
+            {
+                Some(at) if at > now.mono => self.slots.plan(slot, at),
+                _ => self
+                    .host
+                    .scheduler
+                    .push_overdue(slot, self.slots.unserved.contains(slot)),
+            }
         }
         stalled.extend(self.check_streams(copies, now));
         for &slot in &due {
