@@ -58,6 +58,8 @@ pub use misbehaviour::Misbehaviour;
 pub use ring::Ring;
 pub use router::{Router, RouterConfig, RouterOutput};
 pub use rtt::{RttBounds, RttTable};
+#[doc(hidden)]
+pub use successors::first_of_hosts;
 pub use view::{OwnMember, RoutingView, Step, StepRule};
 
 /// The settings of a member; the same for all virtual nodes of a host.

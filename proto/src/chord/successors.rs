@@ -141,10 +141,7 @@ impl SuccessorList {
 }
 
 /// The first member of each host among `peers`, except for the host `own`.
-pub(super) fn first_of_hosts<'a>(
-    peers: impl Iterator<Item = &'a Peer>,
-    own: &NodeName,
-) -> Vec<&'a Peer> {
+pub fn first_of_hosts<'a>(peers: impl Iterator<Item = &'a Peer>, own: &NodeName) -> Vec<&'a Peer> {
     let mut firsts: Vec<&Peer> = Vec::new();
     for peer in peers.filter(|peer| peer.name() != own) {
         if firsts.iter().all(|first| first.name() != peer.name()) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use proto::chord::{ChordOutput, Ring, RouterOutput};
+use proto::chord::{ChordOutput, Ring, RouterOutput, first_of_hosts};
 use proto::codec;
 use proto::message::health::ClockState;
 use proto::message::scan::{Page, Scan};
@@ -391,19 +391,15 @@ impl Core {
 }
 
 /// The other hosts in the successor lists and predecessors of a view.
-fn neighbours<'a>(view: &'a SharedView, own: &NodeName) -> std::vec::IntoIter<&'a NodeName> {
+fn neighbours<'a>(
+    view: &'a SharedView,
+    own: &NodeName,
+) -> impl Iterator<Item = &'a NodeName> + Clone + use<'a> {
     let near = view
         .own
         .iter()
         .flat_map(|it| it.successors.iter().chain(&it.predecessor));
-    // Hundreds of entries name a few hosts, and to sort names costs more than to find equal ones.
-    let mut hosts = Vec::new();
-    for host in near.map(Peer::name) {
-        if host != own && !hosts.contains(&host) {
-            hosts.push(host);
-        }
-    }
-    hosts.into_iter()
+    first_of_hosts(near, own).into_iter().map(Peer::name)
 }
 
 /// The lookup that a message ends. It is also the request id of the frame, so that the receiving

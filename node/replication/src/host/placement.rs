@@ -7,7 +7,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::chord::OwnMember;
+use proto::chord::{OwnMember, first_of_hosts};
 use proto::copy_rules::Zone;
 use proto::id::Id;
 use proto::peer::{NodeName, Peer, RingParams};
@@ -108,14 +108,10 @@ impl Placement {
     }
 
     fn distinct_hosts(&self, own: &OwnMember) -> Vec<Peer> {
-        let mut hosts: Vec<Peer> = Vec::new();
-        for peer in &own.successors {
-            let is_known = hosts.iter().any(|host| host.name() == peer.name());
-            if *peer.name() != self.name && !is_known {
-                hosts.push(peer.clone());
-            }
-        }
-        hosts
+        first_of_hosts(own.successors.iter(), &self.name)
+            .into_iter()
+            .cloned()
+            .collect()
     }
 
     /// The view that the copies follow.
