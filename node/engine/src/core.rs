@@ -41,7 +41,7 @@ use proto::peer::{NodeName, Peer};
 use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::{Now, earliest};
-use replication::{CopiesReport, DoubtReport, Probation, Replica, ReplicaConfig, SharedView};
+use replication::{CopiesReport, DoubtReport, Replica, ReplicaConfig, SharedView};
 use storage::shard::Shard;
 use storage::wal::cipher::Encryption;
 use storage::wal::disk::DiskDone;
@@ -80,8 +80,8 @@ pub struct Core {
     ring: Option<Lazy<Ring>>,
     peers: Peers,
     tunnels: Tunnels,
-    /// The peers that have stalled in the last minute.
-    probations: BTreeMap<NodeName, Probation>,
+    /// The peers on probation, each with the end of it.
+    probations: BTreeMap<NodeName, Duration>,
     router: Router,
     gateway: Gateway,
     owner: Lazy<Owner>,
@@ -416,7 +416,7 @@ impl Core {
         }
         self.judge_peers();
         if !self.probations.is_empty() {
-            self.expire_probations();
+            self.follow_probations();
         }
         if let Some(ring) = &mut self.ring {
             ring.handle_timeout(now);

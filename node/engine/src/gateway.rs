@@ -84,7 +84,7 @@ pub(super) struct Gateway {
     /// The peers that are suspects or down. They get no requests.
     avoided: BTreeSet<NodeName>,
     /// The peers on probation. The first attempt of a request goes to their deputies.
-    pub(crate) bypassed: BTreeSet<NodeName>,
+    bypassed: BTreeSet<NodeName>,
     /// The peers that are sending long answers, and until when the reads behind those are not repeated.
     sending: BTreeMap<NodeName, Duration>,
     clocks: Clocks,
@@ -368,13 +368,6 @@ impl Gateway {
             }
             (_, Message::Answer(mut answer)) => {
                 let was_passed_on = answer.route_mut().is_some_and(|it| it.rpcs > 0);
-                if let Some(peer) = operation
-                    .peer()
-                    .filter(|_| !was_passed_on && !answer.is_failed())
-                {
-                    // A host that serves is not on probation.
-                    self.bypassed.remove(peer);
-                }
                 add_route(&mut answer, operation.route);
                 if was_passed_on {
                     self.note_detour(index);

@@ -388,7 +388,7 @@ impl Leadership {
             host.reach
                 .reminding
                 .iter()
-                .chain(&host.reach.founder)
+                .chain(host.founder())
                 .chain(left)
                 .chain(witnesses)
                 .cloned(),

@@ -151,10 +151,9 @@ impl Host {
         self.timeout() / 2
     }
 
-    /// The claims of this host need the founder no longer, or cannot have it.
-    pub(crate) fn forget_founder(&mut self) {
-        self.reach.founder = None;
-        self.scheduler.credit.0.share(None);
+    /// The host that has just founded the ring, and so has all slots. In a large ring it is seldom near.
+    pub(crate) fn founder(&self) -> Option<&NodeName> {
+        self.scheduler.credit.0.founder()
     }
 
     /// The routes of all slots have to be computed again.

@@ -120,7 +120,7 @@ pub use self::copies::Copies;
 pub use self::host::hang::DiskState;
 pub use self::host::placement::{Placement, choose_hosts};
 #[doc(hidden)]
-pub use self::host::probation::Probation;
+pub use self::host::probation::PROBATION;
 pub use self::output::Output;
 pub use self::replica::Replica;
 #[doc(hidden)]

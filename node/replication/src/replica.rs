@@ -403,12 +403,11 @@ impl Replica {
     pub fn begin_forming(&mut self, joiners: &Joiners, copies: &mut impl Copies, now: Now) {
         self.host.scheduler.pace.0.is_held = true;
         if let Some(founder) = &joiners.founder {
-            self.host.reach.founder = Some(founder.clone());
             self.host
                 .scheduler
                 .credit
                 .0
-                .share(Some((founder, joiners.hosts.len())));
+                .share(founder, joiners.hosts.len());
         }
         // A slot in doubt is claimed again even if the ring names another host by then, but a replica is not.
         self.step_each(
@@ -465,6 +464,7 @@ impl Replica {
     /// begun serving its slots. It claims them again before it answers any request.
     pub fn handle_pause(&mut self, copies: &mut impl Copies, now: Now) {
         if self.has_partners() && !planted::is(Bug::SleeperAnswers) {
+            self.host.scheduler.pace.0.note_absence(now.mono);
             self.step_each(self.slots.all(), copies, now, SlotState::handle_pause);
         }
     }
@@ -476,6 +476,8 @@ impl Replica {
             self.host.probation.note_return(now.mono);
             self.wake_by(self.host.probation.until());
         }
+        let back_at = self.probation_end().unwrap_or(now.mono);
+        self.host.scheduler.pace.0.note_absence(back_at);
         if !planted::is(Bug::SleeperAnswers) {
             self.step_each(self.slots.all(), copies, now, SlotState::handle_given_up);
         }
@@ -595,12 +597,7 @@ impl Replica {
     /// a slot ready, so a single node serves as soon as it has its view.
     fn claim_all(&mut self, copies: &mut dyn Copies, now: Now) {
         if self.places().is_member() && !self.places().has_others() {
-            self.step_each(
-                self.slots.of_interest.iter().collect(),
-                copies,
-                now,
-                |_, _| {},
-            );
+            self.advance_all_now(copies, now);
         } else {
             self.advance_all(copies, now);
         }
@@ -658,8 +655,8 @@ impl Replica {
             self.host.rounds.reset(peer, self.host.rounds.link(peer));
         }
         self.host.reach.detours.0.lose(host);
-        if self.host.reach.founder.as_ref() == Some(host) {
-            self.host.forget_founder();
+        if self.host.founder() == Some(host) {
+            self.host.scheduler.credit.0.forget_founder();
         }
         let retry_at = self.host.reach.lose(host, now.mono);
         self.wake_by(Some(retry_at));

@@ -3,7 +3,7 @@
 //! The admin thread makes a map from the list of the ring's members, at most once a second. The
 //! cores read it to tell clients where a key is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -53,6 +53,14 @@ pub(crate) struct Range {
     pub(crate) host: usize,
 }
 
+/// A member of the ring: the index of its host, and the last slot of its arc.
+#[derive(Clone, Copy)]
+struct Place {
+    host: usize,
+    last: u16,
+    is_reliable: bool,
+}
+
 impl Cluster {
     /// The newest map, however old it is.
     pub(crate) fn last(&self) -> Option<Arc<SlotMap>> {
@@ -71,7 +79,15 @@ impl Cluster {
 
 impl SlotMap {
     /// Makes a map for this host from the members of the ring in ascending order.
-    pub(crate) fn new(members: &[RingMember], config: &Config, now: Duration) -> Self {
+    ///
+    /// The slots of a host `on_probation` go to its deputies, all but one. A client scans and flushes only the
+    /// hosts in its map, and each of them covers the slots for which the ring names it.
+    pub(crate) fn new(
+        members: &[RingMember],
+        on_probation: &BTreeSet<NodeName>,
+        config: &Config,
+        now: Duration,
+    ) -> Self {
         let mut map = Self {
             made: now,
             hosts: vec![own_host(config, config.cluster_address)],
@@ -87,16 +103,30 @@ impl SlotMap {
                     map.hosts.len() - 1
                 })
             });
-            places.extend(last_slot(&member.id).map(|last| (host, last)));
-        }
-        let mut next = 0;
-        for &(host, last) in &places {
-            map.add(next, last, host);
-            next = next.max(last + 1);
+            let is_reliable = on_probation.iter().all(|it| it.as_str() != member.node);
+            places.extend(last_slot(&member.id).map(|last| Place {
+                host,
+                last,
+                is_reliable,
+            }));
         }
         // The positions after the last member belong to the first one.
-        if let Some(&(host, _)) = places.first() {
-            map.add(next, SLOTS - 1, host);
+        let wrapped = places.first().map(|first| Place {
+            last: SLOTS - 1,
+            ..*first
+        });
+        let (mut next, mut listed) = (0, BTreeSet::new());
+        for (index, place) in places.iter().chain(&wrapped).enumerate() {
+            if next <= place.last && listed.insert(place.host) {
+                map.add(next, next, place.host);
+                next += 1;
+            }
+            let server = places[index..]
+                .iter()
+                .chain(&places)
+                .find(|it| it.is_reliable);
+            map.add(next, place.last, server.unwrap_or(place).host);
+            next = next.max(place.last + 1);
         }
         map
     }
@@ -263,7 +293,12 @@ mod tests {
     }
 
     fn map(members: &[RingMember]) -> SlotMap {
-        SlotMap::new(members, &Config::defaults(), Duration::ZERO)
+        SlotMap::new(
+            members,
+            &BTreeSet::new(),
+            &Config::defaults(),
+            Duration::ZERO,
+        )
     }
 
     #[test]
@@ -287,6 +322,23 @@ mod tests {
         let ends = map.ranges.windows(2);
         assert!(ends.clone().all(|pair| pair[0].last + 1 == pair[1].first));
         assert_eq!((map.ranges[0].first, ends.len()), (0, 4));
+    }
+
+    #[test]
+    fn a_host_on_probation_keeps_one_slot_unless_all_hosts_are_on_probation() {
+        let names = ["127.0.0.1:7501", "127.0.0.1:7502", "127.0.0.1:7503"];
+        let members = [("20", 1), ("40", 0), ("80", 1), ("c0", 2)]
+            .map(|(id, host)| member(id, names[host], 7701));
+        let ranges = |hosts: &[&str]| {
+            let hosts = hosts
+                .iter()
+                .map(|it| NodeName::parse(it).unwrap())
+                .collect();
+            SlotMap::new(&members, &hosts, &Config::defaults(), Duration::ZERO).ranges
+        };
+        let ends = Vec::from_iter(ranges(&names[1..2]).iter().map(|it| (it.last, it.host)));
+        assert_eq!(ends, [(0, 1), (0x1010, 0), (0x3030, 2), (SLOTS - 1, 0)]);
+        assert_eq!(ranges(&names), ranges(&[]));
     }
 
     #[test]

@@ -5,8 +5,10 @@
 //!     1  variant     from 0, in the order of `Finding` or `Tunnel`
 //!     2  length n    of the name; 0 if the variant has none
 //!     n  name
-//!     …  the features of `Reached` in 8 bytes, or whole frames
+//!     …  the features of `Reached` or the milliseconds of `OnProbation` in 8 bytes, or whole frames
 //! ```
+
+use std::time::Duration;
 
 use super::encode::frame;
 use super::{DecodeError, kind};
@@ -17,13 +19,17 @@ use crate::peer::NodeName;
 /// The whole frame of a rumour.
 #[must_use]
 pub fn encode_rumour(request: RequestId, rumour: &Rumour) -> Vec<u8> {
-    let (variant, features) = match rumour.finding {
+    let (variant, number) = match rumour.finding {
         Finding::Suspect => (0, None),
         Finding::Down => (1, None),
         Finding::Reached(features) => (2, Some(features.to_le_bytes())),
         Finding::Unreached => (3, None),
+        Finding::OnProbation(left) => {
+            let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+            (4, Some(left_ms.to_le_bytes()))
+        }
     };
-    let rest = features.as_ref().map_or(&[][..], |it| it);
+    let rest = number.as_ref().map_or(&[][..], |it| it);
     write(kind::RUMOUR, request, (variant, rumour.host.as_str(), rest))
 }
 
@@ -33,6 +39,9 @@ pub fn decode_rumour(body: &[u8]) -> Result<Rumour, DecodeError> {
     let (variant, name, rest) = read(body).ok_or_else(malformed)?;
     let finding = match (variant, rest.try_into()) {
         (2, Ok(features)) => Finding::Reached(u64::from_le_bytes(features)),
+        (4, Ok(left_ms)) => {
+            Finding::OnProbation(Duration::from_millis(u64::from_le_bytes(left_ms)))
+        }
         (0, _) if rest.is_empty() => Finding::Suspect,
         (1, _) if rest.is_empty() => Finding::Down,
         (3, _) if rest.is_empty() => Finding::Unreached,
@@ -107,6 +116,7 @@ mod tests {
             Finding::Down,
             Finding::Reached(7),
             Finding::Unreached,
+            Finding::OnProbation(Duration::from_secs(30)),
         ] {
             let host = host.clone();
             let rumour = Rumour { host, finding };

@@ -2,10 +2,16 @@
 //!
 //! They are no variants of [`super::Message`], because programs match that enum without a wildcard.
 
+use std::time::Duration;
+
 use crate::peer::NodeName;
 
 /// The bit of `Hello::features` of a node that takes rumours, tunnels and sets of slots.
 pub const FEATURE_PEERS: u64 = 1 << 17;
+
+/// The bit of a node that takes [`Finding::OnProbation`].
+#[doc(hidden)]
+pub const FEATURE_PROBATION: u64 = 1 << 28;
 
 /// News about a host. It is the request and the answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,6 +35,9 @@ pub enum Finding {
     /// The sender has no link of its own to the host. Sent to that host itself, it says that this
     /// was so until now.
     Unreached,
+    /// The host is the sender, and leaves its slots to deputies for so long.
+    #[doc(hidden)]
+    OnProbation(Duration),
 }
 
 /// Frames on their way through a third node, the *witness*.

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use proto::message::ReplyTo;
-use proto::message::peers::{Finding, Rumour};
+use proto::message::peers::{FEATURE_PROBATION, Finding, Rumour};
 use proto::peer::NodeName;
 
 pub use self::peer::PeerState;
@@ -100,6 +100,8 @@ pub(crate) enum PeersOutput {
     GivenUp(NodeName),
     /// Another host had taken this one for down, and has reached it again.
     Readmitted(NodeName),
+    /// A peer leaves its slots to deputies for so long.
+    OnProbation(NodeName, Duration),
 }
 
 impl Peers {
@@ -362,6 +364,10 @@ impl Peers {
             return;
         }
         if reply.is_some() {
+            // Only the host itself knows whether it takes its slots.
+            if matches!(rumour.finding, Finding::OnProbation(_)) && rumour.host != *from {
+                return;
+            }
             self.outputs
                 .push_back(PeersOutput::TellCores(rumour.clone()));
         }
@@ -375,6 +381,9 @@ impl Peers {
                     .push_back(PeersOutput::Readmitted(from.clone()));
             }
             return;
+        }
+        if let Finding::OnProbation(left) = finding {
+            return self.outputs.push_back(PeersOutput::OnProbation(host, left));
         }
         if matches!(finding, Finding::Reached(_)) {
             self.retry(&host, now);
@@ -404,6 +413,23 @@ impl Peers {
             self.ping(&host, now);
         }
         self.judge(&host, now);
+    }
+
+    /// Tells some linked peers that this host is on probation. An earlier release would close the link.
+    pub(crate) fn announce_probation(
+        &mut self,
+        left: Duration,
+        is_meant: impl Fn(&NodeName) -> bool,
+    ) {
+        let takes_it = |peer: &Peer| peer.features.is_some_and(|it| it & FEATURE_PROBATION != 0);
+        let told = self
+            .table
+            .iter()
+            .filter(|(host, peer)| is_meant(host) && takes_it(peer));
+        let own = self.name.clone();
+        for host in Vec::from_iter(told.map(|(host, _)| host.clone())) {
+            self.tell(&host, &own, Finding::OnProbation(left));
+        }
     }
 
     pub(crate) fn handle_testimony(&mut self, from: &NodeName, rumour: &Rumour, now: Duration) {

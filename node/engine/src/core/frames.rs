@@ -85,6 +85,11 @@ impl Core {
         if *name != self.config.name {
             self.peers
                 .handle_hello(name, features, is_dialled, self.now.mono);
+            if is_dialled {
+                self.announce_probation(|peer| peer == name);
+            } else {
+                self.forget_probation(name);
+            }
             self.drain_peers();
             self.steer_clock(|clock, _| clock.handle_link(name));
         }

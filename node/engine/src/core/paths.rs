@@ -258,9 +258,6 @@ impl Core {
                 if let Some(ring) = &mut self.ring {
                     ring.handle_down(&host, now);
                 }
-                if is_dead {
-                    self.forget_stalls(&host);
-                }
                 self.router.forget_node(&host);
                 self.router.retry_lookups(true, now);
                 self.steer_gateway(|it, cx| it.handle_down(&host, is_dead, cx));
@@ -277,9 +274,7 @@ impl Core {
                     self.tell_levels(|levels| levels.handle_up(&host));
                 }
                 self.take_features(&host, features);
-                if is_back {
-                    self.note_stall(&host);
-                }
+                self.announce_probation(|peer| *peer == host);
                 self.owner.handle_up(&host, is_back, now);
                 if let Some(ring) = self.ring.as_mut().filter(|_| is_back) {
                     ring.handle_return(&host, now);
@@ -291,9 +286,11 @@ impl Core {
                 self.rejoin(&by);
             }
             PeersOutput::Readmitted(_) => {}
+            PeersOutput::OnProbation(host, left) => self.take_probation(host, left),
             PeersOutput::GivenUp(by) => {
                 self.owner
                     .steer_copies(|it, shard| it.handle_given_up(shard, now));
+                self.announce_probation(|_| true);
                 self.pager.forget();
                 self.rejoin(&by);
             }

@@ -1,55 +1,65 @@
 //! Leads requests past the hosts that are on probation, straight to their deputies.
 //!
-//! No message tells of a probation, so each core counts the stalls of its peers as they do themselves. A wrong
-//! guess costs a hop and no more, because only a claim lets a host serve a slot.
-//!
-//! The slot map still names such a host. A cluster client flushes and scans the hosts in its map, and each of
-//! them covers only the slots that the ring names it for.
+//! Such a host tells its peers itself, because in a large ring few of them notice a short stall. Outdated news
+//! only delays requests, because only a claim lets a host serve a slot.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::message::peers::{Finding, Rumour};
 use proto::peer::NodeName;
-use replication::Probation;
+use replication::PROBATION;
 
 use super::Core;
+use super::mail::Mail;
 
 impl Core {
-    /// A host that was given up as silent answers again.
-    pub(super) fn note_stall(&mut self, host: &NodeName) {
-        // A host that was cut off has given up all others, which have not stalled.
-        if !self.replica().protocol().delegates_when_full() || self.view.hops.is_empty() {
-            return;
-        }
-        let probation = self.probations.entry(host.clone()).or_default();
-        probation.note_return(self.now.mono);
-        if probation.until().is_some() {
-            self.gateway.bypass(host);
-            self.follow_bypasses();
+    /// The hosts that leave their slots to deputies after repeated stalls. This one may be among them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hosts_on_probation(&self) -> BTreeSet<NodeName> {
+        let own = self.replica().probation_end().map(|_| &self.config.name);
+        self.probations.keys().chain(own).cloned().collect()
+    }
+
+    /// Tells the linked peers for which `is_meant` returns true if this host is on probation.
+    pub(super) fn announce_probation(&mut self, is_meant: impl Fn(&NodeName) -> bool) {
+        if let Some(end) = self.replica().probation_end() {
+            self.peers
+                .announce_probation(end.saturating_sub(self.now.mono), is_meant);
         }
     }
 
-    /// The process of a host has ended, and the next one begins without stalls.
-    pub(super) fn forget_stalls(&mut self, host: &NodeName) {
-        self.probations.remove(host);
-        self.gateway.bypassed.remove(host);
-        self.follow_bypasses();
+    /// A peer is on probation for the time that is `left`, which may be zero.
+    pub(super) fn take_probation(&mut self, host: NodeName, left: Duration) {
+        self.probations
+            .insert(host, self.now.mono + left.min(PROBATION));
+        self.follow_probations();
     }
 
-    /// This needs no timer of its own: the gateway ends a bypass as soon as the host serves a request itself.
+    /// A peer has dialled, so it may be a new process. If it is still on probation, it says so on that link.
+    pub(super) fn forget_probation(&mut self, host: &NodeName) {
+        if self.probations.contains_key(host) {
+            let finding = Finding::OnProbation(Duration::ZERO);
+            self.mail_others(|| {
+                Mail::Rumour(Rumour {
+                    host: host.clone(),
+                    finding,
+                })
+            });
+            self.take_probation(host.clone(), Duration::ZERO);
+        }
+    }
+
+    /// Forgets the probations that have ended, and lets the requests pass the other hosts. That needs no timer
+    /// of its own, because a core that sends requests has timeouts several times a second.
     #[cold]
-    pub(super) fn expire_probations(&mut self) {
-        self.probations.retain(|host, probation| {
-            if probation.expire(self.now.mono) {
-                self.gateway.bypassed.remove(host);
-            }
-            *probation != Probation::default()
-        });
-        self.follow_bypasses();
-    }
-
-    fn follow_bypasses(&mut self) {
-        if self.gateway.bypassed != self.owner.on_probation {
-            // The own slots change, so new requests have to look for earlier ones in the gateway.
-            self.gateway.handle_view(self.now);
-            self.owner.deputise_for(self.gateway.bypassed.clone());
+    pub(super) fn follow_probations(&mut self) {
+        self.probations.retain(|_, end| *end > self.now.mono);
+        if self.probations.keys().ne(&self.owner.on_probation) {
+            let hosts = BTreeSet::from_iter(self.probations.keys().cloned());
+            self.gateway.bypass(hosts.clone(), self.now);
+            self.owner.deputise_for(hosts);
         }
     }
 }

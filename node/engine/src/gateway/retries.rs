@@ -76,10 +76,12 @@ impl Gateway {
         }
     }
 
-    /// A peer is on probation.
-    pub(crate) fn bypass(&mut self, host: &NodeName) {
-        self.bypassed.insert(host.clone());
-        self.close_runs(host);
+    /// These peers are on probation from now on.
+    pub(crate) fn bypass(&mut self, hosts: BTreeSet<NodeName>, now: Now) {
+        hosts.iter().for_each(|host| self.close_runs(host));
+        self.bypassed = hosts;
+        // The own slots change, so new requests have to look for earlier ones here.
+        self.handle_view(now);
     }
 
     /// The peers whose answers operations wait for.

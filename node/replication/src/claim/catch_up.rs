@@ -132,7 +132,7 @@ pub(crate) fn next_source(
     let host = &*cx.host;
     let mut hosts = hint
         .into_iter()
-        .chain(&host.reach.founder)
+        .chain(host.founder())
         .chain(host.placement.hosts_after(cx.slot));
     hosts
         .find(|it| *it != host.name() && !tried.contains(it) && !host.reach.is_lost(it))

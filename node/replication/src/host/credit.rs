@@ -10,8 +10,8 @@ use smallvec::SmallVec;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Credit {
     accounts: Vec<Account>,
-    /// A host with less credit than the others.
-    shared: Option<(NodeName, usize)>,
+    /// The founder of a new ring, and its credit, which is less than that of the others.
+    founder: Option<(NodeName, usize)>,
 }
 
 /// The accounts of the hosts whose answers one slot waits for. It lies in the slot's row.
@@ -36,14 +36,20 @@ pub(crate) struct Queue {
 }
 
 impl Credit {
-    /// So many hosts claim all their slots from this one at the same time. With full credit each, their
+    /// So many hosts claim all their slots from the founder at the same time. With full credit each, their
     /// requests would keep it from answering pings.
-    pub(crate) fn share(&mut self, source: Option<(&NodeName, usize)>) {
-        self.shared = source.map(|(host, claimants)| {
-            let limit =
-                CREDIT * CLAIMANTS_WITH_FULL_CREDIT / claimants.max(CLAIMANTS_WITH_FULL_CREDIT);
-            (host.clone(), limit.max(1))
-        });
+    pub(crate) fn share(&mut self, founder: &NodeName, claimants: usize) {
+        let limit = CREDIT * CLAIMANTS_WITH_FULL_CREDIT / claimants.max(CLAIMANTS_WITH_FULL_CREDIT);
+        self.founder = Some((founder.clone(), limit.max(1)));
+    }
+
+    pub(crate) fn founder(&self) -> Option<&NodeName> {
+        self.founder.as_ref().map(|(host, _)| host)
+    }
+
+    /// The claims of this host need the founder no longer, or cannot have it.
+    pub(crate) fn forget_founder(&mut self) {
+        self.founder = None;
     }
 
     /// The queue of the first of these hosts that has no credit left.
@@ -95,11 +101,11 @@ impl Credit {
                 .open
                 .checked_sub(1)
                 .expect("the request was counted");
-            account.is_spent &= account.open > account.limit(self.shared.as_ref()) / 2;
+            account.is_spent &= account.open > account.limit(self.founder.as_ref()) / 2;
         }
         for place in &awaited.0 {
             let account = &mut self.accounts[*place as usize];
-            account.is_spent |= account.open >= account.limit(self.shared.as_ref());
+            account.is_spent |= account.open >= account.limit(self.founder.as_ref());
         }
     }
 
@@ -134,8 +140,8 @@ impl Credit {
 }
 
 impl Account {
-    fn limit(&self, shared: Option<&(NodeName, usize)>) -> usize {
-        shared
+    fn limit(&self, founder: Option<&(NodeName, usize)>) -> usize {
+        founder
             .filter(|(host, _)| *host == self.host)
             .map_or(CREDIT, |(_, limit)| *limit)
     }

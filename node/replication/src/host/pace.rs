@@ -45,6 +45,13 @@ impl Pace {
         self.busy_until = self.busy_until.max(now + BUSY_TIME);
     }
 
+    /// The clients of this host use other hosts until then, for which each of its exchanges is work.
+    pub(crate) fn note_absence(&mut self, until: Duration) {
+        if self.busy_until > Duration::ZERO {
+            self.note_clients(until + RETURN_TIME);
+        }
+    }
+
     /// This host leaves for good. Its clients go to the others, for which each of its offers is work.
     pub(crate) fn note_leaving(&mut self, now: Duration) {
         if self.has_clients(now) {
@@ -129,6 +136,8 @@ const EXCHANGE_PAUSE: Duration = Duration::from_micros(100);
 const TAKEOVER_PAUSE: Duration = Duration::from_micros(350);
 /// A core has clients for so long after a request.
 const BUSY_TIME: Duration = Duration::from_millis(500);
+/// After an absence, the ring sends requests to a host again within this time.
+const RETURN_TIME: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -168,6 +177,17 @@ mod tests {
         pace.note_clients(Duration::ZERO);
         pace.note_leaving(Duration::ZERO);
         assert_eq!(portion(pace, Some(Exchange::Other), BUSY_TIME * 9).0, 16);
+    }
+
+    /// Regression: no request came during a pause, so the host woke at the pace of an idle one.
+    #[test]
+    fn a_host_that_had_clients_returns_slowly() {
+        let (pace, woken) = (&mut Pace::new(16_384), BUSY_TIME * 9);
+        pace.note_absence(woken);
+        assert_eq!(portion(pace, Some(Exchange::Other), woken).0, 256);
+        pace.note_clients(woken);
+        pace.note_absence(woken * 2);
+        assert_eq!(portion(pace, Some(Exchange::Other), woken * 2).0, 16);
     }
 
     #[test]

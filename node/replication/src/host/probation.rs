@@ -3,17 +3,16 @@
 
 use std::time::Duration;
 
-/// The stalls of one process. The host counts its own ones, and the gateways of the others count them too.
+/// The stalls of this process.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-#[doc(hidden)]
-pub struct Probation {
+pub(crate) struct Probation {
     returned_at: Option<Duration>,
     until: Option<Duration>,
 }
 
 impl Probation {
     /// The host was given up, and runs again.
-    pub fn note_return(&mut self, now: Duration) {
+    pub(crate) fn note_return(&mut self, now: Duration) {
         match self.returned_at.map(|at| now.saturating_sub(at)) {
             Some(gap) if gap < GAP_MIN => return,
             Some(gap) if gap <= GAP_MAX => self.until = Some(now + PROBATION),
@@ -23,22 +22,21 @@ impl Probation {
     }
 
     /// The end of the probation. It lasts until [`Probation::expire`] has seen that time.
-    #[must_use]
-    pub const fn until(&self) -> Option<Duration> {
+    pub(crate) const fn until(&self) -> Option<Duration> {
         self.until
     }
 
-    /// Returns whether the probation has just ended.
-    pub fn expire(&mut self, now: Duration) -> bool {
+    pub(crate) fn expire(&mut self, now: Duration) {
         self.returned_at.take_if(|at| *at + GAP_MAX < now);
-        self.until.take_if(|until| *until <= now).is_some()
+        self.until.take_if(|until| *until <= now);
     }
 }
 
 /// Several hosts tell of one stall, and their notices do not arrive together.
 const GAP_MIN: Duration = Duration::from_millis(1_500);
 const GAP_MAX: Duration = Duration::from_secs(60);
-const PROBATION: Duration = Duration::from_secs(30);
+/// A probation ends so long after the last stall.
+pub const PROBATION: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {

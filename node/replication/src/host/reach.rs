@@ -35,8 +35,6 @@ pub(crate) struct Reach {
     pub(crate) left: BTreeSet<NodeName>,
     /// Hosts that serve slots of this one. They may not be among the hosts after this one.
     pub(crate) reminding: BTreeSet<NodeName>,
-    /// The host that has just founded the ring, and so has all slots. In a large ring it is seldom near.
-    pub(crate) founder: Option<NodeName>,
 }
 
 impl Reach {

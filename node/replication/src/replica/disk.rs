@@ -82,7 +82,8 @@ impl Replica {
             && host.room.note_other(from, has_room, now.mono)
             && host.gives_up_slots()
         {
-            self.give_up_slots(copies, now);
+            // Writes fail here until their slots step aside, so they cannot wait in the backlog.
+            self.advance_all_now(copies, now);
         }
         self.judge_hang(copies, now);
     }
@@ -101,18 +102,8 @@ impl Replica {
             self.refuse_receipts(copies.committed(), copies);
             // The slots that wait for the disk refuse their requests, and return their credit.
             self.handle_committed(copies, now);
-            self.give_up_slots(copies, now);
+            self.advance_all_now(copies, now);
         }
-    }
-
-    /// Writes fail here until their slots step aside, so they cannot wait in the backlog.
-    fn give_up_slots(&mut self, copies: &mut impl Copies, now: Now) {
-        self.step_each(
-            self.slots.of_interest.iter().collect(),
-            copies,
-            now,
-            |_, _| {},
-        );
     }
 }
 

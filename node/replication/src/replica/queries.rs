@@ -48,9 +48,10 @@ impl Replica {
                 .is_some_and(|it| it.leadership.has_new_witness(slot, &self.host))
     }
 
+    /// Until when this host leaves its slots to deputies, because it has stalled repeatedly.
     #[doc(hidden)]
-    pub const fn is_on_probation(&self) -> bool {
-        self.host.probation.until().is_some()
+    pub const fn probation_end(&self) -> Option<Duration> {
+        self.host.probation.until()
     }
 
     /// Whether this host has joined a running ring, whose hosts serve its slots until it has claimed them.

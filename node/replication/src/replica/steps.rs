@@ -76,6 +76,16 @@ impl Replica {
         );
     }
 
+    /// Lets those slots take their steps in this turn.
+    pub(super) fn advance_all_now(&mut self, copies: &mut dyn Copies, now: Now) {
+        self.step_each(
+            self.slots.of_interest.iter().collect(),
+            copies,
+            now,
+            |_, _| {},
+        );
+    }
+
     /// Passes an input to these slots. Those at rest take their next steps from the backlog.
     pub(super) fn tell_each(
         &mut self,
@@ -201,7 +211,7 @@ impl Replica {
         }
         if self.is_whole() && !was_whole {
             self.host.reach.reminding.clear();
-            self.host.forget_founder();
+            self.host.scheduler.credit.0.forget_founder();
             self.host.is_new = false;
         }
     }

@@ -1,5 +1,6 @@
 //! The command `CLUSTER`: the hosts of the ring and their slots, in the words of Redis Cluster.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,12 @@ use crate::node::{NoAnswer, Node};
 /// The map of the ring. If a silent node holds up a new one, the last one has to do.
 pub(super) async fn current(node: &Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
     if serving::is_aside(node).await {
-        let map = SlotMap::new(&[], &node.current().config, clock::monotonic());
+        let map = SlotMap::new(
+            &[],
+            &BTreeSet::new(),
+            &node.current().config,
+            clock::monotonic(),
+        );
         return Ok(Arc::new(map));
     }
     let last = match node.cluster.last() {
@@ -60,7 +66,13 @@ async fn renew(node: Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
     if is_deserted(&node, &members).await? {
         members.clear();
     }
-    let map = SlotMap::new(&members, &node.current().config, clock::monotonic());
+    let on_probation = node.input(|core, _| core.hosts_on_probation()).await?;
+    let map = SlotMap::new(
+        &members,
+        &on_probation,
+        &node.current().config,
+        clock::monotonic(),
+    );
     Ok(node.cluster.renew(map))
 }
 

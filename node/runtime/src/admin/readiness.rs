@@ -5,7 +5,7 @@ use files::utc::wall_clock;
 use proto::message::health::ClockState;
 
 use crate::clock::explain_correction;
-use crate::node::control::{CoreReport, doubt_advice, total_doubt};
+use crate::node::control::{CoreReport, PROBATION_ADVICE, doubt_advice, total_doubt};
 use crate::node::disk_log::HANG_ADVICE;
 use crate::node::start::Progress;
 use crate::node::{NoAnswer, Node, Phase};
@@ -111,6 +111,9 @@ fn copies(cores: &[CoreReport]) -> Check {
     let missing = cores.iter().map(|core| core.copies.incomplete());
     match missing.sum::<u64>() {
         0 => (!cores.is_empty(), "copies".into()),
+        _ if cores.iter().any(|core| core.is_on_probation) => {
+            (false, format!("copies: {PROBATION_ADVICE}"))
+        }
         slots => (
             false,
             format!("copies: those of {slots} slots may lack values"),

@@ -7,13 +7,24 @@ use proto::slot::SLOTS;
 
 use super::readiness::Check;
 use super::survey::Survey;
+use crate::node::control::PROBATION_ADVICE;
 use crate::node::{NoAnswer, Node};
 
 pub(super) async fn checks(node: &Node) -> Vec<Check> {
     let judged = async {
         let survey = Survey::take(node).await?;
         let absent = survey.absent_voters(node).await?.len();
-        Ok::<_, NoAnswer>(obstacles(&survey, absent, &node.current().config))
+        let mut reasons = obstacles(&survey, absent, &node.current().config);
+        // The deputies report their slots as not in sync, which does not tell the operator why.
+        if !reasons.is_empty()
+            && node
+                .input(|core, _| core.replica().probation_end())
+                .await?
+                .is_some()
+        {
+            reasons.insert(0, PROBATION_ADVICE.into());
+        }
+        Ok::<_, NoAnswer>(reasons)
     };
     let reasons = judged.await.unwrap_or_else(|error| vec![error.to_string()]);
     if reasons.is_empty() {

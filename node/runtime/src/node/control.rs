@@ -87,6 +87,7 @@ pub(crate) struct Health {
     pub(crate) log_failure: Option<String>,
     pub(crate) is_disk_late: bool,
     pub(crate) is_disk_hung: bool,
+    pub(crate) is_on_probation: bool,
     /// Whether the ring keeps copies and has other hosts.
     pub(crate) is_replicated: bool,
     pub(crate) memory: ShardMemory,
@@ -97,6 +98,10 @@ pub(crate) struct Health {
     pub(crate) has_distrusted: bool,
     pub(crate) doubt: DoubtReport,
 }
+
+/// The meaning of a probation, for the log and the checks of readiness.
+pub(crate) const PROBATION_ADVICE: &str = "the ring has given this host up twice in a minute, so others serve its slots \
+    until it has run for 30 s without a stall: check its processors, swap and network";
 
 impl Health {
     pub(super) fn of(core: &Core) -> Self {
@@ -111,6 +116,7 @@ impl Health {
             log_failure,
             is_disk_late: core.replica().disk_state() != DiskState::Working,
             is_disk_hung: core.replica().is_disk_hung(),
+            is_on_probation: core.replica().probation_end().is_some(),
             is_replicated: core.replica().replication() > 1 && core.replica().places().has_others(),
             memory: core.shard().memory(),
             refused_full: core.shard().counters().refused_full,
@@ -260,7 +266,7 @@ impl CoreReport {
                 shard: *core.shard().counters(),
                 reads: core.read_counts(),
                 slot_work: core.replica().work(),
-                is_on_probation: core.replica().is_on_probation(),
+                is_on_probation: core.replica().probation_end().is_some(),
                 index_bytes: core.index_bytes() as u64,
                 memory: core.shard().memory(),
                 log,

@@ -1,5 +1,5 @@
-//! Watches the shards of a running node for failed logs, late disks, full memory, dropped tombstones and
-//! slots in doubt, and tells core 0 the state of all shards together.
+//! Watches the shards of a running node for failed logs, late disks, full memory, dropped tombstones,
+//! probations and slots in doubt, and tells core 0 the state of all shards together.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use proto::message::report::Vitals;
 use storage::store::Eviction;
 use tokio::time::sleep;
 
-use super::control::{CoreReport, Health, total_doubt};
+use super::control::{CoreReport, Health, PROBATION_ADVICE, total_doubt};
 use super::disk_log::DiskLog;
 use super::doubt_log::DoubtLog;
 use super::memory_log::MemoryLog;
@@ -24,6 +24,7 @@ use crate::error::ServeError;
 pub(super) async fn run(node: &Node) -> ServeError {
     let (mut told, mut tell_at) = (0, Instant::now());
     let mut logs = Default::default();
+    let mut was_on_probation = false;
     let dir = node.current().config.data_dir.clone();
     let mut distrusted = dir.filter(|dir| distrust::is_declared(dir));
     loop {
@@ -45,6 +46,15 @@ pub(super) async fn run(node: &Node) -> ServeError {
                 && let Err(error) = blocking::run(move || distrust::remove(&dir)).await
             {
                 tracing::warn!(%error, "the data folder stays distrusted at the next start");
+            }
+            let is_on_probation = shards.iter().any(|it| it.is_on_probation);
+            match (
+                std::mem::replace(&mut was_on_probation, is_on_probation),
+                is_on_probation,
+            ) {
+                (false, true) => tracing::warn!("on probation: {PROBATION_ADVICE}"),
+                (true, false) => tracing::info!("the probation has ended"),
+                _ => {}
             }
             // The next look tries again.
             let _ = sum_up(node, &shards, &mut logs).await;

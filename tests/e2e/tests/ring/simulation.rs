@@ -5,8 +5,8 @@ use std::thread;
 
 use harness::test_slots::{Permit, UNITS_PER_CORE};
 use sim::nodes::campaign::{Campaign, Totals};
-use sim::nodes::failover::Failover;
 use sim::nodes::failover::changes::Changes;
+use sim::nodes::failover::{Failover, Outcome};
 use sim::nodes::marks::Mark;
 
 #[test]
@@ -79,8 +79,9 @@ fn a_restart_and_a_return_move_no_empty_slot() {
 #[ignore = "long: large rings, and keys in every slot"]
 fn changes_of_rings_take_bounded_work() {
     for has_keys in [false, true] {
-        count_changes(5, has_keys, &["restart", "kill", "staggered"]);
-        count_changes(33, has_keys, &["restart", "kill"]);
+        for hosts in [5, 33] {
+            count_changes(hosts, has_keys, &["restart", "kill", "staggered"]);
+        }
     }
 }
 
@@ -103,20 +104,36 @@ fn large_rings_start_without_giving_up_a_live_host() {
 
 #[test]
 fn a_host_that_keeps_stalling_holds_up_its_clients_only_twice() {
+    let outcomes = outlast_stalls(5);
+    let waited = |event| outcomes.iter().find(|it| it.event == event).unwrap().waited;
+    let ratio = waited("stalls").div_duration_f64(waited("silent"));
+    assert!(ratio <= 2.5, "{ratio}");
+}
+
+/// Regression: each gateway counted the stalls itself, and in a large ring it missed some.
+#[test]
+#[ignore = "long: a large ring"]
+fn no_request_of_a_large_ring_fails_after_the_second_stall_of_a_host() {
+    outlast_stalls(33);
+}
+
+fn outlast_stalls(hosts: usize) -> Vec<Outcome> {
     let _permit = Permit::take(UNITS_PER_CORE);
     let changes = Changes {
         seed: 0,
-        hosts: 5,
+        hosts,
         has_keys: false,
         shares_processor: false,
     };
     let outcomes = changes.run(|event| event == "stalls");
     for outcome in &outcomes {
         assert_eq!(outcome.failure, None, "{}", outcome.event);
+        assert!(
+            outcome.event == "found" || outcome.cost.turn_exchanges_max <= 64,
+            "{outcome:?}"
+        );
     }
-    let waited = |event| outcomes.iter().find(|it| it.event == event).unwrap().waited;
-    let ratio = waited("stalls").div_duration_f64(waited("silent"));
-    assert!(ratio <= 2.5, "{ratio}");
+    outcomes
 }
 
 /// `sim changes` shows the counts.
@@ -140,7 +157,8 @@ fn count_changes(hosts: usize, has_keys: bool, events: &[&str]) {
             ("restart", _) => (1_400, 580),
             ("kill", _) => (120, 42),
             ("start", _) => (210, 105),
-            ("staggered", _) => (2_500, 1_300),
+            ("staggered", 5) => (2_500, 1_300),
+            ("staggered", _) => (12_500, 7_400),
             _ => continue,
         };
         assert!(
@@ -153,6 +171,8 @@ fn count_changes(hosts: usize, has_keys: bool, events: &[&str]) {
         // Only these events have clients. A host that is alone steps all its slots at once.
         let (steps_max, exchanges_max) = match event {
             "kill" | "start" => (512, 64),
+            // Only the credit of its peers limits a host without clients.
+            "staggered" => (40_000, 128 * (hosts as u64 - 1)),
             _ => (40_000, 512),
         };
         assert!(

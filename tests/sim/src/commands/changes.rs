@@ -3,6 +3,7 @@
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 
+use super::failover::print_since;
 use crate::nodes::failover::changes;
 
 /// Count the work of a founding, of a kill with its return, and of restarts.
@@ -23,6 +24,9 @@ pub(super) struct Changes {
     /// Only these events after the founding.
     #[arg(long, value_parser = changes::Changes::EVENTS)]
     only: Vec<String>,
+    /// Print all inputs and outputs from this simulated second on.
+    #[arg(long)]
+    since: Option<f64>,
 }
 
 impl Changes {
@@ -33,8 +37,10 @@ impl Changes {
             has_keys: self.keys,
             shares_processor: self.one_processor,
         };
-        let outcomes =
-            changes.run(|name| self.only.is_empty() || self.only.iter().any(|it| it == name));
+        let outcomes = changes.run_prepared(
+            |world| print_since(self.since, world),
+            |name| self.only.is_empty() || self.only.iter().any(|it| it == name),
+        );
         println!(
             "event      seconds    steps messages   frames      kB  regroups  steps/turn  exchanges/turn  wait ms  waited s"
         );

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use crate::nodes::World;
 use crate::nodes::failover::{self, Outcome};
 
 /// Let hosts come and go in rings of full scale, and show what clients notice.
@@ -49,13 +50,7 @@ impl Failover {
 
     fn run_seed(&self, seed: u64) -> Vec<Outcome> {
         let mut ring = failover::Failover::new(seed, self.kademlia);
-        if let Some(since) = self.since {
-            ring.world_mut().watch(Box::new(move |line| {
-                if line.at.as_secs_f64() >= since {
-                    println!("{line}");
-                }
-            }));
-        }
+        print_since(self.since, ring.world_mut());
         let title = ring.to_string();
         let outcomes =
             ring.run(|name| self.only.is_empty() || self.only.iter().any(|it| it == name));
@@ -68,6 +63,17 @@ impl Failover {
             }
         }
         outcomes
+    }
+}
+
+/// Prints all inputs and outputs of a world from a simulated second on.
+pub(super) fn print_since(since: Option<f64>, world: &mut World) {
+    if let Some(since) = since {
+        world.watch(Box::new(move |line| {
+            if line.at.as_secs_f64() >= since {
+                println!("{line}");
+            }
+        }));
     }
 }
 

@@ -13,7 +13,7 @@ use proto::codec::frames;
 use proto::codec::run::FEATURE_RUNS;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
-use proto::message::peers::FEATURE_PEERS;
+use proto::message::peers::{FEATURE_PEERS, FEATURE_PROBATION};
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
 use proto::message::round::FEATURE_ROUNDS;
 use proto::message::stream::feature_streams;
@@ -257,6 +257,7 @@ impl World {
                     | FEATURE_REPORTS
                     | FEATURE_HANG_REPORTS
                     | FEATURE_PEERS
+                    | FEATURE_PROBATION
                     | features
                     | feature_streams(cores),
                 is_dialled,

@@ -1,5 +1,6 @@
 //! The decisions of the failure detector.
 
+use proto::message::RequestId;
 use proto::message::peers::FEATURE_PEERS;
 
 use super::*;
@@ -218,4 +219,32 @@ fn the_news_of_dropped_frames_comes_before_the_peer_is_up() {
     let (before, after) = outputs.split_at(up.unwrap());
     assert_eq!(before.iter().filter(|it| is_dropped(it)).count(), 2);
     assert!(!after.iter().any(is_dropped), "{after:?}");
+}
+
+#[test]
+fn only_its_host_announces_a_probation_and_only_to_peers_that_know_the_rumour() {
+    let [own, old, new] = ["a:1", "b:1", "c:1"].map(|it| NodeName::parse(it).unwrap());
+    let (now, left) = (Duration::ZERO, Duration::from_secs(9));
+    let about = |host: &NodeName| Rumour {
+        host: host.clone(),
+        finding: Finding::OnProbation(left),
+    };
+    let mut peers = Peers::new(own.clone(), left);
+    peers.handle_hello(&old, FEATURE_PEERS, true, now);
+    peers.handle_hello(&new, FEATURE_PEERS | FEATURE_PROBATION, true, now);
+    peers.announce_probation(left, |_| true);
+    let reply = ReplyTo {
+        core: 0,
+        link: 1,
+        request: RequestId(0),
+    };
+    for host in [&old, &new] {
+        peers.handle_rumour(&new, Some(reply), about(host), now);
+    }
+    let expected = [
+        PeersOutput::Tell(new.clone(), about(&own)),
+        PeersOutput::TellCores(about(&new)),
+        PeersOutput::OnProbation(new, left),
+    ];
+    assert_eq!(peers.outputs, expected);
 }

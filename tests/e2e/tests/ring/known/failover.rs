@@ -6,6 +6,7 @@ mod full_disk;
 mod links;
 mod patience;
 mod planned;
+mod probation;
 mod silence;
 mod standstill;
 mod strangers;
@@ -112,6 +113,19 @@ fn expect_served(hosts: &Hosts, through: &[usize], fault: &str) {
         );
         deadline::pass(FAULT_LASTS / 10);
     }
+}
+
+/// Waits until the first two hosts serve all slots.
+fn wait_replaced(hosts: &Hosts) {
+    let served = |host: usize| metric(hosts.plans[host].admin(), "chordite_slots_served");
+    let all = deadline::slowly(SERVED_WITHIN, || {
+        (served(0)? + served(1)? >= 16_384.0).then_some(())
+    });
+    assert!(
+        all.is_some(),
+        "the others serve {:?} slots",
+        [0, 1].map(served)
+    );
 }
 
 /// The sum of a metric over its labels; `None` if the node lacks it.

@@ -8,7 +8,7 @@ use proto::message::{Answer, Request};
 use proto::slot::{SLOTS, Slot, SlotSet};
 
 use super::{Failover, Outcome, Promise, STALL};
-use crate::nodes::Asked;
+use crate::nodes::{Asked, World};
 
 /// A ring of `chordite init`, and the machines on which it runs.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +27,17 @@ impl Changes {
 
     /// Founds the ring, and goes through the events whose names `is_wanted` accepts.
     pub fn run(self, is_wanted: impl Fn(&str) -> bool) -> Vec<Outcome> {
+        self.run_prepared(|_| {}, is_wanted)
+    }
+
+    /// The same in a world that the caller has prepared, for example to watch it.
+    pub(crate) fn run_prepared(
+        self,
+        prepare: impl FnOnce(&mut World),
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Vec<Outcome> {
         let mut ring = Failover::unstarted(Failover::setup(self.seed, self.hosts), self.hosts);
+        prepare(&mut ring.world);
         ring.world.founding_rule = Some(FoundingRule::All);
         ring.world.work.shared_until = self.shares_processor.then_some(0);
         ring.observe("found", Promise::Unnoticed, Failover::found);
@@ -41,10 +51,7 @@ impl Changes {
         }
         if is_wanted("kill") {
             let victim = self.hosts - 1;
-            ring.clients.gateways = (0..victim).collect();
-            ring.observe("rest", Promise::Unnoticed, |it| {
-                it.run_for(Duration::from_secs(1))
-            });
+            ring.rest(victim);
             ring.kill(victim);
             ring.clients.gateways.clear();
         }
@@ -69,8 +76,18 @@ impl Failover {
         }
     }
 
+    /// The clients use so many hosts for a while.
+    fn rest(&mut self, gateways: usize) {
+        self.clients.gateways = (0..gateways).collect();
+        self.observe("rest", Promise::Unnoticed, |it| {
+            it.run_for(Duration::from_secs(1))
+        });
+    }
+
     /// One host falls silent once. Then another one runs for half of the time.
     fn compare_stalls(&mut self) {
+        // A host that has never had a request returns at the pace of an idle ring.
+        self.rest(self.hosts);
         for (event, victim, stalls) in [("silent", 1, 1), ("stalls", 2, 7)] {
             self.clients.gateways = (0..self.hosts).filter(|it| *it != victim).collect();
             self.observe(event, Promise::Stalls, |it| {

@@ -12,7 +12,7 @@ use harness::serve::Serve;
 use harness::{http, skip};
 use rustix::process::Signal;
 
-use super::{PATIENCE, SERVED_WITHIN, counting, errors_until_served, expect_unnoticed, metric};
+use super::{PATIENCE, counting, errors_until_served, expect_unnoticed, wait_replaced};
 
 #[test]
 fn other_hosts_serve_while_a_shard_stands_still() {
@@ -93,18 +93,6 @@ fn expect_named(node: &Serve, shard: u8) {
     }
     assert_eq!(get("/livez").status, 200);
     node.wait_log(&[&words]);
-}
-
-fn wait_replaced(hosts: &Hosts) {
-    let served = |host: usize| metric(hosts.plans[host].admin(), "chordite_slots_served");
-    let all = deadline::slowly(SERVED_WITHIN, || {
-        (served(0)? + served(1)? >= 16_384.0).then_some(())
-    });
-    assert!(
-        all.is_some(),
-        "the others serve {:?} slots",
-        [0, 1].map(served)
-    );
 }
 
 /// Stops the thread of a shard until the result is dropped; `None` if this machine cannot. Perl calls
