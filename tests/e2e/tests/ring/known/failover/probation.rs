@@ -11,7 +11,7 @@ use super::{KEYS, PATIENCE, pipe, wait_replaced};
 
 #[test]
 fn cluster_clients_avoid_a_host_on_probation_and_still_reach_all_keys() {
-    let mut hosts = RingBuilder::new(3).start();
+    let mut hosts = RingBuilder::new(3).set(&["flush = allow"]).start();
     let write = || pipe(hosts.resp(0), KEYS, |key| format!("SET key{key} 1"));
     assert_eq!(write(), ["OK"; KEYS]);
     let (node, slots) = (&hosts.running[&VICTIM], mapped_slots(&hosts, 0));
