@@ -30,7 +30,7 @@ use crate::report::histograms::Latency;
 use crate::report::result::{GoalOutcome, Measurement, ResultFile};
 use crate::report::table::{Table, figure, shown};
 
-/// Writes the files of a result: the figures, the page in Markdown and the page for browsers.
+/// Writes the files of a result: the figures, the page in Markdown, and the page for browsers with its first pictures.
 ///
 /// # Errors
 /// If a file cannot be written, or a plot cannot be drawn.
@@ -46,6 +46,10 @@ pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
         folder.join(HTML_FILE),
         html::page(result, (&costs, &records), &latencies, turns)?,
     )?;
+    // A page in Markdown can only link to a picture.
+    for (file, picture) in opening::pictures(result, &records, &latencies) {
+        fs::write(folder.join(file), picture.plot.svg()?)?;
+    }
     Ok(())
 }
 

@@ -37,7 +37,8 @@ pub(super) fn page(
 ) -> Result<String> {
     let mut page = Document::new(&format!("Scenario {}", result.name));
     verdict(&mut page, result, records);
-    page.pictures(&opening::pictures(result, records, latencies))?;
+    let pictures = opening::pictures(result, records, latencies).into_iter();
+    page.pictures(&Vec::from_iter(pictures.map(|(_, picture)| picture)))?;
     page.element("p", &result.about);
     if !result.goals.is_empty() {
         page.table(&report::goals(&result.goals).rows);
@@ -199,6 +200,24 @@ mod tests {
         assert!(markdown.contains("≥5"), "{markdown}");
         for word in ["rpc", "forwards", "contacted"] {
             assert!(!page.contains(word) && !markdown.contains(word), "{word}");
+        }
+    }
+
+    #[test]
+    fn the_first_pictures_are_also_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let result = histograms::tests::rest_and_churn(folder.path());
+        report::write(&result, folder.path(), folder.path()).unwrap();
+        let read = |name| std::fs::read_to_string(folder.path().join(name)).unwrap();
+        for name in [
+            "lookups-by-percentile.svg",
+            "hops-of-lookups.svg",
+            "lookups-in-each-second.svg",
+        ] {
+            assert!(
+                read(name).starts_with("<svg") && read("report.html").contains(&read(name)),
+                "{name}"
+            );
         }
     }
 

@@ -9,13 +9,13 @@ use super::result::ResultFile;
 use crate::measure::Measure;
 use crate::scenario::Cell;
 
-/// The pictures that the stored files allow. There are none without lookups, or if these have more
-/// cells than one plot can show.
+/// The pictures that the stored files allow, each with the name of its own file. There are none without
+/// lookups, or if these have more cells than one plot can show.
 pub(super) fn pictures(
     result: &ResultFile,
     records: &Records,
     latencies: &[Latency],
-) -> Vec<Picture> {
+) -> Vec<(&'static str, Picture)> {
     let mut lookups = Vec::from_iter(latencies.iter().filter(|it| it.kind == "lookup"));
     if lookups.len() > CURVES_MAX {
         return Vec::new();
@@ -27,11 +27,17 @@ pub(super) fn pictures(
     });
     let cells = Vec::from_iter(lookups.iter().map(|it| &it.cell));
     let pictures = [
-        percentiles(result, &lookups),
-        hops(result, records, &cells),
-        cells.iter().find_map(|cell| timeline(records, cell)),
+        ("lookups-by-percentile.svg", percentiles(result, &lookups)),
+        ("hops-of-lookups.svg", hops(result, records, &cells)),
+        (
+            "lookups-in-each-second.svg",
+            cells.iter().find_map(|cell| timeline(records, cell)),
+        ),
     ];
-    pictures.into_iter().flatten().collect()
+    pictures
+        .into_iter()
+        .filter_map(|(file, picture)| Some((file, picture?)))
+        .collect()
 }
 
 fn percentiles(result: &ResultFile, lookups: &[&Latency]) -> Option<Picture> {
