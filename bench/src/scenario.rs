@@ -616,4 +616,12 @@ mod tests {
         }
         assert!(count >= 8, "scenarios are stored beside the crate");
     }
+
+    #[test]
+    fn the_example_of_the_manual_is_valid() {
+        let mut blocks = include_str!("../../docs/BENCHMARKS.md").split("```");
+        let example = blocks.find_map(|it| it.strip_prefix("toml\n")).unwrap();
+        let scenario = Scenario::parse(example).unwrap();
+        assert_eq!((scenario.subject.len(), scenario.goal.len()), (2, 1));
+    }
 }

@@ -1,5 +1,5 @@
 //! Deliberate bugs that the simulator must find, as a test of the simulator itself
-//! (docs/MEASURING.md). `tests/sim/src/planted.rs` switches them on and counts the seeds that it
+//! (docs/SIMULATOR.md). `tests/sim/src/planted.rs` switches them on and counts the seeds that it
 //! takes.
 //!
 //! Without the feature `planted`, [`is`] and [`takes`] are a constant `false`, and the compiler

@@ -27,6 +27,12 @@
 //! Only for peers that take reports:
 //! 106  Report
 //!
+//! Only for peers that take reports of hanging disks:
+//! 119  HangReport
+//!
+//! Only for peers that take rounds:
+//! 120  RoundProbe     121  RoundAnswer
+//!
 //! Only for peers that take rumours:
 //! 107  Rumour         108  Tunnel           109  Slots
 //!

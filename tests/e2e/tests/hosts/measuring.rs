@@ -114,7 +114,7 @@ fn a_ring_of_init_is_measured_from_outside_and_gets_its_nodes_back() {
 
     let is_printed = |line: &&str| line.starts_with("  ") && line.contains("loadgen");
     let printed = Vec::from_iter(said.lines().filter(is_printed).map(str::trim)).join("\n");
-    let manual = blocks(&document("docs/MEASURING.md"), "## Measure your ring");
+    let manual = blocks(&document("docs/GENERATOR.md"), "## Measure your ring");
     let folder = format!("{}/", fs::canonicalize(&hosts.dir).unwrap().display());
     assert_eq!(printed.replace(&folder, ""), manual[0].trim());
     let short = format!("{printed} --warmup 0s --duration 300ms --out rest");

@@ -109,6 +109,8 @@ fn the_tour_of_the_readme_works() {
         "owner ",
         "the ring is ideal",
         "chordite_ring_ideal",
+        "1 hop",
+        "p99",
     ] {
         assert!(
             said.stdout.contains(words),
@@ -116,6 +118,17 @@ fn the_tour_of_the_readme_works() {
             said.stdout
         );
     }
+    let nodes = ring.stdout();
+    let first = nodes
+        .lines()
+        .find_map(harness::ring::node_line)
+        .expect("dev lists its nodes");
+    let kill = format!(
+        "kill -9 {}\nchordite get fruit --node 127.0.0.1:7602",
+        first[1]
+    );
+    let found = hosts.run(0, &hosts.home(0), &kill);
+    assert!(found.stdout.contains("apple"), "{found:?}");
     ring.signal(Signal::INT);
     assert_eq!(ring.wait(secs(30)).code, Some(0));
     let log = hosts.run(0, &hosts.home(0), after);
@@ -130,7 +143,7 @@ fn a_run_while_nodes_come_and_go_loses_nothing() {
     }
     let _permit = Permit::whole_machine();
     let hosts = Hosts::new("churn", 1);
-    let page = document("docs/MEASURING.md");
+    let page = document("docs/GENERATOR.md");
     let [churn] = &blocks(&page, "## Nodes that come and go")[..] else {
         panic!("the chapter has one block of commands");
     };
