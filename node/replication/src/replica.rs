@@ -369,9 +369,11 @@ impl Replica {
     #[doc(hidden)]
     pub fn begin_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
         let was_alone = self.lacks_hosts() && self.protocol().catches_up_first();
-        let slots = self
-            .slots
-            .select(|it| !it.leadership.is_replica() && (was_alone || it.leadership.has_doubt()));
+        // A slot between two claims has to forget its refusals too, or it would not pass its requests on.
+        let slots = self.slots.select(|it| match was_alone {
+            true => it.leadership.has_duty(),
+            false => !it.leadership.is_replica() && it.leadership.has_doubt(),
+        });
         self.host.is_merging |= !slots.is_empty();
         self.step_each(slots, copies, now, SlotState::give_way);
         self.host.is_merging
@@ -385,7 +387,7 @@ impl Replica {
             return false;
         }
         self.host.is_merging = true;
-        let slots = self.slots.select(|it| !it.leadership.is_replica());
+        let slots = self.slots.select(|it| it.leadership.has_duty());
         self.step_each(slots, copies, now, SlotState::give_way);
         true
     }
@@ -472,7 +474,8 @@ impl Replica {
     /// Other hosts have taken this one for down, and may have begun serving its slots.
     #[doc(hidden)]
     pub fn handle_given_up(&mut self, copies: &mut impl Copies, now: Now) {
-        if self.protocol().delegates_when_full() {
+        // Before this process has joined, the notice means an earlier one.
+        if self.protocol().delegates_when_full() && self.places().is_member() {
             self.host.probation.note_return(now.mono);
             self.wake_by(self.host.probation.until());
         }
