@@ -97,6 +97,9 @@ impl Failover {
         setup.doubt.needs_majority = (seed / 2).is_multiple_of(2);
         setup.kademlia = is_kademlia.then(KademliaConfig::default);
         let mut ring = Self::unstarted(setup, hosts);
+        // With links at any core, a shard that stands still cuts off only some hosts. A ring that serves
+        // minorities may then accept writes on both sides, so only the other rings get that harder case.
+        ring.world.moves_links_home = !ring.world.setup.doubt.needs_majority;
         ring.world.start(0, &[]);
         (1..hosts).for_each(|node| ring.world.start(node, &[0]));
         ring

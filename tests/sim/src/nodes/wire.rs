@@ -318,7 +318,10 @@ impl World {
             }
             return self.transmit(link, Side::Dialler, Cargo::End);
         }
-        let place = listeners[self.dice.index(listeners.len())];
+        let home = listeners
+            .iter()
+            .find(|place| self.moves_links_home && place.core == it.dialler.core);
+        let place = *home.unwrap_or(&listeners[self.dice.index(listeners.len())]);
         let it = self.net.link_mut(link);
         it.acceptor = Some(place);
         it.set_status(Side::Acceptor, Status::Shaking);

@@ -58,6 +58,8 @@ pub struct World {
     pub(super) digest: Option<Digest>,
     pub(super) doubts: BTreeMap<Slot, DoubtWatch>,
     pub(super) work: Work,
+    /// Whether a link ends at the core with the number of its dialler, as between real hosts with equally many shards.
+    pub(super) moves_links_home: bool,
     pub(super) room: Room,
     /// The time between two comparisons of the same copies.
     pub(super) compare_interval: Duration,
@@ -159,6 +161,7 @@ impl World {
             digest: None,
             doubts: BTreeMap::new(),
             work: Work::default(),
+            moves_links_home: false,
             founding_rule: None,
             room: Room::default(),
             compare_interval: COMPARE_INTERVAL,
