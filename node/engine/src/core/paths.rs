@@ -3,7 +3,7 @@
 
 use proto::codec::{self, TUNNEL_BYTES_MAX, kind};
 use proto::limits::VALUE_BYTES_MAX;
-use proto::message::peers::{Rumour, Tunnel};
+use proto::message::peers::{FEATURE_PEERS, Finding, Rumour, Tunnel};
 use proto::message::round::FEATURE_ROUNDS;
 use proto::message::stream::streams_of;
 use proto::message::{Message, ReplyTo, RequestId, Role};
@@ -274,6 +274,9 @@ impl Core {
                     self.tell_levels(|levels| levels.handle_up(&host));
                 }
                 self.take_features(&host, features);
+                if is_back && features & FEATURE_PEERS != 0 {
+                    self.repeat_notice(&host, id);
+                }
                 self.announce_probation(|peer| *peer == host);
                 self.owner.handle_up(&host, is_back, now);
                 if let Some(ring) = self.ring.as_mut().filter(|_| is_back) {
@@ -313,6 +316,24 @@ impl Core {
             {
                 roster.handle_bootstrapper(host, self.now);
             }
+        }
+    }
+
+    /// Tells a host that answers again that the ring has gone on without it. The notice at the verdict is lost with
+    /// its link, and a host at rest may have noticed nothing. It would refuse the new owners of its slots.
+    fn repeat_notice(&mut self, host: &NodeName, id: RequestId) {
+        let replica = self.replica();
+        // A host that was cut off has lost all others, whose slots have not moved.
+        let was_replaced = replica.has_neighbours()
+            && replica.places().has_lost(host)
+            && self.view.hops.iter().all(|hop| hop.name() != host);
+        if was_replaced && !self.peers.is_open {
+            let notice = Rumour {
+                host: host.clone(),
+                finding: Finding::Down,
+            };
+            self.outbox
+                .send_frame(host.clone(), codec::encode_rumour(id, &notice));
         }
     }
 

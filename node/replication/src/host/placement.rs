@@ -317,6 +317,13 @@ impl Placement {
         self.lost.iter().map(|(peer, _)| peer)
     }
 
+    /// Whether the ring has lost a virtual node of this host within `repair_delay`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_lost(&self, host: &NodeName) -> bool {
+        self.lost().any(|peer| peer.name() == host)
+    }
+
     pub(crate) fn next_given_up(&self) -> Option<Duration> {
         self.lost.iter().map(|(_, until)| *until).min()
     }

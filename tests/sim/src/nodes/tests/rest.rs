@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use engine::cluster::peers::PeerState;
 use proto::chord::Ring;
 use proto::chord::invariant::is_ideal;
 use proto::slot::Slot;
@@ -126,4 +127,30 @@ fn each_idle_host_is_asked_twice_in_each_interval() {
 fn hosts_with_one_virtual_node_ask_and_answer_in_each_interval() {
     let frames = idle_frames(&mut at_rest(4, 1, false), 4);
     assert!((2.0..3.0).contains(&frames), "{frames}");
+}
+
+/// Regression: the notice that the host was down could not pass its closed port, and at rest it noticed
+/// nothing. Afterwards it refused the new owners of its slots, and writes failed.
+#[test]
+fn a_host_that_has_missed_its_replacement_stops_serving_when_it_is_reached() {
+    let world = &mut at_rest(3, 32, true);
+    let served = |world: &World, node| world.core(node, 0).unwrap().copies_report().served;
+    let run_until = |world: &mut World, holds: &dyn Fn(&World) -> bool| {
+        let deadline = world.now() + seconds(10);
+        while !holds(world) {
+            assert!(world.now() < deadline);
+            world.run_for(Duration::from_millis(1));
+        }
+    };
+    let slots = world.setup.slots.len() as u64;
+    world.close_to(2, vec![0, 1]);
+    run_until(world, &|it| served(it, 0) + served(it, 1) == slots);
+    assert!(served(world, 2) > 0, "the host has noticed its replacement");
+    world.close_to(2, Vec::new());
+    run_until(world, &|it| {
+        let mut peers = it.core(0, 0).unwrap().peers().states();
+        peers.any(|peer| peer == (&Setup::name(2), PeerState::Alive))
+    });
+    world.run_for(Duration::from_millis(1));
+    assert!((0..3).map(|node| served(world, node)).sum::<u64>() <= slots);
 }
