@@ -796,9 +796,11 @@ impl SlotState {
                 .peek_nearest(cx)
                 .is_some_and(|it| cx.host.reach.is_claiming(it, cx.now.mono))
         };
+        // A host that this one knows only by a referral may serve already, and claims only when reminded.
+        let is_referred = self.leadership.has_doubt() && self.follower.nearest.is_some();
         if self.leadership.handle_timeout(cx)
             && may_remind
-            && !is_claiming(cx)
+            && (is_referred || !is_claiming(cx))
             && let Some(host) = self.follower.nearest(cx)
         {
             cx.ask(&host, None, Request::Remind);
