@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use proto::chord::{LookupResult, Router};
 use proto::codec;
+use proto::id::Id;
 use proto::key::Key;
 use proto::limits::LONG_FRAME_BODY_BYTES_MAX;
 use proto::message::{
@@ -577,7 +578,7 @@ impl Gateway {
     /// Asks the owner of a key if the arc cache knows it. Otherwise looks the owner up.
     fn seek(&mut self, index: u16, is_own: bool, cx: &mut Context<'_>) {
         let operation = self.operations.at(index);
-        let (target, mut deadline) = (operation.position, operation.terms.deadline);
+        let (mut target, mut deadline) = (operation.position, operation.terms.deadline);
         operation.stage = Stage::Lookup;
         // The arc cache may be older than this node's own arcs.
         let mut presumed = cx.router.cached(&target).filter(|_| !is_own);
@@ -586,6 +587,17 @@ impl Gateway {
                 Some(deputy) if *deputy.name() != self.name => presumed = Some(deputy),
                 Some(_) if !operation.is_taken_back => return self.plan(Step::Serve, index),
                 _ => {}
+            }
+            // The view has gaps, in which only the arc cache names the host. The next member is its deputy.
+            for _ in 0..self.params.successors {
+                let Some(member) = presumed.filter(|it| self.bypassed.contains(it.name())) else {
+                    break;
+                };
+                let next = Id::from_high(member.id().high().wrapping_add(1));
+                if cx.router.owns(&next) {
+                    break;
+                }
+                (target, presumed) = (next, cx.router.cached(&next));
             }
         }
         let (mode, via) = match (&operation.task, presumed.map(Peer::name).cloned()) {
