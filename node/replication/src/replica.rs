@@ -369,7 +369,7 @@ impl Replica {
     #[doc(hidden)]
     pub fn begin_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
         let was_alone = self.lacks_hosts() && self.protocol().catches_up_first();
-        // A slot between two claims has to forget its refusals too, or it would not pass its requests on.
+        // A lone host also has slots between two claims, whose refusals would keep them from passing requests on.
         let slots = self.slots.select(|it| match was_alone {
             true => it.leadership.has_duty(),
             false => !it.leadership.is_replica() && it.leadership.has_doubt(),

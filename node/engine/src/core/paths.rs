@@ -332,6 +332,7 @@ impl Core {
                 host: host.clone(),
                 finding: Finding::Down,
             };
+            // The detector's own rumours take only the link, and the path may be a tunnel.
             self.outbox
                 .send_frame(host.clone(), codec::encode_rumour(id, &notice));
         }
