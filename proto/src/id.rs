@@ -36,6 +36,13 @@ impl Id {
         Self(bytes)
     }
 
+    /// A point so close behind this member's id that the next member owns it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn just_after(&self) -> Self {
+        Self::from_high(self.high().wrapping_add(1))
+    }
+
     /// The 32 big-endian bytes.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {

@@ -29,7 +29,6 @@ use std::time::Duration;
 
 use proto::chord::{LookupResult, Router};
 use proto::codec;
-use proto::id::Id;
 use proto::key::Key;
 use proto::limits::LONG_FRAME_BODY_BYTES_MAX;
 use proto::message::{
@@ -45,6 +44,7 @@ use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Length, Operation, Operations, Stage, Task};
 use self::order::{Access, Line, Order};
+use self::retries::skip_hosts;
 use self::runs::Runs;
 use self::stragglers::{GivenUp, Stragglers};
 use crate::outbox::effect::{Demand, RoomEvent};
@@ -84,8 +84,6 @@ pub(super) struct Gateway {
     sweep: Sweep,
     /// The peers that are suspects or down. They get no requests.
     avoided: BTreeSet<NodeName>,
-    /// The peers on probation. The first attempt of a request goes to their deputies.
-    bypassed: BTreeSet<NodeName>,
     /// The peers that are sending long answers, and until when the reads behind those are not repeated.
     sending: BTreeMap<NodeName, Duration>,
     clocks: Clocks,
@@ -138,7 +136,6 @@ impl Gateway {
             unanswered: VecDeque::new(),
             sweep: Sweep::default(),
             avoided: BTreeSet::new(),
-            bypassed: BTreeSet::new(),
             sending: BTreeMap::new(),
             clocks: Clocks::default(),
             refuses_clients: false,
@@ -582,22 +579,16 @@ impl Gateway {
         operation.stage = Stage::Lookup;
         // The arc cache may be older than this node's own arcs.
         let mut presumed = cx.router.cached(&target).filter(|_| !is_own);
-        if !self.bypassed.is_empty() && operation.failures == 0 && operation.line.is_some() {
-            match cx.owner.view.deputy_of(&target, &self.bypassed) {
+        let aside = &cx.owner.on_probation;
+        if !aside.is_empty() && operation.failures == 0 && operation.line.is_some() {
+            match cx.owner.view.deputy_of(&target, aside) {
                 Some(deputy) if *deputy.name() != self.name => presumed = Some(deputy),
                 Some(_) if !operation.is_taken_back => return self.plan(Step::Serve, index),
-                _ => {}
-            }
-            // The view has gaps, in which only the arc cache names the host. The next member is its deputy.
-            for _ in 0..self.params.successors {
-                let Some(member) = presumed.filter(|it| self.bypassed.contains(it.name())) else {
-                    break;
-                };
-                let next = Id::from_high(member.id().high().wrapping_add(1));
-                if cx.router.owns(&next) {
-                    break;
+                // The view has gaps, in which only the arc cache names the host.
+                _ => {
+                    (target, presumed) =
+                        skip_hosts(aside, target, presumed, cx.router, &self.params)
                 }
-                (target, presumed) = (next, cx.router.cached(&next));
             }
         }
         let (mode, via) = match (&operation.task, presumed.map(Peer::name).cloned()) {
@@ -639,7 +630,7 @@ impl Gateway {
         let line = operation.line;
         let tag = operation.passed_tag().filter(|_| operation.is_diverted);
         operation.may_be_passed_on |= tag.is_some();
-        let Some(run) = place.and_then(|it| self.run_of(index, it, Some(cx.now))) else {
+        let Some(run) = place.and_then(|it| self.run_of(index, it, Some(cx))) else {
             return self.send_alone(index, tag.unwrap_or(TAG_OPERATION), 0, cx);
         };
         self.join_run(index, run, 0);

@@ -193,10 +193,6 @@ impl Operators {
 
     #[inline]
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
-        // Every turn asks this.
-        if self.census.is_none() && self.crawl.is_none() {
-            return None;
-        }
         earliest([
             self.census.as_ref().and_then(|(it, _)| it.poll_timeout()),
             self.crawl.as_ref().and_then(Crawl::poll_timeout),

@@ -186,7 +186,7 @@ impl Scans {
             let Some(last) = step.tried.last().filter(|_| step.tried.len() < MEMBERS_MAX) else {
                 return step.pause(now);
             };
-            let next = Id::from_high(last.high().wrapping_add(1));
+            let next = last.just_after();
             step.asked = None;
             return self.outputs.push_back(ScanOutput::Lookup(
                 id,

@@ -525,7 +525,7 @@ impl Replica {
     }
 
     /// The version stamp of the next write of a slot, if the clock must not give it.
-    #[inline]
+    #[inline(always)]
     pub fn next_stamp(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) -> Option<u64> {
         if !self.protocol().bounds_stamps()
             || !self.is_serving(slot)

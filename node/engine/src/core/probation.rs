@@ -58,7 +58,7 @@ impl Core {
         self.probations.retain(|_, end| *end > self.now.mono);
         if self.probations.keys().ne(&self.owner.on_probation) {
             let hosts = BTreeSet::from_iter(self.probations.keys().cloned());
-            self.gateway.bypass(hosts.clone(), self.now);
+            self.gateway.bypass(&hosts, self.now);
             self.owner.deputise_for(hosts);
         }
     }

@@ -17,7 +17,6 @@ use proto::frame::Frame;
 use proto::message::{Answer, Failed, FailureCode, Request, RequestId, Route};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
-use proto::time::Now;
 
 use super::operation::{Length, Operation, READ_TIMEOUT_MIN, Stage};
 use super::order::{Access, Line};
@@ -65,11 +64,11 @@ impl Gateway {
         &mut self,
         index: u16,
         place: usize,
-        opens_at: Option<Now>,
+        opens_in: Option<&Context<'_>>,
     ) -> Option<u64> {
         let it = Some(self.operations.at(index)).filter(|it| it.length == Length::Unknown)?;
         let (slot, bytes) = (it.slot_of_client()?, it.held_bytes());
-        self.run_for(place, slot, bytes, opens_at)
+        self.run_for(place, slot, bytes, opens_in)
     }
 
     /// Sends the operations that wait in a line, as far as they can join the run of the earlier ones.

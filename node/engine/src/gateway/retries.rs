@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use proto::chord::Router;
 use proto::codec::kind;
+use proto::id::Id;
 use proto::message::{Answer, FailureCode, ReplyTo, Request};
-use proto::peer::NodeName;
+use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -76,10 +78,9 @@ impl Gateway {
         }
     }
 
-    /// These peers are on probation from now on.
-    pub(crate) fn bypass(&mut self, hosts: BTreeSet<NodeName>, now: Now) {
+    /// These peers are on probation from now on, so the first attempt of a request goes to their deputies.
+    pub(crate) fn bypass(&mut self, hosts: &BTreeSet<NodeName>, now: Now) {
         hosts.iter().for_each(|host| self.close_runs(host));
-        self.bypassed = hosts;
         // The own slots change, so new requests have to look for earlier ones here.
         self.handle_view(now);
     }
@@ -276,6 +277,25 @@ impl Gateway {
         self.operations.turn_into_read(index, write);
         self.pause(index, cx);
     }
+}
+
+/// Walks the arc cache from the `presumed` owner of `target` past the members of these hosts. Returns the point
+/// at which the walk has ended, and its owner if the cache knows that.
+pub(super) fn skip_hosts<'a>(
+    hosts: &BTreeSet<NodeName>,
+    mut target: Id,
+    mut presumed: Option<&'a Peer>,
+    router: &'a Router,
+    params: &RingParams,
+) -> (Id, Option<&'a Peer>) {
+    for _ in 0..params.successors {
+        let skipped = presumed.filter(|it| hosts.contains(it.name()));
+        match skipped.map(|it| it.id().just_after()) {
+            Some(next) if !router.owns(&next) => (target, presumed) = (next, router.cached(&next)),
+            _ => break,
+        }
+    }
+    (target, presumed)
 }
 
 /// The first pause before the next attempt. It doubles up to [`PAUSE_DOUBLINGS`] times.

@@ -80,7 +80,7 @@ impl Gateway {
             return None;
         }
         let place = self.slot_map.owner(slot, cx.router)?;
-        let number = self.run_for(place, slot, bytes, Some(cx.now))?;
+        let number = self.run_for(place, slot, bytes, Some(cx))?;
         let (runs, is_write) = (&mut self.runs, request.is_write());
         let flags = if is_write { 0 } else { runs.flags_for(asker) };
         runs.flip_mark(line);
@@ -144,14 +144,14 @@ impl Gateway {
     }
 
     /// The number of the run that a request of so many `bytes` may join, on its way to the host at `place`.
-    /// If it needs a new run, that begins at `opens_at` or not at all.
+    /// Without the context `opens_in`, no new run begins.
     #[inline(always)]
     pub(super) fn run_for(
         &mut self,
         place: usize,
         slot: Slot,
         bytes: usize,
-        opens_at: Option<Now>,
+        opens_in: Option<&Context<'_>>,
     ) -> Option<u64> {
         // A request can be encoded when it arrives only if it keeps its name in this ring.
         if !self.capabilities.sends_names
@@ -166,15 +166,15 @@ impl Gateway {
             Some(number) if number >= runs.unsent && !runs.get(number as u32)?.is_full() => {
                 Some(number)
             }
-            _ => self.open_run(place, core, opens_at?),
+            _ => self.open_run(place, core, opens_in?),
         }
     }
 
     #[inline(never)]
-    fn open_run(&mut self, place: usize, core: u8, now: Now) -> Option<u64> {
-        let relay_delay = self.relay_delay();
+    fn open_run(&mut self, place: usize, core: u8, cx: &Context<'_>) -> Option<u64> {
+        let (relay_delay, now) = (self.relay_delay(), cx.now);
         let (host, runs) = (&mut self.slot_map.hosts[place], &mut self.runs);
-        if self.avoided.contains(&host.name) || self.bypassed.contains(&host.name) {
+        if self.avoided.contains(&host.name) || cx.owner.on_probation.contains(&host.name) {
             return None;
         }
         // These are the time limits that an operation gives its first attempt.

@@ -27,7 +27,6 @@ impl Probation {
     }
 
     pub(crate) fn expire(&mut self, now: Duration) {
-        self.returned_at.take_if(|at| *at + GAP_MAX < now);
         self.until.take_if(|until| *until <= now);
     }
 }

@@ -255,7 +255,7 @@ impl Replica {
 
     /// Whether the next write of a slot has to wait until a majority has confirmed earlier ones: its
     /// stamps have run out, or it could leave a majority of the copies partial.
-    #[inline]
+    #[inline(always)]
     #[doc(hidden)]
     pub fn holds_up_writes(&self, slot: Slot) -> bool {
         let Some(stream) = self.slots.stream(slot).filter(|it| it.has_writes()) else {

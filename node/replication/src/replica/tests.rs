@@ -357,23 +357,26 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
 /// Regression: a slot that waited for its next claim kept its requests until the rings had merged.
 #[test]
 fn a_slot_whose_claim_was_refused_passes_requests_on_during_a_merge() {
-    let mut node = TestHost::at(0);
-    let (other, round, _) = node.asked().remove(0);
-    let refusal = Reply::Follows {
-        host: other.clone(),
-    };
-    node.replica.handle_reply(
-        &other,
-        node.slot,
-        round,
-        refusal,
-        &mut node.records,
-        node.now,
-    );
-    assert_eq!(node.replica.server(node.slot, Some(&other)), None);
-    node.replica.host.rules.set_marks(Some(1));
-    assert!(node.replica.expect_merge(&mut node.records, node.now));
-    assert_eq!(node.replica.server(node.slot, Some(&other)), Some(&other));
+    for merge in [Replica::expect_merge, Replica::begin_merge] {
+        let mut node = TestHost::at(0);
+        let (other, round, _) = node.asked().remove(0);
+        let refusal = Reply::Follows {
+            host: other.clone(),
+        };
+        node.replica.handle_reply(
+            &other,
+            node.slot,
+            round,
+            refusal,
+            &mut node.records,
+            node.now,
+        );
+        assert_eq!(node.replica.server(node.slot, Some(&other)), None);
+        node.replica.host.rules.set_marks(Some(1));
+        node.see(Vec::new());
+        assert!(merge(&mut node.replica, &mut node.records, node.now));
+        assert_eq!(node.replica.server(node.slot, Some(&other)), Some(&other));
+    }
 }
 
 /// Records whose last write waits for the disk.

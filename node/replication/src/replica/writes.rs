@@ -127,7 +127,7 @@ impl Replica {
     }
 
     /// Whether this host answers for a slot, and its writes concern other hosts.
-    #[inline]
+    #[inline(always)]
     #[doc(hidden)]
     pub fn is_replicated(&mut self, slot: Slot) -> bool {
         (self.is_serving(slot) || self.is_in_doubt(|| slot))
