@@ -43,6 +43,7 @@ use crate::frame::{Frame, VERSION_OFFSET};
 use crate::identity::CertIdentity;
 use crate::lifetimes::Lifetimes;
 use crate::limits::REASON_BYTES_MAX;
+use crate::message::stream::{FEATURE_SHARD_LINKS, feature_core};
 use crate::message::{Hello, Message, Refuse, RequestId, Role};
 use crate::peer::NodeName;
 pub use crate::tls::{Expiry, LinkPems};
@@ -54,8 +55,8 @@ pub struct Link {
     config: Arc<LinkConfig>,
     tls: Records,
     side: Side,
-    /// The core that dials, if the Hello names it.
-    core: Option<u8>,
+    /// The features that only the Hello of this link has.
+    features: u64,
     stage: Stage,
     /// The identity in the peer's certificate; set at the end of the handshake.
     certified: Option<CertIdentity>,
@@ -100,12 +101,22 @@ impl Link {
         Self { lifetimes, ..self }
     }
 
-    /// Names the dialling core in the Hello.
+    /// Names a core in the Hello: the one that dials, or the one that a client wants, modulo the number of cores.
     #[doc(hidden)]
     #[must_use]
     pub fn with_core(self, core: u8) -> Self {
         Self {
-            core: Some(core),
+            features: feature_core(core),
+            ..self
+        }
+    }
+
+    /// Invites the client that has dialled to open a link to each core.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_shard_links(self) -> Self {
+        Self {
+            features: FEATURE_SHARD_LINKS,
             ..self
         }
     }
@@ -115,7 +126,7 @@ impl Link {
             config: config.clone(),
             tls: Records::new(tls),
             side,
-            core: None,
+            features: 0,
             stage: Stage::Handshake,
             certified: None,
             peer: None,

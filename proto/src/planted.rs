@@ -241,6 +241,15 @@ pub enum Shortcut {
     /// A connection goes on as soon as the time limit of its lost write has passed on the gateway's clock.
     #[doc(hidden)]
     NoWaitForSlowClock,
+    /// A read visits a core that has not handled the visitor's earlier mail.
+    #[doc(hidden)]
+    VisitOvertakesMail,
+    /// A visit goes by the time of the visited core's last input.
+    #[doc(hidden)]
+    VisitByOldClock,
+    /// A read visits a core that has not noticed its pause.
+    #[doc(hidden)]
+    VisitSkipsPause,
 }
 
 /// Whether this thread takes this shortcut.

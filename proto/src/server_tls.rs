@@ -14,7 +14,7 @@
     )
 )]
 
-use std::io::{BufRead as _, Write as _};
+use std::io::{self, BufRead as _, Write};
 use std::sync::Arc;
 
 use rustls::server::NoServerSessionStorage;
@@ -169,9 +169,24 @@ impl Session {
 
     /// Encrypts `plaintext`, and appends the result to `out`.
     pub fn send(&mut self, plaintext: &[u8], out: &mut Vec<u8>) {
+        self.seal(plaintext);
+        self.transmit(out);
+    }
+
+    /// Encrypts `plaintext`, and keeps the result until it is transmitted.
+    #[doc(hidden)]
+    pub fn seal(&mut self, plaintext: &[u8]) {
         // Without a buffer limit writing to memory cannot fail.
         let _ = self.tls.writer().write_all(plaintext);
-        self.transmit(out);
+    }
+
+    /// Offers the bytes for the client to `send`, which returns how many it has taken. Returns whether it
+    /// has taken all.
+    #[doc(hidden)]
+    pub fn offer(&mut self, send: impl FnMut(&[u8]) -> usize) -> bool {
+        let mut sink = Sink(send);
+        while self.tls.wants_write() && matches!(self.tls.write_tls(&mut sink), Ok(1..)) {}
+        !self.tls.wants_write()
     }
 
     /// Appends the message that nothing more is sent to `out`.
@@ -188,6 +203,19 @@ impl Session {
                 break;
             }
         }
+    }
+}
+
+/// Lets rustls write to a function.
+struct Sink<F>(F);
+
+impl<F: FnMut(&[u8]) -> usize> Write for Sink<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Ok(self.0(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

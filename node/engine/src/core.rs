@@ -25,6 +25,8 @@ pub mod room;
 #[cfg(test)]
 mod tests;
 mod time;
+#[doc(hidden)]
+pub mod visits;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -100,6 +102,8 @@ pub struct Core {
     pub ring_changed_at: Duration,
     /// Requests that other cores have not answered yet: those of clients, and all.
     handed_over: (usize, usize),
+    /// For each core, the number of its last parcel that this one has handled.
+    parcels_handled: Vec<u64>,
     counters: Counters,
     now: Now,
 }
@@ -174,6 +178,7 @@ impl Core {
             view: SharedView::default(),
             ring_changed_at: Duration::ZERO,
             handed_over: (0, 0),
+            parcels_handled: vec![0; config.cores.into()],
             counters: Counters::default(),
             now: Now::default(),
             config,
@@ -618,7 +623,10 @@ impl Core {
     #[must_use]
     pub fn counters(&self) -> Counters {
         let machines = self.gateway.counters.plus(&self.owner.counters);
-        self.counters.plus(&machines)
+        Counters {
+            mailbox_hops: self.outbox.mailed_requests,
+            ..self.counters.plus(&machines)
+        }
     }
 
     /// The counts of leased and confirmed reads since this core started.

@@ -587,7 +587,7 @@ impl Gateway {
                 // The view has gaps, in which only the arc cache names the host.
                 _ => {
                     (target, presumed) =
-                        skip_hosts(aside, target, presumed, cx.router, &self.params)
+                        skip_hosts(aside, target, presumed, cx.router, &self.params);
                 }
             }
         }

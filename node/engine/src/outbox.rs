@@ -19,7 +19,7 @@ use redis_commands::outcome::invalid;
 use redis_commands::reply::WRONG_TYPE;
 
 use self::effect::{Effect, RoomEvent};
-use self::mail::{Mail, Parcel};
+use self::mail::{Mail, Parcel, Place};
 use crate::operators::AdminAnswer;
 use crate::request::{Asker, Ticket};
 
@@ -37,6 +37,10 @@ pub(crate) struct Outbox {
     replies_taken: usize,
     /// The mail for each core. The parcel of this core has the answers for its own servers.
     parcels: Vec<Option<Parcel>>,
+    /// For each core, the number of the last parcel that has left with a place.
+    parcels_sent: Vec<u64>,
+    /// The requests in all parcels that have left.
+    pub(crate) mailed_requests: u64,
     /// The cores that have a parcel.
     addressees: VecDeque<u8>,
     others: VecDeque<Effect>,
@@ -63,6 +67,7 @@ impl Outbox {
         Self {
             core,
             parcels: (0..=u8::MAX).map(|_| None).collect(),
+            parcels_sent: vec![0; 256],
             ..Self::default()
         }
     }
@@ -219,7 +224,22 @@ impl Outbox {
             assert!(parcel.mail.is_empty(), "no core mails to itself");
             return Some(Effect::Answers(parcel.answers));
         }
-        Some(Effect::Mail { to, parcel })
+        Some(self.post(to, parcel))
+    }
+
+    #[inline(never)]
+    fn post(&mut self, to: u8, mut parcel: Parcel) -> Effect {
+        if !parcel.mail.iter().all(Mail::is_answer) {
+            let sent = &mut self.parcels_sent[usize::from(to)];
+            *sent += 1;
+            parcel.place = Some(Place {
+                from: self.core,
+                number: *sent,
+            });
+            let runs = parcel.mail.iter().filter_map(Mail::as_run);
+            self.mailed_requests += runs.map(|it| it.len as u64).sum::<u64>();
+        }
+        Effect::Mail { to, parcel }
     }
 
     /// The replies of this turn for a link. Most answers go to the link that was named last.

@@ -48,6 +48,8 @@ pub struct TestNet {
     is_tampered: bool,
     /// No mail finds room in any mailbox.
     pub are_mailboxes_full: bool,
+    /// Whether reads visit the cores that have no turn. Otherwise all of them are mailed.
+    pub has_visits: bool,
     /// Whether a request of this host and kind does not arrive. One on keys may arrive later.
     pub delays: Option<fn(usize, u8) -> bool>,
     pub delayed_requests: Vec<Sent>,
@@ -95,6 +97,7 @@ impl TestNet {
             closed: Vec::new(),
             is_tampered: false,
             are_mailboxes_full: false,
+            has_visits: false,
             delays: None,
             delayed_requests: Vec::new(),
         }
@@ -228,7 +231,11 @@ impl TestNet {
             Effect::Send { to, frames } => self.send(from, &to, frames),
             Effect::Reply { link, frames } => self.reply(from.0, link, frames),
             Effect::Close { link, reason } => self.close(link, reason),
-            Effect::Mail { to, parcel } => self.events.push_back(Event::Mail { from, to, parcel }),
+            Effect::Mail { to, mut parcel } => {
+                if !self.has_visits || !self.visit(from, to, &mut parcel) || !parcel.is_empty() {
+                    self.events.push_back(Event::Mail { from, to, parcel });
+                }
+            }
             Effect::Disk(job) => {
                 self.hosts[from.0].drop_set_aside(from.1);
                 self.events.push_back(Event::Disk { of: from, job });

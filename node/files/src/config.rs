@@ -317,6 +317,13 @@ impl Config {
         self.work().is_none() && !self.has_word("proximity", "off")
     }
 
+    /// Whether a shard may read from a sleeping one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_visits(&self) -> bool {
+        !self.has_word("visits", "off")
+    }
+
     /// The features in this node's Hello, with those that only describe its settings.
     pub(crate) fn all_features(&self) -> u64 {
         let bit = |is_set: bool, bit: u64| if is_set { bit } else { 0 };

@@ -120,13 +120,22 @@ impl Rounds {
         } else {
             now
         };
-        let quorum = &self.quorums[id.0];
-        let is_leased =
-            quorum.is_majority(&self.voters, |it| now < it.leased_until && it.has(slot));
-        if is_leased && quorum.renew_at <= now {
+        let is_leased = self.is_leased(id, slot, now);
+        if is_leased && self.quorums[id.0].renew_at <= now {
             self.want(id, Need::Renewal, now);
         }
         is_leased
+    }
+
+    /// Whether a lease covers a read, and is too young to be renewed.
+    #[inline]
+    pub(crate) fn has_fresh_lease(&self, id: QuorumId, slot: Slot, now: Duration) -> bool {
+        now < self.quorums[id.0].renew_at && self.is_leased(id, slot, now)
+    }
+
+    #[inline(always)]
+    fn is_leased(&self, id: QuorumId, slot: Slot, now: Duration) -> bool {
+        self.quorums[id.0].is_majority(&self.voters, |it| now < it.leased_until && it.has(slot))
     }
 
     /// Gives up all leases for a while, so that the claims of the next owner wait for no promise.

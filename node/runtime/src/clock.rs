@@ -14,8 +14,8 @@ pub(crate) struct Clock {
     start: Duration,
     turn: Cell<Option<Now>>,
     last: Cell<Duration>,
-    /// The time since the start of the machine, suspended time included, at the last turn.
-    booted: Cell<Duration>,
+    /// The time of the last check for a pause.
+    checked: Cell<Duration>,
     wall_read: Cell<Now>,
 }
 
@@ -26,7 +26,7 @@ impl Clock {
             start: start(),
             turn: Cell::new(None),
             last: Cell::default(),
-            booted: Cell::new(since_boot()),
+            checked: Cell::new(monotonic()),
             wall_read: Cell::default(),
         };
         clock.read_wall();
@@ -54,13 +54,21 @@ impl Clock {
     }
 
     /// The time since the last call. The time for which the machine was suspended counts.
-    pub(crate) fn pause(&self) -> Duration {
-        let now = since_boot();
-        now.saturating_sub(self.booted.replace(now))
+    pub(crate) fn pause(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.checked.replace(now))
+    }
+
+    pub(crate) fn read_mono(&self) -> Duration {
+        since_boot().saturating_sub(self.start)
+    }
+
+    /// The reading from which wall-clock time is computed.
+    pub(crate) fn wall_reading(&self) -> Now {
+        self.wall_read.get()
     }
 
     pub(crate) fn read(&self) -> Now {
-        let mono = since_boot().saturating_sub(self.start);
+        let mono = self.read_mono();
         let last = self.wall_read.get();
         let since = mono.saturating_sub(last.mono);
         let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
@@ -82,7 +90,7 @@ impl Clock {
 
     /// Converts monotonic time into an instant, for the timer.
     pub(crate) fn instant_of(&self, mono: Duration) -> Instant {
-        let wait = mono.saturating_sub(self.read().mono);
+        let wait = mono.saturating_sub(self.read_mono());
         Instant::now() + wait
     }
 
@@ -144,8 +152,7 @@ fn start() -> Duration {
 
 fn since_boot() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
-    Duration::from_secs(seconds) + Duration::from_nanos(time.tv_nsec.unsigned_abs())
+    Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec as u32)
 }
 
 pub(crate) fn cpu_time(clock: ClockId) -> Duration {
@@ -154,18 +161,22 @@ pub(crate) fn cpu_time(clock: ClockId) -> Duration {
 
 /// How long wall-clock time is computed from the monotonic clock before the wall clock is read
 /// again.
-const WALL_CLOCK_PERIOD: Duration = Duration::from_millis(50);
+const WALL_CLOCK_PERIOD: Duration = engine::core::visits::READING_AGE_MAX;
 
 /// The processor time of this thread. To read it costs a system call, so it is estimated for a millisecond.
 pub(crate) fn thread_time() -> Duration {
-    thread_local!(static LAST: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) });
-    let now = Instant::now();
+    thread_time_at(monotonic())
+}
+
+/// The same for a caller that has just read the monotonic time.
+pub(crate) fn thread_time_at(now: Duration) -> Duration {
+    thread_local!(static LAST: Cell<Option<(Duration, Duration)>> = const { Cell::new(None) });
     let (at, time) = LAST
         .get()
-        .filter(|(at, _)| now - *at < Duration::from_millis(1))
+        .filter(|(at, _)| now.saturating_sub(*at) < Duration::from_millis(1))
         .unwrap_or_else(|| (now, cpu_time(ClockId::ThreadCPUTime)));
     LAST.set(Some((at, time)));
-    time + (now - at)
+    time + now.saturating_sub(at)
 }
 
 #[cfg(test)]

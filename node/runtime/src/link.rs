@@ -398,7 +398,10 @@ impl Acceptor for Links {
     }
 
     fn take(self: &Rc<Self>, stream: TcpStream, from: SocketAddr) {
-        let machine = Link::accept(&self.config.borrow()).with_lifetimes(self.lifetimes.get());
+        let mut machine = Link::accept(&self.config.borrow()).with_lifetimes(self.lifetimes.get());
+        if self.offers_shard_links() {
+            machine = machine.with_shard_links();
+        }
         self.start_accepted(stream, from, machine);
     }
 }

@@ -1,4 +1,4 @@
-//! Mailboxes, through which the cores of a node send each other messages. They share nothing else.
+//! Mailboxes, through which the cores of a node send each other messages.
 //!
 //! There is a channel for each ordered pair of cores. Mail is visible to the receiver at once, but a
 //! sleeping receiver is woken only by [`MailPort::flush`], once a turn. If too much mail waits in the

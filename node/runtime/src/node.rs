@@ -41,6 +41,7 @@ use super::mailbox::Mailboxes;
 use super::rate_limits::{RateLimits, Service};
 use super::shell::Ports;
 use super::shell::pulses::Pulses;
+use super::shell::seats::Seats;
 
 pub(crate) mod aliases;
 mod certificate_watch;
@@ -164,6 +165,11 @@ impl Node {
         let mails = Mailboxes::new(config.shards);
         let rate_limits = RateLimits::new(config);
         let pulses = Pulses::new(config.shards);
+        let seats = Seats::new(if config.has_visits() {
+            config.shards
+        } else {
+            0
+        });
         let (claims, homes) = (Claims::default(), Homes::new(config.shards));
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
         for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(prepared.listeners) {
@@ -175,6 +181,7 @@ impl Node {
                     mail,
                     claims: claims.clone(),
                     pulses: pulses.clone(),
+                    seats: seats.clone(),
                     rate_limits: Arc::clone(&rate_limits),
                     connections_max: prepared.connections_max,
                 },

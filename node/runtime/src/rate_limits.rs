@@ -131,6 +131,10 @@ impl RateLimits {
         }
     }
 
+    pub(crate) fn limits_connections(&self) -> bool {
+        self.rules().connections_max.is_some()
+    }
+
     pub(crate) fn counts(&self) -> LimitCounts {
         LimitCounts {
             refused_connections: self.refused_connections.load(Ordering::Relaxed),

@@ -6,6 +6,7 @@
 
 mod persistence;
 pub(crate) mod pulses;
+pub(crate) mod seats;
 pub(crate) mod slices;
 mod turns;
 
@@ -21,6 +22,7 @@ use std::time::Duration;
 use engine::core::effect::Effect;
 use engine::core::mail::Parcel;
 use engine::core::room::RoomEvent;
+use engine::core::visits::{Visit, VisitTime};
 use engine::core::{Core, OPERATIONS_MAX};
 use engine::latency::Histogram;
 use engine::standstill::StandstillWatch;
@@ -32,6 +34,7 @@ use storage::wal::cipher::MasterKey;
 use storage::wal::log::AppendError;
 
 use self::pulses::Pulses;
+use self::seats::{OwnCore, Seats};
 use self::slices::Slices;
 use self::turns::{Cause, LONG_TURN, LONG_WAIT, LongTurn, MAIL, REQUESTS, Turns};
 use super::buffer_pool::{BufferPool, Claims};
@@ -53,7 +56,7 @@ use super::timer::Timer;
 
 /// One core and everything that its tasks share. It never leaves its thread.
 pub(crate) struct Shell {
-    core: RefCell<Core>,
+    core: OwnCore,
     pub(crate) number: u8,
     clock: Clock,
     /// A copy of the core's correction of the wall clock, for callers that have borrowed the core.
@@ -130,6 +133,7 @@ pub(crate) struct Ports {
     pub(crate) mail: MailPort<Parcel>,
     pub(crate) claims: Claims,
     pub(crate) pulses: Pulses,
+    pub(crate) seats: Seats,
     pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) connections_max: ConnectionsMax,
 }
@@ -157,7 +161,7 @@ impl Shell {
         let buffers = BufferPool::new(ports.claims, config.shards, config.buffers_max);
         Rc::new(Self {
             pause_max: core.copies_config().pause_max(),
-            core: RefCell::new(core),
+            core: OwnCore::new(core, ports.seats, ports.number),
             number: ports.number,
             disk,
             data_dir: config.data_dir.clone(),
@@ -212,24 +216,32 @@ impl Shell {
     }
 
     /// The time of the last input of this turn. The first call in a turn also schedules its end.
+    #[inline]
     pub(crate) fn now(&self) -> Now {
         if !self.clock.is_read() {
-            self.mail.stay_awake();
-            self.turn.notify();
-            self.first_sends.allow();
-            self.timing
-                .borrow_mut()
-                .begin(self.clock.now().mono, clock::thread_time());
-            self.check_wall();
-            self.notice_pause();
+            self.begin_turn();
         }
         self.clock.now().shifted(self.correction_ms.get())
+    }
+
+    #[inline(never)]
+    fn begin_turn(&self) {
+        self.mail.stay_awake();
+        self.core.take_back();
+        self.turn.notify();
+        self.first_sends.allow();
+        let now = self.clock.now().mono;
+        self.timing
+            .borrow_mut()
+            .begin(now, clock::thread_time_at(now));
+        self.check_wall();
+        self.notice_pause();
     }
 
     /// Reads the wall clock if that is due. The core sees each reading before any input uses it.
     fn check_wall(&self) {
         if self.clock.is_wall_old()
-            && let Ok(mut core) = self.core.try_borrow_mut()
+            && let Some(mut core) = self.core.try_borrow_mut()
         {
             let (host, uptime) = self.clock.read_wall();
             core.handle_clock(host, uptime);
@@ -251,11 +263,11 @@ impl Shell {
         if !self.is_watched.get() {
             return;
         }
-        let pause = self.clock.pause();
+        let pause = self.clock.pause(self.clock.now().mono);
         if pause > self.pause_max {
             self.timed_input("claims after a pause", Core::handle_pause);
             // On a starved host that work would count as the next pause. No slot was served during it.
-            self.clock.pause();
+            self.clock.pause(self.read_clock());
             self.warn("pause", |_| {
                 let shard = self.number;
                 tracing::warn!(
@@ -430,12 +442,22 @@ impl Shell {
 
     /// The monotonic time, read from the clock at each call. This does not begin a turn either.
     pub(crate) fn read_clock(&self) -> Duration {
-        self.clock.read().mono
+        self.clock.read_mono()
     }
 
     /// The numbers of parcels that the core has sent, and of wakes for them.
     pub(crate) fn mail_counts(&self) -> (u64, u64) {
         self.mail.counts()
+    }
+
+    /// The number of times that the core has waited for a visitor.
+    pub(crate) fn visit_waits(&self) -> u64 {
+        self.core.waits()
+    }
+
+    /// Allow visits when all shards have read their logs, and no longer when the workers end.
+    pub(crate) fn allow_visits(&self, allows: bool) {
+        self.core.allow_visits(allows);
     }
 
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Core) -> T) -> T {
@@ -512,6 +534,10 @@ impl Shell {
         self.advance_pulse();
         self.busy.notify();
         self.turned.notify();
+        // The last steps may have begun the next turn.
+        if !self.clock.is_read() {
+            self.core.lend(self.clock.wall_reading());
+        }
     }
 
     #[cold]
@@ -566,9 +592,20 @@ impl Shell {
         }
     }
 
-    /// Sends mail to another core. If the mailbox is full, the other core is stuck: the requests in
-    /// the mail are refused, and a message names the core.
-    fn post(&self, to: u8, parcel: Parcel) {
+    /// Sends mail to another core, but for the reads that a visit serves. If the mailbox is full, the other core
+    /// is stuck: the requests in the mail are refused, and a message names the core.
+    fn post(&self, to: u8, mut parcel: Parcel) {
+        if self.core.may_visit(to)
+            && let Some(visit) = Visit::of(&parcel)
+        {
+            self.core.visit(to, |core, owner, reading| {
+                let mono = self.read_clock();
+                core.visit(owner, visit, &mut parcel, VisitTime { reading, mono });
+            });
+            if parcel.is_empty() {
+                return;
+            }
+        }
         let Err(Undelivered(parcel)) = self.mail.send(to, parcel) else {
             return;
         };
@@ -592,7 +629,7 @@ impl Shell {
         let was_watched = self.is_watched.replace(is_watched);
         if is_watched && !was_watched {
             // Pauses count from here on.
-            self.clock.pause();
+            self.clock.pause(self.read_clock());
         }
         // Regular turns show the core whether it was paused, and show other threads that it runs.
         let regular = self.last_turn() + self.reach_timeout;

@@ -95,6 +95,10 @@ impl FirstSends {
         self.0.set(FIRST_SENDS);
     }
 
+    pub(crate) fn is_used_up(&self) -> bool {
+        self.0.get() == 0
+    }
+
     /// Sends the first part of `bytes` without the event loop. Returns `None` if the turn allows no
     /// more sends, or if the socket has no room.
     pub(crate) fn send(&self, socket: &Closer, bytes: &[u8]) -> Option<io::Result<usize>> {

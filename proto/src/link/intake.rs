@@ -8,7 +8,6 @@ use crate::frame::{FrameError, Header};
 use crate::limits::{
     FRAME_BODY_BYTES_MAX, HANDSHAKE_BYTES_MAX, HELLO_BYTES_MAX, frame_body_bytes_max,
 };
-use crate::message::stream::feature_core;
 use crate::message::{Hello, Message, Refuse, Role};
 
 impl Link {
@@ -80,11 +79,15 @@ impl Link {
         self.certified = Some(certified);
         self.stage = Stage::AwaitHello;
         if let Side::Dialled(_) = self.side {
-            let mut hello = self.config.hello.clone();
-            hello.features |= self.core.map_or(0, feature_core);
-            self.send_control(&Message::Hello(hello));
+            self.send_hello();
         }
         Ok(())
+    }
+
+    fn send_hello(&mut self) {
+        let mut hello = self.config.hello.clone();
+        hello.features |= self.features;
+        self.send_control(&Message::Hello(hello));
     }
 
     /// Checks the header of each frame as soon as it arrives. Hello and Refuse are handled here.
@@ -219,8 +222,7 @@ impl Link {
         };
         hello::check(&self.config.hello, &theirs, certified)?;
         if let Side::Accepted = self.side {
-            let ours = Message::Hello(self.config.hello.clone());
-            self.send_control(&ours);
+            self.send_hello();
         }
         let identity = PeerIdentity {
             name: theirs.name.clone(),

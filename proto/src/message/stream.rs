@@ -19,7 +19,18 @@ pub const fn streams_of(features: u64) -> u8 {
     (features >> CORES_SHIFT) as u8
 }
 
-/// The bits of `Hello::features` that name the core which dials.
+/// The bit of `Hello::features` of a node that moves a client's link to the core that the client names, and
+/// has room for a link to each core.
+pub(crate) const FEATURE_SHARD_LINKS: u64 = 1 << 29;
+
+/// The number of a node's cores, if it invites a client to dial each of them.
+#[doc(hidden)]
+#[must_use]
+pub fn offered_shards(features: u64) -> Option<u8> {
+    Some(streams_of(features)).filter(|it| *it > 0 && features & FEATURE_SHARD_LINKS != 0)
+}
+
+/// The bits of `Hello::features` that name the core which dials, or the one that a client wants.
 pub(crate) const fn feature_core(core: u8) -> u64 {
     (core.wrapping_add(1) as u64) << DIALLER_SHIFT
 }

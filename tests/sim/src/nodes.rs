@@ -42,6 +42,8 @@ pub mod swarm;
 mod tags;
 pub mod tally;
 mod turn;
+#[doc(hidden)]
+pub mod visits;
 pub mod watch;
 mod wire;
 mod work;

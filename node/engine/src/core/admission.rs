@@ -195,10 +195,8 @@ impl Core {
             return false;
         }
         let owner = self.owner.without_effects();
-        let found = match owner.read_located(located, &entry.key, Some(terms), self.now) {
-            LocalRead::Value(record) => Some(record),
-            LocalRead::Absent => None,
-            _ => return false,
+        let Some(found) = owner.read_for(terms, located, &entry.key, self.now) else {
+            return false;
         };
         self.outbox
             .answer(terms.asker.with_id(entry.id), &show(found));

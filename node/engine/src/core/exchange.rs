@@ -128,9 +128,14 @@ impl Core {
 
     /// Passes on another core's answer to a request of this one.
     pub(super) fn pass_answer(&mut self, asker: Asker, answer: &Answer<&[u8]>) {
+        self.end_handed_over(asker);
+        self.outbox.answer(asker, answer);
+    }
+
+    /// A mailed request has ended.
+    pub(super) fn end_handed_over(&mut self, asker: Asker) {
         self.handed_over.0 -= usize::from(asker.is_client());
         self.handed_over.1 -= usize::from(!asker.is_batched());
-        self.outbox.answer(asker, answer);
     }
 
     /// Tells the core from which a read came that the answer has to wait for the disk.

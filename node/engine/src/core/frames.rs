@@ -653,6 +653,10 @@ impl Core {
     fn take_run(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) -> Option<()> {
         let rest = &mut Some(body).filter(|it| it.len() <= batch::BYTES_MAX)?;
         let (reply, start, len) = (sender.reply, 0, batch::REQUESTS_MAX);
+        // The core of the link would take the answer to another id for that of a request which it has handed over.
+        if reply.core != self.config.core && !run::entries(body).all(|it| ids::is_batched(it.id)) {
+            return None;
+        }
         if self.peers.is_shut_out(sender.name, self.now.mono) {
             for request in run::entries(body).take(len).map(|it| it.id) {
                 self.outbox

@@ -21,6 +21,7 @@ impl Core {
     #[doc(hidden)]
     pub fn handle_parcel(&mut self, parcel: Parcel, now: Now) {
         self.now = now;
+        self.note_parcel(&parcel);
         let mut mail = parcel.mail.into_iter();
         while let rest @ [first, ..] = mail.as_slice() {
             // Runs in a row are served together, so that the cache misses of several connections overlap.
@@ -42,6 +43,12 @@ impl Core {
         }
     }
 
+    pub(super) fn note_parcel(&mut self, parcel: &Parcel) {
+        if let Some(place) = parcel.place {
+            self.parcels_handled[usize::from(place.from)] = place.number;
+        }
+    }
+
     #[inline(always)]
     pub(super) fn mail_to_core(
         &mut self,
@@ -52,7 +59,6 @@ impl Core {
         if self.handed_over.1 >= self.config.operations_max {
             return self.refuse(Refusal::Failed(FailureCode::Overloaded), terms, request);
         }
-        self.counters.mailbox_hops += 1;
         if terms.asker.is_client() {
             self.gateway.fences.note_mailed(request.slot());
         }

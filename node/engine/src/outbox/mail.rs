@@ -28,6 +28,15 @@ pub struct Parcel {
     pub(crate) values: Values,
     /// Answers to requests of the receiving core's own servers.
     pub(crate) answers: Answers,
+    /// A parcel that has only answers needs no place, because a visit may overtake it.
+    pub(crate) place: Option<Place>,
+}
+
+/// The place of a parcel among those from one core to another, counted from 1.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place {
+    pub(crate) from: u8,
+    pub(crate) number: u64,
 }
 
 /// The header of some entries.
@@ -150,6 +159,14 @@ impl Run {
 }
 
 impl Mail {
+    /// Whether the receiver only passes this mail on to a client or a peer.
+    pub(crate) const fn is_answer(&self) -> bool {
+        matches!(
+            self,
+            Self::Answer { .. } | Self::Reply { .. } | Self::Later(_)
+        )
+    }
+
     pub(crate) const fn as_run(&self) -> Option<&Run> {
         match self {
             Self::Run(run) => Some(run),

@@ -25,6 +25,8 @@ pub struct ReadCounts {
     pub leased: u64,
     /// They have waited for a round.
     pub confirmed: u64,
+    /// Another core has served them in a visit. They may count as leased too.
+    pub visited: u64,
 }
 
 impl Owner {
@@ -47,8 +49,7 @@ impl Owner {
         let needs_lease = self.must_confirm(false);
         let slot = || located.slot.unwrap_or_else(|| key.slot());
         if needs_lease && !self.replica.use_lease(slot(), now)
-            || self.pending(probe, key, located.slot).is_some()
-            || self.replies.lines.may_have(slot)
+            || self.is_read_held(probe, key, located.slot)
         {
             return LocalRead::Pending;
         }
@@ -67,6 +68,48 @@ impl Owner {
             None => self.counters.latencies.reads.record_at_once(),
         }
         found.map_or(LocalRead::Absent, LocalRead::Value)
+    }
+
+    /// The fast path for the read of another core or node. Returns the record or its absence, unless the
+    /// read has to wait.
+    #[inline(always)]
+    pub(crate) fn read_for(
+        &mut self,
+        terms: &Terms,
+        located: &Located,
+        key: &Key,
+        now: Now,
+    ) -> Option<Option<RecordRef<'_>>> {
+        match self.read_located(located, key, Some(terms), now) {
+            LocalRead::Value(record) => Some(Some(record)),
+            LocalRead::Absent => Some(None),
+            LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => None,
+        }
+    }
+
+    /// The length of a value, if [`Owner::read_for`] would succeed and only count the read.
+    #[inline]
+    pub(crate) fn quiet_read_bytes(&self, located: &Located, key: &Key, now: Now) -> Option<usize> {
+        let (probe, slot) = (located.probe()?, located.slot?);
+        let lacks_lease = self.must_confirm(false) && !self.replica.has_fresh_lease(slot, now);
+        if lacks_lease || self.is_read_held(probe, key, located.slot) {
+            return None;
+        }
+        let bytes = self
+            .shard
+            .read(probe, key, now)
+            .map_or(0, |it| it.value.len());
+        (bytes <= self.room.short_bytes).then_some(bytes)
+    }
+
+    /// Whether a read may have to wait for a write of its key, or for earlier reads of its slot.
+    #[inline(always)]
+    fn is_read_held(&self, probe: Probe, key: &Key, slot: Option<Slot>) -> bool {
+        self.pending(probe, key, slot).is_some()
+            || self
+                .replies
+                .lines
+                .may_have(|| slot.unwrap_or_else(|| key.slot()))
     }
 
     /// Returns the answer to a read, unless that has to wait or has no room.

@@ -12,6 +12,8 @@ use storage::wal::memory_disk::MemoryDisk;
 use super::{Event, KEYS, Place, Plan, TestNet, key};
 use crate::cluster::levels::Levels;
 use crate::core::effect::Effect;
+use crate::core::mail::Parcel;
+use crate::core::visits::{Visit, VisitTime};
 use crate::core::{Core, StoredLevels};
 
 pub(super) struct Host {
@@ -31,6 +33,7 @@ pub(super) struct Seat {
     pub(super) dialled: Vec<Option<usize>>,
     is_woken: bool,
     has_read_clock: bool,
+    reading: Now,
 }
 
 impl TestNet {
@@ -127,10 +130,25 @@ impl TestNet {
         }
         let reading = self.now.shifted(host.clock_offset_ms);
         if !mem::replace(&mut seat.has_read_clock, true) {
+            seat.reading = reading;
             seat.core.handle_clock(reading, reading.mono);
         }
         let now = seat.core.clock().corrected(reading);
         Some((&mut seat.core, now))
+    }
+
+    /// Tries to serve the reads of a parcel in a visit. Returns whether that has worked.
+    pub(super) fn visit(&mut self, from: Place, to: u8, parcel: &mut Parcel) -> bool {
+        let seats = self.hosts[from.0]
+            .seats
+            .get_disjoint_mut([from.1, to].map(usize::from));
+        let [visitor, owner] = seats.expect("a core mails to another one");
+        let time = VisitTime {
+            reading: owner.reading,
+            mono: self.now.mono,
+        };
+        let visit = Visit::of(parcel).filter(|_| !owner.is_woken);
+        visit.is_some_and(|it| visitor.core.visit(&mut owner.core, it, parcel, time))
     }
 
     /// Lets a core read its log. Nothing else arrives meanwhile, because a node listens only afterwards.
@@ -173,6 +191,7 @@ impl Host {
                 dialled: vec![None; plan.hosts],
                 is_woken: false,
                 has_read_clock: false,
+                reading: Now::default(),
             });
         }
         self.starts += 1;

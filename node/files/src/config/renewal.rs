@@ -64,7 +64,11 @@ impl Config {
             renewal.waiting.push("advertise");
         }
         // The loop sees only settings that have a field.
-        for (key, words) in [("reads", &["local", "leased"][..]), ("proximity", &["off"])] {
+        for (key, words) in [
+            ("reads", &["local", "leased"][..]),
+            ("proximity", &["off"]),
+            ("visits", &["off"]),
+        ] {
             if words
                 .iter()
                 .any(|it| new.has_word(key, it) != self.has_word(key, it))
@@ -124,10 +128,10 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_proximity_waits_for_a_restart() {
-        let (old, new) = (config(&[]), config(&["proximity=no"]));
+    fn a_change_of_proximity_or_visits_waits_for_a_restart() {
+        let (old, new) = (config(&[]), config(&["proximity=no", "visits=off"]));
         assert!(old.has_proximity() && !new.has_proximity());
-        assert_eq!(old.renewed(&new).unwrap().waiting, ["proximity"]);
+        assert_eq!(old.renewed(&new).unwrap().waiting, ["proximity", "visits"]);
         let admission = crate::config::Admission::Work;
         assert!(!Config { admission, ..old }.has_proximity());
     }

@@ -271,6 +271,10 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "replication = 0: too small; allowed: a whole number from 1 to 16",
     ),
     (
+        "visits = few",
+        "visits = few: not one of these; allowed: off | on",
+    ),
+    (
         "proximity = near",
         "proximity = near: not one of these; allowed: off | on",
     ),

@@ -45,6 +45,18 @@ impl Replica {
         }
     }
 
+    /// Whether [`Replica::use_lease`] would succeed, and change nothing.
+    #[inline]
+    #[doc(hidden)]
+    pub fn has_fresh_lease(&self, slot: Slot, now: Now) -> bool {
+        let (rounds, row) = (&self.host.rounds, self.slots.stream(slot));
+        let route = row.and_then(|it| it.route_in(self.host.reach.epoch.0));
+        self.uses_leases()
+            && self.is_serving(slot)
+            && !rounds.has_moves()
+            && route.is_some_and(|it| rounds.has_fresh_lease(it.read_quorum, slot, now.mono))
+    }
+
     /// Makes a request on a slot that this host serves wait for a majority, or for a lease if it
     /// `may_use_lease`. It ends with the same `ticket` in [`Replica::poll_verdict`].
     #[inline]

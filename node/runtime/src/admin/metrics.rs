@@ -398,7 +398,7 @@ fn counters_of_copies() -> [Row; 10] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 67] {
+fn counters() -> [Row; 69] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -426,6 +426,8 @@ fn counters() -> [Row; 67] {
         ("mailbox_hops", "Requests handed to another core", None, |c| c.counters.mailbox_hops),
         ("mailbox_parcels", "Parcels sent to another core, each with the mail of a turn", None, |c| c.mail.0),
         ("mailbox_wakes", "Times that a core woke another one for its mail", None, |c| c.mail.1),
+        ("visit_reads", "Reads that a core served from a sleeping one, without mail", None, |c| c.reads.visited),
+        ("visit_waits", "Times that a core had to wait for the end of such a visit", None, |c| c.visit_waits),
         ("failed_requests", "Requests that failed", None, |c| c.counters.failed_requests),
         ("disowned", "Nodes asked that did not own the key", None, |c| c.counters.disowned),
         ("owner_timeouts", "Owners that timed out", None, |c| c.counters.owner_timeouts),

@@ -1,7 +1,7 @@
 //! One connection of a client: its parts of the limits, and the loop that serves its requests.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use engine::request::Asker;
@@ -33,6 +33,8 @@ pub(crate) struct ApiConnection {
     pub(crate) place: u32,
     pub(super) protocol: Protocol,
     pub(super) chain: RefCell<proto::tls::Chain>,
+    /// The session of an encrypted connection, from its handshake until its tasks end.
+    pub(super) tls: RefCell<Weak<RefCell<proto::server_tls::Session>>>,
     /// Keeps the answers in order.
     pub(crate) queue: RefCell<ApiQueue>,
     pub(super) written: resp::wait::Written,
@@ -105,6 +107,7 @@ impl ApiConnection {
             place,
             protocol,
             chain: RefCell::default(),
+            tls: RefCell::default(),
             queue: RefCell::default(),
             written: Default::default(),
             writer: Notify::default(),
@@ -166,8 +169,9 @@ impl ApiConnection {
 
     /// Notes that the connection is encrypted, and the memory that TLS needs for it.
     pub(super) fn set_tls(&self, bytes: usize) {
-        self.tls_bytes.set(Some(bytes));
-        self.account();
+        if self.tls_bytes.replace(Some(bytes)) != Some(bytes) {
+            self.account();
+        }
     }
 
     pub(super) const fn speaks_resp(&self) -> bool {
@@ -359,22 +363,37 @@ impl ApiConnection {
         }
     }
 
-    /// Sends the answers without the writer, if that is idle and need not encrypt them. This works
-    /// for the first sends of a turn. Without load, an answer then waits for no other task.
+    /// Sends the answers without the writer, if that is idle. This works for the first sends of a turn.
+    /// Without load, an answer then waits for no other task.
     pub(super) fn send_at_once(&self, shell: &Shell) {
-        let is_encrypted = self.tls_bytes.get().is_some();
-        if is_encrypted || self.sending_bytes.get() > 0 {
+        if self.sending_bytes.get() > 0 || shell.first_sends.is_used_up() {
             return;
         }
-        self.queue.borrow_mut().offer_output(|output| {
+        let send = |bytes: &[u8]| {
             // After an error the writer's send fails as well, and ends the connection.
-            let Some(Ok(sent)) = shell.first_sends.send(self.watchdog.closer(), output) else {
+            let Some(Ok(sent)) = shell.first_sends.send(self.watchdog.closer(), bytes) else {
                 return 0;
             };
             self.moved(shell.last_turn());
             shell.ready.note_room();
             sent
+        };
+        let mut queue = self.queue.borrow_mut();
+        if self.tls_bytes.get().is_none() {
+            return queue.offer_output(send);
+        }
+        let Some(session) = self.tls.borrow().upgrade() else {
+            return;
+        };
+        let (mut session, mut unsent) = (session.borrow_mut(), None);
+        queue.offer_output(|output| {
+            session.seal(output);
+            unsent = (!session.offer(send)).then_some(output.len());
+            output.len()
         });
+        if let Some(bytes) = unsent {
+            queue.note_sealed(bytes);
+        }
     }
 
     pub(super) fn wake_writer(&self) {

@@ -590,6 +590,16 @@ impl ApiQueue {
         }
     }
 
+    /// The TLS session keeps up to so many bytes of offered output, for which the socket had no room. The writer
+    /// gets an empty buffer for them, and the later output waits behind that.
+    pub(crate) fn note_sealed(&mut self, bytes: usize) {
+        assert!(
+            bytes > 0,
+            "a buffer without capacity would not count as a send"
+        );
+        self.backlog.push_back(Vec::with_capacity(bytes));
+    }
+
     /// Gives the collected answers to the writer in exchange for an emptied buffer.
     pub(crate) fn take_output(&mut self, emptied: &mut Vec<u8>) -> Next {
         if self.is_broken {

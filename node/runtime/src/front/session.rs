@@ -208,6 +208,7 @@ async fn open(
     let (tls, refusal) = match tls {
         Ok(tls) => {
             connection.chain.replace(tls.chain());
+            connection.tls.replace(tls.session());
             (Some(tls), None)
         }
         Err(Failure::Gone) => return None,

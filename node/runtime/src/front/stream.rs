@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use proto::server_tls::{ServerTls, Session, SessionError};
 
@@ -94,6 +94,10 @@ impl Decryption {
         self.session.borrow().chain()
     }
 
+    pub(super) fn session(&self) -> Weak<RefCell<Session>> {
+        Rc::downgrade(&self.session)
+    }
+
     fn decrypt(&mut self) -> Result<(), SessionError> {
         let (received, before) = (self.received.unread(), self.plaintext.len());
         let mut session = self.session.borrow_mut();
@@ -139,17 +143,17 @@ impl Outgoing {
     /// Sends all of `bytes` and returns an empty buffer, like [`Writer::send`].
     pub(super) async fn send(
         &mut self,
-        bytes: Vec<u8>,
+        mut bytes: Vec<u8>,
         taken: impl Fn(),
     ) -> (io::Result<()>, Vec<u8>) {
-        let Some(session) = &self.tls else {
-            return self.socket.send(bytes, taken).await;
-        };
-        let mut sealed = Vec::with_capacity(bytes.len() + bytes.len() / 64 + RECORD_BYTES);
-        session.borrow_mut().send(&bytes, &mut sealed);
-        // Only one of the two buffers is counted while the client reads.
-        drop(bytes);
-        self.socket.send(sealed, taken).await
+        if let Some(session) = &self.tls {
+            let (mut session, length) = (session.borrow_mut(), bytes.len());
+            session.seal(&bytes);
+            bytes.clear();
+            bytes.reserve_exact(length + length / 64 + RECORD_BYTES);
+            session.transmit(&mut bytes);
+        }
+        self.socket.send(bytes, taken).await
     }
 
     /// Tells the client that nothing more is sent.

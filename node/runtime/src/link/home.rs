@@ -1,6 +1,6 @@
 //! Moves an accepted link to the core that needs its frames. The kernel gives a connection to any
 //! core, but the records of a peer's core all belong to one core here. Without the move, each of
-//! their frames would be mailed there, and each acknowledgement back.
+//! their frames would be mailed there, and each acknowledgement back. A native client names the core of its keys.
 //!
 //! A link moves after the peer's Hello is verified, and before the engine learns of the link.
 
@@ -29,15 +29,25 @@ impl Homes {
         Self((0..cores).map(|_| flume::bounded(0)).collect())
     }
 
-    /// The core that has all slots of the core which has sent this Hello, if there is one.
+    /// The core that a client wants, or the one that has all slots of the core which has sent this Hello.
     pub(super) fn of(&self, hello: &Hello) -> Option<u8> {
         let cores = self.0.len() as u8;
-        let fits = hello.role == Role::Node && streams_of(hello.features).is_multiple_of(cores);
+        let fits = hello.role == Role::Client || streams_of(hello.features).is_multiple_of(cores);
         fits.then_some(dialling_core(hello.features)? % cores)
     }
 }
 
 impl Links {
+    /// Whether a client may open a link to each core. Such links only save time, so they must not take the
+    /// places of peers, or those of other clients at the same address.
+    pub(super) fn offers_shard_links(&self) -> bool {
+        !self.is_half_full() && !self.shell.rate_limits.limits_connections()
+    }
+
+    fn is_half_full(&self) -> bool {
+        self.accepted.borrow().len() >= self.shell.connections_max.accepted / 2
+    }
+
     /// Closes the link if that core is stuck, or if the node stops.
     pub(super) async fn send_home(&self, core: u8, link: Moving) {
         let taken = self.homes.0[usize::from(core)].0.send_async(link);
@@ -54,7 +64,11 @@ impl Links {
         while let First::Right(Ok((stream, from, machine, origin))) =
             race(self.closing.opened(), arrivals.recv_async()).await
         {
-            let is_full = self.accepted.borrow().len() >= self.shell.connections_max.accepted;
+            let is_full = match machine.peer().map(|it| it.role) {
+                // The clients of one hot key all want the same core.
+                Some(Role::Client) => self.is_half_full(),
+                _ => self.accepted.borrow().len() >= self.shell.connections_max.accepted,
+            };
             if let Some(origin) = origin.filter(|_| is_full) {
                 // Each new dial would end here again, although other cores have room.
                 let links = Rc::clone(&self);

@@ -197,6 +197,7 @@ pub(crate) struct CoreReport {
     pub(crate) links: LinkReport,
     /// Parcels sent to other cores, and wakes for them.
     pub(crate) mail: (u64, u64),
+    pub(crate) visit_waits: u64,
     pub(crate) turn_lengths: Histogram,
 }
 
@@ -297,6 +298,7 @@ impl CoreReport {
                 links_open: links.open(),
                 links: LinkReport::of(&links.counts),
                 mail: shell.mail_counts(),
+                visit_waits: shell.visit_waits(),
                 turn_lengths: shell.turn_lengths(),
             }
         })
@@ -432,6 +434,7 @@ fn open(connections: &Rc<Connections>, listeners: Option<Listeners>) -> Opened {
     listeners.map_or(Ok(()), |it| it.open(connections))?;
     connections.shell.input(Core::start);
     connections.shell.watch_shards();
+    connections.shell.allow_visits(true);
     Ok(())
 }
 

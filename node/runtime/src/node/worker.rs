@@ -303,6 +303,7 @@ async fn finish(connections: &Connections) -> bool {
     } = connections;
     let core = shell.number;
     shell.unwatch_shards();
+    shell.allow_visits(false);
     api.closing.open();
     api.end_all();
     links.end_all();

@@ -14,6 +14,7 @@ use crate::copies::cases::CASES;
 use crate::copies::read_stories;
 use crate::copies::shortcuts::STORIES;
 use crate::nodes::pipelines::stories;
+use crate::nodes::visits;
 use crate::planted::{Hunted, Hunts, expose};
 
 /// Count the seeds until each planted bug is found.
@@ -91,6 +92,7 @@ impl Planted {
             .chain(read_stories::STORIES)
             .chain(stories::STORIES)
             .chain(stories::LATE_STORIES)
+            .chain(visits::STORIES)
         {
             let name = format!("{shortcut:?}");
             if name.contains(&self.filter) || self.filter == "shortcuts" {

@@ -40,6 +40,7 @@ impl Story {
             net: plan(input.byte()).start(),
             changed_kinds: BTreeSet::new(),
         };
+        story.net.has_visits = true;
         for _ in 0..STEPS_MAX {
             if !input.0.is_empty() {
                 story.step(&mut input);

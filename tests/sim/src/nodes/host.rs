@@ -128,6 +128,8 @@ pub(super) struct Seat {
     pub(super) busy_until: u64,
     /// The time for which the core did not run before the next turn.
     pub(super) slept: u64,
+    /// The monotonic time of the last turn, once the core is drained.
+    pub(super) lent_since: Option<Duration>,
     /// Whether the next turn is planned.
     pub(super) is_planned: bool,
     /// When the timer fires.
@@ -255,6 +257,7 @@ impl Seat {
             thread: Thread::default(),
             busy_until: 0,
             slept: 0,
+            lent_since: None,
             is_planned: false,
             timer_at: None,
             is_due: false,

@@ -124,6 +124,7 @@ impl World {
             return;
         };
         let mut inbox = mem::take(&mut seat.inbox);
+        seat.lent_since = None;
         let given_up = seat.core.peers().given_up();
         let (epoch, before) = (epoch_of(&seat.core), seat.core.replica().work());
         if self.setup.compares_clocks {
@@ -154,6 +155,7 @@ impl World {
         if seat.inbox.is_empty() {
             seat.inbox = inbox;
         }
+        seat.lent_since = Some(now.mono);
         let after = seat.core.replica().work();
         self.ring_changed |= epoch != epoch_of(&seat.core);
         self.work.count_turn(before, after);
@@ -380,7 +382,10 @@ impl World {
         }
     }
 
-    fn post(&mut self, from: Place, to: u8, parcel: Parcel) {
+    fn post(&mut self, from: Place, to: u8, mut parcel: Parcel) {
+        if self.visit(from, to, &mut parcel) && parcel.is_empty() {
+            return;
+        }
         let (slow_one_in, slow_max) = self.hosts[usize::from(from.node)].slow_mail;
         let mut delay = self.dice.below(nanos(self.setup.mail) + 1);
         if slow_one_in > 0 && self.dice.one_in(slow_one_in) {

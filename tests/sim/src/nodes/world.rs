@@ -47,6 +47,8 @@ pub struct World {
     pub(super) now: u64,
     pub(super) agenda: Agenda<Event>,
     pub(super) dice: Dice,
+    /// Decides which visits find their seat taken. A world without visits keeps its course.
+    pub(super) visit_dice: Dice,
     pub(super) hosts: Vec<Host>,
     pub(super) net: Net,
     pub(super) tally: Tally,
@@ -140,7 +142,7 @@ impl World {
     /// A world whose hosts have power, empty disks and no processes.
     #[must_use]
     pub fn new(setup: Setup) -> Self {
-        let mut dice = Dice::new(setup.seed);
+        let (mut dice, visit_dice) = (Dice::new(setup.seed), Dice::new(!setup.seed));
         let mut host = |_| {
             let drives = (0..setup.cores).map(|_| Drive::new(dice.roll()));
             Host::new(drives.collect(), setup.disk)
@@ -169,6 +171,7 @@ impl World {
             tickets: 0,
             steps: 0,
             dice,
+            visit_dice,
             setup,
         }
     }

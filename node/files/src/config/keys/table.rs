@@ -683,6 +683,15 @@ pub const KEYS: &[Key] = &[
         "Microseconds that a core polls for more work before it sleeps; 0 sleeps at once. io_uring \
          only",
     ),
+    dht(
+        "visits",
+        Some("on"),
+        Kind::Word {
+            words: &["off", "on"],
+            set: |_, _| {},
+        },
+        "Let a shard read from a sleeping shard instead of waking it",
+    ),
     live(dht(
         "log_level",
         Some("info"),

@@ -1,0 +1,220 @@
+//! Lets a core read from a sleeping sibling, so that neither thread has to be woken.
+//!
+//! A *visit* equals a mail that is delivered at once. The shell tries one for each parcel that has reads, and posts
+//! the rest of the parcel as usual. The visited core, the *owner*, changes only its counters and the recency of its
+//! keys. It gets no output and no earlier timeout, because it has no turn in which to act on them.
+
+use std::time::Duration;
+
+use proto::codec::run::{self, Entry};
+use proto::codec::{batch, kind};
+use proto::planted::{self, Shortcut};
+use proto::time::Now;
+use smallvec::SmallVec;
+
+use super::Core;
+use super::mail::{Mail, Parcel, Run};
+use crate::ids;
+use crate::owner::Located;
+use crate::owner::answers::show;
+use crate::request::{AHEAD_MAX, Asker, Terms};
+use crate::values::Values;
+
+/// The mails at the start of a parcel that a visit can serve, all or none. Answers among them stay in the parcel.
+#[derive(Clone, Copy, Debug)]
+pub struct Visit {
+    mails: usize,
+}
+
+/// The clocks of a visit.
+#[derive(Clone, Copy, Debug)]
+pub struct VisitTime {
+    /// The owner's last reading of the host's clocks. The owner has checked for a pause since that reading.
+    pub reading: Now,
+    /// The monotonic time, read after the visitor has got the owner's core.
+    pub mono: Duration,
+}
+
+type Read<'a> = (Located, Entry<'a>, Terms);
+
+impl Visit {
+    /// The visit for a parcel, unless a write or other mail comes before its first read.
+    #[must_use]
+    pub fn of(parcel: &Parcel) -> Option<Self> {
+        let (mut mails, mut reads) = (0, 0);
+        for mail in &parcel.mail {
+            match count_reads(mail, parcel) {
+                Some(count) if reads + count <= READS_MAX => reads += count,
+                _ => break,
+            }
+            mails += 1;
+        }
+        (reads > 0).then_some(Self { mails })
+    }
+}
+
+impl Core {
+    /// Serves the reads of a `visit` from the drained core to which their `parcel` is addressed, and removes
+    /// them from the parcel. Returns whether it has. Call this right after the parcel was polled.
+    #[doc(hidden)]
+    pub fn visit(
+        &mut self,
+        owner: &mut Self,
+        visit: Visit,
+        parcel: &mut Parcel,
+        time: VisitTime,
+    ) -> bool {
+        let place = parcel.place.expect("a parcel with reads has a place");
+        assert_eq!(
+            place.from, self.config.core,
+            "only the sender of a parcel visits"
+        );
+        // An earlier parcel may have a write that these reads have to see.
+        let is_next = owner.parcels_handled[usize::from(place.from)] + 1 == place.number
+            || planted::takes(Shortcut::VisitOvertakesMail);
+        let Some(now) = owner.time_of_visit(time).filter(|_| is_next) else {
+            return false;
+        };
+        let mut reads = SmallVec::<[Read<'_>; AHEAD_MAX]>::new();
+        if !owner.admit_visit(visit, parcel, &mut reads, now) {
+            return false;
+        }
+        self.answer_visit(owner, &reads, now);
+        drop(reads);
+
+        let mut places = 0..;
+        parcel.mail.retain(|mail| {
+            let stays = places.next() >= Some(visit.mails) || mail.is_answer();
+            match mail {
+                _ if stays => {}
+                Mail::Run(run) => self.take_back_run(run, &parcel.values),
+                Mail::Frame { body, .. } => {
+                    owner.counters.owner_requests += run::entries(body).count() as u64;
+                }
+                _ => unreachable!("a visit serves only runs"),
+            }
+            stays
+        });
+        if parcel.mail.iter().all(Mail::is_answer) {
+            owner.note_parcel(parcel);
+            parcel.place = None;
+        }
+        true
+    }
+
+    /// The time that this core would give to an input now, unless it would first look for a pause.
+    fn time_of_visit(&self, VisitTime { reading, mono }: VisitTime) -> Option<Now> {
+        let age = mono.saturating_sub(reading.mono);
+        // After a pause, other hosts may serve the slots. Only this core's own turn notices that.
+        if age > READING_AGE_MAX.min(self.config.copies.pause_max())
+            && !planted::takes(Shortcut::VisitSkipsPause)
+        {
+            return None;
+        }
+        if planted::takes(Shortcut::VisitByOldClock) {
+            return Some(self.now);
+        }
+        // By the visitor's own wall clock, a key that has expired here could be back.
+        let wall_ms = reading.wall_ms + age.as_millis() as u64;
+        Some(self.clock.corrected(Now { mono, wall_ms }))
+    }
+
+    /// Collects the reads of a visit. Returns whether this core can answer all of them without a turn.
+    fn admit_visit<'a>(
+        &self,
+        visit: Visit,
+        parcel: &'a Parcel,
+        reads: &mut SmallVec<[Read<'a>; AHEAD_MAX]>,
+        now: Now,
+    ) -> bool {
+        if !self.shard().is_serving() || self.confirms_reads() {
+            return false;
+        }
+        for mail in &parcel.mail[..visit.mails] {
+            let (terms, bytes, len) = match mail {
+                // The gateway here may hold an earlier write of the same client.
+                Mail::Run(_) if self.gateway.may_hold_own(now) => return false,
+                Mail::Run(run) => (run.terms, &parcel.values.0[run.start..], run.len),
+                Mail::Frame { from, .. } if self.peers.is_shut_out(from, now.mono) => return false,
+                Mail::Frame { reply, body, .. } => {
+                    (self.terms(Asker::Gateway(*reply)), &body[..], READS_MAX)
+                }
+                _ => continue,
+            };
+            for entry in run::entries(bytes).take(len) {
+                let (located, terms) = (
+                    self.owner.locate_in(Some(entry.slot), &entry.key),
+                    terms.with_id(entry.id),
+                );
+                reads.push((located, entry, terms));
+            }
+        }
+        for (located, ..) in reads.iter_mut() {
+            self.warm(&mut located.prepared);
+        }
+        let lengths = reads
+            .iter()
+            .map(|(located, entry, _)| self.owner.quiet_read_bytes(located, &entry.key, now));
+        lengths
+            .sum::<Option<usize>>()
+            .is_some_and(|bytes| bytes <= VALUE_BYTES_MAX)
+    }
+
+    fn answer_visit(&mut self, owner: &mut Self, reads: &[Read<'_>], now: Now) {
+        let visited = owner.owner.without_effects();
+        let wanted_round = visited.replica.wants_round();
+        for (located, entry, terms) in reads {
+            let found = visited.read_for(terms, located, &entry.key, now);
+            self.outbox.answer(
+                terms.asker,
+                &show(found.expect("the owner has admitted the read")),
+            );
+        }
+        visited.read_counts.visited += reads.len() as u64;
+        assert_eq!(
+            visited.replica.wants_round(),
+            wanted_round,
+            "a visit renews no lease"
+        );
+    }
+
+    /// The requests of a run are not handed to another core after all.
+    fn take_back_run(&mut self, run: &Run, values: &Values) {
+        self.outbox.mailed_requests -= run.len as u64;
+        for entry in run.entries(values) {
+            self.end_handed_over(run.terms.asker.with_id(entry.id));
+        }
+    }
+}
+
+/// The number of plain reads in a mail; `None` if it may change its receiver.
+fn count_reads(mail: &Mail, parcel: &Parcel) -> Option<usize> {
+    let is_read = |entry: Entry<'_>| entry.kind == kind::GET;
+    match mail {
+        Mail::Run(run) => run.entries(&parcel.values).all(is_read).then_some(run.len),
+        // The owner gets a malformed run as mail, and closes its link.
+        Mail::Frame { header, body, .. }
+            if header.kind == kind::RUN && body.len() <= batch::BYTES_MAX =>
+        {
+            let (rest, mut count) = (&mut &body[..], 0);
+            while !rest.is_empty() {
+                let entry = Entry::take(rest).filter(|it| ids::is_batched(it.id))?;
+                count += is_read(entry).then_some(1)?;
+            }
+            Some(count)
+        }
+        _ => mail.is_answer().then_some(0),
+    }
+}
+
+/// A shell reads the wall clock again after this time, so the turn for a declined visit allows the next ones.
+pub const READING_AGE_MAX: Duration = Duration::from_millis(50);
+
+/// An owner that wakes has to wait for the visit, which these bounds keep about as short as a wake.
+const READS_MAX: usize = 128;
+const VALUE_BYTES_MAX: usize = 32 * 1024;
+
+const _: () = assert!(READS_MAX <= batch::REQUESTS_MAX);
+
+#[cfg(test)]
+mod tests;
