@@ -39,6 +39,8 @@ pub struct Plan {
     pub is_direct: bool,
     /// For that: the target of each key, once the hosts are known.
     pub(crate) homes: Option<Arc<Homes>>,
+    /// The keys of each host then fall into so many parts, each of which has one shard and its own connections.
+    pub(crate) shards: u8,
     pub load: Load,
     /// Total over all threads.
     pub connections: u32,
@@ -201,6 +203,7 @@ impl Plan {
             targets: Vec::new(),
             is_direct: false,
             homes: None,
+            shards: 1,
             load: Load::Closed,
             connections: 1,
             depth: 1,

@@ -199,7 +199,8 @@ pub struct RunArgs {
     /// Send each request straight to the host that serves its key. One target is enough: it tells
     /// all hosts, and the run follows slots that move. In a closed loop, each host gets requests as
     /// fast as it answers, whatever its share of the keys. Only for --ring and --native, and for
-    /// --protocol resp at the ports for Redis Cluster
+    /// --protocol resp at the ports for Redis Cluster. Native requests also go to the shard of their
+    /// key, if each thread has a connection for each shard. A closed loop then treats each shard like a host
     #[arg(long)]
     direct: bool,
     /// Send only INCR, with --protocol resp. An answer is wrong if it repeats, goes back or skips a

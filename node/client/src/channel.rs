@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use proto::codec;
+use proto::link::Link;
 use proto::message::{Answer, Hello, Message, RequestId};
 use proto::peer::NodeName;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use self::driver::Driver;
@@ -38,7 +39,11 @@ struct Health {
     end: OnceLock<String>,
     /// Whether the client knows another node. Otherwise it gains nothing by leaving a silent one.
     has_choice: AtomicBool,
+    silence: Silence,
 }
+
+/// Whether any connection has found its node silent. The others to that node then need not wait as long again.
+pub(crate) type Silence = watch::Sender<bool>;
 
 /// A request in flight.
 #[derive(Debug)]
@@ -58,9 +63,12 @@ impl Channel {
     pub(crate) async fn open(
         identity: &Identity,
         node: &NodeName,
+        shard: u8,
+        silence: Silence,
     ) -> Result<Self, ConnectionError> {
         let start = Instant::now();
-        let connection = Connection::open(&identity.0, node).await?;
+        let link = Link::dial(&identity.0, Some(node))?.with_core(shard);
+        let connection = Connection::dial(link, node).await?;
         let (calls, queue) = mpsc::unbounded_channel();
         let channel = Self {
             node: node.clone(),
@@ -72,11 +80,25 @@ impl Channel {
                 progress: AtomicU64::new(0),
                 end: OnceLock::new(),
                 has_choice: AtomicBool::new(false),
+                silence,
             }),
         };
         let driver = Driver::new(connection, queue, Arc::clone(&channel.health));
         tokio::spawn(driver.run(identity.clone(), start.elapsed()));
         Ok(channel)
+    }
+
+    /// Opens a connection to another shard of the same node.
+    pub(crate) async fn open_sibling(
+        &self,
+        identity: &Identity,
+        shard: u8,
+    ) -> Result<Self, ConnectionError> {
+        Self::open(identity, &self.node, shard, self.health.silence.clone()).await
+    }
+
+    pub(crate) const fn hello(&self) -> &Hello {
+        &self.hello
     }
 
     pub(crate) fn set_choice(&self, has_choice: bool) {

@@ -16,7 +16,7 @@ use crate::router::Router;
 use crate::routes::Routes;
 use crate::{Error, Identity, Outcome, SetupError};
 
-/// A client of a ring. All its clones and tasks share one connection to each node.
+/// A client of a ring. All its clones and tasks share one connection to each shard of each node.
 #[derive(Clone, Debug)]
 pub struct Client {
     timeout: Duration,

@@ -67,7 +67,10 @@ impl ConnectionError {
 impl Connection {
     /// Connects to the node with this name, and completes the handshake.
     pub async fn open(links: &Arc<LinkConfig>, node: &NodeName) -> Result<Self, ConnectionError> {
-        let link = Link::dial(links, Some(node))?;
+        Self::dial(Link::dial(links, Some(node))?, node).await
+    }
+
+    pub(crate) async fn dial(link: Link, node: &NodeName) -> Result<Self, ConnectionError> {
         let stream = TcpStream::connect(node.as_str()).await;
         let stream = stream.map_err(|error| ConnectionError::Connect(node.clone(), error))?;
         Self::handshake(stream, link, node.clone()).await

@@ -11,6 +11,7 @@ mod identity;
 mod outcome;
 mod router;
 mod routes;
+mod shards;
 
 pub use proto::message::{FailureCode, LookupAnswer};
 pub use proto::peer::NodeName;

@@ -1,31 +1,37 @@
 //! Sends each request to the owner of its key, and to other nodes if that is safe.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use proto::id::Id;
 use proto::message::{Answer, Lookup, LookupMode, Message, Request};
 use proto::peer::NodeName;
+use proto::slot::Slot;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::channel::{self, Channel};
+use crate::channel;
 use crate::connection::ConnectionError;
 use crate::routes::Routes;
+use crate::shards::{FURTHER_MAX, Shards};
 use crate::{Error, Identity};
 
 #[derive(Debug)]
 pub(crate) struct Router {
     identity: Identity,
     routes: Mutex<Routes>,
+    /// Limits the connections to further shards.
+    room: Arc<Semaphore>,
 }
 
 type Answered = Result<Answer<Vec<u8>>, Error>;
 
 impl Router {
-    pub(crate) const fn new(identity: Identity, routes: Routes) -> Self {
+    pub(crate) fn new(identity: Identity, routes: Routes) -> Self {
         Self {
             identity,
             routes: Mutex::new(routes),
+            room: Arc::new(Semaphore::new(FURTHER_MAX)),
         }
     }
 
@@ -51,7 +57,9 @@ impl Router {
         let (gateway, mode) = (self.routes().gateway(), LookupMode::Cached);
         let lookup = Message::Lookup(Lookup { target, mode });
         let soon = deadline.min(Instant::now() + 2 * PATIENCE);
-        self.attempt(&gateway, &lookup, PATIENCE, soon).await.ok()?;
+        self.attempt((&gateway, None), &lookup, PATIENCE, soon)
+            .await
+            .ok()?;
         self.routes().owner(&target)
     }
 
@@ -64,8 +72,16 @@ impl Router {
     ) -> Answered {
         let (mut patience, mut pause) = (PATIENCE, Duration::ZERO);
         loop {
+            // Any shard of another node can forward the request.
+            let slot = match message {
+                Message::Request(request) if owner.is_some() => Some(request.key.slot()),
+                _ => None,
+            };
             let node = owner.take().unwrap_or_else(|| self.routes().gateway());
-            match self.attempt(&node, message, patience, deadline).await {
+            match self
+                .attempt((&node, slot), message, patience, deadline)
+                .await
+            {
                 Err(error)
                     if error.is_transient()
                         && Instant::now() + pause < deadline
@@ -81,10 +97,10 @@ impl Router {
         }
     }
 
-    /// Asks one node.
+    /// Asks one node, at the shard of `slot` if that is given.
     async fn attempt(
         &self,
-        node: &NodeName,
+        (node, slot): (&NodeName, Option<Slot>),
         message: &Message<'_>,
         patience: Duration,
         deadline: Instant,
@@ -96,7 +112,10 @@ impl Router {
             dial.get_or_init(|| Box::pin(self.connect(node, patience))),
         );
         let answered = match opened.await {
-            Ok(Ok(channel)) => {
+            Ok(Ok(shards)) => {
+                let channel = shards
+                    .channel(slot, &self.identity, &self.room, deadline)
+                    .await;
                 channel.set_choice(self.routes().has_several());
                 channel.ask(message.clone(), patience, deadline).await
             }
@@ -119,8 +138,8 @@ impl Router {
         }
     }
 
-    async fn connect(&self, node: &NodeName, limit: Duration) -> Result<Channel, Error> {
-        let opened = timeout(limit, Channel::open(&self.identity, node)).await;
+    async fn connect(&self, node: &NodeName, limit: Duration) -> Result<Shards, Error> {
+        let opened = timeout(limit, Shards::open(&self.identity, node)).await;
         let opened = opened.map_err(|_| Error::unanswered(channel::late(node), false))?;
         let is_rejected = opened.as_ref().is_err_and(ConnectionError::is_rejection);
         self.routes().note_handshake(node, is_rejected);

@@ -11,10 +11,10 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use crate::Error;
-use crate::channel::Channel;
+use crate::shards::Shards;
 
 /// One attempt to connect, whose result all waiting requests share.
-pub(crate) type Dial = Arc<OnceCell<Result<Channel, Error>>>;
+pub(crate) type Dial = Arc<OnceCell<Result<Shards, Error>>>;
 
 #[derive(Debug)]
 pub(crate) struct Routes {
@@ -121,7 +121,7 @@ impl Routes {
 
 fn has_ended(dial: &Dial) -> bool {
     dial.get()
-        .is_some_and(|it| it.as_ref().map_or(true, Channel::has_ended))
+        .is_some_and(|it| it.as_ref().map_or(true, Shards::has_ended))
 }
 
 const AVOIDANCE: Duration = Duration::from_secs(5);

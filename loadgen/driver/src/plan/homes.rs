@@ -15,13 +15,18 @@ pub(crate) struct Homes {
 
 impl Homes {
     pub(crate) fn of(&self, key: &Key) -> usize {
+        self.place_of(key, 1).0
+    }
+
+    /// The target of a key, and its shard among so many.
+    pub(crate) fn place_of(&self, key: &Key, shards: u8) -> (usize, u8) {
         let slot = if self.is_native {
             key.slot()
         } else {
             // For Redis, the bytes of the key are a name.
             Slot::of_name(key.as_bytes())
         };
-        self.targets[usize::from(slot.number())]
+        (self.targets[usize::from(slot.number())], slot.core(shards))
     }
 
     pub(crate) fn has_slots(&self, target: usize) -> bool {

@@ -18,6 +18,16 @@ pub(crate) trait Setup: Send + Sync {
     /// Creates the protocol state for a new connection to `target`.
     fn open(&self, target: &Target) -> Result<Box<dyn Dialect>, Fault>;
 
+    /// The same for a connection that should end at this shard, modulo the number of the target's shards.
+    fn open_at(&self, target: &Target, _shard: u8) -> Result<Box<dyn Dialect>, Fault> {
+        self.open(target)
+    }
+
+    /// The number of the target's shards, if a connection can choose one.
+    fn shards(&self, _target: &Target) -> Result<Option<u8>, Fault> {
+        Ok(None)
+    }
+
     /// Asks `target` for the hosts of its ring and the slots that each serves.
     fn hosts(&self, _target: &Target, _call: Call) -> Result<Vec<HostOfSlots>, Fault> {
         Err(Fault::violation(

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use proto::codec;
 use proto::frame::Frame;
 use proto::link::{Link, LinkConfig, LinkPems};
+use proto::message::stream::offered_shards;
 use proto::message::{
     self, Action, Change, Condition, Edit, Expiry, Failed, FailureCode, Lookup, LookupMode,
     Message, RequestId,
@@ -57,6 +58,16 @@ impl Setup for NativeSetup {
         Ok(Box::new(Native::open(self, target)?))
     }
 
+    fn open_at(&self, target: &Target, shard: u8) -> Result<Box<dyn Dialect>, Fault> {
+        let mut node = Native::open(self, target)?;
+        node.link = node.link.with_core(shard);
+        Ok(Box::new(node))
+    }
+
+    fn shards(&self, target: &Target) -> Result<Option<u8>, Fault> {
+        Ok(Native::features(self, target, Call::dial(target)?)?.and_then(offered_shards))
+    }
+
     /// Looks up the owner of the first slot, then that of the first slot after its own ones, and so
     /// on.
     fn hosts(&self, target: &Target, mut call: Call) -> Result<Vec<HostOfSlots>, Fault> {
@@ -95,14 +106,8 @@ impl Setup for NativeSetup {
         true
     }
 
-    fn mode(&self, target: &Target, mut call: Call) -> Result<Option<RingMode>, Fault> {
-        let mut node = Native::greet(self, target, &mut call)?;
-        let mode = node
-            .link
-            .peer_hello()
-            .map(|it| RingMode::from_features(it.features));
-        call.end(&mut node);
-        Ok(mode)
+    fn mode(&self, target: &Target, call: Call) -> Result<Option<RingMode>, Fault> {
+        Ok(Native::features(self, target, call)?.map(RingMode::from_features))
     }
 }
 
@@ -193,6 +198,18 @@ impl Native {
             node.exchange(call, &mut |_| Ok(()))?;
         }
         Ok(node)
+    }
+
+    /// The features in the Hello of a target.
+    fn features(
+        setup: &NativeSetup,
+        target: &Target,
+        mut call: Call,
+    ) -> Result<Option<u64>, Fault> {
+        let mut node = Self::greet(setup, target, &mut call)?;
+        let features = node.link.peer_hello().map(|it| it.features);
+        call.end(&mut node);
+        Ok(features)
     }
 
     /// Sends what is queued, waits for an answer, and passes on what has arrived.

@@ -21,7 +21,7 @@ use super::outages::Gap;
 use super::runtime::IoDriver;
 use super::signal::Signal;
 use super::socket::Socket;
-use super::source::Due;
+use super::source::{Due, Place};
 use super::window::{Pending, Window};
 use crate::plan::Target;
 use crate::protocol::dialect::{Dialect, Fault};
@@ -43,6 +43,8 @@ pub(crate) enum Status {
 pub(crate) struct Connection {
     /// The number of the target in the plan.
     pub(crate) number: usize,
+    /// The shard whose keys it carries, among [`crate::plan::Plan::shards`].
+    shard: u8,
     target: Target,
     /// The target has lost all its slots: it gets no requests and is not dialled.
     pub(crate) is_spare: Cell<bool>,
@@ -72,9 +74,10 @@ struct Wire {
 }
 
 impl Connection {
-    pub(crate) fn new(number: usize, target: Target, now_ns: u64) -> Self {
+    pub(crate) fn new((number, shard): Place, target: Target, now_ns: u64) -> Self {
         Self {
             number,
+            shard,
             target,
             is_spare: Cell::new(false),
             status: Cell::new(Status::Opening),
@@ -88,6 +91,10 @@ impl Connection {
             answered_ns: Cell::new(0),
             down_since_ns: Cell::new(Some(now_ns)),
         }
+    }
+
+    pub(crate) const fn place(&self) -> Place {
+        (self.number, self.shard)
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -228,9 +235,9 @@ impl Connection {
         let mut source = lane.source.borrow_mut();
         let (mut asked, since_ns) = (false, self.down_since_ns.take().unwrap_or(now_ns));
         while wire.window.live() < source.depth()
-            && let Some(due) = source.take(now_ns, since_ns, self.number)
+            && let Some(due) = source.take(now_ns, since_ns, self.place())
         {
-            wire.ask(lane, &due, source.is_held(self.number));
+            wire.ask(lane, &due, source.is_held(self.place()));
             asked = true;
         }
         if asked {
@@ -247,7 +254,7 @@ impl Connection {
         };
         let (mut source, mut recorder) = (lane.source.borrow_mut(), lane.recorder.borrow_mut());
         for _ in 0..source.depth() {
-            if let Some(due) = source.take_stranded(since_ns, self.number) {
+            if let Some(due) = source.take_stranded(since_ns, self.place()) {
                 recorder.unsent(&due, now_ns);
             }
         }
@@ -313,7 +320,7 @@ impl Connection {
             is_spare: self.is_spare.clone(),
             is_failing: true.into(),
             is_second_try: true.into(),
-            ..Self::new(self.number, self.target.clone(), now_ns)
+            ..Self::new(self.place(), self.target.clone(), now_ns)
         }
     }
 
@@ -335,7 +342,11 @@ impl Connection {
     }
 
     async fn live(self: Rc<Self>, lane: &Rc<Lane>, stream: Rc<Socket>) -> Fault {
-        let dialect = match lane.setup.open(&self.target) {
+        let opened = match lane.plan.shards {
+            1 => lane.setup.open(&self.target),
+            _ => lane.setup.open_at(&self.target, self.shard),
+        };
+        let dialect = match opened {
             Ok(dialect) => dialect,
             Err(fault) => return fault,
         };
@@ -427,6 +438,7 @@ impl Connection {
                 self.to_write.raise();
             } else if matches!(self.status(), Status::Opening | Status::Down) {
                 self.status.set(Status::Up);
+                lane.note_connections();
                 is_back |= !self.is_second_try.get();
             }
             if is_back {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::alarm::Alarm;
 use super::lane::Lane;
-use super::source::Arrival;
+use super::source::{Arrival, Place};
 use crate::workload::schedule::Schedule;
 
 /// Follows the schedule from `start_ns` to `end_ns`, or until the lane halts.
@@ -65,9 +65,9 @@ fn arrive(lane: &Lane, due_ns: u64, now_ns: u64) -> Option<Arrival> {
     Some(arrival)
 }
 
-/// Gives the backlog to the next connection that has room, only to this target if one is given. If
+/// Gives the backlog to the next connection that has room, only to this target and shard if one is given. If
 /// none has room, the backlog stays.
-fn hand_over(lane: &Lane, turn: &mut usize, target: Option<usize>, now_ns: u64) {
+fn hand_over(lane: &Lane, turn: &mut usize, target: Option<Place>, now_ns: u64) {
     let depth = lane.source.borrow().depth();
     if lane.full.get() {
         return;
@@ -76,7 +76,7 @@ fn hand_over(lane: &Lane, turn: &mut usize, target: Option<usize>, now_ns: u64) 
     for _ in 0..connections.len() {
         *turn = (*turn + 1) % connections.len();
         let connection = &connections[*turn];
-        let is_suitable = target.is_none_or(|target| connection.number == target);
+        let is_suitable = target.is_none_or(|target| connection.place() == target);
         if is_suitable && connection.has_room(depth) {
             connection.fill(lane, now_ns);
             return;

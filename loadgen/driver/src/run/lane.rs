@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use proto::id::Id;
 
-use super::connection::Connection;
+use super::connection::{Connection, Status};
 use super::outages::Outages;
 use super::recorder::Recorder;
 use super::runtime::IoDriver;
@@ -75,6 +75,15 @@ impl Lane {
         for connection in self.connections.borrow().iter() {
             connection.fill(self, now_ns);
         }
+    }
+
+    /// Tells the source which shards have a connection now.
+    pub(crate) fn note_connections(&self) {
+        let connections = self.connections.borrow();
+        let up = connections.iter().filter(|it| it.status() == Status::Up);
+        self.source
+            .borrow_mut()
+            .set_reached(up.map(|it| it.place()));
     }
 
     /// Finds the request that an answer belongs to and checks the answer.

@@ -37,6 +37,9 @@ impl Due {
     }
 }
 
+/// The number of a target, and one of its shards.
+pub(crate) type Place = (usize, u8);
+
 pub(crate) struct Source {
     workload: Workload,
     phase: Phase,
@@ -44,8 +47,9 @@ pub(crate) struct Source {
     /// The target of each key, if only that one gets its requests.
     homes: Option<Arc<Homes>>,
     /// Requests that are due but not sent yet: those of an open loop, repeated ones, and writes
-    /// that follow a read. There is one queue for all targets, or with `homes` one for each.
+    /// that follow a read. There is one queue for all targets, or with `homes` one for each [`Place`].
     backlogs: Vec<Backlog>,
+    shards: u8,
     /// Requests to be repeated in a moment.
     later: Vec<Due>,
     connections_each: usize,
@@ -64,6 +68,10 @@ struct Backlog {
     redirected: usize,
     /// An outage has held the requests up, and the queue has not been empty since.
     is_held: bool,
+    /// Requests that a closed loop has drawn in its search for those of another queue. They are not due yet.
+    spare: VecDeque<Request>,
+    /// The queue of another shard, which takes the requests while no connection reaches this one.
+    substitute: Option<usize>,
 }
 
 enum Phase {
@@ -121,13 +129,17 @@ impl Span {
 
 impl Source {
     pub(crate) fn new(plan: &Plan, data: &Arc<Dataset>, thread: u32) -> Self {
-        let queues = plan.homes.as_ref().map_or(1, |_| plan.targets.len());
+        let queues = plan
+            .homes
+            .as_ref()
+            .map_or(1, |_| plan.targets.len() * usize::from(plan.shards));
         Self {
             workload: plan.workload_of(thread, data),
             phase: Phase::Idle,
             data: data.clone(),
             homes: plan.homes.clone(),
             backlogs: vec![Backlog::default(); queues],
+            shards: plan.shards,
             connections_each: plan.connections_each(),
             later: Vec::new(),
             unsent_held: 0,
@@ -160,8 +172,8 @@ impl Source {
         }
         let home = self.queue_of(due.request.key);
         self.backlogs[home].redirected += 1;
-        match target {
-            Some(target) => self.backlogs[target].due.push_back(due),
+        match target.map(|it| self.queue_for((it, 0))) {
+            Some(queue) => self.backlogs[queue].due.push_back(due),
             None => self.later.push(due),
         }
         true
@@ -171,7 +183,7 @@ impl Source {
     pub(crate) fn reroute(&mut self, map: &SlotMap) {
         self.resume();
         self.homes = Some(map.homes.clone());
-        let queues = vec![Backlog::default(); map.targets.len()];
+        let queues = vec![Backlog::default(); map.targets.len() * usize::from(self.shards)];
         for old in std::mem::replace(&mut self.backlogs, queues) {
             for mut due in old.due {
                 due.is_asking = false;
@@ -184,19 +196,45 @@ impl Source {
         }
     }
 
+    /// Connections are up to these places. The requests for another shard of their targets take one of them.
+    pub(crate) fn set_reached(&mut self, places: impl Iterator<Item = Place>) {
+        if self.shards == 1 {
+            return;
+        }
+        let (shards, mut is_reached) = (usize::from(self.shards), vec![false; self.backlogs.len()]);
+        places.for_each(|it| is_reached[self.queue_for(it)] = true);
+        for queue in 0..is_reached.len() {
+            let mut siblings = (queue - queue % shards..).take(shards);
+            let substitute = siblings
+                .find(|it| is_reached[*it])
+                .filter(|_| !is_reached[queue]);
+            self.backlogs[queue].substitute = substitute;
+            if let Some(substitute) = substitute {
+                let waiting = std::mem::take(&mut self.backlogs[queue].due);
+                self.backlogs[substitute].due.extend(waiting);
+                self.backlogs[substitute].is_held |=
+                    std::mem::take(&mut self.backlogs[queue].is_held);
+            }
+        }
+    }
+
     /// Notes that the requests for this target wait for the end of an outage.
     pub(crate) fn hold(&mut self, target: usize) {
-        let queue = self.queue_for(target);
-        self.backlogs[queue].is_held = true;
+        for shard in 0..self.shards {
+            let queue = self.queue_for((target, shard));
+            self.backlogs[queue].is_held = true;
+        }
     }
 
     /// Whether the request that was just taken for this target has waited because of an outage.
-    pub(crate) fn is_held(&self, target: usize) -> bool {
+    pub(crate) fn is_held(&self, target: Place) -> bool {
         self.backlogs[self.queue_for(target)].is_held
     }
 
-    fn queue_for(&self, target: usize) -> usize {
-        self.homes.as_ref().map_or(0, |_| target)
+    fn queue_for(&self, (target, shard): Place) -> usize {
+        self.homes.as_ref().map_or(0, |_| {
+            target * usize::from(self.shards) + usize::from(shard)
+        })
     }
 
     /// Makes `due` the next request. Refuses it when the run is over.
@@ -214,7 +252,10 @@ impl Source {
     fn queue_of(&self, key: u64) -> usize {
         match &self.homes {
             None => 0,
-            Some(homes) => homes.of(&self.data.key(key)),
+            Some(homes) => {
+                let queue = self.queue_for(homes.place_of(&self.data.key(key), self.shards));
+                self.backlogs[queue].substitute.unwrap_or(queue)
+            }
         }
     }
 
@@ -226,10 +267,10 @@ impl Source {
         }
     }
 
-    /// The next request for a connection that has room, to the target with this number. In a
+    /// The next request for a connection that has room, to this target and shard. In a
     /// closed loop, a request has been due `since_ns`, when the connection could not take it.
     #[inline(always)]
-    pub(crate) fn take(&mut self, now_ns: u64, since_ns: u64, target: usize) -> Option<Due> {
+    pub(crate) fn take(&mut self, now_ns: u64, since_ns: u64, target: Place) -> Option<Due> {
         let queue = self.queue_for(target);
         if let Some(due) = self.backlogs[queue].due.pop_front() {
             if due.is_repeat {
@@ -250,15 +291,13 @@ impl Source {
     }
 
     /// A request of a closed loop that has been due `since_ns`, when its connection went down.
-    pub(crate) fn take_stranded(&mut self, since_ns: u64, target: usize) -> Option<Due> {
+    pub(crate) fn take_stranded(&mut self, since_ns: u64, target: Place) -> Option<Due> {
         let Phase::Closed(span) = &self.phase else {
             return None;
         };
-        self.draw_closed(
-            since_ns.max(span.begin_ns),
-            since_ns,
-            self.queue_for(target),
-        )
+        let queue = self.queue_for(target);
+        let queue = self.backlogs[queue].substitute.unwrap_or(queue);
+        self.draw_closed(since_ns.max(span.begin_ns), since_ns, queue)
     }
 
     #[inline(always)]
@@ -301,11 +340,19 @@ impl Source {
     /// the keys of its own target, which may have none.
     #[inline(always)]
     fn draw_for(&mut self, queue: usize) -> Option<Request> {
+        if let Some(request) = self.backlogs[queue].spare.pop_front() {
+            return Some(request);
+        }
         // `find_map` would return the request through memory, which stalls the processor.
         for _ in 0..DRAWS_MAX {
             let request = self.workload.draw();
-            if self.queue_of(request.key) == queue {
+            let home = self.queue_of(request.key);
+            if home == queue {
                 return Some(request);
+            }
+            // Otherwise a request would cost as many draws as the ring has shards.
+            if self.backlogs[home].spare.len() < SPARE_MAX {
+                self.backlogs[home].spare.push_back(request);
             }
         }
         None
@@ -422,7 +469,11 @@ impl Source {
             let is_held = self.backlogs.iter().any(|it| it.is_held);
             self.unsent_held += u64::from(measured && is_held);
         }
-        let target = self.homes.as_ref().map(|_| queue);
+        let shards = usize::from(self.shards);
+        let target = self
+            .homes
+            .as_ref()
+            .map(|_| (queue / shards, (queue % shards) as u8));
         Some(Arrival { due, kept, target })
     }
 }
@@ -434,8 +485,8 @@ pub(crate) struct Arrival {
     /// Whether it waits to be sent. Otherwise the backlog is full or the time is over, and the
     /// request counts as unsent.
     pub(crate) kept: bool,
-    /// The number of the only target that gets it, if not all do.
-    pub(crate) target: Option<usize>,
+    /// The only target and shard that gets it, if not all do.
+    pub(crate) target: Option<Place>,
 }
 
 impl Preload {
@@ -454,6 +505,7 @@ const GRACE_NS_MAX: u64 = 100_000_000;
 
 /// The search for a key of a target is repeated a moment later.
 const DRAWS_MAX: u32 = 1_000;
+const SPARE_MAX: usize = 64;
 
 /// Limit of the requests of one thread that are due but not sent: about 100 MiB.
 const BACKLOG_MAX: usize = 2_000_000;
@@ -483,14 +535,32 @@ mod tests {
         for _ in 0..5 {
             let due = Due {
                 is_repeat: true,
-                ..source.take(0, 0, 0).unwrap()
+                ..source.take(0, 0, (0, 0)).unwrap()
             };
             assert!(source.redirect(due, None));
         }
-        assert!(source.take(0, 0, 0).is_none() && source.take(0, 0, 1).is_some());
+        assert!(source.take(0, 0, (0, 0)).is_none() && source.take(0, 0, (1, 0)).is_some());
         source.resume();
-        let repeats = [(); 6].map(|()| source.take(0, 0, 0).unwrap().is_repeat);
+        let repeats = [(); 6].map(|()| source.take(0, 0, (0, 0)).unwrap().is_repeat);
         assert_eq!(repeats, [true, true, true, true, true, false]);
+    }
+
+    #[test]
+    fn the_requests_for_a_shard_without_a_connection_take_that_of_another() {
+        let mut plan = Plan::of_mix(Ycsb::B);
+        (plan.targets, plan.shards) = (vec![Target::parse("127.0.0.1:1", true).unwrap()], 2);
+        plan.homes = Homes::new(&[Slot::all().collect()], true).map(Arc::new);
+        let data = Arc::new(Dataset::new(&plan.data));
+        let mut source = Source::new(&plan, &data, 0);
+        source.begin_preload(&plan, 0);
+        let shards_taken = |source: &mut Source| {
+            let taken = std::iter::from_fn(|| source.take(0, 0, (0, 1)));
+            Vec::from_iter(taken.map(|it| data.key(it.request.key).slot().core(2)))
+        };
+        let own = shards_taken(&mut source);
+        assert!(own.len() > 400 && !own.contains(&0));
+        source.set_reached([(0, 1)].into_iter());
+        assert_eq!(shards_taken(&mut source), vec![0; 1_000 - own.len()]);
     }
 
     #[test]

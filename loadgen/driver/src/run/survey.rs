@@ -59,11 +59,23 @@ pub(crate) fn spread(
         );
         return Err(RunError::Setup(why.into()));
     }
-    Ok(Plan {
+    let offered = Vec::from_iter(targets.iter().filter_map(|it| setup.shards(it).ok()?));
+    let mut plan = Plan {
         targets,
         homes: Some(homes.into()),
         ..plan.clone()
-    })
+    };
+    plan.shards = common_shards(&offered, plan.connections_each());
+    Ok(plan)
+}
+
+/// The least number of parts of the keys such that each part lies on one shard at every host. It is 1 if there
+/// are too few connections for that.
+fn common_shards(offered: &[u8], connections: usize) -> u8 {
+    let mut counts = (1..u8::MAX).take(connections);
+    counts
+        .find(|count| offered.iter().all(|it| count.is_multiple_of(*it)))
+        .unwrap_or(1)
 }
 
 /// All hosts of the rings of these targets, and their slots. `None` if the hosts do not agree about
@@ -97,3 +109,15 @@ fn survey(known: &[Target], setup: &dyn Setup) -> Result<Option<(Vec<Target>, Ho
 /// How long the hosts may take to agree, and when to ask them again.
 const AGREED_WITHIN: Duration = Duration::from_secs(10);
 const ANOTHER_AFTER: Duration = Duration::from_millis(300);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shards_are_chosen_only_with_a_connection_for_each() {
+        assert_eq!([3, 4, 9].map(|it| common_shards(&[2, 4], it)), [1, 4, 4]);
+        assert_eq!([11, 12].map(|it| common_shards(&[3, 4], it)), [1, 12]);
+        assert_eq!(common_shards(&[], 8), 1);
+    }
+}

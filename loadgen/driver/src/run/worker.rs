@@ -98,9 +98,10 @@ impl Worker {
     fn lane(&self, io_driver: IoDriver) -> Lane {
         let is_open = matches!(self.plan.load, Load::Open { .. });
         let connections = self.plan.connections_of(self.thread);
-        let connections = connections.map(|number| {
+        let connections = connections.enumerate().map(|(index, number)| {
+            let shard = index / self.plan.targets.len() % usize::from(self.plan.shards);
             let target = self.plan.targets[number].clone();
-            Rc::new(Connection::new(number, target, 0))
+            Rc::new(Connection::new((number, shard as u8), target, 0))
         });
         Lane {
             plan: self.plan.clone(),
@@ -359,6 +360,7 @@ async fn sweep(lane: Rc<Lane>, interrupt: Arc<AtomicBool>) {
         connections.retain(|connection| !connection.is_gone());
         connections.extend(successors.into_iter().map(|it| open(&lane, it, &mut added)));
         drop(connections);
+        lane.note_connections();
         lane.recorder.borrow_mut().advance(now_ns);
     }
     join_all(added).await;
@@ -371,8 +373,10 @@ fn adopt(lane: &Rc<Lane>, map: &SlotMap, tasks: &mut Vec<JoinHandle<()>>) {
     let mut connections = lane.connections.borrow_mut();
     for (number, target) in map.targets.iter().enumerate() {
         let present = connections.iter().filter(|it| it.number == number);
-        for _ in present.filter(|it| it.status() != Status::Retired).count()..each {
-            let connection = Connection::new(number, target.clone(), lane.clock.now_ns());
+        for index in present.filter(|it| it.status() != Status::Retired).count()..each {
+            let shard = index % usize::from(lane.plan.shards);
+            let connection =
+                Connection::new((number, shard as u8), target.clone(), lane.clock.now_ns());
             connections.push(open(lane, connection, tasks));
         }
         let is_spare = !map.homes.has_slots(number) && !map.importers.contains(&number);

@@ -62,14 +62,14 @@ impl Driver {
         let ended = self.serve(&identity, TICK.max(handshake / 3)).await;
         self.health
             .end(ended.map_or_else(|error| error.to_string(), |()| late(&self.connection.node)));
-        if self.quiet_ticks > PING_TICKS {
+        if self.quiet_ticks > PING_TICKS || *self.health.silence.borrow() {
             // Otherwise the kernel would still deliver the given-up writes when a partition heals.
             let _ = SockRef::from(&self.connection.stream).set_linger(Some(Duration::ZERO));
         }
     }
 
     async fn serve(&mut self, identity: &Identity, tick: Duration) -> Result<(), ConnectionError> {
-        let mut timer = pin!(sleep(tick));
+        let (mut timer, mut silence) = (pin!(sleep(tick)), self.health.silence.subscribe());
         while self.quiet_ticks < SILENT_TICKS || !self.health.has_choice.load(Ordering::Relaxed) {
             let stream = &self.connection.stream;
             tokio::select! {
@@ -81,8 +81,9 @@ impl Driver {
                 _ = stream.writable(), if !self.output.is_empty() => {}
                 call = self.queue.recv() => match call {
                     Some(call) => self.take_calls(call)?,
-                    None => break,
+                    None => return Ok(()),
                 },
+                _ = silence.changed() => return Ok(()),
                 Some(Ok(opened)) = self.probe.join_next() => self.handle_probe(&opened),
                 () = &mut timer, if !self.sent.is_empty() => {
                     timer.as_mut().reset(Instant::now() + tick);
@@ -91,6 +92,7 @@ impl Driver {
             }
             self.send()?;
         }
+        self.health.silence.send_replace(true);
         Ok(())
     }
 
