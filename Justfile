@@ -124,9 +124,9 @@ reference:
 released:
     CHORDITE_WRITE_RELEASED=1 cargo test --workspace --test all -- nothing_released_is_removed the_libraries_offer
 
-# chordite.deb and chordite.tar.gz, in target/dist
-package:
-    deploy/package
+# chordite.deb and chordite.tar.gz, in target/dist (--tuned)
+package *options:
+    deploy/package {{options}}
 
 # Line coverage as HTML, in target/coverage/html (needs llvm-tools)
 coverage:

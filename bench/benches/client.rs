@@ -18,7 +18,7 @@ async fn main() {
     let is_full = env::args().skip(1).eq(["--bench"]);
     let (mut gets, mut waits) = (Vec::new(), Vec::new());
     for _ in 0..if is_full { ROUNDS } else { 1 } {
-        let ring = RingBuilder::new(3).dev();
+        let ring = RingBuilder::new(3).set(&["shards = cores"]).dev();
         ring.wait_whole(&ring.all());
         let identity = Identity::from_folder(ring.dir.join("client")).expect("dev writes one");
         let client =

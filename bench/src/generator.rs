@@ -73,8 +73,20 @@ pub enum Language {
 impl Run {
     /// Runs the generator, whose files go to `folder`.
     pub fn carry_out(&self, loadgen: &Path, folder: &Path) -> Result<Outcome, GeneratorError> {
+        self.carry_out_with(None, loadgen, folder)
+    }
+
+    /// The same with the password of the targets, which only Redis clients need.
+    pub(crate) fn carry_out_with(
+        &self,
+        password: Option<&str>,
+        loadgen: &Path,
+        folder: &Path,
+    ) -> Result<Outcome, GeneratorError> {
         std::fs::create_dir_all(folder)?;
-        let program = self.program(loadgen, folder);
+        let program = self
+            .program(loadgen, folder)
+            .variable("CHORDITE_PASSWORD", password);
         let mut process = program.spawn(folder, "loadgen")?;
         process.finish(self.length + self.warmup + SLACK)?;
         let summary = Summary::read(&folder.join(SUMMARY_FILE))?;

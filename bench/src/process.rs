@@ -20,6 +20,7 @@ use crate::deadline::{self, DeadlineError};
 pub struct Program {
     path: PathBuf,
     args: Vec<OsString>,
+    variables: Vec<(&'static str, String)>,
     folder: Option<PathBuf>,
     core: Option<usize>,
 }
@@ -30,6 +31,7 @@ impl Program {
         Self {
             path: path.into(),
             args: Vec::new(),
+            variables: Vec::new(),
             folder: None,
             core: None,
         }
@@ -44,6 +46,12 @@ impl Program {
     #[must_use]
     pub fn args<A: Into<OsString>>(mut self, args: impl IntoIterator<Item = A>) -> Self {
         self.args.extend(args.into_iter().map(Into::into));
+        self
+    }
+
+    /// Sets a variable of the environment, if it has a value.
+    pub(crate) fn variable(mut self, name: &'static str, value: Option<&str>) -> Self {
+        self.variables.extend(value.map(|it| (name, it.to_owned())));
         self
     }
 
@@ -77,7 +85,9 @@ impl Program {
             source,
         };
         let mut command = dying_with_parent(&self.path);
-        command.args(&self.args);
+        command
+            .args(&self.args)
+            .envs(self.variables.iter().cloned());
         if let Some(folder) = &self.folder {
             command.current_dir(folder);
         }
@@ -89,7 +99,10 @@ impl Program {
     /// success.
     pub fn capture(&self) -> Result<String, ProcessError> {
         let mut command = Command::new(&self.path);
-        command.args(&self.args).stdin(Stdio::null());
+        command
+            .args(&self.args)
+            .envs(self.variables.iter().cloned())
+            .stdin(Stdio::null());
         if let Some(folder) = &self.folder {
             command.current_dir(folder);
         }

@@ -14,6 +14,7 @@ mod span;
 pub mod stall;
 pub mod steps;
 pub mod turn;
+mod wakes;
 pub mod watch;
 
 use std::fs;
@@ -164,6 +165,7 @@ fn plan(
     }
     scenario.rounds = options.rounds.unwrap_or(scenario.rounds);
     scenario.seconds = options.seconds.unwrap_or(scenario.seconds);
+    extras.fit_to_cores(&mut scenario, Machine::here().cores);
     if let Some(build) = &options.beside {
         scenario.put_beside(build);
     }

@@ -12,11 +12,14 @@
 //! generator_core = 1             # core of the load generator; left out: the kernel chooses
 //! costs = false                  # true: count mails, wakes, packets, syncs and memory of rings,
 //!                                # while idle and under `resp` loads
+//! wakes = false                  # true: count the wakes of all subjects' threads, and mailed requests
+//! valkey_benchmark = false       # true: as with `--client valkey-benchmark`
 //!
 //! [[subject]]
 //! name = "node"
 //! group = ""                     # a group takes all its rounds and stops before the next starts
 //! unpinned = false               # true: `server_core` does not apply
+//! per_core = false               # true: a shard for each core; valkey: `nodes` primaries for each core
 //! kind = "ring"                  # `ring` (chordite dev), `echo` (the floor, bench echo), `disk`
 //!                                # (the disk's own limit, bench disk), `valkey`, `redis`, `memcached`
 //!                                # (left out if they are not installed); the floors
@@ -26,7 +29,8 @@
 //! copies = 0                     # gateway_echo: its far end and `copies` − 1 followers write to
 //!                                # the disk; 0: nothing is written. valkey: a primary and its replicas
 //! settings = { fsync = "never" } # ring: `--set key=value`, on top of the choices of `chordite init`;
-//!                                # other programs: `--key value`
+//!                                # other programs: `--key value`. Redis clients log in with `requirepass`;
+//!                                # they use TLS with `client_cert`, or with valkey's `tls-replication`
 //! nodes = 1                      # valkey: primaries. The following fields are only for a ring
 //! build = "../old/target/release" # folder with another `chordite` than the run's
 //! shards = 1                     # 0: left to `settings`, such as `shards = "cores"`
@@ -60,8 +64,9 @@
 //! puts = 0.0                     # share of writes
 //! incr = false                   # resp: only INCR, in place of reads and writes
 //! commands = ["MULTI", "INCR a:__rand_int__", "EXEC"] # resp: one request, in place of reads and
-//!                                # writes. valkey-benchmark sends it to one node, and fills in its
-//!                                # placeholders. `__remote__` is a hash tag of another node's slot
+//!                                # writes. valkey-benchmark sends it, and fills in its
+//!                                # placeholders. `__remote__` is a hash tag of another node's slot.
+//!                                # `__key__` is one of `keys`, which are written before the first turn
 //! script = "return 1"            # loaded before a turn; `__script__` in a command is its digest
 //! confirm = "turn"               # DHT API: one read confirms all writes sent together; or `each`
 //! lookups = 0.0                  # share of owner lookups (native)

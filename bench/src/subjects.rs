@@ -2,6 +2,7 @@
 
 pub mod admin;
 pub(crate) mod etcd;
+pub(crate) mod login;
 pub mod ring;
 pub mod rival;
 pub mod subject;

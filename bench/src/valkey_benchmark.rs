@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::process::{self, Program};
+use crate::subjects::login::Login;
 
 pub(crate) const PROGRAM: &str = "valkey-benchmark";
 
@@ -17,6 +18,7 @@ pub(crate) const PROGRAM: &str = "valkey-benchmark";
 pub(crate) struct Run {
     /// `host:port`. A cluster client learns the other nodes there.
     pub(crate) target: String,
+    pub(crate) login: Login,
     pub(crate) is_cluster: bool,
     pub(crate) connections: u32,
     /// Requests that a connection sends together.
@@ -42,6 +44,8 @@ pub(crate) struct Outcome {
     /// A sequence of commands counts as one request.
     pub(crate) requests: f64,
     pub(crate) seconds: f64,
+    /// The median and the 99th percentile of the time until the first reply of a pipeline.
+    pub(crate) latency_us: Option<[f64; 2]>,
 }
 
 /// The name and version of the program in `PATH`. The error says how to get one that is new enough.
@@ -87,14 +91,22 @@ impl Run {
             }
             false => (self.keys, self.keys),
         };
+        // A synced log would take a fill without pipelines very slowly.
+        let depth = match (self.end, self.is_cluster) {
+            (End::After(_), _) => self.depth.into(),
+            (End::AllKeys, true) => numbers,
+            (End::AllKeys, false) => FILL_DEPTH,
+        };
         let end = match self.end {
             End::After(length) => ("--duration", (length.as_secs_f64().ceil() as u64).max(1)),
             End::AllKeys => ("-n", to_fill),
         };
-        let mut program = Program::new(PROGRAM).args(["-h", host, "-p", port]);
+        let mut program = Program::new(PROGRAM)
+            .args(["-h", host, "-p", port])
+            .args(self.login.flags());
         for (flag, value) in [
             ("-c", self.connections.into()),
-            ("-P", self.depth.into()),
+            ("-P", depth),
             ("-d", self.value_bytes.into()),
             ("-r", numbers),
             end,
@@ -131,11 +143,35 @@ fn outcome(said: &str, commands: usize) -> Result<Outcome> {
     Ok(Outcome {
         requests: replies / commands as f64,
         seconds,
+        latency_us: latency_us(said),
     })
+}
+
+/// The summary has a line of names, and below it a line of milliseconds.
+fn latency_us(said: &str) -> Option<[f64; 2]> {
+    let mut lines = said
+        .split_once("latency summary (msec):")?
+        .1
+        .trim_start()
+        .lines();
+    let columns = lines
+        .next()?
+        .split_whitespace()
+        .zip(lines.next()?.split_whitespace());
+    let of = |name| {
+        columns
+            .clone()
+            .find(|it| it.0 == name)?
+            .1
+            .parse::<f64>()
+            .ok()
+    };
+    Some([of("p50")?, of("p99")?].map(|ms| (ms * 1e3).round()))
 }
 
 const REMEDY: &str = "install Valkey 9.1 or later, for example `valkey-server` from conda-forge";
 
+const FILL_DEPTH: u64 = 16;
 const SLOTS: u64 = 16_384;
 
 /// Slots are drawn at random, and three draws for each reach 95 % of them.
@@ -152,6 +188,7 @@ mod tests {
         let words = |text: &str| text.split(' ').map(str::to_owned).collect();
         Run {
             target: "127.0.0.1:7".to_owned(),
+            login: Login::default(),
             is_cluster: false,
             connections: 1,
             depth: 16,
@@ -194,8 +231,19 @@ mod tests {
 
     #[test]
     fn the_replies_to_a_sequence_are_one_request() {
-        let Outcome { requests, seconds } = outcome(SAID, 3).unwrap();
+        let Outcome {
+            requests, seconds, ..
+        } = outcome(SAID, 3).unwrap();
         assert_eq!((requests, seconds), (400.0, 1.25));
+    }
+
+    #[test]
+    fn percentiles_are_found_by_the_names_of_their_columns() {
+        let said = "  latency summary (msec):\n   avg  p50  p95  p99\n  0.3  0.287  0.5  1.015\n";
+        assert_eq!(
+            (latency_us(said), latency_us(SAID)),
+            (Some([287.0, 1_015.0]), None)
+        );
     }
 
     #[test]

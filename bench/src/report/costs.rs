@@ -50,6 +50,12 @@ pub(crate) enum Cost {
     Syncs,
     /// Resident memory of all nodes at the end of a turn.
     MemoryMib,
+    /// Times that any thread of a server was woken, as the kernel counts them.
+    ThreadWakes,
+    /// Requests that went to another core as mail.
+    Mailed,
+    /// Reads that a core served from a sleeping one.
+    Visited,
 }
 
 /// The costs of one turn: for each request, or for each second of an idle turn.
@@ -102,6 +108,9 @@ impl Costs {
 
     /// A row for each cell that has this measure of processor time.
     fn table(&self, result: &ResultFile, cpu: (Measure, &str), columns: &[(Cost, &str)]) -> Table {
+        let is_counted =
+            |(cost, _): &(Cost, &str)| self.cells.iter().any(|it| it.rounds.contains_key(cost));
+        let columns = Vec::from_iter(columns.iter().copied().filter(is_counted));
         let mut head = vec!["where", cpu.1];
         head.extend(columns.iter().map(|(_, name)| *name));
         head.push("threads");
@@ -132,7 +141,10 @@ impl Costs {
 
 const FILE: &str = "costs.json";
 
-const OF_REQUEST: [(Cost, &str); 6] = [
+const OF_REQUEST: [(Cost, &str); 9] = [
+    (Cost::ThreadWakes, "wakes of threads"),
+    (Cost::Mailed, "share mailed"),
+    (Cost::Visited, "share visited"),
     (Cost::Mails, "mails"),
     (Cost::Wakes, "wakes"),
     (Cost::Frames, "frames"),
@@ -179,8 +191,8 @@ mod tests {
         assert_eq!(
             Vec::from_iter(rows.map(|row| row.join("|"))),
             [
-                "two/get|0.50|2.00||||0||3, more than the cores (2)",
-                "two/idle|0.50|2.00|||0||2"
+                "two/get|0.50|2.00|0|3, more than the cores (2)",
+                "two/idle|0.50|2.00|0|2"
             ]
         );
     }

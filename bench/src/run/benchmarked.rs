@@ -1,14 +1,14 @@
 //! A turn with `valkey-benchmark` as its client, and the loads that this client can send.
 //!
 //! The servers count their errors, and these are taken off the client's number of requests. The
-//! client times only the first reply of a pipeline, so a turn has no figures of latency.
+//! client times only the first reply of a pipeline, and so do the percentiles of a turn.
 
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use harness::resp::{Client, Reply};
+use harness::resp::Reply;
 
 use super::log_watch::LogCounters;
 use super::stall::StallWatch;
@@ -31,10 +31,10 @@ pub(super) struct Benchmarked<'a> {
 }
 
 /// Whether the load is a closed loop of one kind of request without a warm-up, in the Redis
-/// protocol without TLS.
+/// protocol.
 pub(super) fn can_send(scenario: &Scenario, load: &Load) -> bool {
     let understands = |subject: &Subject| match subject.kind {
-        SubjectKind::Ring => !subject.apart && !subject.settings.contains_key("client_cert"),
+        SubjectKind::Ring => !subject.apart,
         kind => matches!(kind, SubjectKind::Valkey | SubjectKind::Redis),
     };
     (load.kind, load.generator, load.protocol)
@@ -47,9 +47,10 @@ pub(super) fn can_send(scenario: &Scenario, load: &Load) -> bool {
 }
 
 impl Benchmarked<'_> {
-    /// Writes the keys of GET and SET. A load with commands of its own creates its keys.
+    /// Writes the keys of GET and SET. Commands without [`KEY`] create their own keys.
     pub(super) fn preload(&self, folder: &Path) -> Result<()> {
-        if self.extras.commands.is_empty() {
+        if self.extras.commands.is_empty() || self.extras.commands.iter().any(|it| it.contains(KEY))
+        {
             let set = words(&self.on_random_key("SET", "__data__"));
             self.run(vec![set], End::AllKeys)?.carry_out(folder)?;
         }
@@ -73,6 +74,11 @@ impl Benchmarked<'_> {
             (Measure::RequestsPerCpuSecond, requests / cpu),
             (Measure::Rate, requests / outcome.seconds),
         ]));
+        if let Some([p50, p99]) = outcome.latency_us {
+            findings
+                .figures
+                .extend([(Measure::P50, p50), (Measure::P99, p99)]);
+        }
         if let (Some(before), Some(after)) = (log_before, LogCounters::read(&admins)?) {
             let of_log = after.figures_since(&before, outcome.seconds);
             findings.figures.extend(of_log);
@@ -88,6 +94,7 @@ impl Benchmarked<'_> {
     fn run(&self, commands: Vec<Vec<String>>, end: End) -> Result<Run> {
         Ok(Run {
             target: self.targets()?[0].to_string(),
+            login: self.running.login().clone(),
             is_cluster: self.load.through == Through::Owner,
             connections: self.load.connections,
             depth: self.load.depth,
@@ -108,18 +115,23 @@ impl Benchmarked<'_> {
                 (false, false) => self.on_random_key("GET", ""),
             })]);
         }
-        let mut client = Client::new(self.targets()?[0], PATIENCE);
+        let mut client = self.running.login().client(self.targets()?[0])?;
         let mut digest = String::new();
         if let Some(script) = &self.extras.script {
             digest = text(client.ask(&[&["SCRIPT", "LOAD", script]])?)?;
         }
-        let remote = self.remote_tag()?;
-        let fill_in = |it: &String| it.replace(SCRIPT, &digest).replace(REMOTE, &remote);
+        let (remote, key) = (self.remote_tag()?, self.on_random_key("", ""));
+        let fill_in = |it: &String| {
+            it.replace(SCRIPT, &digest)
+                .replace(REMOTE, &remote)
+                .replace(KEY, key.trim())
+        };
         let commands = Vec::from_iter(self.extras.commands.iter().map(|it| words(&fill_in(it))));
         let borrowed = commands.iter().map(|it| it.iter().map(String::as_str));
         let borrowed = Vec::from_iter(borrowed.map(Vec::from_iter));
         let reply = client.ask(&Vec::from_iter(borrowed.iter().map(Vec::as_slice)))?;
-        match first_error(&reply) {
+        // Only the real client fills in a tag that suits the asked server.
+        match first_error(&reply).filter(|it| !it.starts_with("MOVED")) {
             Some(error) => bail!("the commands of the load fail: {error}"),
             None => Ok(commands),
         }
@@ -143,7 +155,7 @@ impl Benchmarked<'_> {
         let Some(asked) = asked.filter(|_| nodes.len() > 1) else {
             return Ok("0".to_owned());
         };
-        let mut client = Client::new(asked.cluster.parse()?, PATIENCE);
+        let mut client = self.running.login().client(asked.cluster.parse()?)?;
         for tag in (0..TAGS_MAX).map(|tag| tag.to_string()) {
             let reply = client.ask(&[&["EXISTS", &tag]])?;
             if first_error(&reply).is_some_and(|error| error.starts_with("MOVED")) {
@@ -159,7 +171,12 @@ impl Benchmarked<'_> {
             return Ok(self.running.metric(FAILED_METRIC)?.unwrap_or(0.0));
         }
         let of_server = |address| {
-            let stats = text(Client::new(address, PATIENCE).ask(&[&["INFO", "stats"]])?)?;
+            let stats = text(
+                self.running
+                    .login()
+                    .client(address)?
+                    .ask(&[&["INFO", "stats"]])?,
+            )?;
             info_field(&stats, "total_error_replies").context("INFO has no total_error_replies")
         };
         self.targets()?.into_iter().map(of_server).sum()
@@ -197,9 +214,11 @@ const SCRIPT: &str = "__script__";
 /// In a command: a hash tag whose slot another node serves.
 const REMOTE: &str = "__remote__";
 
+/// In a command: one of the keys that GET reads.
+const KEY: &str = "__key__";
+
 const TAGS_MAX: u32 = 1_000;
 const FAILED_METRIC: &str = "chordite_failed_requests_total";
-const PATIENCE: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use super::benchmarked::can_send;
 use crate::report::result::Rounds;
 use crate::scenario::extras::Extras;
-use crate::scenario::{GeneratorKind, Load, LoadKind, Scenario, Through};
+use crate::scenario::{GeneratorKind, Load, LoadKind, Scenario};
 use crate::valkey_benchmark::{self, PROGRAM};
 
 /// The program that sends requests.
@@ -29,13 +29,13 @@ pub(super) fn benchmarked_loads(
     client: Client,
     rounds: &mut Rounds,
 ) -> Result<BTreeSet<String>> {
-    let is_chosen = client == Client::ValkeyBenchmark;
+    let is_chosen = client == Client::ValkeyBenchmark || extras.valkey_benchmark;
     let mut names = BTreeSet::new();
     for load in &scenario.load {
         let has_commands = !extras.of_load(load).commands.is_empty();
         ensure!(
-            !has_commands || can_send(scenario, load) && load.through != Through::Owner,
-            "load {} has commands, so it must be a closed loop of `resp` through one node",
+            !has_commands || can_send(scenario, load),
+            "load {} has commands, so it must be a closed loop of `resp`",
             load.name
         );
         if has_commands || is_chosen && can_send(scenario, load) {
@@ -43,7 +43,7 @@ pub(super) fn benchmarked_loads(
         }
     }
     ensure!(
-        !is_chosen || !names.is_empty(),
+        client == Client::Loadgen || !names.is_empty(),
         "{PROGRAM} can send no load of {}: leave out --client",
         scenario.name
     );

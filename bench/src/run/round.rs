@@ -17,6 +17,7 @@ use super::benchmarked::Benchmarked;
 use super::meter::Meter;
 use super::steps::Steps;
 use super::turn::{Findings, Given, Turns};
+use super::wakes;
 use crate::binaries::Binaries;
 use crate::measure::{self, Figures, Measure};
 use crate::report::costs::{Cost, Costs, Threads};
@@ -221,6 +222,12 @@ impl<'a> Round<'a> {
         given: Given,
         files: &Path,
     ) -> Result<Findings> {
+        let counts = self
+            .plan
+            .extras
+            .wakes
+            .then(|| wakes::read(running))
+            .transpose()?;
         let meter = self.meter(running, load)?;
         let mut found = match self.benchmarked(running, load) {
             Some(turn) => turn.take(files)?,
@@ -246,6 +253,17 @@ impl<'a> Round<'a> {
                     .add(&cell(subject, load), threads, &metered.costs);
             }
             Some(Err(error)) => found.limits.push(format!("{error:#}")),
+        }
+        if let (Some(first), Some(rate)) = (counts, found.figures.get(&Measure::Rate)) {
+            let seconds = match self.benchmarked(running, load) {
+                Some(_) => self.plan.scenario.seconds.ceil(),
+                None => self.plan.scenario.seconds + load.warmup,
+            };
+            let (counts, threads) = (
+                wakes::since(&first, running, rate * seconds)?,
+                self.threads(subject, running, load)?,
+            );
+            self.costs.add(&cell(subject, load), threads, &counts);
         }
         Ok(found)
     }
@@ -278,7 +296,7 @@ impl<'a> Round<'a> {
     }
 
     fn threads(&self, subject: &Subject, running: &Running, load: &Load) -> Result<Threads> {
-        let shards = running.metric("chordite_cores")?.unwrap_or(0.0) as usize;
+        let shards = running.threads()?;
         let (cores, clients) = match (self.core_of(subject), load.kind) {
             (Some(_), _) => (1, 0),
             (None, LoadKind::Idle) => (Machine::here().cores, 0),

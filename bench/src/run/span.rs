@@ -27,6 +27,7 @@ impl<T: Send> Span<T> {
     /// Runs the generator, and calls `read` at the end of its warm-up.
     pub(super) fn of(
         run: &Run,
+        password: Option<&str>,
         loadgen: &Path,
         folder: &Path,
         read: impl Fn() -> Result<T> + Sync,
@@ -41,7 +42,7 @@ impl<T: Send> Span<T> {
         };
         let (outcome, later) = thread::scope(|scope| {
             let later = scope.spawn(read_later);
-            let outcome = run.carry_out(loadgen, folder);
+            let outcome = run.carry_out_with(password, loadgen, folder);
             drop(stop);
             (outcome, later.join())
         });

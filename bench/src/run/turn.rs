@@ -113,7 +113,8 @@ impl Turns<'_> {
         run.warmup = Duration::ZERO;
         run.lookups = None;
         run.length = PRELOAD_RUN;
-        run.carry_out(&self.binaries.loadgen, folder)?.faultless()?;
+        run.carry_out_with(running.password(), &self.binaries.loadgen, folder)?
+            .faultless()?;
         Ok(())
     }
 
@@ -128,7 +129,13 @@ impl Turns<'_> {
         let forecast = self.forecast(running, load, folder)?;
         let watch = load.watch.then(|| watch_space(running.admins()));
         let read = || Counters::read(running);
-        let (outcome, span) = Span::of(&run, &self.binaries.loadgen, folder, read)?;
+        let (outcome, span) = Span::of(
+            &run,
+            running.password(),
+            &self.binaries.loadgen,
+            folder,
+            read,
+        )?;
         // The time in which the nodes show their metrics is no cost of the load.
         let cpu = running.cpu_time()?;
         let last = Counters { cpu, ..read()? };
@@ -230,7 +237,7 @@ impl Turns<'_> {
         );
         let mut reads = self.run(running, load, Given::default())?;
         (reads.puts, reads.lookups) = (0.0, None);
-        let read = reads.carry_out(&self.binaries.loadgen, folder)?;
+        let read = reads.carry_out_with(running.password(), &self.binaries.loadgen, folder)?;
         read.faultless()?;
         let told = |name| running.metric(name);
         let seconds =

@@ -12,6 +12,7 @@ const ALL: &[(&str, &str)] = scenarios![
     "cluster",
     "compaction",
     "default",
+    "deployed",
     "durable",
     "durable_batches",
     "encryption",

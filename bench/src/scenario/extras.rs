@@ -4,13 +4,17 @@
 use serde::Deserialize;
 use toml::de::{DeTable, DeValue, Deserializer, Error};
 
-use super::{Load, Scenario, Subject};
+use super::{Load, Scenario, Subject, SubjectKind};
 
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Extras {
     /// Whether the result counts mails, wakes, packets and syncs.
     pub(crate) costs: bool,
+    /// Whether it counts the wakes of all subjects' threads.
+    pub(crate) wakes: bool,
+    /// Whether that client sends all loads that it can, whatever the command line says.
+    pub(crate) valkey_benchmark: bool,
     subject: Vec<SubjectExtras>,
     load: Vec<LoadExtras>,
 }
@@ -23,6 +27,8 @@ pub(crate) struct SubjectExtras {
     pub(crate) group: String,
     /// The subject may use all cores, whatever `server_core` says.
     pub(crate) unpinned: bool,
+    /// Each node has a shard for each core of the machine, or stands for as many primaries.
+    per_core: bool,
 }
 
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
@@ -50,6 +56,20 @@ impl Extras {
         found.cloned().unwrap_or_default()
     }
 
+    pub(crate) fn fit_to_cores(&self, scenario: &mut Scenario, cores: usize) {
+        let shards = cores.min(SHARDS_MAX) as u8;
+        for subject in scenario
+            .subject
+            .iter_mut()
+            .filter(|it| self.of_subject(it).per_core)
+        {
+            match subject.kind {
+                SubjectKind::Valkey => subject.nodes = subject.nodes.saturating_mul(shards.into()),
+                _ => subject.shards = shards,
+            }
+        }
+    }
+
     /// The load with the number of connections that `subject` gets.
     pub(crate) fn sized(&self, load: &Load, subject: &Subject) -> Load {
         let mut sized = load.clone();
@@ -65,8 +85,10 @@ impl Extras {
 pub(super) fn split(text: &str) -> Result<(Scenario, Extras), Error> {
     let mut file = DeTable::parse(text)?;
     let top = file.get_mut();
-    top.remove("costs");
-    remove_in_each(top, "subject", &["group", "unpinned"]);
+    for key in ["costs", "wakes", "valkey_benchmark"] {
+        top.remove(key);
+    }
+    remove_in_each(top, "subject", &["group", "unpinned", "per_core"]);
     remove_in_each(top, "load", &["commands", "script", "per_shard"]);
     let scenario = Scenario::deserialize(Deserializer::from(file)).map_err(|mut error| {
         error.set_input(Some(text));
@@ -87,6 +109,9 @@ fn remove_in_each(top: &mut DeTable<'_>, list: &str, keys: &[&str]) {
         }
     }
 }
+
+/// A node has no more, however many cores its host has.
+const SHARDS_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {
@@ -120,6 +145,19 @@ mod tests {
         assert_eq!(Vec::from_iter(scenario.load.iter().map(sized)), [48, 2]);
         assert_eq!(extras.of_load(&scenario.load[1]).commands, ["PING"]);
         assert!(extras.costs);
+    }
+
+    #[test]
+    fn valkey_gets_as_many_primaries_and_connections_as_the_ring_has_shards() {
+        let (mut scenario, extras) =
+            split(super::super::built_in::text("deployed").unwrap()).unwrap();
+        extras.fit_to_cores(&mut scenario, 4);
+        let [ring, valkey] = [0, 1].map(|it| &scenario.subject[it]);
+        assert_eq!((ring.nodes, ring.shards, valkey.nodes), (3, 4, 12));
+        assert_eq!(
+            [ring, valkey].map(|it| extras.sized(&scenario.load[0], it).connections),
+            [96; 2]
+        );
     }
 
     #[test]

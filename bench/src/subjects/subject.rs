@@ -18,6 +18,7 @@ use crate::flood;
 use crate::generator::Language;
 use crate::process::{self, Process, Program};
 use crate::scenario::{Protocol, Subject, SubjectKind, Through};
+use crate::subjects::login::{Login, PASSWORD};
 use crate::subjects::ring::{Ring, RingNode, RingOptions};
 use crate::subjects::rival::{Brand, Rival};
 use crate::subjects::valkey::{self, Valkey};
@@ -27,6 +28,7 @@ use crate::subjects::valkey::{self, Valkey};
 pub struct Running {
     server: Server,
     about: String,
+    login: Login,
 }
 
 #[derive(Debug)]
@@ -125,8 +127,17 @@ impl Running {
             SubjectKind::Redis => start_rival(Brand::Redis, folder, subject, core)?,
             SubjectKind::Memcached => start_rival(Brand::Memcached, folder, subject, core)?,
         };
+        let identity = match &server {
+            Server::Ring(ring) if subject.settings.contains_key("client_cert") => {
+                Some(ring.identity())
+            }
+            Server::Valkey(valkey) => valkey.login.identity.clone(),
+            _ => None,
+        };
+        let password = subject.settings.get(PASSWORD).cloned();
         let mut running = Self {
             server,
+            login: Login { identity, password },
             about: String::new(),
         };
         running.about = running.describe(subject, folder)?;
@@ -178,6 +189,29 @@ impl Running {
             Server::Rival(rival) => format!("{}{settings}", rival.brand.program()),
         };
         Ok(format!("{}: {about}", subject.name))
+    }
+
+    pub(crate) const fn login(&self) -> &Login {
+        &self.login
+    }
+
+    pub(crate) fn password(&self) -> Option<&str> {
+        self.login.password.as_deref()
+    }
+
+    /// The number of times that the threads of its servers were woken so far.
+    pub(crate) fn wakes(&self) -> Result<u64> {
+        let of_each = self.pids().into_iter().map(usage::wakes);
+        of_each
+            .sum::<Result<_, _>>()
+            .context("a server process is gone")
+    }
+
+    /// The number of shards, or of server processes.
+    pub(crate) fn threads(&self) -> Result<usize> {
+        Ok(self
+            .metric("chordite_cores")?
+            .map_or_else(|| self.pids().len(), |it| it as usize))
     }
 
     /// Process ids of its servers.
@@ -252,7 +286,7 @@ impl Running {
     pub(crate) fn cpu_time(&self) -> Result<CpuTime> {
         self.rewriters()
             .into_iter()
-            .try_for_each(valkey::await_rewrite)?;
+            .try_for_each(|it| valkey::await_rewrite(it, self.password()))?;
         self.cpu_time_so_far()
     }
 
@@ -267,7 +301,10 @@ impl Running {
     /// Processor time of its servers, and of the ended child processes in which Valkey and Redis
     /// have rewritten their logs.
     pub(crate) fn cpu_time_so_far(&self) -> Result<CpuTime> {
-        let children = self.rewriters().into_iter().map(valkey::children_cpu);
+        let children = self
+            .rewriters()
+            .into_iter()
+            .map(|it| valkey::children_cpu(it, self.password()));
         Ok(CpuTime {
             children: children.sum::<Result<_>>()?,
             own: self.cpu()?,
@@ -322,8 +359,7 @@ impl Running {
                 return Ok((vec![rival.address.clone()], rival.brand.language()));
             }
             Server::Valkey(valkey) => {
-                let addresses = valkey.primaries.iter().map(|it| it.address.clone());
-                return Ok((addresses.collect(), Language::Resp));
+                return Ok((valkey.targets.clone(), self.login.language()));
             }
             Server::Disk(_) => bail!("a disk takes no requests"),
             Server::Ring(ring) => ring,
@@ -338,10 +374,7 @@ impl Running {
                         _ => node.resp.clone(),
                     })
                     .collect(),
-                match ring.settings().iter().any(|(key, _)| key == "client_cert") {
-                    true => Language::RespTls(ring.identity().join("ca.pem")),
-                    false => Language::Resp,
-                },
+                self.login.language(),
             ),
             Protocol::Native => (
                 nodes.map(|node| node.p2p.clone()).collect(),
@@ -514,6 +547,7 @@ mod tests {
         let process = program.spawn(folder.path(), "echo").unwrap();
         let running = Running {
             server: Server::echo(vec![process], "127.0.0.1:1".to_owned()),
+            login: Login::default(),
             about: String::new(),
         };
         let (targets, language) = running.targets(Protocol::Native, Through::Gateway).unwrap();

@@ -1,17 +1,21 @@
 //! Valkey as the peer of a ring: one server, a primary with replicas, or a cluster.
 //!
 //! redis-server stands in where `PATH` has no valkey-server. The description names the version.
+//!
+//! With TLS, a server keeps its plain port for INFO, so that the handshakes of the measurement cost it nothing.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use harness::resp::{Client, Reply};
+use harness::certs::Pems;
+use harness::resp::Reply;
 
 use crate::deadline;
 use crate::process::{self, Program};
 use crate::scenario::Subject;
+use crate::subjects::login::{Login, PASSWORD};
 use crate::subjects::rival::{Brand, Rival};
 
 /// The running servers; dropping them kills them.
@@ -19,6 +23,9 @@ use crate::subjects::rival::{Brand, Rival};
 pub(crate) struct Valkey {
     pub(crate) primaries: Vec<Rival>,
     pub(crate) replicas: Vec<Rival>,
+    /// The addresses at which the primaries take the load.
+    pub(crate) targets: Vec<String>,
+    pub(crate) login: Login,
 }
 
 impl Valkey {
@@ -28,33 +35,68 @@ impl Valkey {
             usize::from(subject.nodes),
             usize::from(subject.copies.max(1)),
         );
-        let mut servers: Vec<Rival> = Vec::new();
+        let has_tls = subject
+            .settings
+            .get("tls-replication")
+            .is_some_and(|it| it == "yes");
+        let login = Login {
+            identity: has_tls.then(|| Pems::of_lone_node().write(folder)),
+            password: subject.settings.get(PASSWORD).cloned(),
+        };
+        let (mut servers, mut targets) = (Vec::new(), Vec::<String>::new());
         for number in 0..nodes * copies {
             let mut settings = subject.settings.clone();
-            let mut set = |key: &str, value: &str| settings.insert(key.into(), value.into());
+            let mut set = |key: &str, value: &str| drop(settings.insert(key.into(), value.into()));
+            let (bus, tls) = (free_address()?, free_address()?);
             set("repl-diskless-sync-delay", "0");
+            login.password.iter().for_each(|it| set("masterauth", it));
+            if let Some(identity) = &login.identity {
+                set("tls-port", &tls.port().to_string());
+                set("tls-cluster", "yes");
+                set("tls-auth-clients", "no");
+                for (key, file) in [
+                    ("cert", "cert.pem"),
+                    ("key", "key.pem"),
+                    ("ca-cert", "ca.pem"),
+                ] {
+                    set(
+                        &format!("tls-{key}-file"),
+                        &identity.join(file).to_string_lossy(),
+                    );
+                }
+            }
             if nodes > 1 {
                 // The default port of the bus, 10,000 above the clients', may be out of range.
-                let bus = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
                 set("cluster-enabled", "yes");
                 set("cluster-port", &bus.port().to_string());
-            } else if let Some(primary) = servers.first() {
-                set("replicaof", &primary.address.replace(':', " "));
+            } else if let Some(primary) = targets.first() {
+                set("replicaof", &primary.replace(':', " "));
             }
-            let folder = folder.join(number.to_string());
-            servers.push(Rival::start(brand(), &folder, &settings, core)?);
+            let server = Rival::start(brand(), &folder.join(number.to_string()), &settings, core)?;
+            targets.push(if has_tls {
+                tls.to_string()
+            } else {
+                server.address.clone()
+            });
+            servers.push(server);
         }
         if nodes > 1 {
-            form_cluster(&servers, copies - 1, folder)?;
+            form_cluster(&targets, &login, copies - 1, folder)?;
         }
         // On one host, `--cluster create` makes the first servers the primaries.
-        let replicas = servers.split_off(nodes);
-        for replica in &replicas {
-            await_answer(replica, ["info", "replication"], "master_link_status:up")?;
+        for replica in targets.split_off(nodes) {
+            await_answer(
+                &replica,
+                &login,
+                ["info", "replication"],
+                "master_link_status:up",
+            )?;
         }
         Ok(Self {
+            replicas: servers.split_off(nodes),
             primaries: servers,
-            replicas,
+            targets,
+            login,
         })
     }
 
@@ -77,9 +119,9 @@ pub(crate) fn brand() -> Brand {
 }
 
 /// Waits until a server of Valkey or Redis rewrites no log.
-pub(crate) fn await_rewrite(server: &Rival) -> Result<()> {
+pub(crate) fn await_rewrite(server: &Rival, password: Option<&str>) -> Result<()> {
     let is_rewriting = |it: &str| info_field(it, "aof_rewrite_in_progress") == Some(1.0);
-    let ended = || match info(server, "persistence") {
+    let ended = || match info(server, password, "persistence") {
         Ok(text) if is_rewriting(&text) => None,
         answer => Some(answer.map(drop)),
     };
@@ -87,12 +129,19 @@ pub(crate) fn await_rewrite(server: &Rival) -> Result<()> {
 }
 
 /// The processor time of a server's child processes that have ended.
-pub(crate) fn children_cpu(server: &Rival) -> Result<Duration> {
-    children_time(&info(server, "cpu")?).context("INFO has no processor time of children")
+pub(crate) fn children_cpu(server: &Rival, password: Option<&str>) -> Result<Duration> {
+    children_time(&info(server, password, "cpu")?).context("INFO has no processor time of children")
 }
 
-fn info(server: &Rival, section: &str) -> Result<String> {
-    match Client::new(server.address.parse()?, READY_WITHIN).ask(&[&["INFO", section]])? {
+fn info(server: &Rival, password: Option<&str>, section: &str) -> Result<String> {
+    let login = Login {
+        identity: None,
+        password: password.map(str::to_owned),
+    };
+    match login
+        .client(server.address.parse()?)?
+        .ask(&[&["INFO", section]])?
+    {
         Reply::Text(text) => Ok(text),
         other => bail!("the server has answered {other:?}"),
     }
@@ -109,21 +158,21 @@ pub(crate) fn info_field(info: &str, name: &str) -> Option<f64> {
     fields.find(|(key, _)| *key == name)?.1.trim().parse().ok()
 }
 
-fn form_cluster(servers: &[Rival], replicas: usize, folder: &Path) -> Result<()> {
-    let create = client()
+fn form_cluster(servers: &[String], login: &Login, replicas: usize, folder: &Path) -> Result<()> {
+    let create = client(login)
         .args(["--cluster", "create"])
-        .args(servers.iter().map(|server| &server.address))
+        .args(servers)
         .args(["--cluster-yes", "--cluster-replicas", &replicas.to_string()]);
     create.spawn(folder, "create")?.finish(READY_WITHIN)?;
     for server in servers {
-        await_answer(server, ["cluster", "info"], "cluster_state:ok")?;
+        await_answer(server, login, ["cluster", "info"], "cluster_state:ok")?;
     }
     Ok(())
 }
 
-fn await_answer(server: &Rival, command: [&str; 2], wanted: &str) -> Result<()> {
-    let url = format!("redis://{}", server.address);
-    let ask = client().args(["-u", &url]).args(command);
+fn await_answer(server: &str, login: &Login, command: [&str; 2], wanted: &str) -> Result<()> {
+    let url = format!("redis://{server}");
+    let ask = client(login).args(["-u", &url]).args(command);
     deadline::wait_until(wanted, READY_WITHIN, || match ask.capture() {
         Ok(answer) if !answer.contains(wanted) => None,
         answer => Some(answer),
@@ -131,8 +180,12 @@ fn await_answer(server: &Rival, command: [&str; 2], wanted: &str) -> Result<()> 
     Ok(())
 }
 
-fn client() -> Program {
-    Program::new(brand().program().replace("-server", "-cli"))
+fn client(login: &Login) -> Program {
+    Program::new(brand().program().replace("-server", "-cli")).args(login.flags())
+}
+
+fn free_address() -> Result<SocketAddr> {
+    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?)
 }
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -156,7 +209,7 @@ mod tests {
 
     #[test]
     fn valkey_rewrites_its_log_as_a_node_compacts_its_own() {
-        for name in ["valkey", "valkey_sizes"] {
+        for name in ["deployed", "valkey", "valkey_sizes"] {
             let scenario = Scenario::parse(built_in::text(name).unwrap()).unwrap();
             let mut keys = scenario.subject.iter().flat_map(|it| it.settings.keys());
             assert!(keys.all(|key| !key.contains("rewrite")), "{name}");

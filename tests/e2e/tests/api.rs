@@ -12,4 +12,5 @@ mod long_values;
 mod native_api;
 mod old_client;
 mod page;
+mod shards;
 mod targets;

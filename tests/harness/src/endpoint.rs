@@ -39,11 +39,16 @@ impl From<SocketAddr> for Endpoint {
 
 impl Stream {
     /// Completes the handshake, so that its failure leaves no command with an unknown outcome.
-    pub(crate) fn open(mut socket: TcpStream, endpoint: Endpoint) -> io::Result<Self> {
+    pub(crate) fn open(
+        mut socket: TcpStream,
+        endpoint: Endpoint,
+        trust: Option<&Arc<ClientConfig>>,
+    ) -> io::Result<Self> {
         if !endpoint.has_tls {
             return Ok(Self::Plain(socket));
         }
-        let tls = ClientConnection::new(Arc::clone(&TLS.1), endpoint.address.ip().into());
+        let config = trust.unwrap_or_else(|| &TLS.1);
+        let tls = ClientConnection::new(Arc::clone(config), endpoint.address.ip().into());
         let mut tls = tls.map_err(io::Error::other)?;
         tls.complete_io(&mut socket)?;
         Ok(Self::Tls(Box::new(StreamOwned::new(tls, socket))))
@@ -78,7 +83,12 @@ static TLS: LazyLock<([String; 2], Arc<ClientConfig>)> = LazyLock::new(|| {
     let pems = Pems::of_lone_node();
     let dir = pems.write(&workdir::create("client-tls"));
     let settings = ["cert", "key"].map(|it| format!("client_{it}={}/{it}.pem", dir.display()));
-    let mut config = Arc::unwrap_or_clone(pems.tls().expect("a valid identity").0);
-    config.alpn_protocols.clear();
-    (settings, Arc::new(config))
+    (settings, client_config(&pems).expect("a valid identity"))
 });
+
+/// The TLS of a Redis client that trusts the authority of this identity.
+pub(crate) fn client_config(pems: &Pems) -> io::Result<Arc<ClientConfig>> {
+    let mut config = Arc::unwrap_or_clone(pems.tls()?.0);
+    config.alpn_protocols.clear();
+    Ok(Arc::new(config))
+}

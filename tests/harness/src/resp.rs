@@ -3,14 +3,20 @@
 
 use std::io::{self, BufRead, BufReader, Read as _};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::endpoint::{Endpoint, Stream};
+use rustls::ClientConfig;
+
+use crate::certs::Pems;
+use crate::endpoint::{self, Endpoint, Stream};
 use crate::socket;
 
 #[derive(Debug)]
 pub struct Client {
     endpoint: Endpoint,
+    /// `None` trusts the certificate of [`endpoint::tls_settings`].
+    trust: Option<Arc<ClientConfig>>,
     patience: Duration,
     stream: Option<BufReader<Stream>>,
 }
@@ -63,9 +69,25 @@ impl Client {
     pub const fn at(endpoint: Endpoint, patience: Duration) -> Self {
         Self {
             endpoint,
+            trust: None,
             patience,
             stream: None,
         }
+    }
+
+    /// Like `new`, with TLS to a server that has the same authority as `identity`.
+    pub fn trusting(address: SocketAddr, patience: Duration, identity: &Pems) -> io::Result<Self> {
+        let trust = Some(endpoint::client_config(identity)?);
+        Ok(Self {
+            trust,
+            ..Self::at(
+                Endpoint {
+                    address,
+                    has_tls: true,
+                },
+                patience,
+            )
+        })
     }
 
     /// Connects at once, and waits up to a minute for each reply.
@@ -85,7 +107,7 @@ impl Client {
                 stream.set_nodelay(true)?;
                 stream.set_read_timeout(Some(self.patience))?;
                 stream.set_write_timeout(Some(self.patience))?;
-                BufReader::new(Stream::open(stream, self.endpoint)?)
+                BufReader::new(Stream::open(stream, self.endpoint, self.trust.as_ref())?)
             }
         };
         Ok(self.stream.insert(stream).get_ref().socket())

@@ -45,6 +45,22 @@ impl Cpu {
     }
 }
 
+/// The number of times that the living threads of a process have slept, and were woken.
+#[doc(hidden)]
+pub fn wakes(pid: u32) -> io::Result<u64> {
+    let of_thread = |thread: fs::DirEntry| {
+        let status = fs::read_to_string(thread.path().join("status")).ok()?;
+        let count = status
+            .lines()
+            .find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"));
+        count?.trim().parse::<u64>().ok()
+    };
+    Ok(fs::read_dir(format!("/proc/{pid}/task"))?
+        .flatten()
+        .filter_map(of_thread)
+        .sum())
+}
+
 /// Number of descriptors that process `pid` has open.
 pub fn descriptors(pid: u32) -> io::Result<usize> {
     Ok(fs::read_dir(format!("/proc/{pid}/fd"))?.count())

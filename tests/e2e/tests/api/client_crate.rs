@@ -92,7 +92,7 @@ async fn a_client_and_its_examples_go_on_when_the_owner_is_killed() {
     assert_eq!(found.unwrap().unwrap().unwrap().value, b"300");
 }
 
-fn client_of(ring: &Ring) -> Client {
+pub(super) fn client_of(ring: &Ring) -> Client {
     let identity = Identity::from_folder(ring.dir.join("client")).unwrap();
     Client::new(identity, ring.nodes.iter().map(|it| it.p2p.as_str())).unwrap()
 }
@@ -166,7 +166,7 @@ async fn many_tasks_count_and_lock_over_a_shared_connection() {
 /// Regression: the write waited for the client's whole timeout.
 #[tokio::test]
 async fn a_client_leaves_a_silent_host_before_its_timeout() {
-    let ring = RingBuilder::new(3).dev();
+    let ring = RingBuilder::new(3).set(&["shards = 2"]).dev();
     ring.wait_whole(&ring.all());
     let client = client_of(&ring).with_timeout(secs(3_600));
     assert_eq!(client.increment("count", 1).await, Ok(1));
@@ -180,7 +180,9 @@ async fn a_client_leaves_a_silent_host_before_its_timeout() {
 
 #[tokio::test]
 async fn no_write_is_unknown_because_a_node_has_slowed_the_client_or_has_restarted() {
-    let mut ring = RingBuilder::new(1).set(&["requests_per_second = 25"]).dev();
+    let mut ring = RingBuilder::new(1)
+        .set(&["requests_per_second = 25", "shards = 4"])
+        .dev();
     let client = client_of(&ring).with_timeout(secs(120));
     assert_eq!(client.increment("count", 1).await, Ok(1));
     crowd(&client, 70, async |it| {
