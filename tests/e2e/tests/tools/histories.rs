@@ -219,7 +219,7 @@ impl Tally {
         let length_s = events.last().map_or(0, |(at_s, _)| *at_s) + 3;
         fs::write(&script, lines).unwrap();
         let churn = format!(
-            "churn --dev {nodes} --set {} --keys 100 --rate 20 --puts 0 --lookups 0 --warmup 0s \
+            "churn --dev {nodes} --set shards=2 --set {} --keys 100 --rate 20 --puts 0 --lookups 0 --warmup 0s \
              --duration {length_s}s --script {} --return 1500ms --partition host,link,direction \
              --partition-pause 2s {more} --history",
             deployed::lines(nodes).join(" --set "),
