@@ -29,8 +29,8 @@
 //! copies = 0                     # gateway_echo: its far end and `copies` − 1 followers write to
 //!                                # the disk; 0: nothing is written. valkey: a primary and its replicas
 //! settings = { fsync = "never" } # ring: `--set key=value`, on top of the choices of `chordite init`;
-//!                                # other programs: `--key value`. Redis clients log in with `requirepass`;
-//!                                # they use TLS with `client_cert`, or with valkey's `tls-replication`
+//!                                # other programs: `--key value`. Rings and valkey also take a `password`.
+//!                                # Redis clients use TLS with `client_cert`, or with valkey's `tls-replication`
 //! nodes = 1                      # valkey: primaries. The following fields are only for a ring
 //! build = "../old/target/release" # folder with another `chordite` than the run's
 //! shards = 1                     # 0: left to `settings`, such as `shards = "cores"`

@@ -42,7 +42,7 @@ impl Login {
         if let Some(password) = &self.password
             && let Reply::Error(error) = client.ask(&[&["AUTH", password]])?
         {
-            bail!("{address} refuses the value of `requirepass`: {error}");
+            bail!("{address} refuses the password: {error}");
         }
         Ok(client)
     }
@@ -52,7 +52,7 @@ impl Login {
     }
 }
 
-/// The name of the setting, for a ring and for Valkey.
-pub(crate) const PASSWORD: &str = "requirepass";
+/// Among the settings of a ring or of Valkey, this one becomes `requirepass` in the form that the server takes.
+pub(crate) const PASSWORD: &str = "password";
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -503,6 +503,12 @@ fn start_ring(
     core: Option<usize>,
 ) -> Result<Ring> {
     let mut settings = subject.settings.clone();
+    if let Some(password) = settings.remove(PASSWORD) {
+        settings.insert(
+            "requirepass".to_owned(),
+            proto::id::Id::digest(&[password.as_bytes()]).to_string(),
+        );
+    }
     if subject.remote_share_min > 0.0 {
         // Several virtual nodes give all hosts about the same share.
         let places = settings.entry("virtual_nodes".to_owned());

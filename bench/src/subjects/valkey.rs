@@ -46,10 +46,14 @@ impl Valkey {
         let (mut servers, mut targets) = (Vec::new(), Vec::<String>::new());
         for number in 0..nodes * copies {
             let mut settings = subject.settings.clone();
+            settings.remove(PASSWORD);
             let mut set = |key: &str, value: &str| drop(settings.insert(key.into(), value.into()));
             let (bus, tls) = (free_address()?, free_address()?);
             set("repl-diskless-sync-delay", "0");
-            login.password.iter().for_each(|it| set("masterauth", it));
+            if let Some(password) = &login.password {
+                set("requirepass", password);
+                set("masterauth", password);
+            }
             if let Some(identity) = &login.identity {
                 set("tls-port", &tls.port().to_string());
                 set("tls-cluster", "yes");

@@ -234,7 +234,11 @@ fn the_scenario_deployed_has_all_settings_of_init() {
     });
     assert_eq!(of_ring.matches(" = \"").count(), others.len(), "{others:?}");
     for (key, value) in others {
-        let value = if key == "requirepass" { "" } else { value };
+        let (key, value) = if key == "requirepass" {
+            ("password", "")
+        } else {
+            (key, value)
+        };
         assert!(of_ring.contains(&format!("{key} = \"{value}")), "{key}");
     }
 }

@@ -75,7 +75,7 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
         ),
         ("loadgen/check", figures, ""),
         ("bench/load", "driver harness reporting", "proto"),
-        ("bench", &format!("{figures} driver harness load"), ""),
+        ("bench", &format!("{figures} driver harness load proto"), ""),
         (
             "bench/benches",
             "",
