@@ -66,14 +66,18 @@ impl TestHost {
 
     /// The ring consists of this host and these others now.
     fn see(&mut self, others: Vec<Peer>) {
+        let view = self.view(others);
+        self.replica.handle_view(&view, &mut self.records, self.now);
+    }
+
+    fn view(&self, others: Vec<Peer>) -> SharedView {
         let own = OwnMember {
             me: self.me.clone(),
             predecessor: others.last().cloned(),
             successors: others.clone(),
             serving: true,
         };
-        let view = Arc::new(RoutingView::new(1, vec![own], others));
-        self.replica.handle_view(&view, &mut self.records, self.now);
+        Arc::new(RoutingView::new(1, vec![own], others))
     }
 
     /// Another host stores a record here.
@@ -357,7 +361,7 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
 /// Regression: a slot that waited for its next claim kept its requests until the rings had merged.
 #[test]
 fn a_slot_whose_claim_was_refused_passes_requests_on_during_a_merge() {
-    for merge in [Replica::expect_merge, Replica::begin_merge] {
+    for is_healed in [false, true] {
         let mut node = TestHost::at(0);
         let (other, round, _) = node.asked().remove(0);
         let refusal = Reply::Follows {
@@ -373,8 +377,15 @@ fn a_slot_whose_claim_was_refused_passes_requests_on_during_a_merge() {
         );
         assert_eq!(node.replica.server(node.slot, Some(&other)), None);
         node.replica.host.rules.set_marks(Some(1));
-        node.see(Vec::new());
-        assert!(merge(&mut node.replica, &mut node.records, node.now));
+        if is_healed {
+            // The host is alone and serves another slot. This one has not taken a step since.
+            let alone = node.view(Vec::new());
+            node.replica.host.placement.set_view(&alone, node.now.mono);
+            node.replica.slots.known.set(Slot::new(0), true);
+            assert!(node.replica.begin_merge(&mut node.records, node.now));
+        } else {
+            assert!(node.replica.expect_merge(&mut node.records, node.now));
+        }
         assert_eq!(node.replica.server(node.slot, Some(&other)), Some(&other));
     }
 }

@@ -215,7 +215,11 @@ mod tests {
     fn the_reads_of_random_seeds_visit() {
         let has_visits = |swarm: Swarm| {
             let mut run = Run::of(swarm);
-            assert_eq!(run.run(), Ok(()));
+            // The end of a run restarts all processes.
+            assert_eq!(
+                run.begin().and_then(|()| run.run_to(run.swarm.safety)),
+                Ok(())
+            );
             let processes = run.world.hosts.iter().filter_map(|it| it.process.as_ref());
             processes
                 .flat_map(|it| &it.seats)

@@ -117,11 +117,11 @@ fn an_expired_key_does_not_return_by_the_clock_of_the_visitor() {
         net.ask(OWNER, Request::get(key), 1),
         Answer::Absent(_)
     ));
-    net.offset_clock(0, -100);
-    assert!(matches!(
-        net.ask(VISITOR, Request::get(key), 1),
-        Answer::Absent(_)
-    ));
+    let read = net.ticket();
+    net.on(VISITOR, |core, now| {
+        core.handle_request(read, Request::get(key), now.shifted(-100));
+    });
+    assert!(matches!(net.answer(read), Some(Answer::Absent(_))));
     assert_eq!(owner(&net).read_counts().visited, 1);
 }
 
