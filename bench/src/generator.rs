@@ -76,7 +76,7 @@ impl Run {
         self.carry_out_with(None, loadgen, folder)
     }
 
-    /// The same with the password of the targets, which only Redis clients need.
+    /// The same with the password of the targets.
     pub(crate) fn carry_out_with(
         &self,
         password: Option<&str>,

@@ -112,7 +112,8 @@ impl Turns<'_> {
         run.preload = true;
         run.warmup = Duration::ZERO;
         run.lookups = None;
-        run.length = PRELOAD_RUN;
+        // A preload has to be a run. A short time instead of one request would fail if the machine stood still.
+        run.length = Duration::ZERO;
         run.carry_out_with(running.password(), &self.binaries.loadgen, folder)?
             .faultless()?;
         Ok(())
@@ -361,9 +362,6 @@ fn limits(summary: &Summary, is_open: bool) -> Vec<String> {
         Vec::new()
     }
 }
-
-/// A preload has to be a run, so its measured part is as short as possible.
-const PRELOAD_RUN: Duration = Duration::from_millis(200);
 
 const SLACK: Duration = Duration::from_secs(30);
 
