@@ -93,8 +93,11 @@ impl Missing {
     }
 
     fn is_heard(&self, now: Duration) -> bool {
-        self.heard_at
-            .is_some_and(|at| now < at + ROUND * PROBES_MAX)
+        let rounds = match self.fault {
+            Some(Fault::OneWay) => SILENT_ROUNDS,
+            _ => PROBES_MAX,
+        };
+        self.heard_at.is_some_and(|at| now < at + ROUND * rounds)
     }
 }
 
@@ -124,3 +127,27 @@ impl fmt::Display for Fault {
 pub(super) const ROUND: Duration = Duration::from_secs(1);
 /// A host is down after so many probes without an answer.
 pub(super) const PROBES_MAX: u32 = 2;
+/// A host that is known to run counts as dead only after so many rounds without a request. It may be busy with
+/// this node's slots, and the advice for a dead host is to give up its data.
+const SILENT_ROUNDS: u32 = 5;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_that_cannot_be_dialled_still_runs_when_its_requests_are_late() {
+        let mut missing = Missing::new(Duration::ZERO);
+        let mut fault_in = |round, is_heard| {
+            if is_heard {
+                missing.handle_heard(ROUND * round);
+            }
+            missing.begin_round(ROUND * round);
+            missing.handle_dial_failed(None);
+            missing.fault().cloned()
+        };
+        let faults = Vec::from_iter((0..8).map(|round| fault_in(round, round <= 2).unwrap()));
+        assert_eq!(faults[2..7], vec![Fault::OneWay; 5]);
+        assert_eq!(faults[7], Fault::Unreachable);
+    }
+}
