@@ -71,4 +71,4 @@ fn main() {
 const REQUESTS: u64 = 10_000;
 
 /// It is about 2 % above the count.
-const BOUND: u64 = 11_000;
+const BOUND: u64 = 10_520;
