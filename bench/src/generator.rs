@@ -76,7 +76,7 @@ impl Run {
         self.carry_out_with(None, loadgen, folder)
     }
 
-    /// The same with the password of the targets.
+    /// Runs the generator, which logs in to its targets with this password.
     pub(crate) fn carry_out_with(
         &self,
         password: Option<&str>,

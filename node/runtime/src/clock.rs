@@ -168,7 +168,7 @@ pub(crate) fn thread_time() -> Duration {
     thread_time_at(monotonic())
 }
 
-/// The same for a caller that has just read the monotonic time.
+/// The processor time of this thread at `now`, a monotonic time that the caller has just read.
 pub(crate) fn thread_time_at(now: Duration) -> Duration {
     thread_local!(static LAST: Cell<Option<(Duration, Duration)>> = const { Cell::new(None) });
     let (at, time) = LAST

@@ -18,7 +18,7 @@ pub(crate) trait Setup: Send + Sync {
     /// Creates the protocol state for a new connection to `target`.
     fn open(&self, target: &Target) -> Result<Box<dyn Dialect>, Fault>;
 
-    /// The same for a connection that should end at this shard, modulo the number of the target's shards.
+    /// Creates the protocol state for a connection to this shard, modulo the number of the target's shards.
     fn open_at(&self, target: &Target, _shard: u8) -> Result<Box<dyn Dialect>, Fault> {
         self.open(target)
     }
