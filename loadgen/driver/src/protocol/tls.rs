@@ -112,7 +112,10 @@ impl Dialect for Tls {
 
     fn close(&mut self) {
         self.inner.close();
-        self.link.send_close_notify();
+        // The rest of the handshake may still arrive and fail, and rustls allows no alert after this one.
+        if !self.link.is_handshaking() {
+            self.link.send_close_notify();
+        }
     }
 }
 
@@ -135,9 +138,39 @@ fn config(authority: &Path) -> Result<ClientConfig, String> {
     if roots.is_empty() {
         return Err("the file has no certificate".to_owned());
     }
+    trusting(roots)
+}
+
+fn trusting(roots: RootCertStore) -> Result<ClientConfig, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider);
     let config = config.with_protocol_versions(&[&TLS13]);
     let config = config.map_err(|error| error.to_string())?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::Plan;
+    use crate::protocol::echo::EchoSetup;
+    use crate::workload::ycsb::Ycsb;
+
+    /// Regression: one refused certificate ends the run while other connections still shake hands.
+    #[test]
+    fn a_handshake_may_fail_after_its_connection_was_closed() {
+        let setup = TlsSetup {
+            inner: Arc::new(EchoSetup::new(
+                1,
+                &crate::run::dataset(&Plan::of_mix(Ycsb::C)),
+            )),
+            config: Arc::new(trusting(RootCertStore::empty()).unwrap()),
+        };
+        let mut dialect = setup
+            .open(&Target::parse("127.0.0.1:1", false).unwrap())
+            .unwrap();
+        dialect.close();
+        let received = dialect.receive(b"-ERR no TLS here\r\n", &mut |_| Ok(()));
+        assert!(matches!(received, Err(Fault::Link(_))));
+    }
 }
