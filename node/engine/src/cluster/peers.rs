@@ -262,6 +262,12 @@ impl Peers {
                 .is_some_and(|it| it.knocked_at.is_some_and(is_over))
     }
 
+    /// Whether another host or core has just reached a peer, so that this core's own attempt may still succeed.
+    pub(crate) fn is_returning(&self, host: &NodeName, now: Duration) -> bool {
+        let reported_at = self.table.get(host).and_then(|it| it.reported_at);
+        reported_at.is_some_and(|at| now < at + self.reach_timeout + self.slack(now))
+    }
+
     /// Whether a peer has sent requests since it was down, and has not been reached again.
     pub(crate) fn is_knocking(&self, host: &NodeName) -> bool {
         self.table
@@ -386,6 +392,9 @@ impl Peers {
             return self.outputs.push_back(PeersOutput::OnProbation(host, left));
         }
         if matches!(finding, Finding::Reached(_)) {
+            if let Some(peer) = self.table.get_mut(&host) {
+                peer.reported_at = Some(now);
+            }
             self.retry(&host, now);
             return;
         }

@@ -47,7 +47,11 @@ impl Core {
     ) {
         let request = Request::from_wire(sender.reply.request.sequence(), ask, rank);
         let slot = Slot::new(sender.reply.request.instance());
-        let refusal = if self.shuts_out(sender.name) {
+        // A returning host is already in the ring of those that have reached it. If it went on without this
+        // host, a ring that serves minorities would have two owners of the slot.
+        let is_apart =
+            self.shuts_out(sender.name) && !self.peers.is_returning(sender.name, self.now.mono);
+        let refusal = if is_apart {
             // These answers let the sender go on without this host, whereas `Follows` would stop it.
             match request {
                 Request::Offer { .. } => Response::Keep {

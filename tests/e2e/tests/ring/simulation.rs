@@ -66,6 +66,12 @@ fn hosts_come_and_go_in_rings_of_full_scale() {
 }
 
 #[test]
+#[ignore = "long: the race needs all earlier events of its seed"]
+fn a_host_that_only_some_have_reached_again_is_no_second_owner() {
+    come_and_go(90, false, |_| true);
+}
+
+#[test]
 fn a_host_whose_shard_runs_again_fails_no_write() {
     come_and_go(5, false, |event| event == "standstill");
 }

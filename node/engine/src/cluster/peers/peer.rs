@@ -23,6 +23,8 @@ pub(super) struct Peer {
     pub(super) absence: Option<Absence>,
     /// When it first wanted to take part in the ring or in the copies although it was down.
     pub(super) knocked_at: Option<Duration>,
+    /// When another host or core last said that it runs.
+    pub(super) reported_at: Option<Duration>,
     /// Whether its settings or certificates allow no link.
     pub(super) is_refused: bool,
     /// The hosts that wait for this core's finding about it.

@@ -248,3 +248,25 @@ fn only_its_host_announces_a_probation_and_only_to_peers_that_know_the_rumour() 
     ];
     assert_eq!(peers.outputs, expected);
 }
+
+#[test]
+fn a_peer_that_is_shut_out_is_expected_back_for_a_while_once_a_witness_has_reached_it() {
+    let mut rig = Rig::new();
+    let state = |rig: &mut Rig| {
+        (
+            rig.peers.shuts_out(&rig.peer, rig.now),
+            rig.peers.is_returning(&rig.peer, rig.now),
+        )
+    };
+    rig.ask();
+    rig.wait(1_000, 0);
+    assert_eq!(state(&mut rig), (false, false));
+    rig.wait(600, 0);
+    assert_eq!(state(&mut rig), (true, false));
+    let (host, finding) = (rig.peer.clone(), Finding::Reached(FEATURE_PEERS));
+    rig.peers
+        .handle_rumour(&rig.witness, None, Rumour { host, finding }, rig.now);
+    assert_eq!(state(&mut rig), (true, true));
+    rig.wait(600, 0);
+    assert_eq!(state(&mut rig), (true, false));
+}
