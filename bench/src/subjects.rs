@@ -7,3 +7,13 @@ pub mod ring;
 pub mod rival;
 pub mod subject;
 pub(crate) mod valkey;
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+
+/// Different addresses that are free now. If another program takes one first, the server refuses to start.
+fn free_addresses(count: usize) -> io::Result<Vec<SocketAddr>> {
+    let listeners = (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
+    let listeners: Vec<_> = listeners.collect::<io::Result<_>>()?;
+    listeners.iter().map(TcpListener::local_addr).collect()
+}

@@ -1,6 +1,10 @@
 //! The bounds of the protocol, each with its unit. Relations between them are checked at compile
 //! time.
 
+/// The most shards of a node, however many cores its host has.
+#[doc(hidden)]
+pub const SHARDS_MAX: usize = 64;
+
 /// Largest value in bytes that every node and client takes. A ring may allow longer ones.
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
 

@@ -57,7 +57,7 @@ impl Extras {
     }
 
     pub(crate) fn fit_to_cores(&self, scenario: &mut Scenario, cores: usize) {
-        let shards = cores.min(SHARDS_MAX) as u8;
+        let shards = cores.min(proto::limits::SHARDS_MAX) as u8;
         for subject in scenario
             .subject
             .iter_mut()
@@ -109,9 +109,6 @@ fn remove_in_each(top: &mut DeTable<'_>, list: &str, keys: &[&str]) {
         }
     }
 }
-
-/// A node has no more, however many cores its host has.
-const SHARDS_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,7 @@
 //! Three members of etcd from `PATH` with their default settings, and a client of their JSON gateway.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(crate) struct Client {
 impl Etcd {
     pub(crate) fn start(folder: &Path, core: Option<usize>) -> Result<Self> {
         std::fs::create_dir_all(folder)?;
-        let addresses = free_addresses(2 * MEMBERS)?;
+        let addresses = super::free_addresses(2 * MEMBERS)?;
         let (clients, peers) = addresses.split_at(MEMBERS);
         let all = (0..MEMBERS).map(|number| format!("m{number}=http://{}", peers[number]));
         let all = Vec::from_iter(all).join(",");
@@ -124,13 +124,6 @@ impl Client {
             (status, _) => Err(io::Error::other(format!("etcd has answered {status:?}"))),
         }
     }
-}
-
-/// The ports are free now. If another program takes one first, a member refuses to start.
-fn free_addresses(count: usize) -> io::Result<Vec<SocketAddr>> {
-    let listeners = (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
-    let listeners: Vec<_> = listeners.collect::<io::Result<_>>()?;
-    listeners.iter().map(TcpListener::local_addr).collect()
 }
 
 pub(crate) const PROGRAM: &str = "etcd";

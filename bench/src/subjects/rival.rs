@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
@@ -95,8 +95,7 @@ impl Rival {
         core: Option<usize>,
     ) -> Result<Self, RivalError> {
         std::fs::create_dir_all(folder)?;
-        // The port is free now. If another program takes it first, the server refuses to start.
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+        let port = super::free_addresses(1)?[0];
         let flags = brand.flags(port.port(), folder);
         let mut program = Program::new(brand.program()).args(flags).on_core(core);
         for (key, value) in settings {

@@ -4,7 +4,6 @@
 //!
 //! With TLS, a server keeps its plain port for INFO, so that the handshakes of the measurement cost it nothing.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
@@ -48,7 +47,8 @@ impl Valkey {
             let mut settings = subject.settings.clone();
             settings.remove(PASSWORD);
             let mut set = |key: &str, value: &str| drop(settings.insert(key.into(), value.into()));
-            let (bus, tls) = (free_address()?, free_address()?);
+            let free = super::free_addresses(2)?;
+            let (bus, tls) = (free[0], free[1]);
             set("repl-diskless-sync-delay", "0");
             if let Some(password) = &login.password {
                 set("requirepass", password);
@@ -186,10 +186,6 @@ fn await_answer(server: &str, login: &Login, command: [&str; 2], wanted: &str) -
 
 fn client(login: &Login) -> Program {
     Program::new(brand().program().replace("-server", "-cli")).args(login.flags())
-}
-
-fn free_address() -> Result<SocketAddr> {
-    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?)
 }
 
 const READY_WITHIN: Duration = Duration::from_secs(60);

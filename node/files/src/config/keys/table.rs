@@ -837,6 +837,6 @@ const fn limit(
 const FINGER_BITS: &[&str] = &["1", "2", "4", "8"];
 
 /// Most shards of a node; each is a worker thread.
-const SHARDS_MAX: u64 = 64;
+const SHARDS_MAX: u64 = proto::limits::SHARDS_MAX as u64;
 
 const DAY: u64 = 86_400;
