@@ -1,6 +1,7 @@
 //! Released items that the product no longer uses.
 
 use crate::planted::Bug;
+use crate::server_tls::Session;
 
 impl Bug {
     /// The bugs of the first release. The other lists have the later ones too.
@@ -21,4 +22,12 @@ impl Bug {
         Self::UnorderedList,
         Self::HopLoop,
     ];
+}
+
+impl Session {
+    /// Encrypts `plaintext`, and appends the result to `out`.
+    pub fn send(&mut self, plaintext: &[u8], out: &mut Vec<u8>) {
+        self.seal(plaintext);
+        self.transmit(out);
+    }
 }

@@ -167,12 +167,6 @@ impl Session {
         !self.tls.is_handshaking()
     }
 
-    /// Encrypts `plaintext`, and appends the result to `out`.
-    pub fn send(&mut self, plaintext: &[u8], out: &mut Vec<u8>) {
-        self.seal(plaintext);
-        self.transmit(out);
-    }
-
     /// Encrypts `plaintext`, and keeps the result until it is transmitted.
     #[doc(hidden)]
     pub fn seal(&mut self, plaintext: &[u8]) {

@@ -23,6 +23,18 @@ impl Now {
         }
     }
 
+    /// The time at `mono`, if both clocks have advanced alike since this reading.
+    #[inline]
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn advanced_to(self, mono: Duration) -> Self {
+        let since_ms = mono.saturating_sub(self.mono).as_millis() as u64;
+        Self {
+            mono,
+            wall_ms: self.wall_ms.saturating_add(since_ms),
+        }
+    }
+
     /// A moment with the same value on both clocks, for tests and simulations.
     #[must_use]
     pub fn at_ms(ms: u64) -> Self {

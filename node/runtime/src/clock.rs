@@ -68,14 +68,7 @@ impl Clock {
     }
 
     pub(crate) fn read(&self) -> Now {
-        let mono = self.read_mono();
-        let last = self.wall_read.get();
-        let since = mono.saturating_sub(last.mono);
-        let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-        Now {
-            mono,
-            wall_ms: last.wall_ms.saturating_add(since_ms),
-        }
+        self.wall_read.get().advanced_to(self.read_mono())
     }
 
     /// Whether this turn has read the time already.

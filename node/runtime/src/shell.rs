@@ -595,9 +595,11 @@ impl Shell {
     /// Sends mail to another core, but for the reads that a visit serves. If the mailbox is full, the other core
     /// is stuck: the requests in the mail are refused, and a message names the core.
     fn post(&self, to: u8, mut parcel: Parcel) {
-        if self.core.may_visit(to)
-            && let Some(visit) = Visit::of(&parcel)
-        {
+        let visit = self
+            .core
+            .may_visit(to)
+            .then(|| Visit::of(&self.core.borrow(), &parcel));
+        if let Some(visit) = visit.flatten() {
             self.core.visit(to, |core, owner, reading| {
                 let mono = self.read_clock();
                 core.visit(owner, visit, &mut parcel, VisitTime { reading, mono });

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use proto::codec::run::{self, Entry};
 use proto::codec::{batch, kind};
+use proto::key::Key;
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
 use smallvec::SmallVec;
 
 use super::Core;
-use super::mail::{Mail, Parcel, Run};
+use super::mail::{Mail, Parcel};
 use crate::ids;
 use crate::owner::Located;
 use crate::owner::answers::show;
 use crate::request::{AHEAD_MAX, Asker, Terms};
-use crate::values::Values;
 
 /// The mails at the start of a parcel that a visit can serve, all or none. Answers among them stay in the parcel.
 #[derive(Clone, Copy, Debug)]
@@ -35,12 +35,22 @@ pub struct VisitTime {
     pub mono: Duration,
 }
 
-type Read<'a> = (Located, Entry<'a>, Terms);
+struct Read {
+    located: Located,
+    key: Key,
+    terms: Terms,
+    /// Whether it is in the frame of another node's gateway, and not in a run of the visitor.
+    is_forwarded: bool,
+}
 
 impl Visit {
-    /// The visit for a parcel, unless a write or other mail comes before its first read.
+    /// The visit for a parcel, unless a write or other mail comes before its first read. This needs no lock.
     #[must_use]
-    pub fn of(parcel: &Parcel) -> Option<Self> {
+    pub fn of(visitor: &Core, parcel: &Parcel) -> Option<Self> {
+        // Each read would need a round, which only a turn of the owner begins.
+        if visitor.confirms_reads() {
+            return None;
+        }
         let (mut mails, mut reads) = (0, 0);
         for mail in &parcel.mail {
             match count_reads(mail, parcel) {
@@ -75,26 +85,16 @@ impl Core {
         let Some(now) = owner.time_of_visit(time).filter(|_| is_next) else {
             return false;
         };
-        let mut reads = SmallVec::<[Read<'_>; AHEAD_MAX]>::new();
+        let mut reads = SmallVec::<[Read; AHEAD_MAX]>::new();
         if !owner.admit_visit(visit, parcel, &mut reads, now) {
             return false;
         }
         self.answer_visit(owner, &reads, now);
-        drop(reads);
 
         let mut places = 0..;
-        parcel.mail.retain(|mail| {
-            let stays = places.next() >= Some(visit.mails) || mail.is_answer();
-            match mail {
-                _ if stays => {}
-                Mail::Run(run) => self.take_back_run(run, &parcel.values),
-                Mail::Frame { body, .. } => {
-                    owner.counters.owner_requests += run::entries(body).count() as u64;
-                }
-                _ => unreachable!("a visit serves only runs"),
-            }
-            stays
-        });
+        parcel
+            .mail
+            .retain(|mail| places.next() >= Some(visit.mails) || mail.is_answer());
         if parcel.mail.iter().all(Mail::is_answer) {
             owner.note_parcel(parcel);
             parcel.place = None;
@@ -115,19 +115,18 @@ impl Core {
             return Some(self.now);
         }
         // By the visitor's own wall clock, a key that has expired here could be back.
-        let wall_ms = reading.wall_ms + age.as_millis() as u64;
-        Some(self.clock.corrected(Now { mono, wall_ms }))
+        Some(self.clock.corrected(reading.advanced_to(mono)))
     }
 
     /// Collects the reads of a visit. Returns whether this core can answer all of them without a turn.
-    fn admit_visit<'a>(
+    fn admit_visit(
         &self,
         visit: Visit,
-        parcel: &'a Parcel,
-        reads: &mut SmallVec<[Read<'a>; AHEAD_MAX]>,
+        parcel: &Parcel,
+        reads: &mut SmallVec<[Read; AHEAD_MAX]>,
         now: Now,
     ) -> bool {
-        if !self.shard().is_serving() || self.confirms_reads() {
+        if !self.shard().is_serving() {
             return false;
         }
         for mail in &parcel.mail[..visit.mails] {
@@ -142,33 +141,42 @@ impl Core {
                 _ => continue,
             };
             for entry in run::entries(bytes).take(len) {
-                let (located, terms) = (
-                    self.owner.locate_in(Some(entry.slot), &entry.key),
-                    terms.with_id(entry.id),
-                );
-                reads.push((located, entry, terms));
+                reads.push(Read {
+                    located: self.owner.locate_in(Some(entry.slot), &entry.key),
+                    key: entry.key,
+                    terms: terms.with_id(entry.id),
+                    is_forwarded: matches!(mail, Mail::Frame { .. }),
+                });
             }
         }
-        for (located, ..) in reads.iter_mut() {
-            self.warm(&mut located.prepared);
+        for read in reads.iter_mut() {
+            self.warm(&mut read.located.prepared);
         }
+        // An answer cannot be taken back, so all records are checked before the first one is read.
         let lengths = reads
             .iter()
-            .map(|(located, entry, _)| self.owner.quiet_read_bytes(located, &entry.key, now));
+            .map(|it| self.owner.quiet_read_bytes(&it.located, &it.key, now));
         lengths
             .sum::<Option<usize>>()
             .is_some_and(|bytes| bytes <= VALUE_BYTES_MAX)
     }
 
-    fn answer_visit(&mut self, owner: &mut Self, reads: &[Read<'_>], now: Now) {
+    fn answer_visit(&mut self, owner: &mut Self, reads: &[Read], now: Now) {
         let visited = owner.owner.without_effects();
         let wanted_round = visited.replica.wants_round();
-        for (located, entry, terms) in reads {
-            let found = visited.read_for(terms, located, &entry.key, now);
+        for read in reads {
+            let found = visited.read_for(&read.terms, &read.located, &read.key, now);
             self.outbox.answer(
-                terms.asker,
+                read.terms.asker,
                 &show(found.expect("the owner has admitted the read")),
             );
+            if read.is_forwarded {
+                owner.counters.owner_requests += 1;
+            } else {
+                // The request is not handed to another core after all.
+                self.outbox.mailed_requests -= 1;
+                self.end_handed_over(read.terms.asker);
+            }
         }
         visited.read_counts.visited += reads.len() as u64;
         assert_eq!(
@@ -176,14 +184,6 @@ impl Core {
             wanted_round,
             "a visit renews no lease"
         );
-    }
-
-    /// The requests of a run are not handed to another core after all.
-    fn take_back_run(&mut self, run: &Run, values: &Values) {
-        self.outbox.mailed_requests -= run.len as u64;
-        for entry in run.entries(values) {
-            self.end_handed_over(run.terms.asker.with_id(entry.id));
-        }
     }
 }
 

@@ -26,7 +26,7 @@ use super::txn::Txn;
 #[derive(Debug, Default)]
 pub(crate) struct Evictor {
     pub(super) policy: Eviction,
-    pub(super) recency: Recency,
+    pub(crate) recency: Recency,
     /// The positions at which the next samples for demands and for victims begin.
     cursors: [ScanCursor; 2],
     /// The bytes of the longest write that has had to wait since the last demand.

@@ -6,7 +6,7 @@ use storage::store::Probe;
 
 /// It is empty unless the policy needs it.
 #[derive(Debug, Default)]
-pub(super) struct Recency(Vec<u32>);
+pub(crate) struct Recency(Vec<u32>);
 
 impl Recency {
     pub(super) fn fit(&mut self, records: u64) {
@@ -27,7 +27,7 @@ impl Recency {
         }
     }
 
-    pub(super) fn idle_ms(&self, probe: Probe, now: Now) -> u64 {
+    pub(crate) fn idle_ms(&self, probe: Probe, now: Now) -> u64 {
         let [one, other] = self
             .places(probe)
             .map(|at| ticks(now).wrapping_sub(self.0[at]));

@@ -147,7 +147,7 @@ impl TestNet {
             reading: owner.reading,
             mono: self.now.mono,
         };
-        let visit = Visit::of(parcel).filter(|_| !owner.is_woken);
+        let visit = Visit::of(&visitor.core, parcel).filter(|_| !owner.is_woken);
         visit.is_some_and(|it| visitor.core.visit(&mut owner.core, it, parcel, time))
     }
 

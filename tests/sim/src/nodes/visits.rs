@@ -19,10 +19,6 @@ use super::world::{Connection, World};
 impl World {
     /// Tries to serve the reads of a parcel in a visit. Returns whether that has worked.
     pub(super) fn visit(&mut self, from: Place, to: u8, parcel: &mut Parcel) -> bool {
-        // Another visitor may have the lock.
-        let Some(visit) = Visit::of(parcel).filter(|_| !self.visit_dice.one_in(4)) else {
-            return false;
-        };
         let host = &mut self.hosts[usize::from(from.node)];
         let Now { mono, wall_ms } = host.now(self.now);
         let process = host.process.as_mut().expect("the visitor runs");
@@ -30,6 +26,11 @@ impl World {
             .seats
             .get_disjoint_mut([from.core, to].map(usize::from));
         let [visitor, owner] = seats.expect("a core mails to another one");
+        // Another visitor may have the lock.
+        let Some(visit) = Visit::of(&visitor.core, parcel).filter(|_| !self.visit_dice.one_in(4))
+        else {
+            return false;
+        };
         let is_free = owner.is_open && owner.busy_until <= self.now;
         let Some(since) = owner.lent_since.filter(|_| is_free) else {
             return false;

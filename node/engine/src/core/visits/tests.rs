@@ -1,7 +1,7 @@
 //! Core 0 of the first host visits core 1. The simulator has the stories of mail, pauses and old clocks.
 
-use proto::key::Key;
 use proto::message::{Answer, Request, RequestId, Role};
+use storage::store::Eviction;
 
 use super::*;
 use crate::testnet::{Hold, Place, Plan, Reads, TestNet, name};
@@ -199,24 +199,77 @@ fn the_run_of_another_gateway_is_served_whole_or_not_at_all() {
     assert_eq!((forward(&mut net), served(&net)), (0, before + 8));
 }
 
+/// A run for [`OWNER`] with one read, which lacks its last `cut` bytes.
+fn forwarded_read(key: Key, tag: u8, cut: usize) -> Vec<u8> {
+    let (id, mut frame) = (RequestId::of(0, tag, OWNER.1.into(), 0), Vec::new());
+    let slot = Some(key.slot());
+    run::begin(&mut frame, id);
+    run::append(
+        &mut frame,
+        id,
+        0,
+        &Request {
+            slot,
+            ..Request::get(key)
+        },
+    );
+    frame.truncate(frame.len() - cut);
+    batch::close(&mut frame, 0);
+    frame
+}
+
+#[test]
+fn a_peer_that_is_shut_out_gets_no_value_in_a_visit() {
+    let (mut net, [key, _]) = ring(Reads::Local);
+    net.kill(1);
+    store(&mut net, key, 0, b"new");
+    net.run(1_000);
+    net.on(OWNER, |core, _| {
+        assert!(!core.shuts_out(&name(1)), "it knocks")
+    });
+    net.run(1_000);
+    value_of(net.ask(OWNER, Request::get(key), 10));
+    let visited = [1, 2].map(|peer| {
+        net.inject(
+            VISITOR,
+            &name(peer),
+            Role::Node,
+            &forwarded_read(key, ids::TAG_BATCHED, 0),
+        );
+        owner(&net).read_counts().visited
+    });
+    assert_eq!(visited, [0, 1]);
+}
+
+#[test]
+fn a_visit_counts_as_a_use_of_a_cached_key() {
+    let (mut net, keys) = ring(Reads::Local);
+    net.on(OWNER, |core, _| {
+        core.owner.set_eviction(Eviction::AllKeysLru)
+    });
+    assert_eq!(visits(&mut net, VISITOR, &keys), 2);
+    net.skip(Duration::from_millis(40));
+    assert_eq!(visits(&mut net, VISITOR, &keys[..1]), 1);
+    net.on(OWNER, |core, now| {
+        let probes = keys.map(|key| {
+            core.owner
+                .locate_in(Some(key.slot()), &key)
+                .probe()
+                .unwrap()
+        });
+        assert_eq!(
+            probes.map(|it| core.owner.evictor.recency.idle_ms(it, now)),
+            [0, 40]
+        );
+    });
+}
+
 /// Regression: the answer to a wrong id made the count of mailed requests underflow.
 #[test]
 fn a_malformed_run_closes_its_link() {
     for (tag, cut) in [(ids::TAG_MEMBER, 1), (ids::TAG_OPERATION, 0)] {
-        let ((mut net, [key, _]), mut frame) = (ring(Reads::Local), Vec::new());
-        let id = RequestId::of(0, tag, OWNER.1.into(), 0);
-        run::begin(&mut frame, id);
-        run::append(
-            &mut frame,
-            id,
-            0,
-            &Request {
-                slot: Some(key.slot()),
-                ..Request::get(key)
-            },
-        );
-        frame.truncate(frame.len() - cut);
-        batch::close(&mut frame, 0);
+        let (mut net, [key, _]) = ring(Reads::Local);
+        let frame = forwarded_read(key, tag, cut);
         net.inject(VISITOR, &name(1), Role::Node, &frame);
         assert_eq!(
             (
