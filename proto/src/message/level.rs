@@ -18,6 +18,13 @@ pub const FEATURE_FORMAT_3: u64 = 1;
 /// each other.
 pub const FEATURE_MAJORITY: u64 = 2;
 
+/// Whether a node with these features may evict values that have no lifetime. Two bits tell its `eviction`.
+#[doc(hidden)]
+#[must_use]
+pub const fn evicts_all_keys(features: u64) -> bool {
+    (features >> 3) & 3 == 1
+}
+
 /// The bit of `Hello::features` of a node that knows format 4 and its messages.
 pub const FEATURE_FORMAT_4: u64 = 1 << 18;
 

@@ -36,6 +36,9 @@ pub(super) struct NodeStatus {
     minority: String,
     /// `leased`, `confirmed` or `local`.
     reads: &'static str,
+    /// The generator needs these two settings to tell whether an absent value is lost.
+    eviction: &'static str,
+    ttl_default_s: u64,
     /// The format of new records: 2 until the ring is upgraded, and 4 if its copies have ranks.
     format: u8,
     /// The way to format 4, while a ring with `minority = refuse` lacks it.
@@ -165,6 +168,8 @@ impl NodeStatus {
             proximity: config.has_proximity(),
             minority: config.minority.to_string(),
             reads: config.reads(),
+ eviction: storage::store::Eviction::word_of(config.eviction.features()),
+ ttl_default_s: config.ttl_default.as_secs(),
             format: reports.iter().map(|core| core.format).min().unwrap_or(2),
             format_advice: reports.iter().all(|core| core.awaits_upgrade).then_some(
                 "the ring is not linearizable before format 4: install this version on all \

@@ -59,3 +59,6 @@ impl Eviction {
 /// The lower bits tell the format, `minority` and `routing`.
 const FEATURES_SHIFT: u32 = 3;
 const _: () = assert!(Eviction::WORDS.len() == 1 << 2, "a policy has two bits");
+const _: () = assert!(proto::message::level::evicts_all_keys(
+    Eviction::AllKeysLru.features()
+));
