@@ -105,16 +105,16 @@ fn latest(runs: &[(String, ResultFile)], scenario: &str, goal: &Goal) -> Option<
     })
 }
 
-/// The section with the ratios to Valkey, which have no bounds, in the order of their scenario.
+/// The section with the deployed ring's ratios to Valkey, in the order of their scenario.
 fn beside_valkey(runs: &[(String, ResultFile)]) -> Result<String> {
-    let (scenario, _) = run::load_scenario(VALKEY)?;
+    let (scenario, _) = run::load_scenario(DEPLOYED)?;
     let mut table = Table::new(&["load", "Chordite over Valkey", "build", "run"]);
     for goal in scenario.goal {
         if goal
             .over
             .as_ref()
             .is_some_and(|it| it.subject.starts_with(VALKEY))
-            && let Some(told) = latest(runs, VALKEY, &goal)
+            && let Some(told) = latest(runs, DEPLOYED, &goal)
         {
             table.row([
                 goal.name,
@@ -181,6 +181,7 @@ fn page(opening: &str, tales: &[Tale]) -> String {
     )
 }
 
+const DEPLOYED: &str = "deployed";
 const VALKEY: &str = "valkey";
 const PLOT: &str = "goals.svg";
 
