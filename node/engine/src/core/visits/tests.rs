@@ -225,7 +225,7 @@ fn a_peer_that_is_shut_out_gets_no_value_in_a_visit() {
     store(&mut net, key, 0, b"new");
     net.run(1_000);
     net.on(OWNER, |core, _| {
-        assert!(!core.shuts_out(&name(1)), "it knocks")
+        assert!(!core.shuts_out(&name(1)), "it knocks");
     });
     net.run(1_000);
     value_of(net.ask(OWNER, Request::get(key), 10));
@@ -245,7 +245,7 @@ fn a_peer_that_is_shut_out_gets_no_value_in_a_visit() {
 fn a_visit_counts_as_a_use_of_a_cached_key() {
     let (mut net, keys) = ring(Reads::Local);
     net.on(OWNER, |core, _| {
-        core.owner.set_eviction(Eviction::AllKeysLru)
+        core.owner.set_eviction(Eviction::AllKeysLru);
     });
     assert_eq!(visits(&mut net, VISITOR, &keys), 2);
     net.skip(Duration::from_millis(40));
