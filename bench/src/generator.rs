@@ -217,15 +217,13 @@ pub enum GeneratorError {
 
 fn faults(summary: &Summary) -> Option<String> {
     let counts = &summary.counts;
-    let mut faults = Vec::new();
-    for (count, what) in [
-        (counts.wrong, "wrong values"),
-        (counts.lost, "lost keys"),
-        (counts.absent, "absent keys"),
-    ] {
-        if count > 0 {
-            faults.push(format!("{count} {what}"));
-        }
+    let mut faults = summary.findings(false);
+    // Beyond the verdict, a turn measures nothing if its requests are refused or find no value.
+    if counts.absent > 0 {
+        faults.push(format!("{} absent keys", counts.absent));
+    }
+    if counts.repeated > 0 {
+        faults.push(format!("{} refusals", counts.repeated));
     }
     for error in &summary.errors {
         let example = error.example.as_ref();
@@ -261,7 +259,7 @@ mod tests {
         });
         assert_eq!(
             faults(&summary).unwrap(),
-            "2 wrong values, 3 × timeout (no answer within 5 s)"
+            "answers with a value that was never written: 2, 3 × timeout (no answer within 5 s)"
         );
     }
 }

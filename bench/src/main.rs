@@ -274,6 +274,8 @@ fn carry_out(command: Command) -> Result<()> {
             }
             println!("\nwritten to {}", folder.display());
             println!("page with plots: {}", folder.join(HTML_FILE).display());
+            let faults = report::faults(&folder)?;
+            ensure!(faults.is_empty(), "the run failed: {}", faults.join("; "));
             let passes = !check || Runner::from_environment().failures(&result.goals) == 0;
             ensure!(passes, "{missed} of {judged} goals missed");
         }

@@ -220,7 +220,10 @@ pub fn of_requests(summary: &Summary, cpu: Duration, refused: f64) -> Figures {
     let mut figures = Figures::from([
         (Measure::CpuPerRequest, cpu_us / requests),
         (Measure::RequestsPerCpuSecond, requests / cpu.as_secs_f64()),
-        (Measure::Rate, requests / summary.wall_s),
+        (
+            Measure::Rate,
+            summary.achieved_per_s() * requests / summary.counts.completed as f64,
+        ),
         (Measure::P99OverP50, latency.p99_us / latency.p50_us),
         (
             Measure::GeneratorCpuPerRequest,

@@ -82,6 +82,12 @@ pub fn full_page(result: &ResultFile, folder: &Path) -> Result<String> {
         ))
 }
 
+/// The reasons why the generator has failed any turn of the result in `folder`.
+#[doc(hidden)]
+pub fn faults(folder: &Path) -> Result<Vec<String>> {
+    Ok(Records::read(folder)?.verdict().unwrap_or_default().faults)
+}
+
 /// The histograms of latency and hops as the load generator prints them, and their percentiles.
 fn bars(result: &ResultFile, latencies: &[Latency], records: &Records) -> String {
     if latencies.is_empty() {

@@ -16,7 +16,9 @@ use loadgen::commands::compare;
 use loadgen::commands::find_max::{Found, find};
 use loadgen::commands::merge::merge;
 use reporting::folder::renew_page;
+use reporting::review::Review;
 use reporting::table;
+use reporting::verdict::Verdict;
 use tokio::signal::unix::{SignalKind, signal};
 
 #[global_allocator]
@@ -48,10 +50,12 @@ fn main() -> ExitCode {
         Command::Run(mut arguments) => start(arguments.advice(), |interrupt, _| {
             arguments.find_nodes()?;
             let plan = arguments.plan(command_line())?;
-            run_and(plan, interrupt, |outcome| show(&arguments.load, &outcome))
+            run_and(plan, interrupt, |outcome| {
+                show(&arguments.load, &outcome, &Review::default())
+            })
         }),
         Command::Churn(arguments) => start(None, |interrupt, stopped| {
-            let show = |outcome| show(&arguments.load, &outcome);
+            let show = |outcome, review| show(&arguments.load, &outcome, &review);
             churn::run_watched(&arguments, command_line(), interrupt, stopped, show)
         }),
         Command::FindMax(mut arguments) => start(arguments.run.advice(), |interrupt, _| {
@@ -147,18 +151,20 @@ fn start(
     })
 }
 
-fn show(arguments: &LoadArgs, outcome: &Outcome) -> ExitCode {
+fn show(arguments: &LoadArgs, outcome: &Outcome, review: &Review) -> ExitCode {
     let summary = &outcome.summary;
     let printed = match arguments.quiet {
         true => ExitCode::SUCCESS,
-        false => print(&table::render(summary, &outcome.latency), ExitCode::SUCCESS),
+        false => print(
+            &table::render_reviewed(summary, &outcome.latency, review),
+            ExitCode::SUCCESS,
+        ),
     };
     let code = match summary.failure.is_some() && summary.findings(false).is_empty() {
         true => EXIT_NETWORK,
         false => EXIT_FINDINGS,
     };
-    let findings = summary.findings(arguments.strict);
-    let reasons = Vec::from_iter(summary.failure.iter().cloned().chain(findings));
+    let reasons = Verdict::of(summary).faults;
     match reasons.is_empty() {
         false => fail(code, &format!("the run failed: {}", reasons.join("; "))),
         true => printed,

@@ -88,7 +88,12 @@ fn verdict(page: &mut Document, result: &ResultFile, records: &Records) {
     if !result.skipped.is_empty() {
         text += &format!(" Skipped: {}.", result.skipped.join("; "));
     }
-    page.verdict(result.misses() == 0 && result.skipped.is_empty(), &text);
+    let failed = records.verdict().filter(|it| !it.faults.is_empty());
+    text.extend(failed.iter().map(|it| format!(" {it}.")));
+    page.verdict(
+        failed.is_none() && result.misses() == 0 && result.skipped.is_empty(),
+        &text,
+    );
 }
 
 /// Draws a few curves in one plot. More of them get a plot for each kind of request, or else for

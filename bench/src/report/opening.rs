@@ -81,7 +81,7 @@ fn timeline(records: &Records, cell: &Cell) -> Option<Picture> {
 }
 
 /// A ring under a flood or in repair is neither at rest nor under churn.
-fn state(result: &ResultFile, cell: &Cell) -> Option<&'static str> {
+pub(super) fn state(result: &ResultFile, cell: &Cell) -> Option<&'static str> {
     let disturbances = [Measure::Faults, Measure::RepairSeconds];
     if disturbances.iter().any(|it| has(result, cell, *it)) {
         return None;

@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use reporting::html::{Reference, Tagged, Timeline};
 use reporting::outcomes::Outcomes;
+use reporting::verdict::Verdict;
 use reporting::{HLOG_FILE, Summary};
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +34,12 @@ struct Record {
     /// With churn: the lookups of the first round.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     lookups: Option<Timeline>,
+    /// The mean of the offered and of the achieved requests a second, in an open loop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rates: Option<[f64; 2]>,
+    /// The generator's verdict on each round.
+    #[serde(default)]
+    verdicts: Vec<Verdict>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -57,7 +64,14 @@ impl Records {
         }
         let nodes = rounds.iter().map(|it| Some(Reference::of(it)?.nodes));
         let nodes = nodes.sum::<Option<f64>>();
+        let offered = rounds
+            .iter()
+            .map(|it| it.workload.rate_per_s)
+            .sum::<Option<f64>>();
+        let achieved = rounds.iter().map(Summary::achieved_per_s).sum();
         let record = Record {
+            rates: offered.map(|it| [it, achieved].map(|sum| sum / rounds.len() as f64)),
+            verdicts: rounds.iter().map(Verdict::of).collect(),
             outcomes: sum(rounds.iter().map(Outcomes::of)),
             nodes: nodes.map(|sum| sum / rounds.len() as f64),
             lookups,
@@ -70,6 +84,25 @@ impl Records {
     /// The outcomes of the requests of all cells; `None` if there were no requests.
     pub(super) fn outcomes(&self) -> Option<Outcomes> {
         Some(sum(self.cells.values().map(|it| it.outcomes))).filter(|it| it.due > 0)
+    }
+
+    /// The findings of all turns, each with its cell. Results of earlier builds have no verdict.
+    pub(super) fn verdict(&self) -> Option<Verdict> {
+        let mut all = None;
+        for (cell, record) in &self.cells {
+            for turn in &record.verdicts {
+                let (all, name) = (all.get_or_insert_with(Verdict::default), |it| {
+                    format!("{it} ({cell})")
+                });
+                all.faults.extend(turn.faults.iter().map(name));
+                all.tolerated.extend(turn.tolerated.iter().map(name));
+            }
+        }
+        all
+    }
+
+    pub(super) fn rates(&self, cell: &Cell) -> Option<[f64; 2]> {
+        self.of(cell)?.rates
     }
 
     pub(super) fn timeline(&self, cell: &Cell) -> Option<&Timeline> {

@@ -1,4 +1,4 @@
-//! The short form of a result for a terminal: the histograms, one table and the verdict.
+//! The short form of a result for a terminal: the histograms, one table, and at the end an overview with the verdict.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -6,10 +6,12 @@ use std::path::Path;
 use anyhow::Result;
 use reporting::Hops;
 use reporting::html::figure_rows;
+use reporting::overview::{self, Column};
 use reporting::table::Page;
 
 use super::histograms::{self, Latency};
-use super::records::Records;
+use super::opening;
+use super::records::{Records, ring_size};
 use super::result::ResultFile;
 use super::table::{Table, figure, shown};
 use crate::verdict::Verdict;
@@ -40,12 +42,61 @@ pub fn render(result: &ResultFile, folder: &Path) -> Result<String> {
     let rows = figure_rows(latencies.iter().map(Latency::figures));
     let outcomes = records.outcomes().map(|it| format!("{it}\n"));
     Ok(format!(
-        "{}{}\n{}{}",
+        "{}{}\n{}{}{}{}",
         page.text,
         Table { rows },
+        lookups(result, &latencies, &records),
         outcomes.unwrap_or_default(),
+        records
+            .verdict()
+            .map(|it| format!("verdict: {it}\n"))
+            .unwrap_or_default(),
         verdict(result)
     ))
+}
+
+/// The lookups at rest beside those under churn, as the generator shows them.
+fn lookups(result: &ResultFile, latencies: &[Latency], records: &Records) -> String {
+    let mut lookups = Vec::from_iter(latencies.iter().filter(|it| it.kind == "lookup"));
+    if lookups.is_empty() {
+        return String::new();
+    }
+    lookups.sort_by_key(|it| {
+        (
+            ring_size(result, &it.cell),
+            opening::state(result, &it.cell),
+        )
+    });
+    let column = |it: &&Latency| {
+        let ways = result
+            .hops
+            .iter()
+            .filter(|way| way.cell == it.cell && way.hops.way != "requests");
+        Column {
+            name: opening::state(result, &it.cell)
+                .unwrap_or(&it.cell.load)
+                .to_owned(),
+            figures: it.latencies.figures(),
+            hops_mean: overview::hops_mean(ways.map(|way| &way.hops)),
+        }
+    };
+    let mut rows = overview::rows("lookups", &Vec::from_iter(lookups.iter().map(column)));
+    let sizes = lookups
+        .iter()
+        .map(|it| ring_size(result, &it.cell).map(|nodes| nodes.to_string()));
+    rows.insert(
+        1,
+        ("  nodes", sizes.map(Option::unwrap_or_default).collect()),
+    );
+    for (at, name) in ["req/s offered", "req/s achieved"].into_iter().enumerate() {
+        let rates = lookups.iter().map(|it| {
+            records
+                .rates(&it.cell)
+                .map(|rates| overview::rate(rates[at]))
+        });
+        rows.push((name, rates.map(Option::unwrap_or_default).collect()));
+    }
+    overview::table(&rows)
 }
 
 fn verdict(result: &ResultFile) -> String {

@@ -18,6 +18,7 @@ use crate::plan::homes::Homes;
 use crate::plan::owners::Owners;
 use crate::workload::Workload;
 use crate::workload::dataset::Dataset;
+use crate::workload::prefix::KeyPrefix;
 use crate::workload::schedule::Arrivals;
 
 pub use crate::workload::Mix;
@@ -56,6 +57,9 @@ pub struct Plan {
     /// Number of requests in the measured part, if limited.
     pub requests: Option<u64>,
     pub data: Data,
+    /// The start of all keys, which are then text.
+    #[doc(hidden)]
+    pub key_prefix: Option<KeyPrefix>,
     pub mix: Mix,
     /// Whether the keys are counters and every request is an INCR; RESP only.
     #[doc(hidden)]
@@ -82,6 +86,9 @@ pub struct Plan {
     /// are judged, and reads and lookups that fail are repeated.
     #[doc(hidden)]
     pub owners: Option<Arc<Owners>>,
+    /// Whether any error fails the run.
+    #[doc(hidden)]
+    pub is_strict: bool,
     /// Hides the progress.
     pub quiet: bool,
     /// The command line, copied into the summary.
@@ -212,6 +219,7 @@ impl Plan {
             duration: None,
             requests: None,
             data,
+            key_prefix: None,
             mix,
             is_incr: false,
             preload: false,
@@ -223,6 +231,7 @@ impl Plan {
             seed: 0,
             out: None,
             owners: None,
+            is_strict: false,
             quiet: false,
             command: Vec::new(),
         }
@@ -263,6 +272,15 @@ impl Plan {
             (shared / u64::from(self.threads)) as usize
         };
         (before(thread)..before(thread + 1)).map(|number| number % self.targets.len())
+    }
+
+    /// The targets, without those that a run with churn knows to be away.
+    pub(crate) fn present_targets(&self) -> impl Iterator<Item = (usize, &Target)> {
+        let is_present = |number| self.owners.as_ref().is_none_or(|it| !it.is_away(number));
+        self.targets
+            .iter()
+            .enumerate()
+            .filter(move |it| is_present(it.0))
     }
 
     /// The connections that one thread has to each target, at least.

@@ -8,6 +8,7 @@ pub(crate) mod homes;
 mod login;
 mod memcached;
 mod native;
+pub mod probe;
 pub(crate) mod resp;
 mod tls;
 

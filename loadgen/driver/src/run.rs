@@ -1,6 +1,8 @@
 //! Executes a plan: starts the threads, collects their figures every second and writes the files.
 
 pub(crate) mod alarm;
+pub mod audit;
+mod bulk;
 pub(crate) mod connection;
 pub(crate) mod cpu;
 pub mod digest;
@@ -29,12 +31,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread::JoinHandle;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use hdrhistogram::Histogram;
 use latency::hlog::HistogramLog;
 use latency::{Latencies, hlog};
 use reporting::folder::write_page;
+use reporting::review::Review;
+use reporting::verdict::{FOREIGN_VALUES, STRICT};
 use reporting::{HGRM_FILE, HLOG_FILE, HTML_FILE, RingMode, SUMMARY_FILE, Summary, hgrm};
 use thiserror::Error;
 use tokio::sync::oneshot;
@@ -109,13 +113,16 @@ pub fn run_and<T>(
     shown
 }
 
-/// The data of a run without churn.
+/// The data of a run.
 pub fn dataset(plan: &Plan) -> Arc<Dataset> {
-    Arc::new(match plan.is_incr {
+    let mut data = match plan.is_incr {
         true => Dataset::with_counters(&plan.data),
+        false if plan.owners.is_some() => Dataset::watching(&plan.data, plan.data.keys),
         false if plan.mix.put_ratio > 0.0 => Dataset::watching(&plan.data, WATCHED_KEYS_MAX),
         false => Dataset::new(&plan.data),
-    })
+    };
+    data.prefix.clone_from(&plan.key_prefix);
+    Arc::new(data)
 }
 
 /// Like [`run`], on data that the caller keeps. `begin` gets the time at which the measured part
@@ -139,7 +146,13 @@ pub fn run_on(
         .as_deref()
         .map(|dir| make_dir(dir).map(|()| dir))
         .transpose()?;
-    let mode = mode::ask(plan, &setup)?;
+    let promises = mode::ask(plan, &setup)?;
+    if let Some(until) = promises
+        .kept_for
+        .and_then(|it| Instant::now().checked_add(it))
+    {
+        data.kept_until.get_or_init(|| until);
+    }
     let tracker = Tracker::start(plan, &setup).map_err(RunError::Runtime)?;
     let clock = Clock::start();
     let mut progress = Progress::new(plan);
@@ -187,7 +200,13 @@ pub fn run_on(
         return Err(error);
     }
     let findings: Vec<Finding> = findings.into_iter().flatten().collect();
-    conclude((plan, mode), timeline?, &findings, started, out)
+    let mut outcome = conclude((plan, promises.mode), timeline?, &findings, started, out)?;
+    let (summary, excused) = (&mut outcome.summary, data.excused_absences());
+    summary.set_metric(STRICT, "flag", plan.is_strict.into());
+    summary.set_metric(FOREIGN_VALUES, "values", data.foreign_values());
+    summary.count_absences(excused, excused > 0 && mode::deny_eviction(plan, &*setup));
+    outcome.write(out)?;
+    Ok(outcome)
 }
 
 fn join(thread: JoinHandle<Option<Finding>>) -> Option<Finding> {
@@ -266,9 +285,7 @@ fn conclude(
     summary
         .metrics
         .extend(mode.into_iter().flat_map(RingMode::metrics));
-    let outcome = Outcome { summary, latency };
-    outcome.write(out)?;
-    Ok(outcome)
+    Ok(Outcome { summary, latency })
 }
 
 impl Outcome {
@@ -280,20 +297,32 @@ impl Outcome {
     /// Writes the summary, the percentiles and the page for browsers, beside the finished log.
     #[doc(hidden)]
     pub fn write(&self, out: Option<&Path>) -> Result<(), RunError> {
-        let Some(dir) = out else { return Ok(()) };
-        let written = self.summary.write(&dir.join(SUMMARY_FILE));
-        written.map_err(|error| output(out, SUMMARY_FILE, error))?;
+        out.map_or(Ok(()), |dir| self.write_reviewed(dir, Vec::new()).map(drop))
+    }
+
+    /// Writes these files for a run in which nodes may have deviated from their plan.
+    #[doc(hidden)]
+    pub fn write_reviewed(&self, dir: &Path, deviations: Vec<String>) -> Result<Review, RunError> {
+        let out = Some(dir);
         let latencies = self.latencies();
         if latencies.unanswered() > 0 {
             let log = dir.join(HLOG_FILE);
             let ranked = fs::read(&log).and_then(|lines| fs::write(&log, hlog::rank(&lines)?));
             ranked.map_err(|error| output(out, HLOG_FILE, error))?;
         }
+        // A run gets its other files even if its log cannot be read.
+        let log = input::stored(&dir.join(HLOG_FILE)).unwrap_or_default();
+        let review = Review::new(&self.summary, &log, deviations);
+        let written = self
+            .summary
+            .write_reviewed(&dir.join(SUMMARY_FILE), &review);
+        written.map_err(|error| output(out, SUMMARY_FILE, error))?;
         let text = hgrm::render_latencies(&latencies, HGRM_UNIT_NS);
         let written = fs::write(dir.join(HGRM_FILE), text);
         written.map_err(|error| output(out, HGRM_FILE, error))?;
-        let written = write_page(dir, &self.summary, &self.latency);
-        written.map_err(|error| output(out, HTML_FILE, error))
+        let written = write_page(dir, &self.summary, &self.latency, &log, &review);
+        written.map_err(|error| output(out, HTML_FILE, error))?;
+        Ok(review)
     }
 }
 

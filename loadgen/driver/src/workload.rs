@@ -7,6 +7,7 @@ pub mod dataset;
 pub(crate) mod inserts;
 pub mod keyspace;
 pub mod payload;
+pub mod prefix;
 pub mod schedule;
 mod writes;
 pub mod ycsb;

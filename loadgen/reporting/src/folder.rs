@@ -9,6 +9,7 @@ use latency::hlog;
 use latency::hlog::Logged;
 use thiserror::Error;
 
+use crate::review::Review;
 use crate::{HLOG_FILE, HTML_FILE, SUMMARY_FILE, Summary, html};
 
 #[doc(hidden)]
@@ -26,17 +27,26 @@ pub fn renew_page(path: &Path) -> Result<(), FolderError> {
     let folder = Folder::open(path)?;
     let sums = hlog::sums(&folder.log).map_err(|error| folder.damaged(error))?;
     let latency = sums.get(&None).cloned().unwrap_or_default().ranked();
-    let page = html::render_with_log(&folder.summary, &latency, &folder.log);
+    let stored = input::stored(&path.join(SUMMARY_FILE))
+        .and_then(|it| Ok(serde_json::from_slice::<Review>(&it)?));
+    let stored = stored.map_err(|error| FolderError::of(path, SUMMARY_FILE, error))?;
+    let review = Review::new(&folder.summary, &folder.log, stored.deviations);
+    let page = html::render_with_log(&folder.summary, &latency, &folder.log, &review);
     let written = save_page(path, page);
     written.map_err(|error| FolderError::of(path, HTML_FILE, error))
 }
 
 /// Writes the page of a run that has just ended. It gets a page even if its log cannot be read.
 #[doc(hidden)]
-pub fn write_page(dir: &Path, summary: &Summary, latency: &Histogram<u64>) -> io::Result<()> {
-    let log = input::stored(&dir.join(HLOG_FILE)).unwrap_or_default();
-    let page = html::render_with_log(summary, latency, &log);
-    save_page(dir, page.or_else(|_| html::render(summary, latency)))
+pub fn write_page(
+    dir: &Path,
+    summary: &Summary,
+    latency: &Histogram<u64>,
+    log: &[u8],
+    review: &Review,
+) -> io::Result<()> {
+    let render = |log| html::render_with_log(summary, latency, log, review);
+    save_page(dir, render(log).or_else(|_| render(&[])))
 }
 
 fn save_page(dir: &Path, page: anyhow::Result<String>) -> io::Result<()> {

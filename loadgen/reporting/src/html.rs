@@ -2,7 +2,7 @@
 //! harness makes its pages of the same parts.
 
 mod document;
-mod events;
+pub(crate) mod events;
 mod hops;
 mod opening;
 mod percentiles;
@@ -27,7 +27,9 @@ pub use self::{
 use crate::outcomes::Outcomes;
 pub use crate::plot::text::escape;
 use crate::plot::{Plot, Series};
-use crate::{Percentiles, Summary, table};
+use crate::review::Review;
+use crate::verdict::Verdict;
+use crate::{Percentiles, Summary, overview, table};
 
 /// Renders the figures and plots of a run. `latency` is the histogram behind the summary, in
 /// nanoseconds. Without the histogram log, the page cannot show lookups on their own.
@@ -35,7 +37,7 @@ use crate::{Percentiles, Summary, table};
 /// # Errors
 /// If a plot cannot be drawn.
 pub fn render(summary: &Summary, latency: &Histogram<u64>) -> Result<String> {
-    render_with_log(summary, latency, &[])
+    render_with_log(summary, latency, &[], &Review::default())
 }
 
 /// Like [`render`], with the bytes of the run's histogram log.
@@ -43,27 +45,38 @@ pub(super) fn render_with_log(
     summary: &Summary,
     latency: &Histogram<u64>,
     log: &[u8],
+    review: &Review,
 ) -> Result<String> {
     let total = Latencies::split(latency, summary.figures().unanswered);
     let [all, lookups] = Tagged::read(summary, log, [None, Some("lookup")])?;
     let has_lookups = !lookups.timeline.is_empty();
     let opening = match has_lookups {
-        true => Opening::of(summary, "Lookups", &lookups, &total),
-        false => Opening::of(summary, "Requests", &all, &total),
+        true => Opening::of(summary, review, "Lookups", &lookups, &total),
+        false => Opening::of(summary, review, "Requests", &all, &total),
     };
     let mut page = Document::new(&summary.protocol_and_targets());
-    let (is_good, verdict) = verdict(summary);
-    page.verdict(is_good, &verdict);
+    let (verdict, outcomes) = (Verdict::of(summary), Outcomes::of(summary));
+    page.verdict(
+        verdict.is_clean(&outcomes),
+        &format!("{outcomes}. {verdict}."),
+    );
     page.pictures(&opening.pictures)?;
-    for reason in &summary.bottleneck.reasons {
+    for reason in overview::cautions(summary, review)
+        .iter()
+        .chain(&summary.bottleneck.reasons)
+    {
         page.element("p", &format!("Caution: {reason}"));
     }
-    if total.unanswered() == 0 && Outcomes::of(summary).unanswered() > 0 {
+    if total.unanswered() == 0 && outcomes.unanswered() > 0 {
         page.element("p", ONLY_ANSWERS);
     }
     let kinds = summary.operations.iter();
     let kinds = kinds.map(|it| (it.kind.clone(), summary.figures_of(it)));
     if !total.is_empty() {
+        let row = |(name, cells): overview::Row| [vec![name.trim().to_owned()], cells].concat();
+        page.table(&Vec::from_iter(
+            overview::rows_of(summary, review).into_iter().map(row),
+        ));
         page.table(&figure_rows(opening.rows.into_iter().chain(kinds)));
     }
     page.element("code", &summary.command.join(" "));
@@ -83,22 +96,8 @@ pub(super) fn render_with_log(
     }
     distributions(&mut page, summary, &total)?;
     page.element("h2", "Figures");
-    page.element("pre", &table::render(summary, latency));
+    page.element("pre", &table::render_reviewed(summary, latency, review));
     Ok(page.finish())
-}
-
-/// Whether the run had answers and no faults, and the counts that show it.
-fn verdict(summary: &Summary) -> (bool, String) {
-    let outcomes = Outcomes::of(summary);
-    if let Some(failure) = &summary.failure {
-        return (false, format!("The run failed: {failure}. {outcomes}."));
-    }
-    let (counts, errors) = (&summary.counts, summary.errors_total());
-    let missing = summary.churn.as_ref().map_or(0, super::Churn::faults);
-    let faults = counts.wrong + counts.lost + counts.old + counts.misdirected + missing;
-    let text = format!("{outcomes}; {errors} errors; {faults} results wrong, old or lost.");
-    let is_good = outcomes.answered > 0 && errors + faults + outcomes.unanswered() == 0;
-    (is_good, text)
 }
 
 /// The latency of all requests and of their phases, and the hops of each way.

@@ -8,8 +8,9 @@
 //! as name, unit and value, for programs that read many results. The schema number grows when a
 //! field changes its meaning or is removed, but not when a field is added.
 //!
-//! The file has two more objects, which are computed from the [`Summary`]: `outcomes` accounts for
-//! each request that was due, and `lower_bounds` names the latencies that are only lower bounds.
+//! The file has more objects, which are computed from the [`Summary`]: `outcomes` accounts for
+//! each request that was due, `lower_bounds` names the latencies that are only lower bounds, and
+//! `verdict` has the findings. A run with churn also has the `split` and the `deviations` of its [`review`].
 //! The percentiles of a report without the metric `unanswered` cover only the timely answers.
 
 #![doc(hidden)]
@@ -26,11 +27,17 @@ pub mod markdown;
 mod mode;
 #[doc(hidden)]
 pub mod outcomes;
+#[doc(hidden)]
+pub mod overview;
 pub mod plot;
 #[doc(hidden)]
 pub mod quantity;
+#[doc(hidden)]
+pub mod review;
 pub mod stats;
 pub mod table;
+#[doc(hidden)]
+pub mod verdict;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -45,6 +52,8 @@ use serde::{Deserialize, Serialize};
 pub use self::judged::Judged;
 pub use self::mode::RingMode;
 use self::outcomes::Outcomes;
+use self::review::Review;
+use self::verdict::Verdict;
 
 /// The version of the schema that this build writes.
 pub const SCHEMA: u32 = 1;
@@ -110,7 +119,7 @@ pub struct Summary {
     /// Why the run as a whole failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// Without those of nodes that a run with churn has ended itself.
+    /// Without those of nodes that a run with churn has seen to be away.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outages: Vec<Outage>,
 }
@@ -230,11 +239,11 @@ pub struct Counts {
     /// Lookups that ended without an answer. They are also among the errors or in `unsent`.
     #[serde(default)]
     pub unanswered_lookups: u64,
-    /// With churn: reads and lookups that were sent again, because they failed or named a wrong
-    /// owner.
+    /// Further attempts: of requests that a starting or stopping node has refused and, with churn, of
+    /// reads and lookups that failed or named a wrong owner.
     #[serde(default)]
     pub repeated: u64,
-    /// With churn: failed dials to nodes that the run itself had ended. They are not errors.
+    /// With churn: failed dials to nodes that were seen to be away. They are not errors.
     #[serde(default)]
     pub dials_to_ended: u64,
     /// With `--direct`: answers MOVED or ASK, after which the request was sent again.
@@ -558,11 +567,33 @@ impl Summary {
             .map(|m| m.value)
     }
 
+    #[doc(hidden)]
+    pub fn set_metric(&mut self, name: &str, unit: &str, count: u64) {
+        match self.metrics.iter_mut().find(|it| it.name == name) {
+            Some(metric) => metric.value = count as f64,
+            None => self.metrics.push(Metric::new(name, unit, count as f64)),
+        }
+    }
+
+    /// The answers a second that have arrived within the measured part.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn achieved_per_s(&self) -> f64 {
+        self.metric("throughput")
+            .unwrap_or(self.counts.completed as f64 / self.wall_s.max(1e-9))
+    }
+
+    pub(crate) fn lookup_stats(&self) -> Option<&OperationStats> {
+        self.operations.iter().find(|it| it.kind == "lookup")
+    }
+
     /// The number of lookups that were answered.
     #[must_use]
     pub fn lookups(&self) -> u64 {
-        let lookups = self.operations.iter().find(|it| it.kind == "lookup");
-        let figures = lookups.map(|it| self.figures_of(it)).unwrap_or_default();
+        let figures = self
+            .lookup_stats()
+            .map(|it| self.figures_of(it))
+            .unwrap_or_default();
         figures.percentiles.count.saturating_sub(figures.unanswered)
     }
 
@@ -597,52 +628,7 @@ impl Summary {
     /// The findings that fail the run, each in words. `is_strict` counts errors too.
     #[must_use]
     pub fn findings(&self, is_strict: bool) -> Vec<String> {
-        let (counts, churn) = (&self.counts, self.churn.as_ref());
-        let kept = churn.map(|it| it.kept).unwrap_or_default();
-        let judged = churn.and_then(|it| it.judged.clone()).unwrap_or_default();
-        let only_if = |is_counted: bool, count: u64| if is_counted { count } else { 0 };
-        let is_linearizable =
-            RingMode::of(self).is_some_and(|it| it.refuses_minority && it.confirms_reads);
-        let all = [
-            (counts.wrong, "answers with a value that was never written"),
-            // While nodes are away, values may be missing for a moment. The lost ones are those that are
-            // missing when all nodes are back.
-            (
-                only_if(churn.is_none(), counts.lost),
-                "reads that missed a confirmed write",
-            ),
-            // Other rings, and servers that tell no mode, may be allowed to return them.
-            (
-                only_if(is_linearizable || is_strict, counts.old),
-                "reads of an old value",
-            ),
-            (kept.lost, "values lost after the run"),
-            (kept.wrong, "values wrong after the run"),
-            (kept.old, "values old after the run"),
-            (kept.unread, "values that could not be read after the run"),
-            (judged.broken, "answers that broke the promise"),
-            (
-                judged.unanswered,
-                "counters and locks without an answer at the end",
-            ),
-            (judged.slots_in_doubt, "slots in doubt at the end"),
-            (
-                only_if(is_strict, self.errors_total()),
-                "errors, with --strict",
-            ),
-            (
-                only_if(is_strict, counts.unsent),
-                "requests not sent, with --strict",
-            ),
-            (
-                only_if(is_strict, self.dropped_events()),
-                "events dropped, with --strict",
-            ),
-        ];
-        let found = all.into_iter().filter(|(count, _)| *count > 0);
-        found
-            .map(|(count, what)| format!("{what}: {count}"))
-            .collect()
+        Verdict::of_counts(self, is_strict).faults
     }
 
     /// Reads a summary. Any schema other than [`SCHEMA`] is an error.
@@ -660,10 +646,18 @@ impl Summary {
     }
 
     pub fn write(&self, path: &Path) -> io::Result<()> {
+        self.write_reviewed(path, &Review::default())
+    }
+
+    #[doc(hidden)]
+    pub fn write_reviewed(&self, path: &Path, review: &Review) -> io::Result<()> {
         #[derive(Serialize)]
         struct File<'a> {
             #[serde(flatten)]
             summary: &'a Summary,
+            #[serde(flatten)]
+            review: &'a Review,
+            verdict: Verdict,
             outcomes: Outcomes,
             /// For `latency` and each kind of request.
             lower_bounds: BTreeMap<&'a str, Vec<&'static str>>,
@@ -675,6 +669,8 @@ impl Summary {
         let all = kinds.chain([("latency", self.figures())]);
         let mut text = serde_json::to_vec_pretty(&File {
             summary: self,
+            review,
+            verdict: Verdict::of(self),
             outcomes: Outcomes::of(self),
             lower_bounds: all.map(|(name, it)| (name, it.lower_bounds())).collect(),
         })?;
@@ -742,7 +738,7 @@ impl Metric {
     }
 }
 
-/// The metric with the number of a script's events that did not happen.
+/// The metric with the number of planned events that did not happen.
 #[doc(hidden)]
 pub const DROPPED_EVENTS: &str = "dropped_events";
 

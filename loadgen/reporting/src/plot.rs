@@ -1,7 +1,7 @@
 //! Plots of a few series as SVG: lines, points or bars, over linear or logarithmic axes, with
 //! events marked below them. Fonts are named, not embedded.
 
-mod axis;
+pub(super) mod axis;
 mod drawing;
 pub(super) mod text;
 

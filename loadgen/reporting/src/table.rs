@@ -7,13 +7,22 @@ use hdrhistogram::Histogram;
 use latency::{Figures, Latencies};
 
 use super::RingMode;
-use crate::outcomes::Outcomes;
-use crate::{Churn, ChurnEvent, Hops, Kept, Summary, chord_paper};
+use crate::review::Review;
+use crate::{Churn, ChurnEvent, Hops, Kept, Summary, chord_paper, overview};
 
 /// `latency` is the histogram behind the summary, in nanoseconds.
 #[must_use]
 pub fn render(summary: &Summary, latency: &Histogram<u64>) -> String {
-    let mut page = Page::default();
+    render_reviewed(summary, latency, &Review::default())
+}
+
+/// The overview, and then the details.
+#[doc(hidden)]
+#[must_use]
+pub fn render_reviewed(summary: &Summary, latency: &Histogram<u64>, review: &Review) -> String {
+    let mut page = Page {
+        text: overview::render(summary, review),
+    };
     page.head(summary);
     page.figures(summary);
     page.latencies(&Latencies::split(latency, summary.figures().unanswered));
@@ -22,7 +31,7 @@ pub fn render(summary: &Summary, latency: &Histogram<u64>) -> String {
     }
     page.faults(summary);
     if let Some(churn) = &summary.churn {
-        page.churn(summary, churn);
+        page.churn(summary, churn, &review.deviations);
         page.text += &chord_paper::render(summary, churn);
     }
     page.text
@@ -45,7 +54,9 @@ impl Page {
     fn head(&mut self, summary: &Summary) {
         let load = &summary.workload;
         let pace = match (load.rate_per_s, &load.arrivals) {
-            (Some(rate), Some(arrivals)) => format!("open loop, {} req/s {arrivals}", round(rate)),
+            (Some(rate), Some(arrivals)) => {
+                format!("open loop, {} req/s {arrivals}", overview::rate(rate))
+            }
             _ => format!("closed loop, depth {}", load.depth),
         };
         line!(self);
@@ -83,16 +94,12 @@ impl Page {
     }
 
     fn figures(&mut self, summary: &Summary) {
-        let counts = &summary.counts;
-        let throughput = summary.metric("throughput").unwrap_or_default();
         line!(
             self,
-            "{} answers in {:.2} s: {} req/s",
-            round(counts.completed as f64),
-            summary.wall_s,
-            round(throughput),
+            "{} answers to the requests of {:.2} s",
+            round(summary.counts.completed as f64),
+            summary.wall_s
         );
-        line!(self, "{}", Outcomes::of(summary));
         line!(self);
         self.percentile_head();
         self.percentiles("latency", &summary.figures());
@@ -232,7 +239,7 @@ impl Page {
         line!(self);
     }
 
-    fn churn(&mut self, summary: &Summary, churn: &Churn) {
+    fn churn(&mut self, summary: &Summary, churn: &Churn, deviations: &[String]) {
         let counts = &summary.counts;
         let living = summary.intervals.iter().filter_map(|second| second.nodes);
         let was_ended = |at: usize, node: &str| {
@@ -270,8 +277,11 @@ impl Page {
         if let Some(judged) = &churn.judged {
             self.text += &judged.to_string();
         }
+        for deviation in deviations {
+            line!(self, "NOT AS PLANNED: {deviation}");
+        }
         if let count @ 1.. = summary.dropped_events() {
-            line!(self, "DROPPED: {count} of the events of this script");
+            line!(self, "DROPPED: {count} of the events of this plan");
             for event in churn.course.split_terminator("; ") {
                 line!(self, "  {event}");
             }
@@ -325,7 +335,7 @@ impl Page {
         if counts.dials_to_ended > 0 {
             line!(
                 self,
-                "{} dials to nodes that this run had ended (not errors)",
+                "{} dials to nodes that were away (not errors)",
                 counts.dials_to_ended
             );
         }
@@ -352,9 +362,6 @@ impl Page {
                 outage.start_s,
                 outage.reason
             );
-        }
-        if let Some(why) = &summary.failure {
-            line!(self, "FAILED: {why}");
         }
         for reason in &summary.bottleneck.reasons {
             line!(self, "BOTTLENECK: the generator limited this run: {reason}");

@@ -6,18 +6,20 @@
 
 mod admin;
 mod calls;
-mod check;
 mod course;
 mod dev_ring;
 mod fleet;
 mod forecast;
 mod journal;
 mod ledger;
+mod majority;
 pub(crate) mod partitions;
 mod remote;
 pub(crate) mod script;
 mod sessions;
+mod sight;
 mod stopped;
+mod watch;
 
 use std::panic::resume_unwind;
 use std::path::Path;
@@ -27,14 +29,16 @@ use std::time::{Duration, SystemTime};
 use std::{io, thread};
 
 use driver::console::say;
-use driver::plan::Plan;
 use driver::plan::owners::Owners;
+use driver::plan::{Plan, Target};
 use driver::protocol::dialect::SetupError;
 use driver::recording::{HistoryPace, Recording};
 use driver::run::expiry::expire_keys;
-use driver::run::{Outcome, RunError, run_on};
+use driver::run::{Outcome, RunError, audit, dataset, run_on};
 use driver::workload::dataset::Dataset;
-use reporting::{Churn, DROPPED_EVENTS, Judged, Kept, Metric, RingSettings, Summary};
+use reporting::review::Review;
+use reporting::verdict::{FOREIGN_VALUES, UNEXPLAINED_REFUSALS, UNPLANNED_ENDS};
+use reporting::{Churn, DROPPED_EVENTS, Judged, Kept, RingSettings, Summary};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
@@ -42,13 +46,14 @@ use crate::commands::cli::{ChurnArgs, Nodes};
 pub use course::{Course, End, Habits};
 use dev_ring::DevRing;
 use fleet::Fleet;
-use journal::Record;
 use ledger::Ledger;
 pub(crate) use ledger::Promise;
+use majority::{Care, Majority};
 pub(crate) use remote::Remote;
 use sessions::{Sessions, Terms};
 #[doc(hidden)]
 pub use stopped::Stopped;
+use watch::Watch;
 
 /// Executes a run while nodes end and come back. Once the measurement has a result, a later failure
 /// is told in [`Summary::failure`].
@@ -57,7 +62,13 @@ pub fn run(
     command: Vec<String>,
     interrupt: &Arc<AtomicBool>,
 ) -> Result<Outcome, RunError> {
-    run_watched(arguments, command, interrupt, &Stopped::default(), |it| it)
+    run_watched(
+        arguments,
+        command,
+        interrupt,
+        &Stopped::default(),
+        |it, _| it,
+    )
 }
 
 /// Like [`run`]. Meanwhile `stopped` has the nodes that would stay down if the process ended.
@@ -68,7 +79,7 @@ pub fn run_watched<T>(
     command: Vec<String>,
     interrupt: &Arc<AtomicBool>,
     stopped: &Stopped,
-    show: impl FnOnce(Outcome) -> T,
+    show: impl FnOnce(Outcome, Review) -> T,
 ) -> Result<T, RunError> {
     let course = arguments.course()?;
     http_client::password::Bearer::from_environment().map_err(|it| SetupError(it.to_string()))?;
@@ -91,13 +102,24 @@ pub fn run_watched<T>(
     let settings = runtime.block_on(fleet.settings());
     let settings = settings.map_err(RunError::Ring)?;
     let members = runtime.block_on(fleet.members());
-    let members = members.map_err(RunError::Ring)?;
+    let (members, copies) = members.map_err(RunError::Ring)?;
+    let majority = majority(arguments, copies)?;
     let ring = settings.as_ref().map_or("", |ring| &ring.name);
     let owners = Arc::new(Owners::new(ring, &members, names.len()));
     plan.owners = Some(owners.clone());
 
-    let data = Arc::new(Dataset::with_last_writes(&plan.data));
-    let open = |judge| runtime.block_on(Ledger::open(fleet.clone(), judge, timeout));
+    // The split into rest and churn is read from the histogram log, so every run needs a folder.
+    let scratch = plan.out.is_none().then(tempfile::tempdir).transpose();
+    let scratch = scratch
+        .map_err(|error| SetupError(format!("no temporary folder ({error}): give --out")))?;
+    plan.out = plan.out.or(scratch.as_ref().map(|it| it.path().to_owned()));
+    if dev.is_none() {
+        announce(&fleet, &course, majority);
+    }
+
+    let data = dataset(&plan);
+    let key_prefix = plan.key_prefix.as_ref().map_or("", |it| it.as_str());
+    let open = |judge| runtime.block_on(Ledger::open(fleet.clone(), judge, key_prefix, timeout));
     let ledger = arguments
         .judge()
         .map(open)
@@ -106,25 +128,86 @@ pub fn run_watched<T>(
     // A run that cannot begin leaves an earlier history as it is.
     let create = |path| record(path, arguments.history_pace());
     let recording = arguments.history().map(create).transpose()?;
+    let watch = Watch::new(fleet.clone(), owners, identity);
     let trial = Trial {
+        plan: &plan,
         arguments,
         interrupt,
-        sessions: Arc::new(Sessions::new(course, plan.seed, fleet.clone(), owners)),
+        sessions: Arc::new(Sessions::new(
+            course,
+            plan.seed,
+            fleet.clone(),
+            watch,
+            majority,
+        )),
         fleet,
         settings,
         data,
         ledger,
         recording,
     };
-    let shown = trial.measure(plan.clone(), &runtime).map(show);
+    let shown = trial
+        .measure(&runtime)
+        .map(|(outcome, review)| show(outcome, review));
     if dev.is_none() {
         expire_keys(&plan, &trial.data);
     }
     shown
 }
 
+fn majority(arguments: &ChurnArgs, copies: usize) -> Result<Majority, SetupError> {
+    let care = match arguments.nodes() {
+        _ if arguments.keeps_majority() => Care::Keep,
+        Nodes::Dev(..) => Care::None,
+        Nodes::Fleet(_) | Nodes::Elsewhere(_) => Care::AsPlanned,
+    };
+    let majority = Majority::new(copies, care);
+    if care == Care::Keep && majority.away_max == 0 {
+        return Err(format!("--keep-majority would skip every event: it needs 3 copies of each key, and the ring has {copies}").into());
+    }
+    Ok(majority)
+}
+
+/// Says what will happen to a ring that others may be using.
+fn announce(fleet: &Fleet, course: &Course, majority: Majority) {
+    let nodes = fleet.nodes();
+    let names = Vec::from_iter(
+        nodes
+            .iter()
+            .enumerate()
+            .map(|(number, it)| format!("{number} = {}", it.p2p)),
+    );
+    say(format!(
+        "this run will end nodes of a running ring: {}",
+        names.join(", ")
+    ));
+    let each = if matches!(course, Course::Habits(_)) {
+        " for each node, at random"
+    } else {
+        ""
+    };
+    say(format!(
+        "the plan{each}: {}",
+        course.to_string().trim_end_matches("; ")
+    ));
+    if let Some(remote) = &fleet.remote {
+        say(format!(
+            "`{}` ends a node, and `{}` brings it back",
+            remote.end_command, remote.return_command
+        ));
+    }
+    for node in nodes.iter().filter(|it| it.was_down) {
+        say(format!(
+            "warning: {} is down. An event is skipped if it would take a majority away only for that reason",
+            node.p2p
+        ));
+    }
+    majority.warning(course).into_iter().for_each(say);
+}
+
 /// A run that is ready to begin.
 struct Trial<'a> {
+    plan: &'a Plan,
     arguments: &'a ChurnArgs,
     interrupt: &'a Arc<AtomicBool>,
     fleet: Arc<Fleet>,
@@ -140,19 +223,26 @@ struct Trial<'a> {
 struct Ending {
     kept: Kept,
     judged: Option<Judged>,
+    /// Whether the ring is a cache that lacks values, although it has evicted none.
+    denies_eviction: bool,
     failures: Vec<String>,
 }
 
 impl Trial<'_> {
     /// Measures on this thread, while another one drives the nodes.
-    fn measure(&self, plan: Plan, runtime: &Runtime) -> Result<Outcome, RunError> {
-        let (out, seed, preloaded) = (plan.out.clone(), plan.seed, self.data.inserts.written());
+    fn measure(&self, runtime: &Runtime) -> Result<(Outcome, Review), RunError> {
+        let out = self
+            .plan
+            .out
+            .as_deref()
+            .expect("a run with churn has a folder");
+        let (seed, preloaded) = (self.plan.seed, self.data.inserts.written());
         // The scope also waits for the nodes to come back if the measurement panics.
         let (outcome, mut ending) = thread::scope(|scope| {
             let (begin, begun) = oneshot::channel();
             let (end, ended) = oneshot::channel();
             let driver = scope.spawn(move || runtime.block_on(self.drive(seed, begun, ended)));
-            let outcome = run_on(plan, &self.data, self.interrupt, |started| {
+            let outcome = run_on(self.plan.clone(), &self.data, self.interrupt, |started| {
                 let _ = begin.send(started);
             });
             drop(end);
@@ -163,12 +253,21 @@ impl Trial<'_> {
                     failures: vec![UNFINISHED.to_owned()],
                     ..Ending::default()
                 };
-                let _ = self.complete(outcome.clone(), ending).write(out.as_deref());
+                let (outcome, deviations) = self.complete(outcome.clone(), ending);
+                let _ = outcome.write_reviewed(out, deviations);
             }
             let ending = driver.join();
             (outcome, ending.unwrap_or_else(|it| resume_unwind(it)))
         });
-        let outcome = outcome.inspect_err(|_| self.tell(&ending.failures))?;
+        let mut outcome = outcome.inspect_err(|_| self.tell(&ending.failures))?;
+        // Losses that the last check has found are counted there.
+        let absences = self
+            .data
+            .excused_absences()
+            .saturating_sub(ending.kept.lost);
+        outcome
+            .summary
+            .count_absences(absences, ending.denies_eviction);
         // If the main load has inserted no key, all values that it missed are from before the churn.
         if let Some(judged) = &mut ending.judged
             && self.data.inserts.written() == preloaded
@@ -176,11 +275,14 @@ impl Trial<'_> {
             judged.absent += outcome.summary.counts.lost;
             judged.broken += outcome.summary.counts.lost;
         }
-        let mut outcome = self.complete(outcome, ending);
-        forecast::add(&mut outcome.summary);
-        let written = outcome.write(out.as_deref());
-        written.inspect_err(|_| self.tell(outcome.summary.failure.as_slice()))?;
-        Ok(outcome)
+        let (mut outcome, deviations) = self.complete(outcome, ending);
+        // The simulator would begin with all nodes up.
+        if self.fleet.nodes().iter().all(|it| !it.was_down) {
+            forecast::add(&mut outcome.summary);
+        }
+        let written = outcome.write_reviewed(out, deviations);
+        let review = written.inspect_err(|_| self.tell(outcome.summary.failure.as_slice()))?;
+        Ok((outcome, review))
     }
 
     /// Lets the nodes come and go, and then brings them back. No failure skips that step.
@@ -201,9 +303,11 @@ impl Trial<'_> {
             grace: self.arguments.timeout().unwrap_or(GRACE_MAX).min(GRACE_MAX),
             interrupt: self.interrupt,
         };
-        let has_begun = self.sessions.run(begun, ended, terms).await;
+        let churned = self.sessions.run(begun, ended, terms).await;
+        let has_begun = matches!(churned, Ok(true));
         drop(stop);
         let mut ending = Ending::default();
+        ending.note("the nodes could not be watched", churned.map(drop));
         ending.note("the partition could not end", partitions::heal());
         if let Some((clients, recording)) = clients.zip(self.recording.as_ref()) {
             let ended = clients.await.map_err(io::Error::from);
@@ -222,6 +326,9 @@ impl Trial<'_> {
     async fn conclude(&self, ending: &mut Ending) -> io::Result<()> {
         let (fleet, data) = (&self.fleet, &self.data);
         ending.judged = self.ledger.as_ref().map(|ledger| ledger.judged());
+        if !self.plan.quiet {
+            say("waiting until all nodes are back, and have their copies");
+        }
         // A node with slots in doubt does not count as back.
         if let Err(error) = fleet.bring_back(self.arguments.timeout()).await {
             if let Some(judged) = &mut ending.judged {
@@ -231,7 +338,21 @@ impl Trial<'_> {
             self.ledger.iter().for_each(|ledger| ledger.tell_left());
             return Err(error);
         }
-        ending.kept = check::read_all(fleet.nodes(), data, data.inserts.written()).await?;
+        let nodes = fleet
+            .sound_nodes()
+            .into_iter()
+            .map(|it| Target::parse(&it.p2p, true));
+        let nodes = nodes
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(io::Error::other)?;
+        let excused = data.excused_absences();
+        // This blocks the thread, which has no other task left.
+        ending.kept = audit::read_all(self.plan, &nodes, data).map_err(io::Error::other)?;
+        ending.denies_eviction =
+            data.excused_absences() > 0 && fleet.denies_eviction().await.unwrap_or(false);
+        if ending.denies_eviction {
+            ending.kept.lost += data.excused_absences() - excused;
+        }
         if let Some(ledger) = &self.ledger {
             ending.judged = Some(ledger.close().await);
         }
@@ -242,27 +363,41 @@ impl Trial<'_> {
     }
 
     /// Adds the events so far and the findings to the result of the measurement.
-    fn complete(&self, mut outcome: Outcome, ending: Ending) -> Outcome {
-        let Record {
-            course,
-            events,
-            dropped,
-        } = self.sessions.record();
+    /// Also returns the deviations from the plan.
+    fn complete(&self, mut outcome: Outcome, mut ending: Ending) -> (Outcome, Vec<String>) {
+        let record = self.sessions.record();
+        if record.is_futile {
+            ending.failures.insert(
+                0,
+                "there was no churn, because every order to end a node failed".to_owned(),
+            );
+        }
         let churn = Churn {
-            course,
-            events,
+            course: record.course,
+            events: record.events,
             ring: self.settings.clone(),
             kept: ending.kept,
             judged: ending.judged,
         };
         let summary = &mut outcome.summary;
-        count_nodes(&churn, summary);
+        let down = self.fleet.nodes().iter().filter(|it| it.was_down).count();
+        count_nodes(&churn, down, summary);
+        let steady = summary
+            .targets
+            .iter()
+            .enumerate()
+            .filter(|(_, name)| churn.events.iter().all(|it| it.node != **name));
+        let refusals = steady
+            .filter_map(|(node, _)| Some(self.plan.owners.as_ref()?.refusals(node)))
+            .sum();
+        summary.set_metric(UNEXPLAINED_REFUSALS, "requests", refusals);
         summary.churn = Some(churn);
-        let dropped = Metric::new(DROPPED_EVENTS, "events", dropped.into());
-        summary.metrics.push(dropped);
+        summary.set_metric(DROPPED_EVENTS, "events", record.dropped);
+        summary.set_metric(UNPLANNED_ENDS, "events", record.unplanned);
+        summary.set_metric(FOREIGN_VALUES, "values", self.data.foreign_values());
         let failures = summary.failure.take().into_iter().chain(ending.failures);
         summary.failure = failures.reduce(|all, next| format!("{all}; {next}"));
-        outcome
+        (outcome, record.deviations)
     }
 
     /// Tells the events and the failures of a run that gets no report.
@@ -314,9 +449,10 @@ fn find_nodes(
     })
 }
 
-/// Notes for each second how many nodes were members at its end. The targets are all nodes.
-fn count_nodes(churn: &Churn, summary: &mut Summary) {
-    let all = summary.targets.len() as u32;
+/// Notes for each second how many nodes were members at its end. The targets are all nodes, of which some
+/// may have been `down` at the start.
+fn count_nodes(churn: &Churn, down: usize, summary: &mut Summary) {
+    let all = (summary.targets.len() - down) as u32;
     for second in &mut summary.intervals {
         let end_s = second.start_s + second.length_s;
         let until_now = || churn.events.iter().filter(|event| event.at_s < end_s);

@@ -10,6 +10,7 @@ use driver::protocol::dialect::SetupError;
 use driver::run::{RunError, survey};
 use driver::workload::keyspace::{KeyPicker, Popularity};
 use driver::workload::payload::ValueSizes;
+use driver::workload::prefix::KeyPrefix;
 use driver::workload::schedule::Arrivals;
 use driver::workload::ycsb::{Writes, Ycsb};
 use proto::dht_api;
@@ -79,7 +80,7 @@ Words of the report:
   wrong       values read that were never written to their key: torn, foreign or invented
   old         values read that a confirmed write had replaced
   absent      reads answered with \"absent\"
-  lost        absent keys that were written before and do not expire
+  lost        absent keys that were written before, and may neither expire nor be evicted
   superseded  writes whose confirming read found the value of another write
   late        answers that arrived after their deadline; they count with their true latency
   failed      requests that were refused, or whose connection broke
@@ -89,7 +90,9 @@ Words of the report:
   ≥           a lower bound: the percentile falls among the requests without an answer
   hop         a node that a request contacted, including the owner
   service     time from the actual send to the answer
-  repeated    with churn: reads and lookups sent again, because they failed or named a wrong owner
+  achieved    answers a second that arrived within the measured time
+  repeated    further attempts after a refusal by a node that starts or stops; with churn also of
+              reads and lookups that failed or named a wrong owner
   wrong owner with churn: lookups that still named a wrong owner after one second of repeats
 ";
 
@@ -323,6 +326,10 @@ struct DataArgs {
     /// Seed of keys and values: runs with the same seed share their data
     #[arg(long, default_value_t = 1)]
     data_seed: u64,
+    /// Make the keys text that begins with these up to 21 bytes, such as `loadgen:`. Otherwise they are
+    /// random bytes, which an application that scans the ring may not expect
+    #[arg(long, value_name = "TEXT")]
+    key_prefix: Option<KeyPrefix>,
 }
 
 #[derive(Debug, Args)]
@@ -526,6 +533,8 @@ impl LoadArgs {
         (plan.connections, plan.depth, plan.threads) = (connections, depth, threads);
         (plan.warmup, plan.duration, plan.requests) = (pace.warmup, duration, pace.requests);
         plan.preload = self.data.preload && !matches!(plan.protocol, Protocol::Echo { .. });
+        plan.key_prefix.clone_from(&self.data.key_prefix);
+        plan.is_strict = self.strict;
         plan.keeps_keys = self.data.keep;
         plan.confirm = match self.data.confirm {
             ConfirmArg::Each => Confirm::Each,

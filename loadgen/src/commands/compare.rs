@@ -32,7 +32,7 @@ pub struct Comparison {
 #[derive(Debug)]
 struct Build {
     folders: Vec<PathBuf>,
-    /// The routing and mode of the runs.
+    /// The routing, the mode and the churn of the runs.
     modes: BTreeSet<String>,
     /// Mean of the runs.
     rate_per_s: f64,
@@ -94,15 +94,23 @@ pub fn compare(builds: &[Vec<PathBuf>], anyway: bool) -> Result<Comparison, Comp
     let read = |build: &Vec<PathBuf>| build.iter().map(|path| Run::read(path)).collect();
     let builds: Vec<Vec<Run>> = builds.iter().map(read).collect::<Result<_, _>>()?;
     let first = &builds[0][0];
-    let differences: Vec<String> = builds
+    // A build at rest is the baseline for those under churn, which all need the same course.
+    let churn = builds
         .iter()
         .flatten()
-        .flat_map(|run| {
-            let found = differences(&first.summary, &run.summary);
+        .find_map(|it| it.summary.churn.as_ref());
+    let of_build = |runs: &Vec<Run>| {
+        let churn = runs[0].summary.churn.as_ref().and(churn).cloned();
+        let wanted = Summary {
+            churn,
+            ..first.summary.clone()
+        };
+        Vec::from_iter(runs.iter().flat_map(|run| {
             let name = |difference| format!("{}: {difference}", run.path.display());
-            found.into_iter().map(name)
-        })
-        .collect();
+            differences(&wanted, &run.summary).into_iter().map(name)
+        }))
+    };
+    let differences = Vec::from_iter(builds.iter().flat_map(of_build));
     if !differences.is_empty() && !anyway {
         return Err(CompareError::Loads(differences));
     }
@@ -222,6 +230,9 @@ impl Build {
             modes: runs
                 .iter()
                 .filter_map(|run| RingMode::line(&run.summary))
+                .chain(runs.iter().filter_map(|run| {
+                    Some(format!("churn: {}", run.summary.churn.as_ref()?.course))
+                }))
                 .collect(),
             rate_per_s: rates.sum::<f64>() / runs.len() as f64,
             errors,

@@ -63,7 +63,7 @@ impl Limit {
         let summary = &outcome.summary;
         let is_below = !latency.is_lower_bound && latency.us < self.below.as_secs_f64() * 1e6;
         Step {
-            answered: summary.counts.completed as f64 / summary.wall_s,
+            answered: summary.achieved_per_s(),
             latency,
             failed: Outcomes::of(summary).failed_share(),
             is_good: is_below && summary.failure.is_none(),

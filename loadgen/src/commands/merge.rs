@@ -12,6 +12,7 @@ use driver::run::timeline::Timeline;
 use driver::run::{Outcome, RunError, begin_log, digest, make_dir, outages, output};
 use reporting::conditions::differences;
 use reporting::folder::{Folder, FolderError};
+use reporting::verdict::{EXCUSED_ABSENCES, STRICT};
 use reporting::{
     Bottleneck, Generator, HLOG_FILE, IntervalStats, Outage, Percentiles, RingMode, SCHEMA,
     SUMMARY_FILE, Summary, Workload,
@@ -107,7 +108,19 @@ pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outco
         failure: summaries.iter().find_map(|it| it.failure.clone()),
         outages: outages::join(parts.iter().flat_map(Part::outages)),
     };
-    summary.metrics = digest::metrics(&summary, &totals);
+    let achieved = summaries
+        .iter()
+        .map(|it| it.achieved_per_s() * it.wall_s)
+        .sum();
+    summary.metrics = digest::metrics(&summary, &totals, achieved);
+    let sum = |name| {
+        summaries
+            .iter()
+            .filter_map(|it| it.metric(name))
+            .sum::<f64>() as u64
+    };
+    summary.set_metric(STRICT, "flag", sum(STRICT).min(1));
+    summary.set_metric(EXCUSED_ABSENCES, "values", sum(EXCUSED_ABSENCES));
     let mode = summaries.iter().find_map(|it| RingMode::of(it));
     summary
         .metrics

@@ -3,7 +3,9 @@
 
 use std::net::IpAddr;
 
+use driver::plan::owners::Owners;
 use proto::copy_rules::CopyRules;
+use proto::id::Id;
 use proto::link::{Link, LinkConfig, LinkPems};
 use proto::message::{
     Action, Answer, Failed, FailureCode, Hello, LookupAnswer, LookupMode, Message, RequestId, Role,
@@ -16,6 +18,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,
 };
 use reporting::IntervalStats;
+use reporting::verdict::Verdict;
 
 use super::*;
 
@@ -72,8 +75,12 @@ fn params() -> RingParams {
     }
 }
 
-/// Starts a gateway. If `sulky` is set, every tenth request fails.
-fn gateway(authority: &Authority, sulky: bool) -> String {
+/// One request in so many fails with this code.
+type Refusals = Option<(u64, FailureCode)>;
+
+const SULKY: Refusals = Some((10, FailureCode::Overloaded));
+
+fn gateway(authority: &Authority, refusals: Refusals) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let name = NodeName::parse(&listener.local_addr().unwrap().to_string()).unwrap();
     let hello = Hello {
@@ -89,7 +96,7 @@ fn gateway(authority: &Authority, sulky: bool) -> String {
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let (config, store, name) = (config.clone(), store.clone(), name.clone());
-            std::thread::spawn(move || serve_link(stream, &config, &store, &name, sulky));
+            std::thread::spawn(move || serve_link(stream, &config, &store, &name, refusals));
         }
     });
     address
@@ -100,7 +107,7 @@ fn serve_link(
     config: &Arc<LinkConfig>,
     store: &Store,
     name: &NodeName,
-    sulky: bool,
+    refusals: Refusals,
 ) {
     let mut link = Link::accept(config);
     let (mut buffer, mut number) = (vec![0; 65_536], 0u64);
@@ -111,9 +118,9 @@ fn serve_link(
             number += 1;
             let message = codec::decode(&params(), frame.header.kind, frame.body).unwrap();
             let mut one = Vec::new();
-            if sulky && number % 10 == 0 {
+            if let Some((_, code)) = refusals.filter(|it| number.is_multiple_of(it.0)) {
                 let failed = Answer::Failed(Failed {
-                    code: FailureCode::Overloaded,
+                    code,
                     reason: "busy with the test".to_owned(),
                 });
                 codec::encode(&mut one, frame.header.request, &Message::Answer(failed));
@@ -196,7 +203,7 @@ fn native_runs_verify_values_and_count_hops() {
     let summary = summary(&format!(
         "--native {} --identity {} -c 2 --depth 8 -w 0 -n 2k --keys 50 --preload --puts 0.3 \
          --lookups 0.4 --lookup-modes cached,recursive",
-        gateway(&authority, false),
+        gateway(&authority, None),
         identity.path().display(),
     ));
     let counts = summary.counts;
@@ -221,7 +228,7 @@ fn failures_are_counted_by_kind_with_their_reason() {
     let identity = authority.client_dir();
     let summary = summary(&format!(
         "--native {} --identity {} -c 1 -w 0 -n 200 --keys 5",
-        gateway(&authority, true),
+        gateway(&authority, SULKY),
         identity.path().display(),
     ));
     assert_eq!(summary.error_count("overloaded"), 20);
@@ -239,7 +246,7 @@ fn lookups_without_an_answer_are_told_apart_in_each_second() {
     let identity = authority.client_dir();
     let summary = summary(&format!(
         "--native {} --identity {} -c 1 -w 0 -n 200 --keys 5 --lookups 1 --lookup-modes recursive",
-        gateway(&authority, true),
+        gateway(&authority, SULKY),
         identity.path().display(),
     ));
     assert_eq!(
@@ -266,7 +273,7 @@ fn a_node_of_another_authority_is_not_reached() {
     let identity = ours.client_dir();
     let error = run_with_arguments(&format!(
         "--native {} --identity {} -c 1 -n 1",
-        gateway(&theirs, false),
+        gateway(&theirs, None),
         identity.path().display(),
     ))
     .unwrap_err();
@@ -274,4 +281,58 @@ fn a_node_of_another_authority_is_not_reached() {
         matches!(&error, RunError::Unreachable(why) if why.contains("certificate")),
         "{error}"
     );
+}
+
+#[test]
+fn the_requests_that_a_stopping_node_refuses_go_to_another_one() {
+    let authority = Authority::new();
+    let identity = authority.client_dir();
+    let load = format!(
+        "--identity {} -c 2 -w 0 -n 200 --puts 0.5 --keep",
+        identity.path().display()
+    );
+    let stopping = gateway(&authority, Some((1, FailureCode::NotMember)));
+    for pace in ["", "--rate 2k"] {
+        let summary = summary(&format!(
+            "--native {stopping},{} {load} {pace}",
+            gateway(&authority, None)
+        ));
+        let counts = summary.counts;
+        assert_eq!(
+            (counts.intended, counts.completed, summary.errors_total()),
+            (200, 200, 0)
+        );
+        assert_eq!(counts.sent, 200 + counts.repeated);
+        assert!(summary.findings(true).concat().contains("another node"));
+    }
+    assert_eq!(
+        summary(&format!("--native {stopping} {load}")).error_count("not_member"),
+        200
+    );
+}
+
+#[test]
+fn repeats_back_off_and_hide_neither_an_outage_nor_a_wrong_owner() {
+    let authority = Authority::new();
+    let identity = authority.client_dir();
+    for (refusals, finding) in [
+        (Some((1, FailureCode::NoRoute)), "errors: 50"),
+        (None, "lookups that named a wrong owner: 50"),
+    ] {
+        let target = gateway(&authority, refusals);
+        let mut plan = plan(&format!(
+            "--native {target} --identity {} -c 1 -w 0 -n 50 --rate 1k --lookups 1",
+            identity.path().display()
+        ));
+        plan.owners = Some(Arc::new(Owners::new("test", &[(Id::from_high(1), 0)], 1)));
+        let mut summary = run(plan, &Arc::default()).unwrap().summary;
+        summary.churn = Some(reporting::Churn::default());
+        assert_eq!(Verdict::of(&summary).tolerated, [finding]);
+        let counts = summary.counts;
+        assert!(
+            counts.repeated <= 13 * 50 && counts.sent == 50 + counts.repeated,
+            "{counts:?}"
+        );
+        assert!(summary.latency.count == 50 && summary.latency.min_us > 0.99e6);
+    }
 }

@@ -532,3 +532,54 @@ fn a_write_that_timed_out_may_overwrite_later_ones() {
     );
     assert_eq!((summary.counts.old, summary.counts.wrong), (0, 0));
 }
+
+#[test]
+fn answers_after_the_end_do_not_count_as_achieved() {
+    let ((target, _), dir) = (scripted(|_| Step::Answer(10)), tempfile::tempdir().unwrap());
+    let load = "-c 1 --rate 200 --arrivals constant --duration 500ms --deadline 60s";
+    let outcome = reads(&target, &format!("{load} -o {}", dir.path().display()));
+    assert_eq!(outcomes(&outcome, dir.path()).due, 100);
+    assert!(outcome.summary.metric("throughput").unwrap() <= 100.0);
+    let text = table::render(&outcome.summary, &outcome.latency);
+    let overview = text.split("\n\n").next().unwrap();
+    for part in [
+        "p99",
+        "rate: 200 req/s offered",
+        "100 requests due",
+        "verdict: PASSED",
+    ] {
+        assert!(
+            overview.contains(part) && overview.lines().count() <= 20,
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn an_absent_value_is_lost_unless_it_may_be_evicted_or_expire() {
+    for (policy, flag, lost) in [
+        ("noeviction", "", 20),
+        ("volatile-lru", "", 20),
+        ("allkeys-lru\r\nevicted_keys:5", "", 0),
+        ("allkeys-lru\r\nevicted_keys:0", "", 20),
+        ("noeviction", "--ttl 1", 0),
+    ] {
+        let target = serve(move |stream| {
+            let info = format!("maxmemory_policy:{policy}");
+            converse(stream, |words| {
+                Some(match &words[0][..] {
+                    b"INFO" => format!("${}\r\n{info}", info.len()),
+                    b"GET" => "$-1".to_owned(),
+                    _ => "+OK".to_owned(),
+                })
+            });
+        });
+        let summary = reads(&target, &format!("-c 1 -n 20 --keys 5 --preload {flag}")).summary;
+        assert_eq!(
+            (summary.counts.absent, summary.counts.lost),
+            (20, lost),
+            "{policy}"
+        );
+        assert_eq!(summary.findings(true).is_empty(), lost == 0);
+    }
+}

@@ -54,7 +54,7 @@ impl Turns<'_> {
             .args(mix_flags(load, given))
             .on_core(self.scenario.generator_core);
         let mut process = program.spawn(folder, "churn")?;
-        // It fails if values are lost, which the figures tell as well.
+        // A failed run still has figures, and the result keeps its verdict.
         process.end(self.length() + RETURN_SLACK)?;
         Ok(measure::of_churn(&Summary::read(
             &folder.join(SUMMARY_FILE),

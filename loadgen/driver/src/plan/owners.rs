@@ -3,6 +3,7 @@
 //! An answer is right if its node was the owner at some time since the lookup was due. While a node
 //! starts or ends, both it and its successor count as the owner.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Instant;
 
@@ -21,6 +22,10 @@ struct Ring {
     /// The ids of all members with the indexes of their nodes, in the order of the ids.
     members: Vec<(Id, usize)>,
     lives: Vec<Life>,
+    /// The nodes that are seen to take no requests.
+    shunned: BTreeSet<usize>,
+    /// The number of requests that each node has refused as no member.
+    refusals: BTreeMap<usize, u64>,
 }
 
 /// The state of a node.
@@ -41,7 +46,12 @@ impl Owners {
         let lives = vec![Life::Up(None); nodes];
         Self {
             name: name.to_owned(),
-            ring: RwLock::new(Ring { members, lives }),
+            ring: RwLock::new(Ring {
+                members,
+                lives,
+                shunned: BTreeSet::new(),
+                refusals: BTreeMap::new(),
+            }),
         }
     }
 
@@ -57,12 +67,49 @@ impl Owners {
         self.ring_mut().lives[node] = life;
     }
 
-    /// Notes that a node is about to join the ring, and returns its index. It has as many members
-    /// as the first node.
+    /// Sets whether new requests go to other nodes.
+    pub fn set_shunned(&self, node: usize, is_shunned: bool) {
+        match is_shunned {
+            true => self.ring_mut().shunned.insert(node),
+            false => self.ring_mut().shunned.remove(&node),
+        };
+    }
+
+    pub(crate) fn note_refusal(&self, node: usize) {
+        *self.ring_mut().refusals.entry(node).or_default() += 1;
+    }
+
+    pub fn refusals(&self, node: usize) -> u64 {
+        self.ring().refusals.get(&node).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn is_shunned(&self, node: usize) -> bool {
+        self.ring().shunned.contains(&node)
+    }
+
+    /// Notes that a node is about to join the ring, and returns its index.
     pub fn join(&self, name: &NodeName) -> usize {
         let mut ring = self.ring_mut();
         let node = ring.lives.len();
-        let of_first = ring.members.iter().filter(|(_, node)| *node == 0).count();
+        ring.lives.push(Life::Changing);
+        drop(ring);
+        self.member_of(node, name);
+        node
+    }
+
+    /// The id of one member of a node. A node that the ring has not listed gets as many members as another one has.
+    pub fn member_of(&self, node: usize, name: &NodeName) -> Id {
+        let mut ring = self.ring_mut();
+        let find = |ring: &Ring| ring.members.iter().find(|it| it.1 == node).map(|it| it.0);
+        if let Some(id) = find(&ring) {
+            return id;
+        }
+        let of_first = ring
+            .members
+            .iter()
+            .filter(|it| it.1 == ring.members[0].1)
+            .count()
+            .max(1);
         let params = RingParams {
             ring: self.name.as_str().into(),
             successors: 0,
@@ -73,8 +120,7 @@ impl Owners {
             (0..params.virtual_nodes_max).filter_map(|it| Peer::derive(&params, name, it));
         ring.members.extend(members.map(|peer| (peer.id(), node)));
         ring.members.sort_unstable();
-        ring.lives.push(Life::Changing);
-        node
+        find(&ring).expect("it has got members")
     }
 
     /// The nodes that are members.
@@ -85,7 +131,7 @@ impl Owners {
         living.map(|(node, _)| node).collect()
     }
 
-    /// Whether the run has ended this node, and it is not ready again yet.
+    /// Whether this node was seen to end, and is not ready again yet.
     pub(crate) fn is_away(&self, node: usize) -> bool {
         matches!(
             self.ring().lives.get(node),
@@ -95,7 +141,7 @@ impl Owners {
 
     /// Whether the member `named` owned the key at `position` at some time since `asked`.
     pub(crate) fn is_owner(&self, position: &Id, named: &Id, asked: Instant) -> bool {
-        let Ring { members, lives } = &*self.ring();
+        let Ring { members, lives, .. } = &*self.ring();
         let first = members.partition_point(|(id, _)| id < position);
         let (before, after) = members.split_at(first);
         for (id, node) in after.iter().chain(before) {

@@ -87,10 +87,7 @@ impl Dialect for Dht {
                 Parse::NeedMore => return Ok(used),
                 Parse::Message { message, consumed } => {
                     used += consumed;
-                    each(Answer {
-                        id: None,
-                        body: message.into(),
-                    })?;
+                    each(Answer::plain(message.into()))?;
                 }
                 Parse::Violation(violation) => return Err(Fault::Violation(violation.to_string())),
             }

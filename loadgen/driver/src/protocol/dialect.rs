@@ -2,6 +2,8 @@
 //!
 //! A dialect serves one connection, bytes in and bytes out. It knows neither sockets nor clocks.
 
+use std::time::Duration;
+
 use proto::key::Key;
 use proto::message::Route;
 use proto::peer::Peer;
@@ -41,8 +43,8 @@ pub(crate) trait Setup: Send + Sync {
     }
 
     /// Asks `target` for the routing and the mode of its ring.
-    fn mode(&self, _target: &Target, _call: Call) -> Result<Option<RingMode>, Fault> {
-        Ok(None)
+    fn mode(&self, _target: &Target, _call: Call) -> Result<Promises, Fault> {
+        Ok(Promises::default())
     }
 }
 
@@ -83,7 +85,30 @@ pub(crate) type OnAnswer<'a> = &'a mut dyn FnMut(Answer<'_>) -> Result<(), Fault
 pub(crate) struct Answer<'a> {
     /// The id of the request, if the protocol has ids.
     pub(crate) id: Option<u64>,
+    /// The stamp in the version of the value, if the protocol has versions.
+    pub(crate) stamp: Option<u64>,
     pub(crate) body: Body<'a>,
+}
+
+impl<'a> Answer<'a> {
+    /// An answer in a protocol without ids and versions.
+    pub(crate) const fn plain(body: Body<'a>) -> Self {
+        Self {
+            id: None,
+            stamp: None,
+            body,
+        }
+    }
+}
+
+/// The promises that the targets make about their answers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Promises {
+    pub(crate) mode: Option<RingMode>,
+    /// The time after which they may drop a value for which the run has set no lifetime. It is zero in a cache.
+    pub(crate) kept_for: Option<Duration>,
+    /// Whether the target says that it has evicted nothing so far.
+    pub(crate) denies_eviction: bool,
 }
 
 #[derive(Clone, Copy, Debug)]

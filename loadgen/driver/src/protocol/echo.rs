@@ -56,10 +56,7 @@ impl Dialect for Echo {
     fn receive(&mut self, bytes: &[u8], each: OnAnswer<'_>) -> Result<usize, Fault> {
         let mut frames = bytes.chunks_exact(self.setup.frame_bytes);
         for frame in &mut frames {
-            each(Answer {
-                id: None,
-                body: Body::Frame(frame),
-            })?;
+            each(Answer::plain(Body::Frame(frame)))?;
         }
         Ok(bytes.len() - frames.remainder().len())
     }

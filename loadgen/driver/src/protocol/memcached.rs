@@ -53,14 +53,13 @@ impl Dialect for Memcached {
 
     fn ask(&mut self, _id: u64, request: &Request, out: &mut Vec<u8>) -> bool {
         let Self { setup, value } = self;
-        let key = setup.data.key(request.key);
         match request.kind {
             Kind::Put => {
                 value.clear();
                 let (index, sequence) = (request.key, request.sequence);
                 setup.data.value(value, index, sequence, request.bytes);
                 out.extend_from_slice(b"set ");
-                digits(out, key.as_bytes());
+                name(out, &setup.data, request.key);
                 // Writing into memory cannot fail.
                 let _ = write!(out, " 0 {} {}\r\n", setup.ttl_s, value.len());
                 out.extend_from_slice(value);
@@ -68,7 +67,7 @@ impl Dialect for Memcached {
             Kind::Incr => unreachable!("a checked plan has INCR only over RESP"),
             Kind::Get | Kind::Lookup(_) | Kind::Echo => {
                 out.extend_from_slice(b"get ");
-                digits(out, key.as_bytes());
+                name(out, &setup.data, request.key);
             }
         }
         out.extend_from_slice(LINE_END);
@@ -77,7 +76,7 @@ impl Dialect for Memcached {
 
     fn expire(&mut self, _id: u64, key: u64, ttl_s: u16, out: &mut Vec<u8>) {
         out.extend_from_slice(b"touch ");
-        digits(out, self.setup.data.key(key).as_bytes());
+        name(out, &self.setup.data, key);
         // Writing into memory cannot fail.
         let _ = write!(out, " {ttl_s}\r\n");
     }
@@ -92,7 +91,7 @@ impl Dialect for Memcached {
         while let Some((body, consumed)) = parse(bytes.get(used..).unwrap_or_default())? {
             used += consumed;
             if self.is_ready() {
-                each(Answer { id: None, body })?;
+                each(Answer::plain(body))?;
             } else {
                 self.setup.login.handle_answer(&body)?;
             }
@@ -107,6 +106,13 @@ fn auth(credentials: &Credentials) -> Vec<u8> {
     let bytes = user.len() + 1 + credentials.password.len();
     let head = format!("set auth 0 0 {bytes}\r\n{user} ");
     [head.as_bytes(), &credentials.password, LINE_END].concat()
+}
+
+fn name(out: &mut Vec<u8>, data: &Dataset, index: u64) {
+    match data.prefix {
+        Some(_) => out.extend_from_slice(data.key(index).as_bytes()),
+        None => digits(out, data.key(index).as_bytes()),
+    }
 }
 
 fn digits(out: &mut Vec<u8>, key: &[u8]) {

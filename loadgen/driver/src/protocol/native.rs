@@ -4,10 +4,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::codec;
 use proto::frame::Frame;
 use proto::link::{Link, LinkConfig, LinkPems};
+use proto::message::level::evicts_all_keys;
 use proto::message::stream::offered_shards;
 use proto::message::{
     self, Action, Change, Condition, Edit, Expiry, Failed, FailureCode, Lookup, LookupMode,
@@ -18,7 +20,9 @@ use proto::slot::Slot;
 use reporting::RingMode;
 
 use crate::plan::{Plan, Target};
-use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Setup, SetupError};
+use crate::protocol::dialect::{
+    Answer, Body, Dialect, Fault, OnAnswer, Promises, Setup, SetupError,
+};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{Call, HostOfSlots};
 use crate::workload::dataset::Dataset;
@@ -106,8 +110,15 @@ impl Setup for NativeSetup {
         true
     }
 
-    fn mode(&self, target: &Target, call: Call) -> Result<Option<RingMode>, Fault> {
-        Ok(Native::features(self, target, call)?.map(RingMode::from_features))
+    fn mode(&self, target: &Target, call: Call) -> Result<Promises, Fault> {
+        let features = Native::features(self, target, call)?;
+        Ok(Promises {
+            denies_eviction: false,
+            mode: features.map(RingMode::from_features),
+            kept_for: features
+                .is_some_and(evicts_all_keys)
+                .then_some(Duration::ZERO),
+        })
     }
 }
 
@@ -241,7 +252,12 @@ fn answer(params: &RingParams, frame: &Frame<'_>, each: OnAnswer<'_>) -> Result<
         message::Answer::Owner(found) => Body::Owner(found.route, &found.owner),
         message::Answer::Failed(Failed { code, reason }) => Body::Failed(kind(*code), reason),
     };
-    each(Answer { id, body })
+    let stamp = match answer {
+        message::Answer::Value(value) => Some(value.version.stamp),
+        message::Answer::Stored(stored) => Some(stored.version.stamp),
+        _ => None,
+    };
+    each(Answer { id, stamp, body })
 }
 
 const fn kind(code: FailureCode) -> ErrorKind {
@@ -259,7 +275,7 @@ const fn kind(code: FailureCode) -> ErrorKind {
     }
 }
 
-fn link_config(identity: &Path) -> Result<Arc<LinkConfig>, SetupError> {
+pub(super) fn link_config(identity: &Path) -> Result<Arc<LinkConfig>, SetupError> {
     let read = |name: &str| {
         let path = identity.join(name);
         let pem = input::text(&path).map(String::into_bytes);

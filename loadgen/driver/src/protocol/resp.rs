@@ -6,12 +6,13 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use reporting::RingMode;
 
 use crate::plan::credentials::Credentials;
 use crate::plan::{Plan, Target};
-use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Setup};
+use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Promises, Setup};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{self, Call, HostOfSlots};
 use crate::protocol::login::Login;
@@ -62,15 +63,21 @@ impl Setup for RespSetup {
         true
     }
 
-    fn mode(&self, _target: &Target, call: Call) -> Result<Option<RingMode>, Fault> {
-        let info = ask_text(self, call, ["INFO", "server"])?;
+    fn mode(&self, _target: &Target, call: Call) -> Result<Promises, Fault> {
+        let info = ask_text(self, call, ["INFO", "default"])?;
         let fields = || {
             info.lines()
                 .filter_map(|it| it.strip_prefix("chordite_")?.split_once(':'))
         };
-        Ok(RingMode::from_settings(|name| {
-            Some(fields().find(|it| it.0 == name)?.1.to_owned())
-        }))
+        let mode =
+            RingMode::from_settings(|name| Some(fields().find(|it| it.0 == name)?.1.to_owned()));
+        Ok(Promises {
+            mode,
+            kept_for: info
+                .contains("maxmemory_policy:allkeys-")
+                .then_some(Duration::ZERO),
+            denies_eviction: info.lines().any(|it| it == "evicted_keys:0"),
+        })
     }
 }
 
@@ -126,7 +133,7 @@ impl Dialect for Resp {
                 self.announced.pop_front();
             } else if self.is_ready() {
                 self.next_id += 1;
-                each(Answer { id: None, body })?;
+                each(Answer::plain(body))?;
             } else {
                 self.setup.login.handle_answer(&body)?;
             }

@@ -5,14 +5,13 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use reporting::RingMode;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use crate::plan::Target;
-use crate::protocol::dialect::{Dialect, Fault, OnAnswer, Setup, SetupError};
+use crate::protocol::dialect::{Dialect, Fault, OnAnswer, Promises, Setup, SetupError};
 use crate::protocol::homes::{Call, HostOfSlots};
 use crate::workload::Request;
 
@@ -60,7 +59,7 @@ impl Setup for TlsSetup {
         self.inner.tells_mode()
     }
 
-    fn mode(&self, target: &Target, mut call: Call) -> Result<Option<RingMode>, Fault> {
+    fn mode(&self, target: &Target, mut call: Call) -> Result<Promises, Fault> {
         call.encrypt(link(&self.config, target)?);
         self.inner.mode(target, call)
     }

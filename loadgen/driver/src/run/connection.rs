@@ -64,6 +64,8 @@ pub(crate) struct Connection {
     answered_ns: Cell<u64>,
     /// Since when the connection could take no requests.
     down_since_ns: Cell<Option<u64>>,
+    /// Other connections take the new requests until this time, and until this one has had an answer or owes none.
+    shunned_until_ns: Cell<Option<u64>>,
 }
 
 /// State that exists only while the socket is open.
@@ -90,6 +92,7 @@ impl Connection {
             is_second_try: Cell::new(false),
             answered_ns: Cell::new(0),
             down_since_ns: Cell::new(Some(now_ns)),
+            shunned_until_ns: Cell::new(None),
         }
     }
 
@@ -104,6 +107,39 @@ impl Connection {
     /// Whether the connection can carry a request to `host` now.
     pub(crate) fn reaches(&self, host: &str) -> bool {
         self.status() == Status::Up && !self.is_spare.get() && self.target.name == host
+    }
+
+    /// Whether the connection is up, and its target is not known to refuse or ignore requests.
+    pub(crate) fn is_willing(&self) -> bool {
+        self.is_up() && !self.is_spare.get() && self.shunned_until_ns.get().is_none()
+    }
+
+    /// The target has refused a request, because it starts or stops. A later request tries it again.
+    pub(crate) fn note_refusal(&self, now_ns: u64) {
+        self.shunned_until_ns.set(Some(now_ns + REFUSAL_PAUSE_NS));
+    }
+
+    fn takes_requests(&self, lane: &Lane) -> bool {
+        self.is_up() && !(self.shunned_until_ns.get().is_some() && lane.has_choice.get())
+    }
+
+    fn review_shunning(&self, lane: &Lane, now_ns: u64) {
+        if lane
+            .plan
+            .owners
+            .as_ref()
+            .is_some_and(|it| it.is_shunned(self.number))
+        {
+            self.shunned_until_ns.set(Some(now_ns));
+            // The wait for a node that is seen to be away is no outage besides.
+            self.down_since_ns.update(|it| it.and(Some(now_ns)));
+        } else if let Some(until_ns) = self.shunned_until_ns.get().filter(|it| *it <= now_ns) {
+            // When a host is back on the network, the kernel may wait for seconds more before it sends the
+            // old requests again. New ones would wait behind them.
+            if self.answered_ns.get() > until_ns || !self.awaits_answer() {
+                self.shunned_until_ns.set(None);
+            }
+        }
     }
 
     /// Whether the connection is unused, or waits for a target that has stopped answering.
@@ -142,6 +178,7 @@ impl Connection {
                 tokio::time::sleep(BACKOFF_MIN).await;
                 continue;
             }
+            let was_ended = self.is_ended(&lane);
             let fault = match dial(self.target.address, lane.io_driver).await {
                 // The lane has closed all connections that it knew, and would wait for this one.
                 Ok(_) if lane.closing.get() => break,
@@ -162,25 +199,24 @@ impl Connection {
             if let Some(tracker) = &lane.tracker {
                 tracker.refresh(None);
             }
-            self.record_fault(&lane, &fault, was_up);
+            // A dial to a silent host may fail only after its return.
+            let is_dial = !was_up && !matches!(fault, Fault::Violation(_));
+            if is_dial && (was_ended || self.is_ended(&lane)) {
+                lane.recorder.borrow_mut().counts().dials_to_ended += 1;
+            } else {
+                let example = format!("{}: {fault}", self.target.name);
+                lane.recorder
+                    .borrow_mut()
+                    .disconnected(&fault, was_up, example);
+                if is_dial {
+                    self.begin_outage(&lane, lane.clock.now_ns(), &fault, Self::is_up);
+                }
+            }
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
             if !lane.closing.get() {
                 lane.recorder.borrow_mut().counts().reconnects += 1;
             }
-        }
-    }
-
-    fn record_fault(&self, lane: &Lane, fault: &Fault, was_up: bool) {
-        let mut recorder = lane.recorder.borrow_mut();
-        let is_dial = !was_up && !matches!(fault, Fault::Violation(_));
-        if is_dial && self.is_ended(lane) {
-            recorder.counts().dials_to_ended += 1;
-            return;
-        }
-        recorder.disconnected(fault, was_up, format!("{}: {fault}", self.target.name));
-        if is_dial {
-            self.begin_outage(lane, lane.clock.now_ns(), fault, Self::is_up);
         }
     }
 
@@ -213,7 +249,7 @@ impl Connection {
         }
     }
 
-    /// Whether a run with churn has ended the target itself.
+    /// Whether a run with churn has seen the target end.
     fn is_ended(&self, lane: &Lane) -> bool {
         let owners = lane.plan.owners.as_ref();
         owners.is_some_and(|owners| owners.is_away(self.number))
@@ -225,7 +261,7 @@ impl Connection {
         if self.is_spare.get() {
             return self.down_since_ns.set(Some(now_ns));
         }
-        if self.status.get() != Status::Up {
+        if !self.takes_requests(lane) {
             return;
         }
         let mut wire = self.wire.borrow_mut();
@@ -261,15 +297,16 @@ impl Connection {
         recorder.counts().intended += std::mem::take(&mut source.drawn);
     }
 
-    pub(crate) fn has_room(&self, depth: usize) -> bool {
+    pub(crate) fn has_room(&self, lane: &Lane, depth: usize) -> bool {
         let has_room = |wire: &Wire| wire.window.live() < depth;
-        self.status.get() == Status::Up && self.wire.borrow().as_ref().is_some_and(has_room)
+        self.takes_requests(lane) && self.wire.borrow().as_ref().is_some_and(has_room)
     }
 
     /// Times out old requests. Returns the successor of the connection, if it is retired: when the
     /// target sends nothing for another deadline after the first timeout, or owes an answer for too
     /// long.
     pub(crate) fn sweep(&self, lane: &Lane, now_ns: u64) -> Option<Self> {
+        self.review_shunning(lane, now_ns);
         let deadline_ns = lane.plan.deadline.as_nanos() as u64;
         let mut oldest_ns = None;
         if let Some(wire) = self.wire.borrow_mut().as_mut() {
@@ -282,7 +319,9 @@ impl Connection {
                 oldest_ns.get_or_insert(pending.sent_ns);
             });
         }
-        if let Some(sent_ns) = oldest_ns {
+        // A run with churn has recorded the silence of a shunned target as an event.
+        let is_known = lane.plan.owners.is_some() && self.shunned_until_ns.get().is_some();
+        if let Some(sent_ns) = oldest_ns.filter(|_| !is_known) {
             let fault = Fault::Io("the target is silent".to_owned());
             self.begin_outage(lane, sent_ns, &fault, |it| it.answered_ns.get() > sent_ns);
         }
@@ -431,7 +470,7 @@ impl Connection {
                 self.is_failing.set(false);
                 self.is_second_try.set(false);
                 self.answered_ns.set(now_ns);
-                lane.settle(window, &answer, now_ns)
+                lane.settle(self, window, &answer, now_ns)
             })?;
             let mut is_back = self.answered_ns.get() == now_ns;
             if !wire.dialect.is_ready() {
@@ -537,6 +576,8 @@ const READ_BYTES: usize = 64 * 1024;
 
 /// How long a connection waits for an answer after its deadline.
 const LATE_NS_MAX: u64 = 60_000_000_000;
+
+const REFUSAL_PAUSE_NS: u64 = 250_000_000;
 
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 

@@ -88,7 +88,8 @@ impl Digest<'_> {
             outages,
         };
         summary.failure = abandoned.or_else(|| unanswered(&summary));
-        summary.metrics = metrics(&summary, self.totals);
+        let achieved = self.findings.iter().map(|it| it.achieved as f64).sum();
+        summary.metrics = metrics(&summary, self.totals, achieved);
         summary
     }
 }
@@ -207,14 +208,11 @@ pub fn errors(totals: &Interval) -> Vec<ErrorCount> {
         .collect()
 }
 
-pub fn metrics(summary: &Summary, totals: &Interval) -> Vec<Metric> {
+/// `achieved` is the number of answers that have arrived within the measured part.
+pub fn metrics(summary: &Summary, totals: &Interval, achieved: f64) -> Vec<Metric> {
     let latency = &summary.latency;
     let mut metrics = vec![
-        Metric::new(
-            "throughput",
-            "1/s",
-            summary.counts.completed as f64 / summary.wall_s,
-        ),
+        Metric::new("throughput", "1/s", achieved / summary.wall_s),
         Metric::new("latency_p50", "us", latency.p50_us),
         Metric::new("latency_p90", "us", latency.p90_us),
         Metric::new("latency_p99", "us", latency.p99_us),
@@ -233,6 +231,12 @@ pub fn metrics(summary: &Summary, totals: &Interval) -> Vec<Metric> {
             summary.generator.cpu_per_request_us,
         ),
     ];
+    metrics.extend(
+        summary
+            .workload
+            .rate_per_s
+            .map(|it| Metric::new("offered_rate", "1/s", it)),
+    );
     let unanswered = |name: &str, count: u64| Metric::new(name, "requests", count as f64);
     metrics.push(unanswered(UNANSWERED, totals.latency_all().unanswered()));
     for (kind, latency) in totals.kinds() {

@@ -77,7 +77,7 @@ fn hand_over(lane: &Lane, turn: &mut usize, target: Option<Place>, now_ns: u64) 
         *turn = (*turn + 1) % connections.len();
         let connection = &connections[*turn];
         let is_suitable = target.is_none_or(|target| connection.place() == target);
-        if is_suitable && connection.has_room(depth) {
+        if is_suitable && connection.has_room(lane, depth) {
             connection.fill(lane, now_ns);
             return;
         }

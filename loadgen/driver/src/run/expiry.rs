@@ -6,14 +6,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
-use super::survey;
+use super::{bulk, survey};
 use crate::console::say;
-use crate::plan::{Plan, Protocol, Target};
+use crate::plan::{Plan, Protocol};
 use crate::protocol;
-use crate::protocol::dialect::{Body, Fault, Setup};
-use crate::protocol::homes::Call;
+use crate::protocol::dialect::Dialect;
 use crate::workload::dataset::Dataset;
 
 /// Warns if some keys stay. That does not change the result of the run.
@@ -42,6 +40,9 @@ fn expire(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
             left.len()
         ));
     }
+    let ttl_s = if plan.is_incr { 0 } else { LIFETIME_S };
+    let ask =
+        |dialect: &mut dyn Dialect, id, key, out: &mut Vec<u8>| dialect.expire(id, key, ttl_s, out);
     let mut why = String::new();
     // With a slot map, each key goes to its home first. Any target may then take the rest.
     let homes = plan.homes.as_deref();
@@ -51,7 +52,7 @@ fn expire(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
             let mut keys;
             (keys, left) = left.into_iter().partition::<Vec<_>, _>(is_here);
             if !keys.is_empty()
-                && let Err(fault) = send(setup, target, plan, &mut keys)
+                && let Err(fault) = bulk::send((setup, plan), target, &mut keys, ask, |_, _| {})
             {
                 why = format!("{}: {fault}", target.name);
             }
@@ -68,46 +69,7 @@ fn expire(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
     ))
 }
 
-/// Removes from `keys` those for which the target has confirmed the lifetime.
-fn send(setup: &dyn Setup, target: &Target, plan: &Plan, keys: &mut Vec<u64>) -> Result<(), Fault> {
-    let ttl_s = if plan.is_incr { 0 } else { LIFETIME_S };
-    let mut call = Call::dial_within(target, plan.deadline.max(TIMEOUT_MIN))?;
-    let (mut dialect, mut input) = (setup.open(target)?, Vec::new());
-    while !dialect.is_ready() {
-        call.converse(&mut *dialect, Vec::new(), &mut input, &mut |_| Ok(()))?;
-    }
-    let (mut end, mut refusal) = (keys.len(), None);
-    while end > 0 {
-        let (start, mut out) = (end.saturating_sub(BATCH_MAX), Vec::new());
-        for (id, key) in (0..).zip(&keys[start..end]) {
-            dialect.expire(id, *key, ttl_s, &mut out);
-        }
-        let (mut answers, mut refused) = (0, Vec::new());
-        while answers < end - start {
-            let out = std::mem::take(&mut out);
-            call.converse(&mut *dialect, out, &mut input, &mut |answer| {
-                if let Body::Failed(_, why) = answer.body {
-                    let at = answer.id.map_or(answers, |id| id as usize);
-                    refused.extend(keys[start..end].get(at).copied());
-                    refusal = Some(Fault::Link(why.to_owned()));
-                }
-                answers += 1;
-                Ok(())
-            })?;
-        }
-        keys.splice(start..end, refused);
-        end = start;
-    }
-    call.end(&mut *dialect);
-    refusal.map_or(Ok(()), Err)
-}
-
 const LIFETIME_S: u16 = 3_600;
-
-/// A batch fits into the buffers of the sockets, so that sending it never waits for the answers.
-const BATCH_MAX: usize = 256;
 
 /// So many keys take long enough to be worth a line.
 const SLOW_KEYS_MIN: usize = 100_000;
-
-const TIMEOUT_MIN: Duration = Duration::from_secs(1);

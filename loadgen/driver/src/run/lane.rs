@@ -58,6 +58,12 @@ pub(crate) struct Lane {
     pub(crate) closing: Cell<bool>,
     /// Time of the last measured answer.
     pub(crate) last_answer_ns: Cell<u64>,
+    /// The start and the end of the measured part, and the answers that have arrived in it. Those to requests
+    /// of the warm-up count too, because a target that is behind spends measured time on them.
+    pub(crate) measured_ns: Cell<(u64, u64)>,
+    pub(crate) achieved: Cell<u64>,
+    /// Whether a connection is up whose target takes requests. Otherwise no connection is shunned.
+    pub(crate) has_choice: Cell<bool>,
     /// Counts sends and receives, so that idle spinning can be told from work.
     pub(crate) activity: Cell<u64>,
     /// No connection has room. The search for one stops until an answer arrives or the next sweep
@@ -81,6 +87,9 @@ impl Lane {
     pub(crate) fn note_connections(&self) {
         let connections = self.connections.borrow();
         let up = connections.iter().filter(|it| it.status() == Status::Up);
+        // With a slot map, a target is the only one for its keys.
+        self.has_choice
+            .set(!self.plan.is_direct && connections.iter().any(|it| it.is_willing()));
         self.source
             .borrow_mut()
             .set_reached(up.map(|it| it.place()));
@@ -89,6 +98,7 @@ impl Lane {
     /// Finds the request that an answer belongs to and checks the answer.
     pub(crate) fn settle(
         &self,
+        from: &Connection,
         window: &mut Window,
         answer: &Answer<'_>,
         now_ns: u64,
@@ -98,7 +108,12 @@ impl Lane {
             None => window.complete_next(|pending| self.end_silent(&pending, now_ns)),
         };
         match found {
-            Match::Request(pending) => self.judge(&pending, &answer.body, now_ns),
+            Match::Request(pending) => match answer.body {
+                Body::Failed(ErrorKind::NotMember, _) if self.divert(&pending, from, now_ns) => {
+                    Ok(())
+                }
+                _ => self.judge(&pending, answer, now_ns),
+            },
             Match::Answered => Ok(()),
             Match::Nobody => Err(Fault::violation("an answer without a request")),
         }
@@ -118,18 +133,52 @@ impl Lane {
     /// Sends a read or lookup again, as a client would whose node has died. Only with churn, and
     /// for a second at most.
     fn repeat(&self, pending: &Pending, now_ns: u64) -> bool {
-        let is_in_time = now_ns.saturating_sub(pending.intended_ns) < REPEAT_NS_MAX;
+        let age_ns = now_ns.saturating_sub(pending.intended_ns);
         let is_write = !matches!(pending.request.kind, Kind::Get | Kind::Lookup(_));
-        if self.plan.owners.is_none() || !is_in_time || is_write || pending.is_overdue {
+        if self.plan.owners.is_none() || age_ns >= REPEAT_NS_MAX || is_write || pending.is_overdue {
             return false;
         }
-        let is_taken = self.source.borrow_mut().again(Due {
-            request: pending.request,
-            intended_ns: pending.intended_ns,
-            measured: pending.measured,
-            is_repeat: true,
-            is_asking: false,
-        });
+        // The pauses grow, so that an outage does not multiply the load.
+        let pause_ns = if pending.is_repeat {
+            (age_ns / 2).min(REPEAT_NS_MAX - age_ns)
+        } else {
+            0
+        };
+        let is_taken = self
+            .source
+            .borrow_mut()
+            .again(pending.again(), now_ns + pause_ns);
+        self.recorder.borrow_mut().counts().repeated += u64::from(is_taken && pending.measured);
+        is_taken
+    }
+
+    /// Sends a request to another node, because its own one starts or stops. That node has not applied it.
+    #[cold]
+    fn divert(&self, pending: &Pending, from: &Connection, now_ns: u64) -> bool {
+        // A node also gives this answer when it has waited in vain for a slot, and that is a failure of the ring.
+        let is_prompt = now_ns.saturating_sub(pending.sent_ns) < REPEAT_NS_MAX;
+        let age = Duration::from_nanos(now_ns.saturating_sub(pending.intended_ns));
+        if !is_prompt || pending.is_overdue || age >= self.plan.deadline {
+            return false;
+        }
+        let connections = self.connections.borrow();
+        let refusing = connections.iter().filter(|it| it.number == from.number);
+        refusing.for_each(|it| it.note_refusal(now_ns));
+        self.note_connections();
+        let Some(other) = connections.iter().find(|it| it.is_willing()) else {
+            return false;
+        };
+        if let Some(owners) = &self.plan.owners {
+            owners.note_refusal(from.number);
+        }
+        if let Some(tracker) = &self.tracker {
+            tracker.refresh(None);
+        }
+        let is_taken = self
+            .source
+            .borrow_mut()
+            .redirect(pending.again(), Some(other.number));
+        self.forwarded.set(true);
         self.recorder.borrow_mut().counts().repeated += u64::from(is_taken && pending.measured);
         is_taken
     }
@@ -152,11 +201,8 @@ impl Lane {
         let target = named.filter(|_| is_prompt).map(|it| it.number);
         let age = Duration::from_nanos(now_ns.saturating_sub(pending.intended_ns));
         let due = Due {
-            request: pending.request,
-            intended_ns: pending.intended_ns,
-            measured: pending.measured,
-            is_repeat: true,
             is_asking: to.is_ask && target.is_some(),
+            ..pending.again()
         };
         let is_in_time = age < self.plan.deadline && !pending.is_overdue;
         let is_taken = is_in_time && self.source.borrow_mut().redirect(due, target);
@@ -234,9 +280,9 @@ impl Lane {
         self.record(pending, now_ns, None);
     }
 
-    fn judge(&self, pending: &Pending, body: &Body<'_>, now_ns: u64) -> Result<(), Fault> {
+    fn judge(&self, pending: &Pending, answer: &Answer<'_>, now_ns: u64) -> Result<(), Fault> {
         let request = &pending.request;
-        match (request.kind, *body) {
+        match (request.kind, answer.body) {
             (Kind::Get | Kind::Put, Body::Value { key, value, route }) => {
                 let named = key.is_none_or(|key| key == self.data.key(request.key));
                 let verified = self.data.verify(request.key, value);
@@ -244,7 +290,10 @@ impl Lane {
                 let seen = verified.unwrap_or(0);
                 if request.kind == Kind::Put {
                     self.count_confirmed(pending, seen);
-                } else if self.data.observe(request.key, pending.tick, seen) {
+                } else if self
+                    .data
+                    .observe(request.key, pending.tick, seen, answer.stamp)
+                {
                     self.recorder.borrow_mut().counts().old += 1;
                 }
                 self.record(pending, now_ns, route);
@@ -259,6 +308,11 @@ impl Lane {
                 self.write_after(pending, now_ns);
             }
             (Kind::Put, Body::Stored(route)) => {
+                if let Some(stamp) = answer.stamp
+                    && let Some(mut writes) = self.data.writes(request.key)
+                {
+                    writes.note_stamp(stamp);
+                }
                 self.end_write(pending, Stored::Confirmed);
                 self.record(pending, now_ns, route);
             }
@@ -316,6 +370,9 @@ impl Lane {
     }
 
     fn record(&self, pending: &Pending, now_ns: u64, route: Option<proto::message::Route>) {
+        let (begin_ns, end_ns) = self.measured_ns.get();
+        self.achieved
+            .update(|it| it + u64::from((begin_ns..end_ns).contains(&now_ns)));
         if pending.measured {
             self.last_answer_ns.set(now_ns);
             self.recorder.borrow_mut().answered(pending, now_ns, route);
@@ -364,7 +421,7 @@ impl Lane {
         let counts = recorder.counts();
         counts.absent += u64::from(pending.measured);
         let lost = pending.stored_before || (is_put && self.data.lasting && !preloading);
-        counts.lost += u64::from(lost);
+        counts.lost += u64::from(lost && !self.data.excuse_absence());
     }
 }
 
@@ -381,4 +438,4 @@ enum Stored {
 }
 
 /// How long a request is repeated, from the time when it was due.
-const REPEAT_NS_MAX: u64 = 1_000_000_000;
+pub(super) const REPEAT_NS_MAX: u64 = 1_000_000_000;

@@ -1,4 +1,4 @@
-//! Asks the ring for its routing and mode before a run.
+//! Asks the ring for its routing and its promises before a run.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
@@ -10,31 +10,47 @@ use http_client::password::Bearer;
 use reporting::RingMode;
 use serde_json::Value;
 
-use crate::plan::Plan;
-use crate::protocol::dialect::{Setup, SetupError};
+use crate::plan::{Plan, Protocol};
+use crate::protocol::dialect::{Promises, Setup, SetupError};
 use crate::protocol::homes::Call;
 
-/// The mode that the admin port of the plan tells, or else the first target that answers. It is
-/// `None` if no target tells it.
-pub(crate) fn ask(plan: &Plan, setup: &Arc<dyn Setup>) -> Result<Option<RingMode>, SetupError> {
+/// The promises that the admin port of the plan tells, or else the first target that answers.
+pub(crate) fn ask(plan: &Plan, setup: &Arc<dyn Setup>) -> Result<Promises, SetupError> {
     if let Some(admin) = plan.admin {
-        return of_admin(admin).map_err(|error| SetupError(format!("--admin {admin}: {error}")));
+        return of_admin(admin, &plan.protocol)
+            .map_err(|error| SetupError(format!("--admin {admin}: {error}")));
     }
     let (tell, told) = mpsc::channel();
-    let targets = Vec::from_iter(plan.targets.iter().take(TARGETS_MAX).cloned());
+    let targets = Vec::from_iter(
+        plan.present_targets()
+            .take(TARGETS_MAX)
+            .map(|it| it.1.clone()),
+    );
     let (tells_mode, setup) = (setup.tells_mode(), setup.clone());
     let ask = move || {
         let ask = |target| setup.mode(target, Call::dial(target).ok()?).ok();
-        tell.send(targets.iter().find_map(ask).flatten())
+        tell.send(targets.iter().find_map(ask))
     };
     // A silent target must not hold up the run, which reports such targets itself.
     let is_asked = tells_mode && thread::Builder::new().spawn(ask).is_ok();
     Ok(is_asked
         .then(|| told.recv_timeout(PATIENCE).ok()?)
-        .flatten())
+        .flatten()
+        .unwrap_or_default())
 }
 
-fn of_admin(admin: SocketAddr) -> Result<Option<RingMode>, Box<dyn std::error::Error>> {
+/// Whether all targets say that they have evicted nothing.
+pub(crate) fn deny_eviction(plan: &Plan, setup: &dyn Setup) -> bool {
+    let ask = |target| setup.mode(target, Call::dial_within(target, PATIENCE)?);
+    plan.targets
+        .iter()
+        .all(|target| ask(target).is_ok_and(|it| it.denies_eviction))
+}
+
+fn of_admin(
+    admin: SocketAddr,
+    protocol: &Protocol,
+) -> Result<Promises, Box<dyn std::error::Error>> {
     let client = Client::new(admin, PATIENCE).with_password(Bearer::from_environment()?);
     let answer = client.ask("GET", "/status", &[])?;
     if !answer.status().is_success() {
@@ -46,7 +62,17 @@ fn of_admin(admin: SocketAddr) -> Result<Option<RingMode>, Box<dyn std::error::E
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned)
     };
-    Ok(RingMode::from_settings(|name| status.get(name).map(text)))
+    let kept_for_s = match status["eviction"] == "allkeys-lru" {
+        true => Some(0),
+        false => status["ttl_default_s"]
+            .as_u64()
+            .filter(|_| *protocol == Protocol::Dht),
+    };
+    Ok(Promises {
+        denies_eviction: false,
+        mode: RingMode::from_settings(|name| status.get(name).map(text)),
+        kept_for: kept_for_s.map(Duration::from_secs),
+    })
 }
 
 const TARGETS_MAX: usize = 3;

@@ -16,7 +16,13 @@ pub fn raise_limit() -> rustix::io::Result<()> {
 pub(crate) fn reserve(plan: &Plan) -> Result<(), SetupError> {
     // If this fails, the old limit decides.
     let _ = raise_limit();
-    let needed = u64::from(plan.connections) + u64::from(plan.threads) * OF_THREAD + OF_PROCESS;
+    // A run with churn watches each node on a link, and asks its admin port.
+    let watches = plan
+        .owners
+        .as_ref()
+        .map_or(0, |_| 2 * plan.targets.len() as u64);
+    let needed =
+        watches + u64::from(plan.connections) + u64::from(plan.threads) * OF_THREAD + OF_PROCESS;
     match getrlimit(Resource::Nofile).current {
         Some(allowed) if allowed < needed => Err(SetupError(format!(
             "{} connections need {needed} open files, but the limit is {allowed}: lower \

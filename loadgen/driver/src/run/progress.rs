@@ -60,6 +60,12 @@ impl Progress {
         self.share(stored as f64 / self.keys.max(1) as f64);
     }
 
+    /// The last check has read so many of `all` values.
+    pub(crate) fn checked(&mut self, read: u64, all: u64) {
+        self.news = format!("check: {read} of {all} values");
+        self.share(read as f64 / all as f64);
+    }
+
     /// A second of the measured part is complete.
     pub(crate) fn second(
         &mut self,

@@ -50,8 +50,8 @@ pub(crate) struct Source {
     /// that follow a read. There is one queue for all targets, or with `homes` one for each [`Place`].
     backlogs: Vec<Backlog>,
     shards: u8,
-    /// Requests to be repeated in a moment.
-    later: Vec<Due>,
+    /// Requests to be repeated, each with the earliest time for that.
+    later: Vec<(u64, Due)>,
     connections_each: usize,
     /// Measured requests that were never sent because of an outage.
     pub(crate) unsent_held: u64,
@@ -79,7 +79,7 @@ enum Phase {
     Preload(Preload),
     Closed(Span),
     Open(Span),
-    /// The load is over, but redirections are still followed.
+    /// The load is over, but requests are still redirected and repeated.
     Drain,
 }
 
@@ -154,12 +154,11 @@ impl Source {
         self.depth
     }
 
-    /// Takes a request back, to be sent again after the next [`Source::resume`]. Refuses it when
-    /// the run is over.
-    pub(crate) fn again(&mut self, due: Due) -> bool {
-        let is_load = matches!(self.phase, Phase::Open(_));
+    /// Takes a request back, to be sent again from `at_ns` on. Refuses it when the run is over.
+    pub(crate) fn again(&mut self, due: Due, at_ns: u64) -> bool {
+        let is_load = matches!(self.phase, Phase::Open(_) | Phase::Drain);
         if is_load {
-            self.later.push(due);
+            self.later.push((at_ns, due));
         }
         is_load
     }
@@ -174,14 +173,14 @@ impl Source {
         self.backlogs[home].redirected += 1;
         match target.map(|it| self.queue_for((it, 0))) {
             Some(queue) => self.backlogs[queue].due.push_back(due),
-            None => self.later.push(due),
+            None => self.later.push((0, due)),
         }
         true
     }
 
     /// Moves the waiting requests to the queues of their new targets.
     pub(crate) fn reroute(&mut self, map: &SlotMap) {
-        self.resume();
+        self.resume(u64::MAX);
         self.homes = Some(map.homes.clone());
         let queues = vec![Backlog::default(); map.targets.len() * usize::from(self.shards)];
         for old in std::mem::replace(&mut self.backlogs, queues) {
@@ -259,9 +258,9 @@ impl Source {
         }
     }
 
-    /// Makes the requests due that were taken back.
-    pub(crate) fn resume(&mut self) {
-        for due in std::mem::take(&mut self.later) {
+    /// Makes the requests due that were taken back until `now_ns`.
+    pub(crate) fn resume(&mut self, now_ns: u64) {
+        for (_, due) in Vec::from_iter(self.later.extract_if(.., |it| it.0 <= now_ns)) {
             let queue = self.queue_of(due.request.key);
             self.backlogs[queue].due.push_back(due);
         }
@@ -383,7 +382,7 @@ impl Source {
     /// Ends the current phase, and calls `unsent` for each request that was still waiting.
     pub(crate) fn end(&mut self, mut unsent: impl FnMut(&Due)) {
         self.phase = Phase::Idle;
-        self.resume();
+        self.resume(u64::MAX);
         let held = self.backlogs.iter().filter(|it| it.is_held);
         let held = held.flat_map(|it| &it.due).filter(|due| due.measured);
         self.unsent_held += held.count() as u64;
@@ -392,17 +391,18 @@ impl Source {
         }
     }
 
-    /// Like [`Source::end`], but keeps the redirected requests, which are under way.
+    /// Like [`Source::end`], but keeps the redirected and repeated requests, which are under way.
     pub(crate) fn begin_drain(&mut self, unsent: impl FnMut(&Due)) {
-        self.resume();
+        let later = std::mem::take(&mut self.later);
         let mut kept = vec![Backlog::default(); self.backlogs.len()];
         for (old, new) in self.backlogs.iter_mut().zip(&mut kept) {
-            if self.homes.is_some() && !old.is_held {
+            if !old.is_held {
                 (new.due, old.due) = old.due.drain(..).partition(|due| due.is_repeat);
             }
         }
         self.end(unsent);
         (self.phase, self.backlogs) = (Phase::Drain, kept);
+        self.later = later;
     }
 
     /// Records the result of a preload write. A failed write is retried.
@@ -540,7 +540,7 @@ mod tests {
             assert!(source.redirect(due, None));
         }
         assert!(source.take(0, 0, (0, 0)).is_none() && source.take(0, 0, (1, 0)).is_some());
-        source.resume();
+        source.resume(u64::MAX);
         let repeats = [(); 6].map(|()| source.take(0, 0, (0, 0)).unwrap().is_repeat);
         assert_eq!(repeats, [true, true, true, true, true, false]);
     }

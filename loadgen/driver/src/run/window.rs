@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::source::Due;
 use crate::workload::Request;
 
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +50,14 @@ impl Pending {
             answered: true,
             is_overdue: false,
             is_waiting: true,
+        }
+    }
+
+    /// The next attempt of this request.
+    pub(crate) const fn again(&self) -> Due {
+        Due {
+            is_repeat: true,
+            ..Due::new(self.request, self.intended_ns, self.measured)
         }
     }
 }

@@ -19,7 +19,7 @@ use super::RunError;
 use super::connection::{Connection, Status};
 use super::cpu::CpuTime;
 use super::dispatch::dispatch;
-use super::lane::{Clock, Lane};
+use super::lane::{Clock, Lane, REPEAT_NS_MAX};
 use super::outages::Outages;
 use super::recorder::{INTERVAL_NS, Interval, Recorder};
 use super::runtime::{IoDriver, Runtime};
@@ -64,6 +64,8 @@ pub(crate) struct Finding {
     pub(crate) spun: Duration,
     /// Length of the measured part.
     pub(crate) wall: Duration,
+    /// The answers that have arrived in that time.
+    pub(crate) achieved: u64,
     pub(crate) io_driver: IoDriver,
     pub(crate) outages: Vec<Outage>,
     /// Requests that were never sent because of these outages.
@@ -119,6 +121,9 @@ impl Worker {
             full: false.into(),
             forwarded: false.into(),
             last_answer_ns: 0.into(),
+            measured_ns: (0, 0).into(),
+            achieved: 0.into(),
+            has_choice: false.into(),
             activity: 0.into(),
             spun_ns: 0.into(),
         }
@@ -222,6 +227,7 @@ async fn measure(lane: &Rc<Lane>, thread: u32, start_ns: u64) -> Result<Finding,
     let intervals = plan
         .duration
         .map(|length| length.as_nanos().div_ceil(INTERVAL_NS.into()));
+    lane.measured_ns.set((begin_ns, end_ns));
     sleep_until(lane, start_ns).await;
     let span = Span {
         begin_ns,
@@ -253,6 +259,7 @@ async fn measure(lane: &Rc<Lane>, thread: u32, start_ns: u64) -> Result<Finding,
     let cpu_before = CpuTime::of_thread();
     let abandoned = await_end(lane, end_ns).await.err();
     let ended_ns = lane.clock.now_ns().min(end_ns);
+    let achieved = lane.achieved.get();
     let cpu = CpuTime::of_thread().since(&cpu_before);
     let spun = Duration::from_nanos(lane.spun_ns.get());
     if let Some(dispatcher) = dispatcher {
@@ -268,16 +275,16 @@ async fn measure(lane: &Rc<Lane>, thread: u32, start_ns: u64) -> Result<Finding,
     }
     // With a limited number of requests, the measured part ends with the last answer.
     let by_number = plan.requests.is_some() && ended_ns < end_ns && !lane.halted.get();
-    let until_ns = if by_number {
-        lane.last_answer_ns.get()
-    } else {
-        ended_ns
+    let (until_ns, achieved) = match by_number {
+        true => (lane.last_answer_ns.get(), lane.achieved.get()),
+        false => (ended_ns, achieved),
     };
     let wall = Duration::from_nanos(until_ns.saturating_sub(begin_ns).max(1));
     Ok(Finding {
         cpu,
         spun,
         wall,
+        achieved,
         io_driver: lane.io_driver,
         outages: lane.outages.borrow().within(begin_ns, ended_ns),
         unsent_held: lane.source.borrow().unsent_held,
@@ -295,7 +302,13 @@ async fn drain(lane: &Lane, grace: Duration) {
     }
     lane.source.borrow_mut().begin_drain(unsent(now_ns));
     let is_drained = || !awaits_answer(lane) && lane.source.borrow().is_sent();
-    pause_until(lane.plan.deadline + SWEEP * 5, is_drained).await;
+    // With churn, the last attempt of a request may be yet to come.
+    let repeats = lane.plan.owners.as_ref().map_or(0, |_| REPEAT_NS_MAX);
+    pause_until(
+        lane.plan.deadline + Duration::from_nanos(repeats) + SWEEP * 5,
+        is_drained,
+    )
+    .await;
     lane.source.borrow_mut().end(unsent(lane.clock.now_ns()));
 }
 
@@ -353,7 +366,7 @@ async fn sweep(lane: Rc<Lane>, interrupt: Arc<AtomicBool>) {
         }
         let now_ns = lane.clock.now_ns();
         lane.full.set(false);
-        lane.source.borrow_mut().resume();
+        lane.source.borrow_mut().resume(now_ns);
         let sweep = |connection: &Rc<Connection>| connection.sweep(&lane, now_ns);
         let successors = Vec::from_iter(lane.connections.borrow().iter().filter_map(sweep));
         let mut connections = lane.connections.borrow_mut();

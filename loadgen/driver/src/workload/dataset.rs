@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Instant;
 
 use proto::key::Key;
 
@@ -10,6 +11,7 @@ use crate::workload::counters::Counters;
 use crate::workload::inserts::Inserts;
 use crate::workload::keyspace::{self, Popularity};
 use crate::workload::payload::{Payloads, ValueSizes, Wrong};
+use crate::workload::prefix::KeyPrefix;
 use crate::workload::writes::Writes;
 
 /// The keys and values that a run reads and writes.
@@ -26,6 +28,7 @@ pub struct Data {
 
 pub struct Dataset {
     data_seed: u64,
+    pub(crate) prefix: Option<KeyPrefix>,
     payloads: Payloads,
     /// One bit for each key, set when a write of it is confirmed. Bits are never cleared, so
     /// threads need no memory ordering: a thread that sees a bit late skips one check but reports
@@ -35,8 +38,8 @@ pub struct Dataset {
     maybe_stored: Mutex<BTreeSet<u64>>,
     /// The writes of the first keys. Reads of the others are not checked for old values.
     watched: Box<[Mutex<Writes>]>,
-    /// Whether no other generator writes these keys, so that a value of another run is old too.
-    is_alone: bool,
+    /// The number of reads that have found a value which another run wrote during this one.
+    foreign: AtomicU64,
     /// The sequence numbers of each thread count from here. Each run draws its own start, and so
     /// knows its own values.
     pub(crate) first_count: u64,
@@ -44,19 +47,14 @@ pub struct Dataset {
     pub(crate) counters: Counters,
     /// The keys that the run adds.
     pub inserts: Inserts,
-    /// Whether values never expire. A missing value counts as lost only if this is true.
+    /// Whether the run gives its values no lifetime.
     pub(crate) lasting: bool,
+    /// The time from which the targets may evict such values, or let them expire.
+    pub(crate) kept_until: OnceLock<Instant>,
+    excused: AtomicU64,
 }
 
 impl Dataset {
-    /// Like `new`, for a run that has the keys for itself and checks all of them for old values.
-    pub fn with_last_writes(data: &Data) -> Self {
-        Self {
-            is_alone: true,
-            ..Self::watching(data, data.keys)
-        }
-    }
-
     /// Like `new`, and checks at most `keys_max` keys for old values.
     pub(crate) fn watching(data: &Data, keys_max: u64) -> Self {
         let keys = 0..data.keys.min(keys_max);
@@ -83,20 +81,24 @@ impl Dataset {
         let words = (data.keys + room).div_ceil(64);
         Self {
             data_seed: data.data_seed,
+            prefix: None,
             payloads: Payloads::new(data.data_seed),
             stored: (0..words).map(|_| AtomicU64::new(0)).collect(),
             maybe_stored: Mutex::default(),
             watched: Box::default(),
-            is_alone: false,
+            foreign: AtomicU64::new(0),
             first_count: rand::random_range(0..1 << (super::THREAD_SHIFT - 1)),
             counters: Counters::default(),
             inserts: Inserts::new(data.keys, room),
             lasting: data.ttl_s == 0,
+            kept_until: OnceLock::new(),
+            excused: AtomicU64::new(0),
         }
     }
 
     pub fn key(&self, index: u64) -> Key {
-        keyspace::key(self.data_seed, index)
+        let key = keyspace::key(self.data_seed, index);
+        self.prefix.as_ref().map_or(key, |it| it.spell(&key))
     }
 
     /// Appends the value that write `sequence` stores under key `index`.
@@ -133,9 +135,23 @@ impl Dataset {
         self.stored[(index / 64) as usize].load(Ordering::Relaxed) & 1 << (index % 64) != 0
     }
 
-    /// Whether a read of key `index` that starts now must find a value.
+    /// Whether a read of key `index` that starts now must find a value, unless that may be dropped.
     pub fn must_exist(&self, index: u64) -> bool {
         self.lasting && self.is_stored(index)
+    }
+
+    /// Whether the targets have a right to lack a stored value by now. Such absences are counted apart.
+    pub(crate) fn excuse_absence(&self) -> bool {
+        let is_excused = self
+            .kept_until
+            .get()
+            .is_some_and(|it| *it <= Instant::now());
+        self.excused.fetch_add(is_excused.into(), Ordering::Relaxed);
+        is_excused
+    }
+
+    pub fn excused_absences(&self) -> u64 {
+        self.excused.load(Ordering::Relaxed)
     }
 
     /// The keys to which the run may have given a value.
@@ -154,16 +170,32 @@ impl Dataset {
     }
 
     /// Whether the value of write `found` is old for a read that begins and ends now.
-    pub fn is_outdated(&self, index: u64, found: u64) -> bool {
+    pub(crate) fn is_outdated(&self, index: u64, found: u64, stamp: Option<u64>) -> bool {
         let floor = self.writes(index).map_or(0, |writes| writes.floor());
-        self.observe(index, floor, found)
+        self.observe(index, floor, found, stamp)
     }
 
-    /// See [`Writes::observe`]. `found` is 0 for a value that is too short to name its write.
-    pub(crate) fn observe(&self, index: u64, floor: u64, found: u64) -> bool {
-        self.writes(index).is_some_and(|mut writes| {
-            found != 0 && (self.is_alone || writes.is_own(found)) && writes.observe(floor, found)
-        })
+    /// See [`Writes::observe`]. `found` is 0 for a value that is too short to name its write. `stamp` is
+    /// that of its version, if the protocol tells it.
+    pub(crate) fn observe(&self, index: u64, floor: u64, found: u64, stamp: Option<u64>) -> bool {
+        let Some(mut writes) = self.writes(index).filter(|_| found != 0) else {
+            return false;
+        };
+        if writes.is_own(found) {
+            return writes.observe(floor, found);
+        }
+        // Until a write of this run is confirmed, the key may hold the value of any earlier one.
+        if floor == 0 {
+            return false;
+        }
+        let is_old = stamp.is_some_and(|it| writes.predates(it));
+        self.foreign
+            .fetch_add(u64::from(!is_old), Ordering::Relaxed);
+        is_old
+    }
+
+    pub fn foreign_values(&self) -> u64 {
+        self.foreign.load(Ordering::Relaxed)
     }
 }
 
@@ -187,19 +219,21 @@ mod tests {
     };
 
     #[test]
-    fn a_value_of_another_run_is_old_only_if_no_other_generator_writes() {
-        for data in [
-            Dataset::with_last_writes(&DATA),
-            Dataset::watching(&DATA, 1),
-        ] {
-            for sequence in [5, 6] {
-                let mut writes = data.writes(0).unwrap();
-                let began = writes.begin(sequence);
-                writes.confirm(sequence, began);
-            }
-            let found = [0, 5, 6, 99].map(|it| data.is_outdated(0, it));
-            assert_eq!(found, [false, true, false, data.is_alone]);
+    fn a_value_of_another_run_is_old_only_if_its_version_is_from_before_this_run() {
+        let data = Dataset::watching(&DATA, 1);
+        assert!(!data.is_outdated(0, 99, Some(1)));
+        for sequence in [5, 6] {
+            let mut writes = data.writes(0).unwrap();
+            let began = writes.begin(sequence);
+            writes.note_stamp(sequence * 10);
+            writes.confirm(sequence, began);
         }
+        assert_eq!(
+            [0, 5, 6].map(|it| data.is_outdated(0, it, None)),
+            [false, true, false]
+        );
+        let found = [Some(49), Some(61), None].map(|it| data.is_outdated(0, 99, it));
+        assert_eq!((found, data.foreign_values()), ([true, false, false], 2));
     }
 
     #[test]

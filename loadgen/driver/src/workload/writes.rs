@@ -25,6 +25,8 @@ pub(crate) struct Writes {
     forgotten: u64,
     /// Covers the counts of all writes.
     own: Option<RangeInclusive<u64>>,
+    /// The stamp in the version of the first confirmed write.
+    first_stamp: Option<u64>,
 }
 
 impl Writes {
@@ -41,6 +43,15 @@ impl Writes {
         self.open.remove(&sequence);
         self.floor = self.floor.max(began);
         self.apply(sequence);
+    }
+
+    pub(crate) fn note_stamp(&mut self, stamp: u64) {
+        self.first_stamp.get_or_insert(stamp);
+    }
+
+    /// Whether the first confirmed write has replaced a value with this stamp.
+    pub(crate) fn predates(&self, stamp: u64) -> bool {
+        Some(stamp) < self.first_stamp
     }
 
     /// Notes that a write has no confirmation so far.

@@ -6,7 +6,7 @@ use crate::plot::{Mark, Plot};
 use crate::{ChurnEvent, Summary};
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub(super) struct Events {
+pub(crate) struct Events {
     length_s: f64,
     /// Those within the measured part.
     list: Vec<ChurnEvent>,
@@ -15,7 +15,7 @@ pub(super) struct Events {
 }
 
 impl Events {
-    pub(super) fn of(summary: &Summary) -> Self {
+    pub(crate) fn of(summary: &Summary) -> Self {
         let ends = summary.intervals.iter().map(|it| it.start_s + it.length_s);
         let length_s = ends.fold(summary.wall_s, f64::max);
         let churn = summary.churn.iter().flat_map(|churn| &churn.events);
@@ -45,7 +45,7 @@ impl Events {
         }
     }
 
-    pub(super) fn is_at_rest(&self, start_s: f64, end_s: f64) -> bool {
+    pub(crate) fn is_at_rest(&self, start_s: f64, end_s: f64) -> bool {
         let mut events = self.list.iter();
         self.unrest_s
             .iter()
@@ -85,7 +85,7 @@ fn last_step(event: &ChurnEvent) -> Option<&'static str> {
     (event.is_end() || event.what == "join").then_some("ready")
 }
 
-fn is_partition(event: &ChurnEvent) -> bool {
+pub(crate) fn is_partition(event: &ChurnEvent) -> bool {
     matches!(&*event.what, "isolate" | "cut link" | "cut direction")
 }
 

@@ -8,6 +8,7 @@ use super::timeline::Tagged;
 use super::{percentile_plot, percentile_series};
 use crate::Summary;
 use crate::plot::Plot;
+use crate::review::{Review, Split};
 
 /// A plot, and the sentences below it.
 #[derive(Debug)]
@@ -37,17 +38,25 @@ pub(super) struct Opening {
 
 impl Opening {
     /// `what` names the requests of `tagged`. `total` stands in for them if the log is missing.
-    pub(super) fn of(summary: &Summary, what: &str, tagged: &Tagged, total: &Latencies) -> Self {
-        let (rest, churn) = (&tagged.at_rest, &tagged.under_churn);
-        let mut sum = rest.latencies.clone();
-        sum.add(&churn.latencies);
-        let is_split = summary.churn.is_some() && !sum.is_empty();
-        let (curves, caption) = if is_split {
-            let parts = [("at rest", rest), ("under churn", churn)];
-            let curves = parts.map(|(name, it)| (name.to_owned(), &it.latencies));
-            (curves.to_vec(), split_caption(tagged))
+    pub(super) fn of(
+        summary: &Summary,
+        review: &Review,
+        what: &str,
+        tagged: &Tagged,
+        total: &Latencies,
+    ) -> Self {
+        let is_split = review.split.is_some();
+        let (curves, caption) = if let Some(split) = &review.split {
+            let curves = split
+                .parts()
+                .map(|(name, it)| (name.to_owned(), &it.shown(summary).latencies));
+            (curves.to_vec(), split_caption(split))
         } else {
-            let all = if sum.is_empty() { total } else { &sum };
+            let all = if tagged.sum.is_empty() {
+                total
+            } else {
+                &tagged.sum
+            };
             let caption = "All that were due in the measured part.".to_owned();
             (vec![("whole run".to_owned(), all)], caption)
         };
@@ -78,9 +87,9 @@ pub(super) fn hops(summary: &Summary) -> Option<Picture> {
     hop_picture(&format!("Hops of {what}"), &rows)
 }
 
-fn split_caption(tagged: &Tagged) -> String {
-    let rest = "all nodes were members, and no event or partition was under way";
-    match (tagged.at_rest.seconds, tagged.under_churn.seconds) {
+fn split_caption(split: &Split) -> String {
+    let rest = "no ended node was still away, and no partition was under way";
+    match (split.at_rest.seconds, split.under_churn.seconds) {
         (0, _) => format!("There are no samples at rest, which needs a second in which {rest}."),
         (_, 0) => format!("There are no samples under churn: in each second {rest}."),
         (calm, other) => {

@@ -53,7 +53,13 @@ fn page_of(events: &[(f64, &str)], ring: Option<RingSettings>) -> String {
     let unanswered = ["unanswered", "unanswered_lookup"];
     summary.metrics = unanswered.map(|name| Metric::new(name, "", 100.0)).into();
     summary.hops = Vec::from_iter(Hops::of("recursive", &[0, 250, 250], 0, 0));
-    render_with_log(&summary, &total.ranked(), &log).unwrap()
+    render_with_log(
+        &summary,
+        &total.ranked(),
+        &log,
+        &Review::new(&summary, &log, Vec::new()),
+    )
+    .unwrap()
 }
 
 const KILL: [(f64, &str); 3] = [(2.2, "kill"), (3.1, "start"), (3.8, "ready")];
@@ -79,6 +85,8 @@ fn the_page_opens_with_percentiles_hops_and_the_timeline() {
         ">return<",
         ">ready<",
         "100 of 100 without an answer",
+        "<th>at rest (4 s)</th>\n<th>under churn (2 s)</th>",
+        "<td>p99</td>\n<td>1 µs</td>\n<td>≥20 µs</td>",
         "<td>lookups at rest</td>\n<td>400</td>\n<td>1</td>\n<td>1</td>\n<td>1</td>",
         "<td>lookups under churn</td>\n<td>200</td>\n<td>9</td>\n<td>≥20</td>",
         "<td>lookup</td>\n<td>600</td>\n<td>1</td>\n<td>≥20</td>",

@@ -30,15 +30,7 @@ struct Second {
 /// The lines of one tag in the histogram log of a run.
 pub struct Tagged {
     pub timeline: Timeline,
-    /// The sum of the seconds in which the ring was whole and nothing happened to it.
-    pub(super) at_rest: Part,
-    pub(super) under_churn: Part,
-}
-
-#[derive(Default)]
-pub(super) struct Part {
-    pub(super) seconds: usize,
-    pub(super) latencies: Latencies,
+    pub(super) sum: Latencies,
 }
 
 impl Tagged {
@@ -68,8 +60,7 @@ impl Tagged {
         };
         Self {
             timeline,
-            at_rest: Part::default(),
-            under_churn: Part::default(),
+            sum: Latencies::default(),
         }
     }
 
@@ -82,14 +73,7 @@ impl Tagged {
             percentiles: it,
             unanswered,
         } = entry.latencies.figures();
-        // A request that ends in this second may have been due while a node was away.
-        let since_s = start_s - it.max_us / 1e6;
-        let part = match self.timeline.events.is_at_rest(since_s, start_s + length_s) {
-            true => &mut self.at_rest,
-            false => &mut self.under_churn,
-        };
-        part.seconds += 1;
-        part.latencies.add(&entry.latencies);
+        self.sum.add(&entry.latencies);
         self.timeline.seconds.push(Second {
             middle_s: middle_s(start_s, length_s),
             due: it.count,

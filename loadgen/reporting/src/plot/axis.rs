@@ -187,7 +187,7 @@ fn decades(low: f64, high: f64) -> (f64, f64) {
 }
 
 /// Microseconds with three digits, in the unit that suits them.
-fn time(us: f64) -> String {
+pub(crate) fn time(us: f64) -> String {
     let (figure, unit) = match us {
         ..1e3 => (us, "µs"),
         ..1e6 => (us / 1e3, "ms"),

@@ -54,12 +54,6 @@ impl Server {
         answer.is_ok_and(|it| it.status() != StatusCode::BAD_REQUEST)
     }
 
-    /// Whether the server answers at all.
-    pub(super) async fn is_alive(&self) -> bool {
-        let answer = tokio::time::timeout(PROBE_MAX, self.ask(Method::GET, "/livez"));
-        matches!(answer.await, Ok(Ok(_)))
-    }
-
     /// Checks that a node answers, and that it lets this client read values.
     pub(super) async fn check_access(&self) -> io::Result<()> {
         let path = "/kv/loadgen";
@@ -122,6 +116,6 @@ pub(super) fn tls(identity: &Path) -> io::Result<Tls> {
 }
 
 /// A firewall may drop the packets to a closed port.
-const PROBE_MAX: Duration = Duration::from_secs(5);
+pub(super) const PROBE_MAX: Duration = Duration::from_secs(5);
 
 const CA_VARIABLE: &str = "CHORDITE_TLS_CA";

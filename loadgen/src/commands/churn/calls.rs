@@ -8,6 +8,7 @@ use history::Outcome;
 use history::judge::Reply;
 use http_client::header::{ETAG, HeaderValue};
 use http_client::{Bytes, Method, StatusCode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::admin::Server;
 
@@ -22,6 +23,7 @@ pub(super) async fn http(
 ) -> (Reply, Option<HeaderValue>) {
     let is_read = method == Method::GET;
     let body = value.map_or_else(Bytes::new, |value| value.to_string().into());
+    let key = utf8_percent_encode(key, NON_ALPHANUMERIC);
     let answer = match server.send(method, &format!("/kv/{key}"), tag, body).await {
         Ok(answer) => answer,
         Err(error) => return (failed(&error), None),

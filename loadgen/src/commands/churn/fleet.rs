@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use driver::recording;
 use http_client::{Bytes, Method, StatusCode, password};
@@ -16,7 +16,7 @@ use serde::Deserialize;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::admin::Server;
+use super::admin::{PROBE_MAX, Server};
 use super::remote::{Member, Remote, is_return};
 use super::stopped::Stopped;
 
@@ -25,15 +25,18 @@ pub(super) struct Fleet {
     /// The server that knows the ring: the page of `chordite dev`, or one of the nodes.
     server: Server,
     /// How nodes on other hosts end and start; `None` for those of `chordite dev`.
-    remote: Option<Remote>,
+    pub(super) remote: Option<Remote>,
     /// More nodes may join during the run.
     nodes: RwLock<Vec<Node>>,
-    /// The nodes whose last order was to end, or whose order to come back has failed. Each has the
-    /// order that brings it back.
-    away: Mutex<BTreeMap<usize, &'static str>>,
-    /// The nodes of `chordite dev` whose present order has timed out.
-    overdue: Mutex<BTreeSet<usize>>,
+    /// The nodes that were told to end, until they are told to return and are seen ready.
+    away: Mutex<BTreeMap<usize, Absence>>,
     stopped: Stopped,
+}
+
+struct Absence {
+    /// The order that brings the node back, and when it last succeeded.
+    back: &'static str,
+    recalled_at: Option<Instant>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -46,9 +49,23 @@ pub(super) struct Node {
     #[serde(default)]
     resp: String,
     state: String,
+    /// Whether it was down before the run, which then does not wait for it.
+    #[serde(skip)]
+    pub(super) was_down: bool,
 }
 
 impl Node {
+    pub(super) fn elsewhere(index: usize, name: &str, admin: Server, was_down: bool) -> Self {
+        Self {
+            index,
+            p2p: name.to_owned(),
+            admin,
+            resp: String::new(),
+            state: String::new(),
+            was_down,
+        }
+    }
+
     /// The address for Redis clients, if it is known and needs no password.
     pub(super) fn open_resp(&self) -> Option<SocketAddr> {
         self.resp
@@ -93,14 +110,6 @@ impl Fleet {
     /// Finds the nodes on other hosts through one of them.
     pub(super) async fn elsewhere(remote: Remote, stopped: Stopped) -> io::Result<Self> {
         let (server, nodes) = remote.find().await?;
-        let node = |(index, (p2p, admin))| Node {
-            index,
-            p2p,
-            admin,
-            resp: String::new(),
-            state: String::new(),
-        };
-        let nodes = nodes.into_iter().enumerate().map(node).collect();
         Ok(Self::new(server, Some(remote), nodes, stopped))
     }
 
@@ -110,7 +119,6 @@ impl Fleet {
             remote,
             nodes: RwLock::new(nodes),
             away: Mutex::default(),
-            overdue: Mutex::default(),
             stopped,
         }
     }
@@ -119,6 +127,11 @@ impl Fleet {
     pub(super) fn nodes(&self) -> Vec<Node> {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         nodes.clone()
+    }
+
+    /// The nodes that run before and after the churn.
+    pub(super) fn sound_nodes(&self) -> Vec<Node> {
+        self.nodes().into_iter().filter(|it| !it.was_down).collect()
     }
 
     pub(super) fn history_nodes(&self) -> Vec<recording::Node> {
@@ -140,8 +153,8 @@ impl Fleet {
         nodes[node].clone()
     }
 
-    /// The ids of all members, with the indexes of their nodes.
-    pub(super) async fn members(&self) -> io::Result<Vec<(Id, usize)>> {
+    /// The ids of all members, with the indexes of their nodes, and the number of hosts that have each key.
+    pub(super) async fn members(&self) -> io::Result<(Vec<(Id, usize)>, usize)> {
         let members: Vec<Member> = self.server.json("/ring").await?;
         let nodes = self.nodes();
         let find = |member: &Member| {
@@ -151,12 +164,18 @@ impl Fleet {
             Some((Id::from_bytes(id), node))
         };
         let found: Option<Vec<_>> = members.iter().map(find).collect();
-        found.ok_or_else(|| io::Error::other("the ring has members that are not of this machine"))
+        let found = found
+            .ok_or_else(|| io::Error::other("the ring has members that are not of this machine"))?;
+        let replication = members
+            .iter()
+            .filter_map(|it| it.host.as_ref()?.replication)
+            .min();
+        Ok((found, replication.unwrap_or(REPLICATION).min(nodes.len())))
     }
 
     /// The settings of the ring, as its first node has them.
     pub(super) async fn settings(&self) -> io::Result<Option<RingSettings>> {
-        let Some(node) = self.nodes().into_iter().next() else {
+        let Some(node) = self.sound_nodes().into_iter().next() else {
             return Ok(None);
         };
         let status: Status = node.admin.json("/status").await?;
@@ -169,7 +188,7 @@ impl Fleet {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let started = now.saturating_sub(Duration::from_secs(status.uptime_s));
         let mut delays = Vec::new();
-        for node in self.nodes().iter().filter(|_| status.delay.is_some()) {
+        for node in self.sound_nodes().iter().filter(|_| status.delay.is_some()) {
             delays.push(
                 node.admin
                     .json::<Status>("/status")
@@ -192,10 +211,29 @@ impl Fleet {
         }))
     }
 
+    /// Whether no node has evicted a value. A restart clears that count, so all must also be far from full.
+    pub(super) async fn denies_eviction(&self) -> io::Result<bool> {
+        let members: Vec<Member> = self.server.json("/ring").await?;
+        let mut denies = members
+            .iter()
+            .flat_map(|it| &it.host)
+            .all(|it| it.store_bytes < it.memory_max / 2);
+        for node in self.sound_nodes() {
+            let (_, page) = node.admin.ask(Method::GET, "/metrics").await?;
+            let page = String::from_utf8_lossy(&page);
+            let counts = Vec::from_iter(
+                page.lines()
+                    .filter(|it| it.starts_with("chordite_store_evicted_total")),
+            );
+            denies &= !counts.is_empty() && counts.iter().all(|it| it.ends_with(" 0"));
+        }
+        Ok(denies)
+    }
+
     /// The doubt of all nodes that answer.
     pub(super) async fn doubt(&self) -> Doubt {
         let mut all = Doubt::default();
-        for node in self.nodes() {
+        for node in self.sound_nodes() {
             let status = node.admin.json::<Status>("/status").await;
             if let Some(doubt) = status.ok().and_then(|status| status.doubt) {
                 all.slots += doubt.slots;
@@ -211,54 +249,32 @@ impl Fleet {
         if !is_return(order) {
             // Even an order that fails may have ended the node.
             let back = if order == "pause" { "resume" } else { "start" };
-            self.away().insert(number, back);
+            self.away().insert(
+                number,
+                Absence {
+                    back,
+                    recalled_at: None,
+                },
+            );
             self.stopped.names().insert(node.p2p.clone());
         }
-        match &self.remote {
-            Some(remote) => {
-                let done = remote.carry_out(&node.p2p, node.index, order).await;
-                // A command such as `ssh HOST reboot -f` fails because it has worked.
-                if done.is_err() && (is_return(order) || node.admin.is_alive().await) {
-                    return done;
-                }
-            }
-            None => {
-                let done = self.post(&format!("/fleet/{}/{order}", node.index)).await;
-                self.judge_answer(number, order, done).await?;
-            }
+        let done = match &self.remote {
+            Some(remote) => remote.carry_out(&node.p2p, node.index, order).await,
+            None => self
+                .post(&format!("/fleet/{}/{order}", node.index))
+                .await
+                .map(drop),
+        };
+        // The command for a return may fail because a supervisor was quicker.
+        let serves =
+            async || timeout(PROBE_MAX, self.readiness(number, "?serving")).await == Ok(Some(true));
+        if !is_return(order) || done.is_err() && !serves().await {
+            return done;
         }
-        if is_return(order) {
-            self.away().remove(&number);
+        if let Some(absence) = self.away().get_mut(&number) {
+            absence.recalled_at = Some(Instant::now());
         }
         Ok(())
-    }
-
-    /// Decides whether `chordite dev` has carried out an order. A node goes on ending after the request
-    /// has timed out, and the repeated order is refused once the node has ended.
-    async fn judge_answer(
-        &self,
-        number: usize,
-        order: &str,
-        answer: io::Result<Bytes>,
-    ) -> io::Result<()> {
-        let overdue = || self.overdue.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = answer {
-            if error.kind() == io::ErrorKind::TimedOut {
-                overdue().insert(number);
-            }
-            let is_ending =
-                matches!(order, "kill" | "stop" | "leave") && overdue().contains(&number);
-            if !is_ending || !self.has_ended(number).await {
-                return Err(error);
-            }
-        }
-        overdue().remove(&number);
-        Ok(())
-    }
-
-    async fn has_ended(&self, number: usize) -> bool {
-        let orders = self.return_orders().await;
-        orders.is_ok_and(|it| it.contains(&(number, "start")))
     }
 
     /// Starts one more node of `chordite dev`, and returns its name.
@@ -280,18 +296,23 @@ impl Fleet {
         ))
     }
 
-    /// Whether a node says that it is ready. `query` may ask for more.
-    pub(super) async fn is_ready(&self, node: usize, query: &str) -> bool {
-        let node = self.node(node);
-        let answer = node
+    /// Whether a node says that it is ready, if it answers. `query` may ask for something else.
+    pub(super) async fn readiness(&self, node: usize, query: &str) -> Option<bool> {
+        let answer = self
+            .node(node)
             .admin
             .ask(Method::GET, &format!("/readyz{query}"))
             .await;
-        let is_ready = matches!(answer, Ok((StatusCode::OK, _)));
-        if is_ready {
-            self.stopped.names().remove(&node.p2p);
+        answer.ok().map(|(status, _)| status == StatusCode::OK)
+    }
+
+    /// A node is back if it is ready after its order to return.
+    pub(super) fn note_ready(&self, node: usize) {
+        let mut away = self.away();
+        if self.is_dev() || away.get(&node).is_some_and(|it| it.recalled_at.is_some()) {
+            away.remove(&node);
+            self.stopped.names().remove(&self.node(node).p2p);
         }
-        is_ready
     }
 
     /// Starts all nodes that are not running, and waits until all values have their copies.
@@ -337,7 +358,11 @@ impl Fleet {
     /// The nodes that are down, each with the order that brings it back.
     async fn return_orders(&self) -> io::Result<Vec<(usize, &'static str)>> {
         if !self.is_dev() {
-            return Ok(self.away().clone().into_iter().collect());
+            let away = self.away();
+            let due = away
+                .iter()
+                .filter(|(_, it)| it.recalled_at.is_none_or(|at| at.elapsed() > RECALL_PAUSE));
+            return Ok(due.map(|(node, it)| (*node, it.back)).collect());
         }
         let states: Vec<Node> = self.server.json("/fleet").await?;
         let order = |(number, node): (usize, Node)| match &*states.get(node.index)?.state {
@@ -356,20 +381,41 @@ impl Fleet {
     /// Whether all nodes are ready, and all values have their copies. The nodes are asked at the
     /// same time, so that a silent one does not hide the return of the others.
     async fn are_all_back(self: &Arc<Self>) -> bool {
+        let is_awaited =
+            |node: &usize| !self.node(*node).was_down || self.away().contains_key(node);
+        let awaited = Vec::from_iter((0..self.nodes().len()).filter(is_awaited));
         let mut answers = JoinSet::new();
-        for node in 0..self.nodes().len() {
+        for &node in &awaited {
             let fleet = Arc::clone(self);
-            answers.spawn(async move { fleet.is_ready(node, "").await });
+            answers.spawn(async move {
+                let readiness = timeout(PROBE_MAX, fleet.readiness(node, ""))
+                    .await
+                    .ok()
+                    .flatten();
+                match readiness {
+                    Some(true) => fleet.note_ready(node),
+                    // A node that reads its log needs no second order.
+                    Some(false) => fleet.postpone_recall(node),
+                    None => {}
+                }
+                readiness == Some(true)
+            });
         }
         let mut are_back = !answers.join_all().await.contains(&false);
         // Each of these questions makes its node ask the whole ring.
-        for node in 0..self.nodes().len() {
-            are_back = are_back && self.is_ready(node, "?level=1").await;
+        for node in awaited {
+            are_back = are_back && self.readiness(node, "?level=1").await == Some(true);
         }
         are_back
     }
 
-    fn away(&self) -> MutexGuard<'_, BTreeMap<usize, &'static str>> {
+    fn postpone_recall(&self, node: usize) {
+        if let Some(absence) = self.away().get_mut(&node) {
+            absence.recalled_at = absence.recalled_at.map(|_| Instant::now());
+        }
+    }
+
+    fn away(&self) -> MutexGuard<'_, BTreeMap<usize, Absence>> {
         self.away.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -382,57 +428,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Time for all nodes to come back and to compare their copies.
 const BACK_MAX: Duration = Duration::from_secs(120);
 
-#[cfg(test)]
-mod tests {
-    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-    use tokio::net::TcpListener;
+/// After the run, a node that stays silent for so long after its order to return gets another one.
+const RECALL_PAUSE: Duration = Duration::from_secs(30);
 
-    use super::*;
-
-    const NODES: &str = r#"[
-        {"index": 0, "p2p": "a:1", "admin": "127.0.0.1:1", "state": "running"},
-        {"index": 1, "p2p": "b:1", "admin": "127.0.0.1:1", "state": "ended"}
-    ]"#;
-
-    /// A page of `chordite dev` that lists the nodes, and refuses all orders.
-    async fn refuse_orders(listener: TcpListener, listed: Arc<Mutex<String>>) -> io::Result<()> {
-        loop {
-            let (mut stream, mut head) =
-                (BufReader::new(listener.accept().await?.0), String::new());
-            while stream.read_line(&mut head).await? > "\r\n".len() {}
-            let nodes = listed.lock().unwrap().clone();
-            let status = if head.starts_with("GET") {
-                "200 OK"
-            } else {
-                "409 Conflict"
-            };
-            stream
-                .write_all(format!("HTTP/1.1 {status}\r\n\r\n{nodes}").as_bytes())
-                .await?;
-        }
-    }
-
-    /// Regression: a leave that outlasted its request was repeated until the run ended. The report
-    /// called it dropped, although the node was gone.
-    #[tokio::test]
-    async fn a_leave_is_done_when_the_node_has_ended() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let server = Server::from(listener.local_addr().unwrap());
-        let listed = Arc::new(Mutex::new(NODES.to_owned()));
-        tokio::spawn(refuse_orders(listener, listed.clone()));
-        let nodes = server.json("/fleet").await.unwrap();
-        let fleet = Fleet::new(server, None, nodes, Stopped::default());
-        let late = Err(io::ErrorKind::TimedOut.into());
-        fleet
-            .judge_answer(0, "leave", late)
-            .await
-            .expect_err("it still runs");
-        fleet.order(1, "leave").await.expect_err("it has crashed");
-        *listed.lock().unwrap() = NODES.replace("running", "ended");
-        fleet.order(0, "leave").await.unwrap();
-        fleet
-            .order(0, "leave")
-            .await
-            .expect_err("it has already left");
-    }
-}
+/// The default of the setting `replication`.
+const REPLICATION: usize = 3;

@@ -1,87 +1,189 @@
-//! The changes of the nodes that really happened, and the events of a script that did not.
+//! The changes of the nodes that were seen, and where they differ from the plan.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
+use std::time::Instant;
 
 use reporting::ChurnEvent;
 
 use super::course::Course;
-use super::fleet::Node;
-use super::script::Event;
+use super::sight::{Change, Sight, Stage};
 
 #[derive(Default)]
 pub(super) struct Journal {
     /// The start of the measured part.
-    pub(super) begin: Option<SystemTime>,
-    changes: Vec<(SystemTime, usize, &'static str)>,
-    /// For each event of the script whose time has come: whether it happened, or else why not.
-    fates: BTreeMap<usize, Result<(), &'static str>>,
+    pub(super) begin: Option<Instant>,
+    pub(super) sights: Vec<Sight>,
+    changes: Vec<(Change, usize)>,
+    /// The fate and the node of each event whose time has come. A script numbers its events, and others count up.
+    fates: BTreeMap<usize, (Fate, Option<usize>)>,
+    /// The things that nodes have done by themselves.
+    surprises: Vec<(usize, &'static str)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Fate {
+    Happened,
+    /// `--keep-majority` has left it out.
+    Spared,
+    Dropped(&'static str),
 }
 
 /// The journal in the form of a report.
 pub(super) struct Record {
-    /// The course, in which each dropped event is marked with its reason.
+    /// The course, in which each dropped event of a script is marked with its reason.
     pub(super) course: String,
     pub(super) events: Vec<ChurnEvent>,
-    /// The number of the script's events that did not happen.
-    pub(super) dropped: u32,
+    pub(super) deviations: Vec<String>,
+    /// The number of planned events that did not happen.
+    pub(super) dropped: u64,
+    pub(super) unplanned: u64,
+    /// Whether orders have failed, and no planned event has happened.
+    pub(super) is_futile: bool,
 }
 
 impl Journal {
-    pub(super) fn note(&mut self, node: usize, what: &'static str) {
-        self.changes.push((SystemTime::now(), node, what));
+    /// Adds a node that takes part from the start.
+    pub(super) fn enrol(&mut self, stage: Stage, now: Instant) {
+        if stage != Stage::Member {
+            self.surprises
+                .push((self.sights.len(), "was down before the run"));
+        }
+        self.sights.push(Sight::new(stage, now));
     }
 
-    /// Notes the outcome of an order for the event with this number.
-    pub(super) fn attempt(&mut self, event: usize, is_done: bool) {
-        self.settle(event, is_done.then_some(()).ok_or("its order failed"));
+    pub(super) fn note(&mut self, node: usize, change: Change) {
+        self.changes.push((change, node));
     }
 
-    pub(super) fn settle(&mut self, event: usize, fate: Result<(), &'static str>) {
-        self.fates.insert(event, fate);
+    /// Gives an input to the sight of a node, and compares a change with the node's order.
+    pub(super) fn observe(
+        &mut self,
+        node: usize,
+        input: impl FnOnce(&mut Sight) -> Option<Change>,
+    ) {
+        let Some(change) = input(&mut self.sights[node]) else {
+            return;
+        };
+        self.note(node, change);
+        match (self.sights[node].stage, self.sights[node].order) {
+            (Stage::Ended(_), Some(order)) if !self.has_happened(order.event) => {
+                self.settle(order.event, Some(node), Fate::Happened);
+            }
+            (Stage::Ended(_), _) => self.surprises.push((node, UNPLANNED)),
+            (Stage::Starting, Some(order)) if order.recalled_at.is_none() => self
+                .surprises
+                .push((node, "came back before its return command")),
+            _ => {}
+        }
     }
 
-    pub(super) fn record(&self, course: &Course, nodes: &[Node]) -> Record {
-        let event = |(at, node, what): &(SystemTime, usize, &str)| {
-            let at = self.begin.and_then(|begin| at.duration_since(begin).ok());
-            ChurnEvent {
-                at_s: at.unwrap_or_default().as_secs_f64(),
-                node: nodes[*node].p2p.clone(),
-                what: (*what).to_owned(),
+    /// The number for an event of a course without a script.
+    pub(super) fn next_event(&self) -> usize {
+        self.fates.len()
+    }
+
+    pub(super) fn has_happened(&self, event: usize) -> bool {
+        self.fates
+            .get(&event)
+            .is_some_and(|it| it.0 == Fate::Happened)
+    }
+
+    /// An event that was seen has happened, whatever its command says afterwards.
+    pub(super) fn settle(&mut self, event: usize, node: Option<usize>, fate: Fate) {
+        if !self.has_happened(event) {
+            self.fates.insert(event, (fate, node));
+        }
+    }
+
+    pub(super) fn record(&self, course: &Course, names: &[String], now: Instant) -> Record {
+        let mut changes = self.changes.clone();
+        changes.sort_by_key(|((at, _), _)| *at);
+        let event = |((at, what), node): (Change, usize)| ChurnEvent {
+            at_s: at
+                .saturating_duration_since(self.begin.unwrap_or(at))
+                .as_secs_f64(),
+            node: names[node].clone(),
+            what: what.to_owned(),
+        };
+        let mut fates = self.fates.clone();
+        let course = match course {
+            Course::Habits(_) => course.to_string(),
+            Course::Script(events) => {
+                String::from_iter(events.iter().enumerate().map(|(number, event)| {
+                    match fates.entry(number).or_insert((TOO_LATE, None)).0 {
+                        Fate::Dropped(why) => format!("dropped ({why}): {}; ", event.describe()),
+                        Fate::Happened | Fate::Spared => format!("{}; ", event.describe()),
+                    }
+                }))
             }
         };
-        let (course, dropped) = match course {
-            Course::Habits(_) => (course.to_string(), 0),
-            Course::Script(events) => self.review(events),
-        };
+        let has = |fate| fates.values().any(|it| it.0 == fate);
         Record {
             course,
-            events: self.changes.iter().map(event).collect(),
-            dropped,
+            events: changes.into_iter().map(event).collect(),
+            deviations: self.deviations(fates.values(), names, now),
+            dropped: fates
+                .values()
+                .filter(|it| matches!(it.0, Fate::Dropped(_)))
+                .count() as u64,
+            unplanned: self.surprises.iter().filter(|it| it.1 == UNPLANNED).count() as u64,
+            is_futile: has(ORDER_FAILED) && !has(Fate::Happened),
         }
     }
 
-    fn review(&self, events: &[Event]) -> (String, u32) {
-        let (mut text, mut dropped) = (String::new(), 0);
-        for (number, event) in events.iter().enumerate() {
-            let fate = self.fates.get(&number).copied();
-            text += &match fate.unwrap_or(Err("the run ended first")) {
-                Ok(()) => format!("{}; ", event.describe()),
-                Err(why) => {
-                    dropped += 1;
-                    format!("dropped ({why}): {}; ", event.describe())
-                }
-            };
+    /// One sentence for each node and kind of deviation.
+    fn deviations<'a>(
+        &self,
+        fates: impl Iterator<Item = &'a (Fate, Option<usize>)>,
+        names: &[String],
+        now: Instant,
+    ) -> Vec<String> {
+        let mut counts = BTreeMap::<String, u64>::new();
+        let mut add = |text| *counts.entry(text).or_default() += 1;
+        for (node, what) in &self.surprises {
+            add(format!("{} {what}", names[*node]));
         }
-        (text, dropped)
+        for (sight, name) in self.sights.iter().zip(names) {
+            if sight.is_overdue(now) {
+                add(format!("{name} did not come back after its return command"));
+            }
+            (0..sight.failed_starts).for_each(|_| add(format!("{name} ended during its start")));
+        }
+        for (fate, node) in fates {
+            let event = node.map_or("an event".to_owned(), |it| {
+                format!("the end of {}", names[it])
+            });
+            match fate {
+                Fate::Happened => {}
+                Fate::Spared => add(format!("{event} was skipped for --keep-majority")),
+                Fate::Dropped(why) => add(format!("{event} was dropped, because {why}")),
+            }
+        }
+        let sentence = |(text, count)| {
+            if count == 1 {
+                text
+            } else {
+                format!("{text} ({count} times)")
+            }
+        };
+        counts.into_iter().map(sentence).collect()
     }
 }
+
+pub(super) const ORDER_FAILED: Fate = Fate::Dropped("its order failed");
+pub(super) const NO_EFFECT: Fate = Fate::Dropped("its command had no effect");
+pub(super) const TOO_LATE: Fate = Fate::Dropped("the run ended first");
+const UNPLANNED: &str = "ended without an order";
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::super::script::What;
+    use driver::protocol::probe::Sign;
+
+    use super::super::course::End;
+    use super::super::script::{Event, What};
+    use super::super::sight::Order;
     use super::*;
 
     #[test]
@@ -91,12 +193,54 @@ mod tests {
             what: What::Join,
         });
         let mut journal = Journal::default();
-        for (event, is_done) in [(0, false), (0, true), (1, false)] {
-            journal.attempt(event, is_done);
+        for (event, fate) in [(0, ORDER_FAILED), (0, Fate::Happened), (1, ORDER_FAILED)] {
+            journal.settle(event, None, fate);
         }
-        let record = journal.record(&Course::Script(events.to_vec()), &[]);
+        let record = journal.record(&Course::Script(events.to_vec()), &[], Instant::now());
         let course = "join at 1s; dropped (its order failed): join at 2s; \
                       dropped (the run ended first): join at 3s; ";
-        assert_eq!((&*record.course, record.dropped), (course, 2));
+        assert_eq!(
+            (&*record.course, record.dropped, record.is_futile),
+            (course, 2, false)
+        );
+    }
+
+    /// Regression: a leave that outlasted its request was called dropped, although the node was gone.
+    #[test]
+    fn the_record_follows_the_signs_and_not_the_commands() {
+        let (mut journal, now) = (Journal::default(), Instant::now());
+        for (node, recalled_at) in [None, Some(now), None].into_iter().enumerate() {
+            journal.enrol(Stage::Member, now);
+            journal.sights[node].order = (node < 2).then_some(Order {
+                end: End::Leave,
+                event: node,
+                recalled_at,
+            });
+            journal.observe(node, |it| it.handle_sign(Sign::Closed, now, now));
+        }
+        journal.settle(0, Some(0), ORDER_FAILED);
+        journal.observe(0, |it| it.handle_sign(Sign::Serves, now, now));
+        let names = ["a", "b", "c"].map(str::to_owned);
+        let record = journal.record(
+            &Course::Script(Vec::new()),
+            &names,
+            now + Duration::from_secs(60),
+        );
+        assert!(
+            record
+                .events
+                .iter()
+                .map(|it| &it.what)
+                .eq(["leave", "leave", "kill", "start"])
+        );
+        assert_eq!((record.dropped, record.unplanned), (0, 1));
+        assert_eq!(
+            record.deviations,
+            [
+                "a came back before its return command",
+                "b did not come back after its return command",
+                "c ended without an order"
+            ]
+        );
     }
 }

@@ -51,12 +51,13 @@ impl Ledger {
     pub(super) async fn open(
         fleet: Arc<Fleet>,
         (promise, counters): (Promise, u16),
+        key_prefix: &str,
         limit: Option<Duration>,
     ) -> io::Result<Arc<Self>> {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let ledger = Arc::new(Self {
             fleet,
-            prefix: format!("loadgen-{:x}", now.as_micros()),
+            prefix: format!("{key_prefix}loadgen-{:x}", now.as_micros()),
             books: Mutex::new(Books::new(promise, counters)),
         });
         // A host that still has to give up its copy of a slot would keep one without these keys.
@@ -153,7 +154,7 @@ impl Ledger {
     {
         let (keys, mut clients) = (self.books().judges.len(), JoinSet::new());
         for first in 0..CLIENTS {
-            let (ledger, nodes) = (Arc::clone(self), self.fleet.nodes());
+            let (ledger, nodes) = (Arc::clone(self), self.fleet.sound_nodes());
             clients.spawn(async move {
                 let (mut failed, mut retries) = (0, 0);
                 for key in (first..keys).step_by(CLIENTS) {

@@ -13,6 +13,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::admin::{self, ANSWER_MAX, Server};
+use super::fleet::Node;
 
 #[derive(Debug)]
 pub(crate) struct Remote {
@@ -37,14 +38,26 @@ struct Door {
     admin_port: u16,
 }
 
-/// The server that lists the nodes, and the names and servers of all nodes, in the order of the
-/// names.
-type Found = (Server, Vec<(String, Server)>);
+/// The server that lists the nodes, and all nodes in the order of their names.
+type Found = (Server, Vec<Node>);
 
 #[derive(Deserialize)]
 pub(super) struct Member {
     pub(super) id: String,
     pub(super) node: String,
+    #[serde(default)]
+    phase: String,
+    /// Only the first member of a node has it, and not in early releases.
+    pub(super) host: Option<HostStatus>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct HostStatus {
+    pub(super) replication: Option<usize>,
+    pub(super) store_bytes: u64,
+    pub(super) memory_max: u64,
+    down: Vec<String>,
 }
 
 impl Remote {
@@ -95,11 +108,20 @@ impl Remote {
         let at = |host: &str, port| Server::at(&format!("{host}:{port}"), tls.as_ref());
         let first = at(&self.host, door.port)?;
         let members: Vec<Member> = first.json("/ring").await?;
+        let answering = members.iter().filter(|it| it.phase != "unreachable");
+        let up = BTreeSet::from_iter(answering.map(|it| &it.node));
+        // A node that is down keeps its number, so that a script means the same hosts as on other days.
+        let missed = members
+            .iter()
+            .flat_map(|it| &it.host)
+            .flat_map(|it| &it.down);
         let mut nodes = Vec::new();
-        for name in BTreeSet::from_iter(members.into_iter().map(|member| member.node)) {
-            let server = at(host_of(&name), door.admin_port)?;
-            server.check_access().await?;
-            nodes.push((name, server));
+        for name in BTreeSet::from_iter(members.iter().map(|it| &it.node).chain(missed)) {
+            let (admin, was_down) = (at(host_of(name), door.admin_port)?, !up.contains(name));
+            if !was_down {
+                admin.check_access().await?;
+            }
+            nodes.push(Node::elsewhere(nodes.len(), name, admin, was_down));
         }
         Ok((first, nodes))
     }

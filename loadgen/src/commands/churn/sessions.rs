@@ -1,13 +1,12 @@
 //! Lets nodes end and come back: by a script, or after times that follow a Weibull distribution, of
-//! which the exponential one is a case.
+//! which the exponential one is a case. This module gives the orders, and the watch finds out their effects.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use driver::console::say;
-use driver::plan::owners::{Life, Owners};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -18,17 +17,22 @@ use tokio::time::sleep;
 
 use super::course::{Course, End, Habits};
 use super::fleet::{Fleet, POLL};
-use super::journal::{Journal, Record};
+use super::journal::{Fate, Journal, NO_EFFECT, ORDER_FAILED, Record, TOO_LATE};
 use super::ledger::Ledger;
+use super::majority::Majority;
 use super::partitions::{self, Partitions};
 use super::script::{Event, What};
+use super::sight::{AILING_MAX, Order, Sight, Stage};
+use super::watch::{SHORT_PAUSE, Watch};
 
 pub(super) struct Sessions {
     course: Course,
     seed: u64,
     fleet: Arc<Fleet>,
-    owners: Arc<Owners>,
-    journal: Mutex<Journal>,
+    watch: Arc<Watch>,
+    majority: Majority,
+    /// The end of the watch.
+    ended_at: OnceLock<Instant>,
     /// Each order that is under way holds this for reading.
     orders: Arc<RwLock<()>>,
 }
@@ -43,20 +47,34 @@ pub(super) struct Terms<'a> {
 }
 
 impl Sessions {
-    pub(super) fn new(course: Course, seed: u64, fleet: Arc<Fleet>, owners: Arc<Owners>) -> Self {
+    pub(super) fn new(
+        course: Course,
+        seed: u64,
+        fleet: Arc<Fleet>,
+        watch: Arc<Watch>,
+        majority: Majority,
+    ) -> Self {
         Self {
             course,
             seed,
             fleet,
-            owners,
-            journal: Mutex::default(),
+            watch,
+            majority,
+            ended_at: OnceLock::new(),
             orders: Arc::default(),
         }
     }
 
     /// The course and the events so far.
     pub(super) fn record(&self) -> Record {
-        self.journal().record(&self.course, &self.fleet.nodes())
+        // The journal is locked first, so that it has no node without a name.
+        let journal = self.journal();
+        let names = Vec::from_iter(self.fleet.nodes().into_iter().map(|it| it.p2p));
+        journal.record(
+            &self.course,
+            &names,
+            self.ended_at.get().copied().unwrap_or_else(Instant::now),
+        )
     }
 
     /// Begins when the measured part does, at the time that `begun` tells. Ends when the sender of
@@ -66,17 +84,23 @@ impl Sessions {
         begun: oneshot::Receiver<SystemTime>,
         mut ended: oneshot::Receiver<()>,
         terms: Terms<'_>,
-    ) -> bool {
-        let Ok(begin) = begun.await else { return false };
-        self.journal().begin = Some(begin);
+    ) -> io::Result<bool> {
+        let Ok(begin) = begun.await else {
+            return Ok(false);
+        };
+        let warmup = begin.duration_since(SystemTime::now()).unwrap_or_default();
+        self.journal().begin = Some(Instant::now() + warmup);
+        for node in 0..self.fleet.nodes().len() {
+            self.watch.follow(node).map_err(io::Error::other)?;
+        }
         tokio::select! {
             biased;
-            () = sleep(begin.duration_since(SystemTime::now()).unwrap_or_default()) => {}
-            _ = &mut ended => return false,
+            () = sleep(warmup) => {}
+            _ = &mut ended => return Ok(false),
         }
         let (mut tasks, mut strikes) = (JoinSet::new(), Vec::new());
         if let Some(ledger) = terms.ledger {
-            tasks.spawn(ledger.work(Arc::clone(&self.owners), self.seed));
+            tasks.spawn(ledger.work(Arc::clone(&self.watch.owners), self.seed));
         }
         if let Some(partitions) = terms.partitions {
             tasks.spawn(Arc::clone(self).partition(partitions));
@@ -106,7 +130,9 @@ impl Sessions {
         }
         strikes.iter().for_each(|(_, task)| task.abort());
         drop(self.orders.write().await);
-        true
+        self.watch.stop();
+        self.ended_at.get_or_init(Instant::now);
+        Ok(true)
     }
 
     async fn live(self: Arc<Self>, node: usize, habits: Habits) {
@@ -116,8 +142,10 @@ impl Sessions {
         let stay = Weibull::new(scale, shape).expect("both were checked");
         loop {
             sleep(Duration::from_secs_f64(stay.sample(&mut rng))).await;
-            if self.owners.living().len() >= 2 {
-                self.end(node, habits.end, habits.absence, None).await;
+            let idle = self.idle_nodes();
+            if idle.len() >= 2 && idle.contains(&node) {
+                let event = self.journal().next_event();
+                self.end(node, habits.end, habits.absence, event).await;
             }
         }
     }
@@ -131,12 +159,12 @@ impl Sessions {
             let node = rng.random_range(0..nodes.len());
             let other = (node + rng.random_range(1..nodes.len())) % nodes.len();
             match kind.begin(&nodes[node].p2p, &nodes[other].p2p, rng.random_range(0..3)) {
-                Ok(()) => self.journal().note(node, kind.event()),
+                Ok(()) => self.journal().note(node, (Instant::now(), kind.event())),
                 Err(error) => say(format!("a partition could not begin: {error}")),
             }
             sleep(plan.length).await;
             match partitions::heal() {
-                Ok(()) => self.journal().note(node, "heal"),
+                Ok(()) => self.journal().note(node, (Instant::now(), "heal")),
                 Err(error) => say(format!("a partition could not end: {error}")),
             }
         }
@@ -149,57 +177,148 @@ impl Sessions {
         let What::End { node, end, absence } = event.what else {
             return self.join(number).await;
         };
-        let mut living = self.owners.living();
+        let mut living = self.idle_nodes();
         living.retain(|it| node.is_none_or(|meant| meant == *it));
         if let Some(node) = living.choose(&mut rng).copied() {
-            return self.end(node, end, absence, Some(number)).await;
+            return self.end(node, end, absence, number).await;
         }
-        let why = node.map_or("all nodes were down", |_| "the node was down");
+        let why = match node.map(|it| self.journal().sights[it].stage) {
+            None => "all nodes were down",
+            Some(Stage::Member) => "the node still had an earlier order",
+            Some(_) => "the node was down",
+        };
         say(format!("dropped: {}, because {why}", event.describe()));
-        self.journal().settle(number, Err(why));
+        self.journal().settle(number, node, Fate::Dropped(why));
     }
 
     /// Lets a new node join the ring.
     async fn join(self: &Arc<Self>, event: usize) {
         let add = move |sessions: Arc<Self>| async move {
             let added = sessions.fleet.add().await;
-            sessions.journal().attempt(event, added.is_ok());
-            let node = sessions.owners.join(&added?);
-            sessions.journal().note(node, "join");
+            let fate = if added.is_ok() {
+                Fate::Happened
+            } else {
+                ORDER_FAILED
+            };
+            let (mut journal, now) = (sessions.journal(), Instant::now());
+            journal.settle(event, None, fate);
+            let node = sessions.watch.owners.join(&added?);
+            assert_eq!(
+                node,
+                journal.sights.len(),
+                "a node has one number everywhere"
+            );
+            journal.sights.push(Sight::new(Stage::Starting, now));
+            journal.note(node, (now, "join"));
             Ok(node)
         };
         let node = self.insist("add a node", add).await;
-        self.wait_ready(node).await;
+        match self.watch.follow(node) {
+            Ok(()) => self.await_member(node).await,
+            Err(error) => say(format!("the new node cannot be watched: {error}")),
+        }
     }
 
-    /// Ends a node, and lets it come back later. `event` is the number of a script's event.
-    async fn end(self: &Arc<Self>, node: usize, end: End, absence: Duration, event: Option<usize>) {
-        let [end, back] = end.orders();
-        self.change(node, end, event).await;
-        self.owners.set(node, Life::Gone(Instant::now()));
-        sleep(absence).await;
-        self.change(node, back, None).await;
-        self.wait_ready(node).await;
+    /// The members without an order.
+    fn idle_nodes(&self) -> Vec<usize> {
+        let sights = &self.journal().sights;
+        (0..sights.len())
+            .filter(|it| sights[*it].stage == Stage::Member && sights[*it].order.is_none())
+            .collect()
     }
 
-    async fn wait_ready(&self, node: usize) {
-        while !self.fleet.is_ready(node, "").await {
+    /// Ends a node, and lets it come back later.
+    async fn end(self: &Arc<Self>, node: usize, end: End, absence: Duration, event: usize) {
+        let order = Order {
+            end,
+            event,
+            recalled_at: None,
+        };
+        let [word, back] = end.orders();
+        let give = move |sessions: Arc<Self>| async move {
+            sessions.order_end(node, order, absence).await
+        };
+        if !self.admit(node, order) {
+            return;
+        }
+        let given_at = self.insist(&format!("{word} node {node}"), give).await;
+        sleep(absence.saturating_sub(given_at.elapsed())).await;
+        // A command without a visible effect may still have left something to undo.
+        self.journal().sights[node].order = Some(Order {
+            recalled_at: Some(Instant::now()),
+            ..order
+        });
+        let give = move |sessions: Arc<Self>| async move { sessions.fleet.order(node, back).await };
+        self.insist(&format!("{back} node {node}"), give).await;
+        self.await_member(node).await;
+        // If the command has its effect only now, the end of the run has to bring the node back.
+        if self.journal().has_happened(event) {
+            self.fleet.note_ready(node);
+        }
+        self.journal().sights[node].order = None;
+    }
+
+    /// Reserves a node for an order, unless that would take a majority away which has to stay.
+    fn admit(&self, node: usize, order: Order) -> bool {
+        let mut journal = self.journal();
+        let objection = self
+            .majority
+            .objection(&journal.sights, node, Instant::now());
+        journal.settle(order.event, Some(node), objection.unwrap_or(TOO_LATE));
+        if let Some(Fate::Dropped(why)) = objection {
+            say(format!(
+                "dropped: the end of {}, because {why}",
+                self.fleet.node(node).p2p
+            ));
+        }
+        journal.sights[node].order = objection.is_none().then_some(order);
+        self.watch.alert.notify_waiters();
+        objection.is_none()
+    }
+
+    /// Gives an order to end once, and waits a moment for its effect. Returns the time at which it was given.
+    async fn order_end(&self, node: usize, order: Order, absence: Duration) -> io::Result<Instant> {
+        let has_happened = || self.journal().has_happened(order.event);
+        if has_happened() {
+            return Ok(Instant::now());
+        }
+        // Another host may have died since a failed attempt.
+        let objection = self
+            .majority
+            .objection(&self.journal().sights, node, Instant::now());
+        if objection.is_some() {
+            return Err(io::Error::other("keys would lose their majority now"));
+        }
+        let given = self.fleet.order(node, order.end.orders()[0]).await;
+        let given_at = Instant::now();
+        if given.is_ok() && self.fleet.is_dev() {
+            self.watch
+                .observe(node, |it| it.handle_witness(order.end, given_at));
+        }
+        while !has_happened() && given_at.elapsed() < EFFECT_WITHIN {
+            // A planned absence may be shorter than the silence that otherwise counts as an end.
+            self.watch.observe(node, |it| {
+                it.end_if_ailing(absence.max(ABSENCE_MIN), Instant::now())
+            });
+            sleep(SHORT_PAUSE).await;
+        }
+        let fate = if given.is_ok() {
+            NO_EFFECT
+        } else {
+            ORDER_FAILED
+        };
+        self.journal().settle(order.event, Some(node), fate);
+        match given {
+            Err(error) if !has_happened() => Err(error),
+            // A command such as `ssh HOST reboot -f` fails because it has worked.
+            _ => Ok(given_at),
+        }
+    }
+
+    async fn await_member(&self, node: usize) {
+        while self.journal().sights[node].stage != Stage::Member {
             sleep(POLL).await;
         }
-        self.owners.set(node, Life::Up(Some(Instant::now())));
-        self.journal().note(node, "ready");
-    }
-
-    async fn change(self: &Arc<Self>, node: usize, order: &'static str, event: Option<usize>) {
-        self.owners.set(node, Life::Changing);
-        let give = move |sessions: Arc<Self>| async move {
-            let given = sessions.fleet.order(node, order).await;
-            if let Some(event) = event {
-                sessions.journal().attempt(event, given.is_ok());
-            }
-            given.map(|()| sessions.journal().note(node, order))
-        };
-        self.insist(&format!("{order} node {node}"), give).await;
     }
 
     /// Gives an order until it is carried out. Each attempt has a task of its own, which the end of
@@ -227,9 +346,14 @@ impl Sessions {
     }
 
     fn journal(&self) -> MutexGuard<'_, Journal> {
-        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watch.journal()
     }
 }
 
 /// The longest pause before an order that has failed is given again.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The wait for the effect of an end command. A later effect still counts until the return.
+const EFFECT_WITHIN: Duration = AILING_MAX.saturating_add(Duration::from_millis(300));
+/// A shorter silence cannot be told from a busy host.
+const ABSENCE_MIN: Duration = Duration::from_millis(250);

@@ -91,6 +91,10 @@ struct NodeArgs {
     /// How nodes end
     #[arg(long, value_enum, default_value_t = End::Kill)]
     end: End,
+    /// Skip each event that would leave a key without a majority of its hosts. With three copies, only
+    /// one node is away at a time
+    #[arg(long, conflicts_with = "partition")]
+    keep_majority: bool,
     /// Also use counters and locks. Fail if an answer breaks this promise, or if slots are in doubt
     /// at the end [default without a value: complete]
     #[arg(long, value_enum, value_name = "PROMISE")]
@@ -193,6 +197,10 @@ impl ChurnArgs {
 
     pub(crate) const fn timeout(&self) -> Option<Duration> {
         self.nodes.timeout
+    }
+
+    pub(crate) const fn keeps_majority(&self) -> bool {
+        self.nodes.keep_majority
     }
 
     /// The promise to judge, and the number of counters for that.

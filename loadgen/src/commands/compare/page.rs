@@ -22,7 +22,9 @@ impl fmt::Display for Comparison {
             kind.table(f)?;
         }
         writeln!(f)?;
-        self.row(f, "req/s", |at| round(self.builds[at].rate_per_s))?;
+        self.row(f, "req/s", |at| {
+            reporting::overview::rate(self.builds[at].rate_per_s)
+        })?;
         self.row(f, "errors", |at| round(self.builds[at].errors as f64))?;
         self.row(f, "failed", |at| {
             let build = &self.builds[at];

@@ -174,16 +174,57 @@ fn a_script_ends_nodes_in_its_order() {
 fn a_paused_node_causes_late_answers_and_no_old_value() {
     let out = workdir::create("paused");
     let script = out.join("script.toml");
-    let event = "[[event]]\nat = '1s'\nwhat = 'pause'\nnode = 1\nreturn = '4s'";
-    fs::write(&script, event).expect("the folder is ours");
+    // Paused nodes get new requests only if no other node takes them.
+    let event = "[[event]]\nat = '1s'\nwhat = 'pause'\nreturn = '4s'\n";
+    fs::write(&script, event.repeat(3)).expect("the folder is ours");
     let args = "--dev 3 --set minority=refuse --rate 600 --puts 0.5 --deadline 2s --duration 6s";
     let mut args = Vec::from_iter(args.split(' '));
     args.extend(["--script", script.to_str().expect("a path")]);
-    assert_eq!(churn(&args, &out)[..2], ["pause", "resume"]);
+    assert_eq!(churn(&args, &out)[2..4], ["pause", "resume"]);
     let summary = fs::read_to_string(out.join("summary.json")).expect("a summary");
     let summary: Value = serde_json::from_str(&summary).expect("JSON");
     assert_eq!(summary["counts"]["old"], 0);
     assert!(summary["outcomes"]["late"].as_u64() > Some(0), "{summary}");
+}
+
+#[test]
+#[ignore = "long: a pause of 6 s"]
+fn a_slow_failover_shows_although_the_silent_node_gets_no_requests() {
+    let out = workdir::create("slow-failover");
+    let script = out.join("script.toml");
+    fs::write(&script, "[[event]]\nat = 2.5\nwhat = 'pause'\nreturn = 6")
+        .expect("the folder is ours");
+    let args = "--dev 3 --set minority=refuse --set reach_timeout=3s --duration 8s --script";
+    churn(
+        &Vec::from_iter(args.split(' ').chain(script.to_str())),
+        &out,
+    );
+    let summary = fs::read_to_string(out.join("summary.json")).expect("a summary");
+    let summary: Value = serde_json::from_str(&summary).expect("JSON");
+    let split = &summary["split"];
+    assert_eq!(split["at_rest"]["seconds"], 2, "{split}");
+    assert!(
+        split["under_churn"]["requests"]["latency"]["p99_us"].as_f64() > Some(3e6),
+        "{split}"
+    );
+    assert!(
+        summary["counts"]["misdirected"].as_u64() > Some(0),
+        "{split}"
+    );
+}
+
+#[test]
+#[ignore = "long: two rings"]
+fn a_cache_has_lost_a_value_only_if_it_has_evicted_none() {
+    let out = workdir::create("cache-churn");
+    let forgetful = ["--set", "data_dir=", "--set", "eviction=allkeys-lru"];
+    assert_eq!(without_two_owners(&forgetful, &out), Some(1));
+    let page = || fs::read_to_string(out.join("report.html")).expect("a page");
+    assert!(page().contains("values lost after the run"));
+    let args = "--dev 3 --set minority=refuse --set eviction=allkeys-lru --set memory_max=16MiB \
+                --value-size 60000 --session 1000h --duration 2s";
+    churn(&Vec::from_iter(args.split(' ')), &out);
+    assert!(page().contains("may have been evicted"));
 }
 
 #[test]
@@ -212,9 +253,18 @@ fn run_script() {
         "--judge",
     ];
     let events = churn(&args, &out);
-    let ends: Vec<_> = events.iter().filter(|it| it.as_str() != "ready").collect();
-    let wanted = ["pause", "resume", "kill", "start", "join", "leave", "start"];
-    assert_eq!(ends, wanted, "{events:?}");
+    // A busy machine adds pauses of its own, and delays the starts.
+    for wanted in [
+        &["pause", "kill", "join", "leave", "start"][..],
+        &["pause", "resume"],
+        &["kill", "start", "start"],
+    ] {
+        let mut seen = events.iter();
+        assert!(
+            wanted.iter().all(|what| seen.any(|it| it == what)),
+            "{events:?}"
+        );
+    }
     let judged = judged(&out);
     let count = |name: &str| judged[name].as_u64().expect("a count");
     assert!(

@@ -261,7 +261,7 @@ impl Report<'_> {
         format!(
             "To measure latency and hops from a machine that reaches port {port}:\n\n  \
              chordite ca issue {} --ring={} --role client --advertise loadgen:1 --out client\n  \
-             loadgen run --ring {} --identity client\n\n",
+             loadgen run --ring {} --identity client --key-prefix loadgen: --preload\n\n",
             quoted(&authority.display().to_string()),
             first.ring,
             quoted(entry)

@@ -1,0 +1,239 @@
+//! The life of one node, as its signs show it. An order only names an end, and makes the watch less patient.
+//!
+//! ```text
+//! Member -> Ended -> Starting -> Member
+//! ```
+
+use std::time::{Duration, Instant};
+
+use driver::plan::owners::Life;
+use driver::protocol::probe::Sign;
+
+use super::course::End;
+
+pub(super) struct Sight {
+    pub(super) stage: Stage,
+    pub(super) sign: Sign,
+    pub(super) life: Life,
+    /// The start of the signs that it does not serve.
+    ailing_since: Option<Instant>,
+    /// The answer to a probe from before this time is out of date.
+    known_at: Option<Instant>,
+    pub(super) order: Option<Order>,
+    /// The last planned event that has ended it.
+    ended_by: Option<usize>,
+    /// The number of its starts that have ended before it was ready.
+    pub(super) failed_starts: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Stage {
+    Member,
+    Ended(End),
+    /// It runs again, and is not ready yet.
+    Starting,
+}
+
+/// An order to end. It lasts until the node has been told to return, and is a member.
+#[derive(Clone, Copy)]
+pub(super) struct Order {
+    pub(super) end: End,
+    /// The number of the planned event.
+    pub(super) event: usize,
+    pub(super) recalled_at: Option<Instant>,
+}
+
+/// A node has entered its present stage at this time. The word is that of a report.
+pub(super) type Change = (Instant, &'static str);
+
+impl Sight {
+    pub(super) const fn new(stage: Stage, now: Instant) -> Self {
+        let (sign, life) = match stage {
+            Stage::Member => (Sign::Serves, Life::Up(None)),
+            Stage::Ended(_) | Stage::Starting => (Sign::Closed, Life::Gone(now)),
+        };
+        Self {
+            stage,
+            sign,
+            life,
+            ailing_since: None,
+            known_at: None,
+            order: None,
+            ended_by: None,
+            failed_starts: 0,
+        }
+    }
+
+    /// The time after which a probe without an answer is a sign.
+    pub(super) fn patience(&self) -> Duration {
+        match self.awaits_end() {
+            true => ORDERED_PATIENCE,
+            false => PATIENCE,
+        }
+    }
+
+    pub(super) fn awaits_end(&self) -> bool {
+        self.stage == Stage::Member && self.order.is_some_and(|it| Some(it.event) != self.ended_by)
+    }
+
+    /// Whether it should have been ready by now, after its order to return.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        let recalled_at = self.order.and_then(|it| it.recalled_at);
+        self.stage != Stage::Member && recalled_at.is_some_and(|at| now > at + RETURN_USUAL)
+    }
+
+    /// Takes the result of a probe that began at `asked`.
+    pub(super) fn handle_sign(
+        &mut self,
+        sign: Sign,
+        asked: Instant,
+        now: Instant,
+    ) -> Option<Change> {
+        if Some(asked) < self.known_at {
+            return None;
+        }
+        let before = std::mem::replace(&mut self.sign, sign);
+        self.life = match (sign, self.life) {
+            (Sign::Silent | Sign::Closed, Life::Gone(_)) | (Sign::Serves, Life::Up(_)) => self.life,
+            (Sign::Silent | Sign::Closed, _) => Life::Gone(asked),
+            (Sign::Serves, _) if self.stage == Stage::Member => Life::Up(Some(now)),
+            (Sign::Serves | Sign::Refuses, _) => Life::Changing,
+        };
+        self.ailing_since = (sign != Sign::Serves).then(|| self.ailing_since.unwrap_or(asked));
+        // A node that stops refuses requests too, so a refusal shows a start only after a closed port.
+        let runs_again = sign == Sign::Serves || (before, sign) == (Sign::Closed, Sign::Refuses);
+        match self.stage {
+            Stage::Member if sign == Sign::Closed => self.end(if before == Sign::Refuses {
+                End::Stop
+            } else {
+                End::Kill
+            }),
+            Stage::Member => self.end_if_ailing(AILING_MAX, now),
+            Stage::Ended(end) if runs_again => {
+                self.stage = Stage::Starting;
+                Some((now, end.orders()[1]))
+            }
+            Stage::Starting
+                if sign == Sign::Closed && matches!(before, Sign::Serves | Sign::Refuses) =>
+            {
+                self.failed_starts += 1;
+                None
+            }
+            Stage::Ended(_) | Stage::Starting => None,
+        }
+    }
+
+    /// The parent of the node's process has ended or paused it.
+    pub(super) fn handle_witness(&mut self, end: End, now: Instant) -> Option<Change> {
+        self.known_at = Some(now);
+        let sign = if end == End::Pause {
+            Sign::Silent
+        } else {
+            Sign::Closed
+        };
+        self.handle_sign(sign, now, now).or_else(|| self.end(end))
+    }
+
+    /// Counts a member as ended if it has not served for so long.
+    pub(super) fn end_if_ailing(&mut self, time: Duration, now: Instant) -> Option<Change> {
+        self.ailing_since.filter(|since| now >= *since + time)?;
+        self.end(if self.sign == Sign::Refuses {
+            End::Stop
+        } else {
+            End::Pause
+        })
+    }
+
+    pub(super) fn handle_ready(&mut self, now: Instant) -> Option<Change> {
+        ((self.stage, self.sign) == (Stage::Starting, Sign::Serves)).then(|| {
+            self.stage = Stage::Member;
+            self.life = Life::Up(Some(now));
+            (now, "ready")
+        })
+    }
+
+    fn end(&mut self, seen: End) -> Option<Change> {
+        let since = self.ailing_since.filter(|_| self.stage == Stage::Member)?;
+        // A host without power is as silent as a paused one, so the order has the better word. But a process
+        // whose port is closed does not pause.
+        let ordered = self.order.map(|it| it.end);
+        let end = ordered
+            .filter(|it| (*it, self.sign) != (End::Pause, Sign::Closed))
+            .unwrap_or(seen);
+        self.stage = Stage::Ended(end);
+        self.ended_by = self.order.map(|it| it.event);
+        Some((since, end.orders()[0]))
+    }
+}
+
+/// Requests that are sent to a host after it has left the network wait for its return, so an expected end
+/// has to be noticed soon. Other nodes keep getting requests during a short stall, which the latency has to show.
+const ORDERED_PATIENCE: Duration = Duration::from_millis(50);
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// A node that is silent or refuses requests for so long has ended.
+pub(super) const AILING_MAX: Duration = Duration::from_secs(1);
+
+const RETURN_USUAL: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Sign::{Closed, Refuses, Serves, Silent};
+
+    /// The events for a sign every 600 ms, each with the number of the sign at its time.
+    fn events(end: Option<End>, signs: &[Sign]) -> Vec<(u32, &'static str)> {
+        let (begin, step) = (Instant::now(), Duration::from_millis(600));
+        let (mut sight, mut events) = (Sight::new(Stage::Member, begin), Vec::new());
+        sight.order = end.map(|end| Order {
+            end,
+            event: 0,
+            recalled_at: None,
+        });
+        for (number, sign) in (0..).zip(signs) {
+            let now = begin + step * number;
+            events.extend(sight.handle_sign(*sign, now, now));
+            events.extend(sight.handle_ready(now));
+            assert_eq!(matches!(sight.life, Life::Up(_)), *sign == Serves);
+        }
+        events
+            .into_iter()
+            .map(|(at, what)| ((at - begin).as_millis() as u32 / 600, what))
+            .collect()
+    }
+
+    #[test]
+    fn an_order_or_a_short_stall_is_no_end() {
+        assert_eq!(
+            events(
+                Some(End::Kill),
+                &[Serves, Silent, Silent, Serves, Refuses, Serves]
+            ),
+            []
+        );
+    }
+
+    #[test]
+    fn an_end_has_the_time_of_its_first_sign() {
+        assert_eq!(
+            events(None, &[Serves, Silent, Silent, Silent, Serves]),
+            [(1, "pause"), (4, "resume"), (4, "ready")]
+        );
+        let restart = [Refuses, Refuses, Refuses, Refuses, Closed, Refuses, Serves];
+        assert_eq!(
+            events(None, &restart),
+            [(0, "stop"), (5, "start"), (6, "ready")]
+        );
+        assert_eq!(events(Some(End::Kill), &[Silent; 3]), [(0, "kill")]);
+        assert_eq!(events(Some(End::Pause), &[Closed]), [(0, "kill")]);
+    }
+
+    #[test]
+    fn an_answer_from_before_a_pause_is_no_return() {
+        let asked = Instant::now();
+        let (mut sight, now) = (Sight::new(Stage::Member, asked), asked + ORDERED_PATIENCE);
+        assert_eq!(sight.handle_witness(End::Pause, now), Some((now, "pause")));
+        assert_eq!(sight.handle_sign(Serves, asked, now), None);
+        assert_eq!(sight.handle_sign(Serves, now, now), Some((now, "resume")));
+    }
+}
