@@ -100,7 +100,7 @@ pub(crate) fn rows_of(summary: &Summary, review: &Review) -> Vec<Row> {
     });
     let mut rows = rows(title, &columns);
     if lookups.is_some() {
-        // A lookup may be answered from a cache while reads and writes wait for a failover.
+        // Reads and writes may wait for longer than lookups, because the new owner has to claim their slot.
         let all = parts.map(|(_, part)| latency(&part.requests.latencies.figures(), P99));
         rows.push(("p99 of all requests", all.into()));
     }

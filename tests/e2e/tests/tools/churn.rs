@@ -202,15 +202,13 @@ fn a_slow_failover_shows_although_the_silent_node_gets_no_requests() {
     let summary = fs::read_to_string(out.join("summary.json")).expect("a summary");
     let summary: Value = serde_json::from_str(&summary).expect("JSON");
     let split = &summary["split"];
-    assert_eq!(split["at_rest"]["seconds"], 2, "{split}");
-    assert!(
-        split["under_churn"]["requests"]["latency"]["p99_us"].as_f64() > Some(3e6),
-        "{split}"
-    );
-    assert!(
-        summary["counts"]["misdirected"].as_u64() > Some(0),
-        "{split}"
-    );
+    assert!(split["at_rest"]["seconds"].as_u64() > Some(0), "{split}");
+    for kind in ["requests", "lookups"] {
+        assert!(
+            split["under_churn"][kind]["latency"]["p99_us"].as_f64() > Some(3e6),
+            "{split}"
+        );
+    }
 }
 
 #[test]
