@@ -207,7 +207,8 @@ async fn check_ready(node: Arc<Node>, query: ReadyQuery) -> Result<Response, Ref
         checks.extend(readiness::level(reports.as_deref().unwrap_or_default()));
         // In an open ring, any stranger could keep this check from passing.
         if readiness::is_ready(&checks) && node.current().config.work().is_none() {
-            checks.push(level::check(&node).await);
+            let may_have_gaps = reports.iter().flatten().any(|core| core.format == 2);
+            checks.push(level::check(&node, may_have_gaps).await);
         }
     }
     let is_ready = readiness::is_ready(&checks);
