@@ -124,3 +124,37 @@ fn verdict(result: &ResultFile) -> String {
     }
     text
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_ends_with_rest_beside_churn_and_the_verdict_of_each_turn() {
+        let folder = tempfile::tempdir().unwrap();
+        let (folder, file) = (folder.path(), folder.path().join("records.json"));
+        let result = histograms::tests::rest_and_churn(folder);
+        let text = render(&result, folder).unwrap();
+        let end = text.rsplit("\n\n").next().unwrap();
+        let parts = [
+            "at rest",
+            "under churn",
+            "≥5 µs",
+            "mean hops",
+            "achieved",
+            "20 failed",
+            "verdict: PASSED",
+        ];
+        assert!(
+            parts.map(|it| end.find(it).expect(end)).is_sorted() && end.lines().count() <= 20,
+            "{end}"
+        );
+        let failed = std::fs::read_to_string(&file).unwrap().replacen(
+            r#""faults":[]"#,
+            r#""faults":["lost"]"#,
+            1,
+        );
+        std::fs::write(&file, failed).unwrap();
+        assert_eq!(crate::report::faults(folder).unwrap(), ["lost (bad/ask)"]);
+    }
+}

@@ -275,12 +275,13 @@ impl Plan {
     }
 
     /// The targets, without those that a run with churn knows to be away.
-    pub(crate) fn present_targets(&self) -> impl Iterator<Item = (usize, &Target)> {
+    pub(crate) fn present_targets(&self) -> impl Iterator<Item = &Target> {
         let is_present = |number| self.owners.as_ref().is_none_or(|it| !it.is_away(number));
         self.targets
             .iter()
             .enumerate()
             .filter(move |it| is_present(it.0))
+            .map(|it| it.1)
     }
 
     /// The connections that one thread has to each target, at least.

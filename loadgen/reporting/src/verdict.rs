@@ -153,7 +153,7 @@ fn findings(summary: &Summary) -> Vec<(u64, Weight, &'static str)> {
 pub const UNPLANNED_ENDS: &str = "unplanned_ends";
 /// The metric with the number of reads that have found the value of a concurrent run.
 pub const FOREIGN_VALUES: &str = "foreign_values";
-/// The metric with the number of requests that nodes have refused although they never ended.
+/// The metric with the number of requests that nodes have refused while they were ready.
 pub const UNEXPLAINED_REFUSALS: &str = "unexplained_refusals";
 /// The metric with the number of reads that have missed a value which the targets had a right to drop.
 pub const EXCUSED_ABSENCES: &str = "excused_absences";

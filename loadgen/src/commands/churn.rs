@@ -1,13 +1,13 @@
 //! `loadgen churn`: a run during which nodes of a ring end and come back.
 //!
 //! The nodes are those of `chordite dev`, or those of a ring on other hosts. However the run ends,
-//! all nodes come back, and every value that was stored has to be there. With `--judge`, the
-//! answers during the run count as well.
+//! all nodes come back, and every value that was stored is read once more. `--judge` adds counters and locks.
 
 mod admin;
 mod calls;
 mod course;
 mod dev_ring;
+mod facts;
 mod fleet;
 mod forecast;
 mod journal;
@@ -99,9 +99,9 @@ pub fn run_watched<T>(
         None => arguments.identity().unwrap_or(Path::new("")).to_owned(),
     };
     let mut plan = arguments.plan(&names, &identity, command)?;
-    let settings = runtime.block_on(fleet.settings());
+    let settings = runtime.block_on(facts::settings(&fleet));
     let settings = settings.map_err(RunError::Ring)?;
-    let members = runtime.block_on(fleet.members());
+    let members = runtime.block_on(facts::members(&fleet));
     let (members, copies) = members.map_err(RunError::Ring)?;
     let majority = majority(arguments, copies)?;
     let ring = settings.as_ref().map_or("", |ring| &ring.name);
@@ -332,7 +332,7 @@ impl Trial<'_> {
         // A node with slots in doubt does not count as back.
         if let Err(error) = fleet.bring_back(self.arguments.timeout()).await {
             if let Some(judged) = &mut ending.judged {
-                let doubt = fleet.doubt().await;
+                let doubt = facts::doubt(fleet).await;
                 (judged.slots_in_doubt, judged.awaited) = (doubt.slots, doubt.awaited);
             }
             self.ledger.iter().for_each(|ledger| ledger.tell_left());
@@ -349,7 +349,7 @@ impl Trial<'_> {
         // This blocks the thread, which has no other task left.
         ending.kept = audit::read_all(self.plan, &nodes, data).map_err(io::Error::other)?;
         ending.denies_eviction =
-            data.excused_absences() > 0 && fleet.denies_eviction().await.unwrap_or(false);
+            data.excused_absences() > 0 && facts::denies_eviction(fleet).await.unwrap_or(false);
         if ending.denies_eviction {
             ending.kept.lost += data.excused_absences() - excused;
         }
@@ -382,14 +382,7 @@ impl Trial<'_> {
         let summary = &mut outcome.summary;
         let down = self.fleet.nodes().iter().filter(|it| it.was_down).count();
         count_nodes(&churn, down, summary);
-        let steady = summary
-            .targets
-            .iter()
-            .enumerate()
-            .filter(|(_, name)| churn.events.iter().all(|it| it.node != **name));
-        let refusals = steady
-            .filter_map(|(node, _)| Some(self.plan.owners.as_ref()?.refusals(node)))
-            .sum();
+        let refusals = self.sessions.unexplained_refusals();
         summary.set_metric(UNEXPLAINED_REFUSALS, "requests", refusals);
         summary.churn = Some(churn);
         summary.set_metric(DROPPED_EVENTS, "events", record.dropped);

@@ -565,7 +565,7 @@ fn an_absent_value_is_lost_unless_it_may_be_evicted_or_expire() {
         ("noeviction", "--ttl 1", 0),
     ] {
         let target = serve(move |stream| {
-            let info = format!("maxmemory_policy:{policy}");
+            let info = format!("used_memory:1\r\nmaxmemory:9\r\nmaxmemory_policy:{policy}");
             converse(stream, |words| {
                 Some(match &words[0][..] {
                     b"INFO" => format!("${}\r\n{info}", info.len()),

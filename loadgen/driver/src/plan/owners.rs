@@ -3,7 +3,7 @@
 //! An answer is right if its node was the owner at some time since the lookup was due. While a node
 //! starts or ends, both it and its successor count as the owner.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Instant;
 
@@ -24,8 +24,8 @@ struct Ring {
     lives: Vec<Life>,
     /// The nodes that are seen to take no requests.
     shunned: BTreeSet<usize>,
-    /// The number of requests that each node has refused as no member.
-    refusals: BTreeMap<usize, u64>,
+    /// The nodes that have refused requests as no members, with the times.
+    refusals: Vec<(usize, Instant)>,
 }
 
 /// The state of a node.
@@ -50,7 +50,7 @@ impl Owners {
                 members,
                 lives,
                 shunned: BTreeSet::new(),
-                refusals: BTreeMap::new(),
+                refusals: Vec::new(),
             }),
         }
     }
@@ -76,11 +76,14 @@ impl Owners {
     }
 
     pub(crate) fn note_refusal(&self, node: usize) {
-        *self.ring_mut().refusals.entry(node).or_default() += 1;
+        let refusals = &mut self.ring_mut().refusals;
+        if refusals.len() < REFUSALS_MAX {
+            refusals.push((node, Instant::now()));
+        }
     }
 
-    pub fn refusals(&self, node: usize) -> u64 {
-        self.ring().refusals.get(&node).copied().unwrap_or(0)
+    pub fn refusals(&self) -> Vec<(usize, Instant)> {
+        self.ring().refusals.clone()
     }
 
     pub(crate) fn is_shunned(&self, node: usize) -> bool {
@@ -160,6 +163,8 @@ impl Owners {
         false
     }
 }
+
+const REFUSALS_MAX: usize = 100_000;
 
 #[cfg(test)]
 mod tests {

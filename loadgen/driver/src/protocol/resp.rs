@@ -71,12 +71,20 @@ impl Setup for RespSetup {
         };
         let mode =
             RingMode::from_settings(|name| Some(fields().find(|it| it.0 == name)?.1.to_owned()));
+        let number = |name: &str| {
+            info.lines()
+                .find_map(|it| it.strip_prefix(name)?.parse::<u64>().ok())
+        };
+        // A restart clears the count, and other hosts have their own ones.
+        let has_room = number("used_memory:")
+            .zip(number("maxmemory:"))
+            .is_some_and(|(used, most)| most == 0 || used < most / 2);
         Ok(Promises {
             mode,
             kept_for: info
                 .contains("maxmemory_policy:allkeys-")
                 .then_some(Duration::ZERO),
-            denies_eviction: info.lines().any(|it| it == "evicted_keys:0"),
+            denies_eviction: has_room && number("evicted_keys:") == Some(0),
         })
     }
 }

@@ -155,7 +155,7 @@ impl Lane {
     /// Sends a request to another node, because its own one starts or stops. That node has not applied it.
     #[cold]
     fn divert(&self, pending: &Pending, from: &Connection, now_ns: u64) -> bool {
-        // A node also gives this answer when it has waited in vain for a slot, and that is a failure of the ring.
+        // A node also gives this answer when it has timed out waiting for a slot, and that is a failure of the ring.
         let is_prompt = now_ns.saturating_sub(pending.sent_ns) < REPEAT_NS_MAX;
         let age = Duration::from_nanos(now_ns.saturating_sub(pending.intended_ns));
         if !is_prompt || pending.is_overdue || age >= self.plan.deadline {

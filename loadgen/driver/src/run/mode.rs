@@ -21,11 +21,7 @@ pub(crate) fn ask(plan: &Plan, setup: &Arc<dyn Setup>) -> Result<Promises, Setup
             .map_err(|error| SetupError(format!("--admin {admin}: {error}")));
     }
     let (tell, told) = mpsc::channel();
-    let targets = Vec::from_iter(
-        plan.present_targets()
-            .take(TARGETS_MAX)
-            .map(|it| it.1.clone()),
-    );
+    let targets = Vec::from_iter(plan.present_targets().take(TARGETS_MAX).cloned());
     let (tells_mode, setup) = (setup.tells_mode(), setup.clone());
     let ask = move || {
         let ask = |target| setup.mode(target, Call::dial(target).ok()?).ok();

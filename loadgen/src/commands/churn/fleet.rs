@@ -1,29 +1,27 @@
 //! The nodes of a run with churn. `chordite dev` ends and starts its own nodes over HTTP; nodes on
 //! other hosts end and start by commands that the user gives.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use driver::recording;
 use http_client::{Bytes, Method, StatusCode, password};
-use proto::id::Id;
 use proto::peer::NodeName;
-use reporting::{Delays, KademliaSettings, RingSettings};
 use serde::Deserialize;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::admin::{PROBE_MAX, Server};
-use super::remote::{Member, Remote, is_return};
+use super::remote::{Remote, is_return};
 use super::stopped::Stopped;
 
 /// The nodes, and the way in which they are told to end and to start.
 pub(super) struct Fleet {
     /// The server that knows the ring: the page of `chordite dev`, or one of the nodes.
-    server: Server,
+    pub(super) server: Server,
     /// How nodes on other hosts end and start; `None` for those of `chordite dev`.
     pub(super) remote: Option<Remote>,
     /// More nodes may join during the run.
@@ -73,27 +71,6 @@ impl Node {
             .ok()
             .filter(|_| password::from_environment().is_none())
     }
-}
-
-/// The slots in doubt, and the hosts that they wait for.
-#[derive(Default, Deserialize)]
-pub(super) struct Doubt {
-    pub(super) slots: u64,
-    pub(super) awaited: BTreeSet<String>,
-}
-
-/// The part of a node's status that a run needs. Earlier builds do not tell all of it.
-#[derive(Deserialize)]
-struct Status {
-    ring: String,
-    successors: u8,
-    finger_bits: Option<u8>,
-    lookup_shortcuts: Option<bool>,
-    stabilize_interval_ms: Option<u64>,
-    uptime_s: u64,
-    doubt: Option<Doubt>,
-    kademlia: Option<KademliaSettings>,
-    delay: Option<Delays>,
 }
 
 impl Fleet {
@@ -151,96 +128,6 @@ impl Fleet {
     pub(super) fn node(&self, node: usize) -> Node {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         nodes[node].clone()
-    }
-
-    /// The ids of all members, with the indexes of their nodes, and the number of hosts that have each key.
-    pub(super) async fn members(&self) -> io::Result<(Vec<(Id, usize)>, usize)> {
-        let members: Vec<Member> = self.server.json("/ring").await?;
-        let nodes = self.nodes();
-        let find = |member: &Member| {
-            let node = nodes.iter().position(|node| node.p2p == member.node)?;
-            let mut id = [0; 32];
-            hex::decode_to_slice(&member.id, &mut id).ok()?;
-            Some((Id::from_bytes(id), node))
-        };
-        let found: Option<Vec<_>> = members.iter().map(find).collect();
-        let found = found
-            .ok_or_else(|| io::Error::other("the ring has members that are not of this machine"))?;
-        let replication = members
-            .iter()
-            .filter_map(|it| it.host.as_ref()?.replication)
-            .min();
-        Ok((found, replication.unwrap_or(REPLICATION).min(nodes.len())))
-    }
-
-    /// The settings of the ring, as its first node has them.
-    pub(super) async fn settings(&self) -> io::Result<Option<RingSettings>> {
-        let Some(node) = self.sound_nodes().into_iter().next() else {
-            return Ok(None);
-        };
-        let status: Status = node.admin.json("/status").await?;
-        let (Some(finger_bits), Some(stabilize_interval_ms)) =
-            (status.finger_bits, status.stabilize_interval_ms)
-        else {
-            return Ok(None);
-        };
-        let members: Vec<Member> = node.admin.json("/ring").await?;
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let started = now.saturating_sub(Duration::from_secs(status.uptime_s));
-        let mut delays = Vec::new();
-        for node in self.sound_nodes().iter().filter(|_| status.delay.is_some()) {
-            delays.push(
-                node.admin
-                    .json::<Status>("/status")
-                    .await?
-                    .delay
-                    .unwrap_or_default(),
-            );
-        }
-        Ok(Some(RingSettings {
-            kademlia: status.kademlia,
-            delays,
-            name: status.ring,
-            successors: status.successors,
-            virtual_nodes: u16::try_from(members.iter().filter(|it| it.node == node.p2p).count())
-                .unwrap_or(1),
-            finger_bits,
-            without_shortcuts: status.lookup_shortcuts == Some(false),
-            stabilize_interval_ms,
-            started_unix_ms: started.as_millis() as u64,
-        }))
-    }
-
-    /// Whether no node has evicted a value. A restart clears that count, so all must also be far from full.
-    pub(super) async fn denies_eviction(&self) -> io::Result<bool> {
-        let members: Vec<Member> = self.server.json("/ring").await?;
-        let mut denies = members
-            .iter()
-            .flat_map(|it| &it.host)
-            .all(|it| it.store_bytes < it.memory_max / 2);
-        for node in self.sound_nodes() {
-            let (_, page) = node.admin.ask(Method::GET, "/metrics").await?;
-            let page = String::from_utf8_lossy(&page);
-            let counts = Vec::from_iter(
-                page.lines()
-                    .filter(|it| it.starts_with("chordite_store_evicted_total")),
-            );
-            denies &= !counts.is_empty() && counts.iter().all(|it| it.ends_with(" 0"));
-        }
-        Ok(denies)
-    }
-
-    /// The doubt of all nodes that answer.
-    pub(super) async fn doubt(&self) -> Doubt {
-        let mut all = Doubt::default();
-        for node in self.sound_nodes() {
-            let status = node.admin.json::<Status>("/status").await;
-            if let Some(doubt) = status.ok().and_then(|status| status.doubt) {
-                all.slots += doubt.slots;
-                all.awaited.extend(doubt.awaited);
-            }
-        }
-        all
     }
 
     /// Ends a node, or lets it come back.
@@ -319,6 +206,8 @@ impl Fleet {
     pub(super) async fn bring_back(self: &Arc<Self>, limit: Option<Duration>) -> io::Result<()> {
         let limit = limit.unwrap_or(BACK_MAX);
         let mut errors = BTreeMap::new();
+        // A second order needs a silence that this wait has seen itself.
+        (0..self.nodes().len()).for_each(|node| self.postpone_recall(node));
         let back = async {
             loop {
                 self.start_all(&mut errors).await?;
@@ -430,6 +319,3 @@ const BACK_MAX: Duration = Duration::from_secs(120);
 
 /// After the run, a node that stays silent for so long after its order to return gets another one.
 const RECALL_PAUSE: Duration = Duration::from_secs(30);
-
-/// The default of the setting `replication`.
-const REPLICATION: usize = 3;

@@ -6,7 +6,7 @@ use std::time::Instant;
 use reporting::ChurnEvent;
 
 use super::course::Course;
-use super::sight::{Change, Sight, Stage};
+use super::sight::{AILING_MAX, Change, Sight, Stage};
 
 #[derive(Default)]
 pub(super) struct Journal {
@@ -77,6 +77,14 @@ impl Journal {
         }
     }
 
+    /// Whether a node was away or cut off at about this time. The probes see a change a little late.
+    pub(super) fn was_away(&self, node: usize, at: Instant) -> bool {
+        let own = || self.changes.iter().filter(|it| it.1 == node).map(|it| it.0);
+        let last = own().filter(|it| it.0 <= at).max_by_key(|it| it.0);
+        last.is_some_and(|it| !matches!(it.1, "ready" | "heal"))
+            || own().any(|it| it.0 < at + AILING_MAX && at < it.0 + AILING_MAX)
+    }
+
     /// The number for an event of a course without a script.
     pub(super) fn next_event(&self) -> usize {
         self.fates.len()
@@ -112,7 +120,8 @@ impl Journal {
                 String::from_iter(events.iter().enumerate().map(|(number, event)| {
                     match fates.entry(number).or_insert((TOO_LATE, None)).0 {
                         Fate::Dropped(why) => format!("dropped ({why}): {}; ", event.describe()),
-                        Fate::Happened | Fate::Spared => format!("{}; ", event.describe()),
+                        Fate::Spared => format!("skipped: {}; ", event.describe()),
+                        Fate::Happened => format!("{}; ", event.describe()),
                     }
                 }))
             }
@@ -126,7 +135,8 @@ impl Journal {
                 .values()
                 .filter(|it| matches!(it.0, Fate::Dropped(_)))
                 .count() as u64,
-            unplanned: self.surprises.iter().filter(|it| it.1 == UNPLANNED).count() as u64,
+            unplanned: self.surprises.iter().filter(|it| it.1 == UNPLANNED).count() as u64
+                + self.sights.iter().map(|it| it.failed_starts).sum::<u64>(),
             is_futile: has(ORDER_FAILED) && !has(Fate::Happened),
         }
     }
@@ -241,6 +251,27 @@ mod tests {
                 "b did not come back after its return command",
                 "c ended without an order"
             ]
+        );
+    }
+
+    #[test]
+    fn a_restart_explains_only_the_refusals_of_its_time_and_a_failed_start_counts() {
+        let (mut journal, begin) = (Journal::default(), Instant::now());
+        let at = |seconds| begin + Duration::from_secs(seconds);
+        journal.enrol(Stage::Member, begin);
+        for (seconds, sign) in (10..).zip([Sign::Closed, Sign::Refuses, Sign::Closed, Sign::Serves])
+        {
+            journal.observe(0, |it| it.handle_sign(sign, at(seconds), at(seconds)));
+        }
+        journal.observe(0, |it| it.handle_ready(at(20)));
+        assert_eq!(
+            [5, 10, 15, 25].map(|it| journal.was_away(0, at(it))),
+            [false, true, true, false]
+        );
+        let record = journal.record(&Course::Script(Vec::new()), &["a".to_owned()], at(30));
+        assert_eq!(
+            (record.unplanned, &*record.deviations[0]),
+            (2, "a ended during its start")
         );
     }
 }

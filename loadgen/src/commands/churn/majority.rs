@@ -40,9 +40,9 @@ impl Majority {
         let (mut ordered, mut others) = (0, 0);
         for (_, sight) in sights.iter().enumerate().filter(|it| it.0 != node) {
             // A command that has shown no effect may still have one.
-            if sight.order.is_some() && !sight.is_overdue(now) {
+            if sight.is_joining || sight.order.is_some() && !sight.is_overdue(now) {
                 ordered += 1;
-            } else if sight.stage != Stage::Member || sight.sign == Sign::Silent {
+            } else if sight.stage != Stage::Member || sight.sign != Sign::Serves {
                 others += 1;
             }
         }
@@ -60,7 +60,7 @@ impl Majority {
         let verb = match course {
             _ if self.care != Care::AsPlanned => return None,
             Course::Script(events) if most_away(events) <= self.away_max => return None,
-_ if self.away_max == 0 => return Some("warning: with fewer than three copies, each end takes a majority of some keys away".to_owned()),
+            _ if self.away_max == 0 => return Some(FEW_COPIES.to_owned()),
             Course::Script(_) => "takes",
             Course::Habits(_) => "may take",
         };
@@ -86,6 +86,9 @@ fn most_away(events: &[Event]) -> usize {
     };
     ends().map(|it| away_at(it.at)).max().unwrap_or(0)
 }
+
+const FEW_COPIES: &str =
+    "warning: with fewer than three copies, each end takes a majority of some keys away";
 
 #[cfg(test)]
 mod tests {

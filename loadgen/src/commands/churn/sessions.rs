@@ -77,6 +77,15 @@ impl Sessions {
         )
     }
 
+    /// The number of requests that nodes have refused while they were ready.
+    pub(super) fn unexplained_refusals(&self) -> u64 {
+        let (refusals, journal) = (self.watch.owners.refusals(), self.journal());
+        refusals
+            .into_iter()
+            .filter(|(node, at)| !journal.was_away(*node, *at))
+            .count() as u64
+    }
+
     /// Begins when the measured part does, at the time that `begun` tells. Ends when the sender of
     /// `ended` is dropped, and no order is under way. Returns whether the run began.
     pub(super) async fn run(
@@ -235,8 +244,13 @@ impl Sessions {
             recalled_at: None,
         };
         let [word, back] = end.orders();
+        let began = Instant::now();
         let give = move |sessions: Arc<Self>| async move {
-            sessions.order_end(node, order, absence).await
+            // One host whose command keeps failing must not hold up the events of the others.
+            match began.elapsed() < END_ATTEMPTS_WITHIN {
+                true => sessions.order_end(node, order, absence).await,
+                false => Ok(began),
+            }
         };
         if !self.admit(node, order) {
             return;
@@ -289,6 +303,7 @@ impl Sessions {
         if objection.is_some() {
             return Err(io::Error::other("keys would lose their majority now"));
         }
+        self.journal().sights[node].is_end_near = true;
         let given = self.fleet.order(node, order.end.orders()[0]).await;
         let given_at = Instant::now();
         if given.is_ok() && self.fleet.is_dev() {
@@ -302,6 +317,7 @@ impl Sessions {
             });
             sleep(SHORT_PAUSE).await;
         }
+        self.journal().sights[node].is_end_near = false;
         let fate = if given.is_ok() {
             NO_EFFECT
         } else {
@@ -352,6 +368,8 @@ impl Sessions {
 
 /// The longest pause before an order that has failed is given again.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+const END_ATTEMPTS_WITHIN: Duration = Duration::from_secs(20);
 
 /// The wait for the effect of an end command. A later effect still counts until the return.
 const EFFECT_WITHIN: Duration = AILING_MAX.saturating_add(Duration::from_millis(300));

@@ -20,6 +20,10 @@ pub(super) struct Sight {
     /// The answer to a probe from before this time is out of date.
     known_at: Option<Instant>,
     pub(super) order: Option<Order>,
+    /// Whether the plan has added it, and it has not been ready yet.
+    pub(super) is_joining: bool,
+    /// Whether a command to end it runs, or has only just run.
+    pub(super) is_end_near: bool,
     /// The last planned event that has ended it.
     ended_by: Option<usize>,
     /// The number of its starts that have ended before it was ready.
@@ -59,6 +63,8 @@ impl Sight {
             ailing_since: None,
             known_at: None,
             order: None,
+            is_joining: matches!(stage, Stage::Starting),
+            is_end_near: false,
             ended_by: None,
             failed_starts: 0,
         }
@@ -66,7 +72,7 @@ impl Sight {
 
     /// The time after which a probe without an answer is a sign.
     pub(super) fn patience(&self) -> Duration {
-        match self.awaits_end() {
+        match self.awaits_end() && self.is_end_near {
             true => ORDERED_PATIENCE,
             false => PATIENCE,
         }
@@ -146,6 +152,7 @@ impl Sight {
 
     pub(super) fn handle_ready(&mut self, now: Instant) -> Option<Change> {
         ((self.stage, self.sign) == (Stage::Starting, Sign::Serves)).then(|| {
+            self.is_joining = false;
             self.stage = Stage::Member;
             self.life = Life::Up(Some(now));
             (now, "ready")

@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use harness::namespace;
 use harness::test_slots::Permit;
+use harness::{namespace, skip};
 use serde_json::Value;
 
 use super::shells::{Hosts, blocks, document};
@@ -68,7 +68,6 @@ const NO_CHURN: &str = r#"
 
 /// The run writes the keys again, so the last check need not find a loss.
 const FLUSHED: &str = r#"
-    command -v redis-cli || exit 0
     $redis --scan > keys
     same $(grep -cvx 'loadgen:[0-9A-Za-z]*' keys) 0
     [ -s keys ]
@@ -149,7 +148,7 @@ const NO_RETURN: &str = r#"
 
 #[test]
 fn a_ring_of_init_is_measured_from_outside_and_gets_its_nodes_back() {
-    if !namespace::are_available() {
+    if !namespace::are_available() || skip::find("redis-cli").is_none() {
         return;
     }
     let _permit = Permit::take(3);
