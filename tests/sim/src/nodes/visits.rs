@@ -95,12 +95,18 @@ fn a_value_expires_while_its_core_sleeps() -> Outcome {
 /// The visitor is the first core that runs again, and no lease protects the read.
 fn a_replaced_core_is_not_visited_after_its_pause() -> Outcome {
     play(Variant::LocalReads, |story| {
+        // The visitor would mail the notices of its peers first, and no visit overtakes those.
+        for other in (0..NODES).filter(|it| *it != story.owner) {
+            story.world.partition(story.owner, other);
+        }
         story.world.pause(story.owner);
         story.world.run_for(Duration::from_secs(5));
         story.write((story.owner + 1) % NODES, NEW)?;
         let read = story.read(VISITOR);
         story.world.run_for(Duration::from_millis(1));
         story.world.resume(story.owner);
+        story.world.run_for(Duration::from_millis(10));
+        story.world.heal_all();
         story.expect(read, Some(NEW))
     })
 }
