@@ -262,6 +262,7 @@ impl Sessions {
             recalled_at: Some(Instant::now()),
             ..order
         });
+        self.watch.alert.notify_waiters();
         let give = move |sessions: Arc<Self>| async move { sessions.fleet.order(node, back).await };
         self.insist(&format!("{back} node {node}"), give).await;
         self.await_member(node).await;

@@ -125,10 +125,14 @@ impl Watch {
 
     /// Nodes at rest get few probes, which would otherwise be a load of their own.
     fn pause(&self, node: usize) -> Duration {
-        let sights = &self.journal().sights;
-        match sights[node].awaits_end() || sights[node].sign != Sign::Serves {
-            true => SHORT_PAUSE,
-            false => (SHORT_PAUSE * sights.len() as u32).clamp(POLL, PAUSE_MAX),
+        let sight = &self.journal().sights[node];
+        let is_recalled = sight.order.is_some_and(|it| it.recalled_at.is_some());
+        match (sight.stage, sight.sign) {
+            _ if sight.awaits_end() => SHORT_PAUSE,
+            (Stage::Member, Sign::Serves) => REST_PAUSE,
+            (Stage::Ended(_), Sign::Closed) if !is_recalled => POLL,
+            (_, Sign::Serves) => POLL,
+            _ => SHORT_PAUSE,
         }
     }
 
@@ -141,7 +145,7 @@ impl Watch {
                 .flatten()
         };
         loop {
-            sleep(POLL).await;
+            sleep(self.pause(node).max(POLL)).await;
             let (is_starting, awaits_end) = {
                 let sight = &self.journal().sights[node];
                 (sight.stage == Stage::Starting, sight.awaits_end())
@@ -160,5 +164,5 @@ impl Watch {
 }
 
 pub(super) const SHORT_PAUSE: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const REST_PAUSE: Duration = Duration::from_millis(500);
 const ADMIN_PATIENCE: Duration = Duration::from_secs(5);
