@@ -31,7 +31,7 @@ use storage::wal::names::FileName;
 use storage::wal::recovery::FoundFile;
 
 use super::limits::{DISK_QUEUE, RING_FILES_MAX};
-use super::tasks::Tasks;
+use crate::io::tasks::Tasks;
 
 pub(crate) struct Disk {
     orders: flume::Sender<Order>,
@@ -479,7 +479,7 @@ mod tests {
     use storage::wal::names::SegmentNumber;
 
     use super::*;
-    use crate::driver;
+    use crate::io::driver;
 
     const SEGMENT: FileName = FileName::Segment(SegmentNumber(1));
     const FRESH: FileName = FileName::Fresh(SegmentNumber(1));

@@ -12,7 +12,7 @@ use files::trust::TrustError;
 use storage::wal::recovery::RecoveryError;
 use thiserror::Error;
 
-use super::driver::DriverError;
+use crate::io::driver::DriverError;
 
 #[derive(Debug, Error)]
 pub(crate) enum ShardError {

@@ -9,40 +9,22 @@
 
 #![doc(hidden)]
 
-mod account;
 mod admin;
+mod admission;
 mod aside;
-mod buffer_pool;
-mod busy_poll;
-mod clock;
 mod cluster;
 mod count;
-mod deadlines;
-mod descriptors;
 mod disk;
-mod driver;
 mod error;
-mod fair_queue;
 mod front;
+mod io;
 mod limits;
 mod link;
-mod listen;
-mod loan;
 mod log_limit;
 mod logging;
-mod long_answers;
 pub mod mailbox;
 mod node;
-mod notify;
-mod rate_limits;
-mod ready_queue;
-mod receive_buffer;
-mod return_memory;
-mod share;
 mod shell;
-mod socket;
-mod tasks;
-mod timer;
 
 use files::config::Config;
 
@@ -50,9 +32,9 @@ pub use admin::kv::stored_line;
 pub use admin::own_hosts::OwnHosts;
 pub use admin::page;
 pub use admin::readiness::{CORES_ANSWER, NOT_STOPPING};
-pub use driver::check_io_uring;
 pub use error::ServeError;
-pub use listen::retry_while_in_use;
+pub use io::driver::check_io_uring;
+pub use io::listen::retry_while_in_use;
 pub use node::aliases::nodes_behind;
 pub use node::reload::ReadConfig;
 use node::reload::Reloader;

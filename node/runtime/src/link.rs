@@ -19,18 +19,18 @@ use self::home::Homes;
 use self::session::{PeerLink, Side};
 use self::spare::Spare;
 use super::count::bump;
-use super::deadlines::Watchdog;
-use super::descriptors::accepts_per_turn;
 use super::limits::{
     HANDSHAKE_AGE_MIN, HANDSHAKE_DEADLINE, LINK_DIALLING_BYTES_MAX, LINK_OUTPUT_BYTES_MAX,
     LINK_STUCK_AGES,
 };
-use super::listen::Acceptor;
-use super::long_answers::Recipient;
-use super::notify::{First, Gate, Notify, race};
-use super::ready_queue::Want;
 use super::shell::Shell;
-use super::socket::{self, Purpose};
+use crate::admission::ready_queue::Want;
+use crate::io::deadlines::Watchdog;
+use crate::io::descriptors::accepts_per_turn;
+use crate::io::listen::Acceptor;
+use crate::io::notify::{First, Gate, Notify, race};
+use crate::io::socket::{self, Purpose};
+use crate::shell::long_answers::Recipient;
 
 mod delay;
 mod dial;
@@ -356,8 +356,8 @@ impl Links {
 }
 
 impl Acceptor for Links {
-    fn shell(&self) -> &Shell {
-        &self.shell
+    fn report(&self, error: &std::io::Error) {
+        self.shell.warn_of_accept(error);
     }
 
     fn closing(&self) -> &Gate {
@@ -373,7 +373,11 @@ impl Acceptor for Links {
     /// [`HANDSHAKE_AGE_MIN`].
     async fn make_room(&self) {
         let shell = &self.shell;
-        shell.ready.handshakes_wanted(Want::Handshake).await;
+        shell
+            .admission
+            .ready
+            .handshakes_wanted(Want::Handshake)
+            .await;
         let max = shell.connections_max.accepted;
         let room = max - accepts_per_turn(max);
         let len = || self.accepted.borrow().len();

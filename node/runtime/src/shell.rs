@@ -4,8 +4,11 @@
 //! the turn after the others, and there the outputs are carried out. So all frames for one peer
 //! leave in one send. The clock is read for each input.
 
+pub(crate) mod busy_poll;
+pub(crate) mod long_answers;
 mod persistence;
 pub(crate) mod pulses;
+pub(crate) mod return_memory;
 pub(crate) mod seats;
 pub(crate) mod slices;
 mod turns;
@@ -37,22 +40,22 @@ use self::pulses::Pulses;
 use self::seats::{OwnCore, Seats};
 use self::slices::Slices;
 use self::turns::{Cause, LONG_TURN, LONG_WAIT, LongTurn, MAIL, REQUESTS, Turns};
-use super::buffer_pool::{BufferPool, Claims};
-use super::clock::{self, Clock};
-use super::deadlines::Deadlines;
-use super::descriptors::ConnectionsMax;
 use super::disk::Disk;
-use super::fair_queue::Supply;
-use super::limits::{MAILS_PER_TURN, OFFER_BYTES_MAX, SLICES_PER_PASS, TIMEOUT_REST, WINDOW_BYTES};
+use super::limits::{MAILS_PER_TURN, OFFER_BYTES_MAX, TIMEOUT_REST};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
-use super::notify::{First, Gate, Notify, race};
-use super::rate_limits::RateLimits;
-use super::ready_queue::{LoopWaker, ReadyQueue};
-use super::share::{Share, requests_of_core};
-use super::socket::FirstSends;
-use super::tasks::Tasks;
-use super::timer::Timer;
+use crate::admission::Admission;
+use crate::admission::buffer_pool::Claims;
+use crate::admission::fair_queue::Supply;
+use crate::admission::rate_limits::RateLimits;
+use crate::admission::ready_queue::LoopWaker;
+use crate::io::clock::{self, Clock};
+use crate::io::deadlines::Deadlines;
+use crate::io::descriptors::ConnectionsMax;
+use crate::io::notify::{First, Gate, Notify, race};
+use crate::io::socket::FirstSends;
+use crate::io::tasks::Tasks;
+use crate::io::timer::Timer;
 
 /// One core and everything that its tasks share. It never leaves its thread.
 pub(crate) struct Shell {
@@ -76,19 +79,9 @@ pub(crate) struct Shell {
     /// Watches the pulses while the node serves.
     standstill: RefCell<Option<StandstillWatch>>,
     pub(crate) deadlines: Deadlines,
-    /// The limit of clients' requests in progress.
-    pub(crate) requests: Rc<Share>,
-    /// The limit of memory for the buffers of clients' connections, in bytes.
-    pub(crate) memory: Rc<Share>,
-    /// Sets that limit.
-    pub(crate) buffers: BufferPool,
-    /// The limit of the long answers that are on their way after a wait, in bytes.
-    pub(crate) window: Rc<Share>,
-    pub(crate) ready: ReadyQueue,
+    pub(crate) admission: Admission,
     pub(crate) first_sends: Rc<FirstSends>,
     pub(crate) connections_max: ConnectionsMax,
-    /// Shared by all cores.
-    pub(crate) rate_limits: Arc<RateLimits>,
     /// Tasks that live as long as a connection, a link or a listener.
     pub(crate) sessions: Rc<Tasks>,
     /// Tasks that live as long as the worker.
@@ -158,7 +151,6 @@ impl Shell {
     ) -> Rc<Self> {
         let (host, uptime) = clock.read_wall();
         core.handle_clock(host, uptime);
-        let buffers = BufferPool::new(ports.claims, config.shards, config.buffers_max);
         Rc::new(Self {
             pause_max: core.copies_config().pause_max(),
             core: OwnCore::new(core, ports.seats, ports.number),
@@ -179,14 +171,9 @@ impl Shell {
             pulses: ports.pulses,
             standstill: RefCell::default(),
             deadlines: Deadlines::default(),
-            requests: Share::new(requests_of_core(config)),
-            memory: Rc::clone(&buffers.share),
-            buffers,
-            window: Share::new(WINDOW_BYTES),
-            ready: ReadyQueue::default(),
+            admission: Admission::new(config, ports.claims, ports.rate_limits),
             first_sends: Rc::default(),
             connections_max: ports.connections_max,
-            rate_limits: ports.rate_limits,
             sessions: Rc::default(),
             loops: Rc::default(),
             busy: Notify::default(),
@@ -208,11 +195,6 @@ impl Shell {
 
     fn connections(&self) -> Option<Rc<dyn Transport>> {
         self.connections.get().and_then(Weak::upgrade)
-    }
-
-    pub(crate) fn renew(&self, config: &Config) {
-        self.requests.set_max(requests_of_core(config));
-        self.buffers.set_max(config.buffers_max);
     }
 
     /// The time of the last input of this turn. The first call in a turn also schedules its end.
@@ -367,7 +349,7 @@ impl Shell {
         self.turned.notify();
         self.alarm.changed.notify();
         self.busy.notify();
-        self.ready.end();
+        self.admission.ready.end();
     }
 
     /// Passes mail of other cores to this one until the worker ends. A turn handles a limited
@@ -401,10 +383,10 @@ impl Shell {
     pub(crate) async fn run_ready_queue(self: Rc<Self>) {
         let mut waker = LoopWaker::new();
         while !self.ending.is_open() {
-            self.ready.joined().await;
-            while self.ready.has_work(|| self.supply()) {
+            self.admission.ready.joined().await;
+            while self.admission.ready.has_work(|| self.supply()) {
                 waker.wake().await;
-                self.ready.serve_next(self.supply());
+                self.admission.ready.serve_next(self.supply());
                 self.turn.notify();
             }
         }
@@ -425,9 +407,15 @@ impl Shell {
         }
     }
 
+    pub(crate) fn warn_of_accept(&self, error: &std::io::Error) {
+        self.warn("accept", |left_out| {
+            tracing::warn!(%error, left_out, "cannot accept a connection; trying again shortly");
+        });
+    }
+
     /// Counts work done for a connection in this turn.
     pub(crate) fn spend(&self, work: usize) {
-        self.ready.spend(work, || self.read_clock());
+        self.admission.ready.spend(work, || self.read_clock());
     }
 
     /// The monotonic time of the last turn, which may be the present one. Unlike [`Shell::now`],
@@ -468,20 +456,6 @@ impl Shell {
         self.core.borrow_mut().poll_room_event()
     }
 
-    /// The free requests that no client waits for.
-    pub(crate) fn spare_requests(&self) -> usize {
-        self.requests
-            .free()
-            .saturating_sub(self.ready.clients().requests)
-    }
-
-    /// The free memory that no client waits for.
-    pub(crate) fn spare_bytes(&self) -> usize {
-        self.memory
-            .free()
-            .saturating_sub(self.ready.clients().bytes)
-    }
-
     /// Whether the core takes requests of waiting clients. Requests that wait for room do not count towards
     /// `requests_max`, and have to leave places for the allowances.
     pub(crate) fn has_room(&self) -> bool {
@@ -489,14 +463,7 @@ impl Shell {
     }
 
     fn supply(&self) -> Supply {
-        let has_room = self.has_room();
-        Supply {
-            slices: SLICES_PER_PASS,
-            requests: if has_room { self.requests.free() } else { 0 },
-            bytes: self.buffers.supply(),
-            window: self.window.free(),
-            has_overdraft: self.buffers.may_overdraw(),
-        }
+        self.admission.supply(self.has_room())
     }
 
     fn end_turn(self: &Rc<Self>) {
@@ -520,13 +487,13 @@ impl Shell {
         self.clock.end_turn();
         self.mail.may_sleep();
         self.mails_taken.set(0);
-        self.buffers.balance();
+        self.admission.buffers.balance();
         // All cores offer the same memory, each to its shard and to other nodes.
-        let offer = self.spare_bytes() / (2 * self.buffers.cores);
+        let offer = self.admission.spare_bytes() / (2 * self.admission.buffers.cores);
         self.core
             .borrow_mut()
             .offer_room(offer.min(OFFER_BYTES_MAX));
-        self.ready.end_turn(|| self.supply());
+        self.admission.ready.end_turn(|| self.supply());
         if let Some(connections) = connections {
             connections.end_turn();
         }
@@ -637,7 +604,7 @@ impl Shell {
         let regular = self.last_turn() + self.reach_timeout;
         let due = [core.poll_timeout(), self.deadlines.next()];
         let mut due = due.into_iter().flatten().fold(regular, Duration::min);
-        if self.ready.has_peers() {
+        if self.admission.ready.has_peers() {
             due = due.max(self.alarm.rests_until.get());
         }
         if self.alarm.at.get().is_none_or(|at| due < at) {

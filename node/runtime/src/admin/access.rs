@@ -8,7 +8,7 @@ use proto::id::Id;
 
 use super::Refusal;
 use super::own_hosts::OwnHosts;
-use crate::rate_limits::Service;
+use crate::admission::rate_limits::Service;
 
 /// The parts of a request that decide its rights.
 #[derive(Clone, Copy, Debug)]

@@ -13,9 +13,9 @@ use tokio::time::timeout;
 
 use super::serving;
 use crate::aside::CLUSTER_DOWN;
-use crate::clock;
 use crate::cluster::{Host, Range, SlotMap};
 use crate::front::resp::question::Part;
+use crate::io::clock;
 use crate::node::control::Call;
 use crate::node::{NoAnswer, Node};
 

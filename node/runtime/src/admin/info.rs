@@ -8,11 +8,11 @@ use proto::message::scan::Tally;
 use proto::slot::Slot;
 use redis_commands::{bulks, reply};
 
-use crate::clock;
 use crate::front::meter::SLOW_MAX;
 use crate::front::resp::clients::Filter;
 use crate::front::resp::question::Slowlog;
 use crate::front::resp::{REDIS_VERSION, clients, commands};
+use crate::io::clock;
 use crate::node::control::CoreReport;
 use crate::node::{NoAnswer, Node, resident_bytes};
 

@@ -17,7 +17,7 @@ use rustix::process::{Resource, getrlimit};
 use rustix::time::ClockId;
 use storage::wal::log::{AppendError, LogReport};
 
-use crate::clock::cpu_time;
+use crate::io::clock::cpu_time;
 use crate::node::control::{CoreReport, total_doubt};
 use crate::node::{Node, resident_bytes};
 

@@ -4,7 +4,7 @@
 use files::utc::wall_clock;
 use proto::message::health::ClockState;
 
-use crate::clock::explain_correction;
+use crate::io::clock::explain_correction;
 use crate::node::control::{CoreReport, PROBATION_ADVICE, doubt_advice, total_doubt};
 use crate::node::disk_log::HANG_ADVICE;
 use crate::node::start::Progress;

@@ -30,11 +30,11 @@ use tokio_rustls::server::TlsStream;
 
 use super::access::{self, Asked, Grant};
 use super::{kv, questions, router, serving, values_router};
+use crate::admission::rate_limits::{Client, RateLimits, Service};
 use crate::limits::{
     ACCEPT_PAUSE, ADMIN_CONNECTIONS_MAX, ADMIN_PEER_DEADLINE, LINGER_DEADLINE, PLACE_PAUSE,
 };
 use crate::node::Node;
-use crate::rate_limits::{Client, RateLimits, Service};
 
 /// Serves at all addresses, until the task is dropped.
 pub(crate) async fn serve(node: Arc<Node>, listeners: Vec<(Service, net::TcpListener)>) {

@@ -9,7 +9,7 @@ use storage::wal::log::LogReport;
 
 use super::routing::{DelayStatus, KademliaStatus};
 use super::{metrics, readiness};
-use crate::clock;
+use crate::io::clock;
 use crate::node::control::{CoreReport, doubt_advice, total_doubt};
 use crate::node::{Node, resident_bytes};
 

@@ -13,8 +13,8 @@ use storage::store::prefetch;
 use super::connection::{ApiConnection, Served};
 use super::connections::ApiConnections;
 use super::ordered::ApiQueue;
+use crate::io::receive_buffer::ReceiveBuffer;
 use crate::limits::{RECEIVE_BYTES_MAX, SLICE_WORK};
-use crate::receive_buffer::ReceiveBuffer;
 
 /// A connection's slice of a turn.
 pub(super) struct Slice<'a> {

@@ -12,19 +12,19 @@ use super::dht::Dht;
 use super::ordered::{ApiQueue, Number};
 use super::resp::{self, Session};
 use super::ticket::{ApiTicket, Front};
-use crate::account::Account;
-use crate::deadlines::Watchdog;
-use crate::fair_queue::Need;
+use crate::admission::account::Account;
+use crate::admission::fair_queue::Need;
+use crate::admission::loan::Debt;
+use crate::admission::rate_limits::Client;
+use crate::io::deadlines::Watchdog;
+use crate::io::notify::Notify;
+use crate::io::receive_buffer::ReceiveBuffer;
 use crate::limits::{
     KERNEL_BYTES, MEMORY_ALLOWANCE, MESSAGE_BYTES_MAX, RECEIVE_BYTES_MAX, REST_MIN, SILENCE_MIN,
     time_earned,
 };
-use crate::loan::Debt;
-use crate::long_answers::{Fate, Recipient};
-use crate::notify::Notify;
-use crate::rate_limits::Client;
-use crate::receive_buffer::ReceiveBuffer;
 use crate::shell::Shell;
+use crate::shell::long_answers::{Fate, Recipient};
 
 /// One connection, shared by its reader task, its writer task and the code that passes answers to
 /// it.
@@ -113,7 +113,7 @@ impl ApiConnection {
             writer: Notify::default(),
             watchdog,
             client,
-            account: Account::new(shell),
+            account: Account::new(&shell.admission),
             received_bytes: Cell::default(),
             kept_bytes: Cell::default(),
             tls_bytes: Cell::default(),
@@ -294,7 +294,9 @@ impl ApiConnection {
         let mut served = loop {
             let served = shell.input(|core, now| {
                 // Having waited counts once.
-                let room = self.account.requests_allowed(shell, called.take());
+                let room = self
+                    .account
+                    .requests_allowed(&shell.admission, called.take());
                 let mut slice = Slice {
                     connections,
                     connection: self,
@@ -321,7 +323,7 @@ impl ApiConnection {
         if let Some(owed) = owed {
             let queue = self.queue.borrow();
             let bytes = consumed + queue.owed_bytes().saturating_sub(owed);
-            self.account.charge(shell, bytes);
+            self.account.charge(&shell.admission, bytes);
             let is_dependent =
                 served == Served::Paused && !queue.is_full() && !self.is_scarce(&queue);
             self.account.short_turn.set(is_dependent.then_some(bytes));
@@ -334,7 +336,7 @@ impl ApiConnection {
         }
         if served == Served::Paused
             && self.is_blocked()
-            && shell.buffers.has_backlog_room()
+            && shell.admission.buffers.has_backlog_room()
             && self.queue.borrow_mut().set_aside()
         {
             served = Served::Slice;
@@ -352,12 +354,12 @@ impl ApiConnection {
     /// Frees the memory that a long request has needed.
     fn end_request(&self, shell: &Shell, buffer: &mut ReceiveBuffer) {
         if self.account.end_request() {
-            shell.buffers.end_stall();
+            shell.admission.buffers.end_stall();
         }
         let capacity = buffer.capacity();
         if capacity > RECEIVE_BYTES_MAX
             && buffer.unread().len() < capacity / 4
-            && (capacity > MESSAGE_BYTES_MAX || !shell.buffers.is_plentiful())
+            && (capacity > MESSAGE_BYTES_MAX || !shell.admission.buffers.is_plentiful())
         {
             buffer.release();
         }
@@ -375,7 +377,7 @@ impl ApiConnection {
                 return 0;
             };
             self.moved(shell.last_turn());
-            shell.ready.note_room();
+            shell.admission.ready.note_room();
             sent
         };
         let mut queue = self.queue.borrow_mut();
@@ -421,7 +423,7 @@ impl ApiConnection {
 
     /// Whether a Redis client has to read before it gets more answers, which the log then says.
     pub(super) fn lacks_backlog_room(&self, shell: &Shell) -> bool {
-        let lacks = self.is_blocked() && !shell.buffers.has_backlog_room();
+        let lacks = self.is_blocked() && !shell.admission.buffers.has_backlog_room();
         if lacks {
             shell.warn("backlog", |left_out| {
                 tracing::warn!(

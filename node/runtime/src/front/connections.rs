@@ -26,13 +26,14 @@ use super::resp::question::Question;
 use super::resp::script_cache::Scripts;
 use super::subscribers::Subscribers;
 use super::users::Users;
+use crate::admission::Admission;
+use crate::admission::rate_limits::Client;
 use crate::cluster::Cluster;
 use crate::count::bump;
-use crate::deadlines::Watchdog;
-use crate::descriptors::accepts_per_turn;
+use crate::io::deadlines::Watchdog;
+use crate::io::descriptors::accepts_per_turn;
+use crate::io::notify::{Gate, Notify, race};
 use crate::limits::{API_USER_TIMEOUT, MEMORY_ALLOWANCE, REST_MIN};
-use crate::notify::{Gate, Notify, race};
-use crate::rate_limits::Client;
 use crate::shell::Shell;
 
 pub(crate) struct ApiConnections {
@@ -255,12 +256,12 @@ impl ApiConnections {
 
     /// Closes silent connections if memory has been scarce for a while, and no long value has moved.
     pub(crate) fn relieve(&self) {
-        let Shell {
+        let Admission {
             buffers,
             memory,
             ready,
             ..
-        } = &*self.shell;
+        } = &self.shell.admission;
         let wanted = ready.clients().bytes;
         let is_short = wanted > buffers.supply() || memory.taken() > memory.max();
         // The requests of clients that do not read can fill the core too.

@@ -57,8 +57,8 @@ use super::ordered::{ApiQueue, Form, Number, load};
 use super::users::{Role, User, Users};
 use crate::cluster::Redirects;
 use crate::count::bump;
+use crate::io::receive_buffer::ReceiveBuffer;
 use crate::limits::{BYTES_PER_WORK, RECEIVE_BYTES_MIN, SLICE_WORK};
-use crate::receive_buffer::ReceiveBuffer;
 pub(super) use pubsub::unsubscribe_all;
 pub(crate) use server::REDIS_VERSION;
 
@@ -188,7 +188,7 @@ impl ApiConnections {
     /// Whether one command or transaction may take so many bytes. Up to a core's part of the buffers it waits
     /// for them. A longer one is taken like a pipeline, while the buffers have room for one.
     fn may_hold(&self, bytes: usize) -> bool {
-        let buffers = &self.shell.buffers;
+        let buffers = &self.shell.admission.buffers;
         bytes <= word_bytes_max(self.value_max).max(buffers.equal_part())
             || buffers.has_backlog_room()
     }

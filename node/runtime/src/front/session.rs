@@ -13,21 +13,21 @@ use super::meter::Meter;
 use super::ordered::Next;
 use super::resp;
 use super::stream::{self, Failure, Incoming, Outgoing, SESSION_BYTES};
+use crate::admission::fair_queue::Need;
+use crate::admission::rate_limits::Service;
+use crate::admission::ready_queue::Want;
 use crate::count::bump;
-use crate::deadlines::Watchdog;
-use crate::fair_queue::Need;
+use crate::io::deadlines::Watchdog;
+use crate::io::listen::Acceptor;
+use crate::io::notify::{Gate, Notify, race};
+use crate::io::receive_buffer::ReceiveBuffer;
+use crate::io::socket;
+use crate::io::socket::{Purpose, Reader, Writer};
 use crate::limits::{
     BACKLOG_PAUSE, BYTES_PER_WORK, FRAME_DEADLINE, HANDSHAKE_DEADLINE, LINGER_DEADLINE,
     OUTPUT_BYTES_KEPT, PIPELINE_WAIT, WORK_PER_LOOK, time_earned,
 };
-use crate::listen::Acceptor;
-use crate::notify::{Gate, Notify, race};
-use crate::rate_limits::Service;
-use crate::ready_queue::Want;
-use crate::receive_buffer::ReceiveBuffer;
 use crate::shell::Shell;
-use crate::socket;
-use crate::socket::{Purpose, Reader, Writer};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Clients {
@@ -61,8 +61,8 @@ impl Door {
 }
 
 impl Acceptor for Door {
-    fn shell(&self) -> &Shell {
-        &self.connections.shell
+    fn report(&self, error: &std::io::Error) {
+        self.connections.shell.warn_of_accept(error);
     }
 
     fn closing(&self) -> &Gate {
@@ -75,7 +75,7 @@ impl Acceptor for Door {
 
     async fn make_room(&self) {
         if self.clients != Clients::Dht {
-            let ready = &self.connections.shell.ready;
+            let ready = &self.connections.shell.admission.ready;
             ready.handshakes_wanted(Want::ClientHandshake).await;
         }
         self.connections.close_idle().await;
@@ -83,7 +83,7 @@ impl Acceptor for Door {
 
     fn take(self: &Rc<Self>, stream: TcpStream, from: SocketAddr) {
         let (connections, shell) = (&self.connections, &self.connections.shell);
-        let Ok(client) = shell.rate_limits.admit(self.service(), from.ip()) else {
+        let Ok(client) = shell.admission.rate_limits.admit(self.service(), from.ip()) else {
             return;
         };
         let protocol = match self.clients {
@@ -170,8 +170,8 @@ async fn live(
     connection.watchdog.closer().end();
     connections.close(&connection);
     drop(connection);
-    shell.buffers.balance();
-    shell.ready.note_room();
+    shell.admission.buffers.balance();
+    shell.admission.ready.note_room();
 }
 
 /// Sets up TLS, if the client has to use it. Returns `None` if that fails, or if the client is
@@ -196,6 +196,7 @@ async fn open(
         connection.received(0, shell.now().mono);
         connection.is_receiving.set(false);
         shell
+            .admission
             .ready
             .turn(Want::ClientHandshake, &connection.account.reader)
             .await;
@@ -246,12 +247,12 @@ async fn read_requests(
     let account = &connection.account;
     loop {
         connection.is_receiving.set(true);
-        if buffer.growth() >= shell.spare_bytes() {
+        if buffer.growth() >= shell.admission.spare_bytes() {
             buffer.release();
             connection.set_received(buffer.capacity());
         }
         if let growth @ 1.. = buffer.growth() {
-            if growth > shell.spare_bytes() && !account.is_on_credit() {
+            if growth > shell.admission.spare_bytes() && !account.is_on_credit() {
                 await_memory(shell, connection, growth).await;
             }
             // The socket of a displaced client still has bytes, which must not take more memory.
@@ -299,7 +300,9 @@ async fn await_memory(shell: &Shell, connection: &ApiConnection, bytes: usize) {
     connection.awaits_memory.set(true);
     connection.account();
     account
-        .wait(shell, Need::Buffer(bytes), || connection.has_ended())
+        .wait(&shell.admission, Need::Buffer(bytes), || {
+            connection.has_ended()
+        })
         .await;
     connection.awaits_memory.set(false);
     let now = shell.now().mono;
@@ -317,12 +320,12 @@ async fn serve_received(
     buffer: &mut ReceiveBuffer,
 ) -> Option<End> {
     let shell = &connections.shell;
-    let mut need = shell.ready.is_turn_over().then_some(Need::Time);
+    let mut need = shell.admission.ready.is_turn_over().then_some(Need::Time);
     loop {
         if let Some(need) = need {
             connection
                 .account
-                .wait(shell, need, || connection.has_ended())
+                .wait(&shell.admission, need, || connection.has_ended())
                 .await;
         }
         if connection.has_ended() {
@@ -397,7 +400,7 @@ async fn write_answers(
                 buffer = emptied;
                 connection.sending(0);
                 connection.resume();
-                shell.ready.note_room();
+                shell.admission.ready.note_room();
                 if result.is_err() {
                     connection.queue.borrow_mut().abandon();
                     connection.watchdog.closer().end();
@@ -405,7 +408,7 @@ async fn write_answers(
                     break;
                 }
                 if is_long {
-                    shell.buffers.end_stall();
+                    shell.admission.buffers.end_stall();
                 }
                 buffer.shrink_to(OUTPUT_BYTES_KEPT);
             }

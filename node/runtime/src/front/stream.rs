@@ -6,8 +6,8 @@ use std::rc::{Rc, Weak};
 
 use proto::server_tls::{ServerTls, Session, SessionError};
 
-use crate::receive_buffer::ReceiveBuffer;
-use crate::socket::{Reader, Writer};
+use crate::io::receive_buffer::ReceiveBuffer;
+use crate::io::socket::{Reader, Writer};
 
 /// The direction from a client to the node.
 pub(super) struct Incoming {

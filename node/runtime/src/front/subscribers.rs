@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::connection::ApiConnection;
 use super::connections::ApiConnections;
 use crate::count::bump;
-use crate::notify::{Notify, race};
+use crate::io::notify::{Notify, race};
 use crate::shell::Shell;
 
 #[derive(Default)]
@@ -86,7 +86,7 @@ impl Subscribers {
             };
             for client in clients.values().filter(|it| !it.has_ended()) {
                 if client.account.memory.held()
-                    <= if shell.buffers.has_backlog_room() {
+                    <= if shell.admission.buffers.has_backlog_room() {
                         UNREAD_BYTES_MAX
                     } else {
                         SCARCE_BYTES_MAX

@@ -12,12 +12,12 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::Links;
 use super::end::{LinkEnd, report};
 use super::session::{self, PeerLink};
-use crate::deadlines::Watchdog;
+use crate::io::deadlines::Watchdog;
+use crate::io::notify::{First, race};
+use crate::io::socket;
+use crate::io::socket::{Closer, Purpose};
 use crate::limits::{DIAL_DEADLINE, HANDSHAKE_DEADLINE};
-use crate::notify::{First, race};
 use crate::shell::Shell;
-use crate::socket;
-use crate::socket::{Closer, Purpose};
 
 pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>) {
     let shell = &links.shell;

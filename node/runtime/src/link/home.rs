@@ -13,8 +13,8 @@ use proto::message::stream::{dialling_core, streams_of};
 use proto::message::{Hello, Role};
 
 use super::Links;
+use crate::io::notify::{First, race};
 use crate::limits::HANDSHAKE_DEADLINE;
-use crate::notify::{First, race};
 
 /// The channels through which the cores of a node pass links to each other. They hold nothing: a link
 /// counts towards the limit of its old core until the new one takes it.
@@ -41,7 +41,7 @@ impl Links {
     /// Whether a client may open a link to each core. Such links only save time, so they must not take the
     /// places of peers, or those of other clients at the same address.
     pub(super) fn offers_shard_links(&self) -> bool {
-        !self.is_half_full() && !self.shell.rate_limits.limits_connections()
+        !self.is_half_full() && !self.shell.admission.rate_limits.limits_connections()
     }
 
     fn is_half_full(&self) -> bool {

@@ -26,19 +26,19 @@ use super::end::LinkEnd;
 use super::send_queue::SendQueue;
 use super::sent_bytes::SentBytes;
 use super::{Links, dial_back};
-use crate::account::Account;
+use crate::admission::account::Account;
+use crate::admission::fair_queue::Need;
+use crate::admission::rate_limits::{Client, Refused, Service};
+use crate::admission::ready_queue::Want;
 use crate::count::bump;
-use crate::deadlines::Watchdog;
-use crate::fair_queue::Need;
+use crate::io::deadlines::Watchdog;
+use crate::io::notify::{Gate, Notify, race};
+use crate::io::receive_buffer::ReceiveBuffer;
+use crate::io::socket::{self, Reader, Writer};
 use crate::limits::{
     BYTES_PER_WORK, CONNECT_AGE_MIN, LINK_OUTPUT_BYTES_PAUSE, MEMORY_ALLOWANCE, WORK_PER_LOOK,
 };
-use crate::notify::{Gate, Notify, race};
-use crate::rate_limits::{Client, Refused, Service};
-use crate::ready_queue::Want;
-use crate::receive_buffer::ReceiveBuffer;
 use crate::shell::Shell;
-use crate::socket::{self, Reader, Writer};
 
 /// One link, shared by its reader, its writer and the tasks that send frames.
 pub(crate) struct PeerLink {
@@ -89,7 +89,7 @@ impl PeerLink {
         Self {
             client: OnceCell::new(),
             unpaid: Cell::default(),
-            account: Account::new(shell),
+            account: Account::new(&shell.admission),
             usage: Usage::default(),
             side,
             machine: RefCell::new(machine),
@@ -275,7 +275,8 @@ impl PeerLink {
         drop(machine);
         if *role == Role::Client {
             self.note_requests(shell, taken, bytes);
-            self.account.charge(shell, called.map_or(0, |_| bytes));
+            self.account
+                .charge(&shell.admission, called.map_or(0, |_| bytes));
             self.unpaid.set(taken);
         }
         shell.spend(load.get() * FRAME_WORK);
@@ -353,7 +354,11 @@ impl PeerLink {
         if !self.is_of_client() {
             return;
         }
-        match shell.rate_limits.admit(Service::Native, from.ip()) {
+        match shell
+            .admission
+            .rate_limits
+            .admit(Service::Native, from.ip())
+        {
             Ok(client) => drop(self.client.set(client)),
             Err(Refused) => self.refuse("too many connections from this address"),
         }
@@ -400,11 +405,16 @@ impl PeerLink {
         }
         if self.is_stranger() {
             shell
+                .admission
                 .ready
                 .turn(Want::Handshake, &self.account.reader)
                 .await;
-        } else if shell.ready.is_turn_over() {
-            shell.ready.turn(Want::Peer, &self.account.reader).await;
+        } else if shell.admission.ready.is_turn_over() {
+            shell
+                .admission
+                .ready
+                .turn(Want::Peer, &self.account.reader)
+                .await;
         }
         None
     }

@@ -13,7 +13,7 @@ use proto::server_tls::ServerTls;
 use super::pending::Pending;
 use super::ring_log::RingLog;
 use super::{Current, renewal};
-use crate::account::Account;
+use crate::admission::account::Account;
 use crate::aside::Lookout;
 use crate::cluster::Cluster;
 use crate::front::Answered;
@@ -22,7 +22,7 @@ use crate::front::resp::question::Question;
 use crate::front::ticket::Front;
 use crate::link::Links;
 use crate::link::home::Homes;
-use crate::long_answers::{LongAnswers, Recipient};
+use crate::shell::long_answers::{LongAnswers, Recipient};
 use crate::shell::{Shell, Transport};
 
 pub(crate) struct Connections {
@@ -55,7 +55,7 @@ impl Connections {
             links: Rc::new(links),
             pending: Pending::default(),
             long_answers: Rc::default(),
-            operators: Rc::new(Account::new(shell)),
+            operators: Rc::new(Account::new(&shell.admission)),
             ring_log: RingLog::default(),
             lookout: Lookout::default(),
         });
@@ -67,7 +67,7 @@ impl Connections {
         self.api.renew(config, client_tls(identity));
         self.links.renew(&identity.links);
         self.links.lifetimes.set(config.lifetimes());
-        self.shell.renew(config);
+        self.shell.admission.renew(config);
         self.shell.input(|core, _| {
             core.renew(&renewal(config));
             if let Some(ring) = core.ring_mut() {

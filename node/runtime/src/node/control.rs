@@ -34,8 +34,8 @@ use super::pending::Waiting;
 use super::worker::Listeners;
 use crate::front::connections::ApiConnections;
 use crate::front::ticket::Front;
+use crate::io::notify::race;
 use crate::link::{Drain, LinkCounts};
-use crate::notify::race;
 use crate::shell::Shell;
 use crate::shell::slices::Slices;
 
@@ -291,9 +291,9 @@ impl CoreReport {
                     .map(|it| (it.0.len(), it.1.len()))
                     .collect(),
                 api_open: api.open(),
-                buffers_bytes: shell.memory.taken(),
-                buffers_bytes_max: shell.buffers.equal_part(),
-                requests_used: shell.requests.taken(),
+                buffers_bytes: shell.admission.memory.taken(),
+                buffers_bytes_max: shell.admission.buffers.equal_part(),
+                requests_used: shell.admission.requests.taken(),
                 api: ApiReport::of(api),
                 links_open: links.open(),
                 links: LinkReport::of(&links.counts),

@@ -11,11 +11,11 @@ use files::trust::Identity;
 
 use super::Current;
 use super::worker::Listeners;
-use crate::descriptors::ConnectionsMax;
-use crate::driver::DriverChoice;
+use crate::admission::rate_limits::Service;
 use crate::error::ServeError;
-use crate::rate_limits::Service;
-use crate::{driver, listen};
+use crate::io::descriptors::ConnectionsMax;
+use crate::io::driver::DriverChoice;
+use crate::io::{driver, listen};
 
 /// The results of the checks, with which the node starts.
 pub(crate) struct Prepared {

@@ -7,7 +7,7 @@ use engine::standstill::StandstillWatch;
 use tokio::time::sleep;
 
 use super::Node;
-use crate::clock;
+use crate::io::clock;
 
 pub(super) async fn watch(node: &Node) -> Infallible {
     let reach_timeout = node.current().config.reach_timeout;

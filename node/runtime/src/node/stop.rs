@@ -27,10 +27,10 @@ use super::control::Call;
 use super::reload::Reloader;
 use super::start::Startup;
 use super::{Node, Started, aliases, certificate_watch, prepare, roster, standstill, store_watch};
+use crate::admission::rate_limits::Service;
 use crate::error::ServeError;
 use crate::limits::{DRAIN_DEADLINE, FINISH_DEADLINE, HAND_OVER_DEADLINE, LEAVE_DEADLINE};
 use crate::link::Drain;
-use crate::rate_limits::Service;
 
 /// Prepares and starts the node, serves HTTP on this thread, waits for a signal and
 /// stops the node. Signals are caught before the node writes anything or starts a thread, so that

@@ -23,20 +23,21 @@ use storage::wal::settings::SyncPolicy;
 use super::Current;
 use super::connections::Connections;
 use super::control::{self, Call};
-use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::disk::Disk;
-use crate::driver::{Driver, DriverChoice, DriverError};
 use crate::error::ShardError;
 use crate::front::resp::question::Question;
 use crate::front::session::{Clients, Door};
 use crate::front::ticket::Front;
+use crate::io::clock::Clock;
+use crate::io::driver::{Driver, DriverChoice, DriverError};
+use crate::io::listen::Acceptor;
+use crate::io::notify::{First, race};
+use crate::io::{driver, listen};
 use crate::limits::FINISH_DEADLINE;
 use crate::link::home::Homes;
-use crate::listen::Acceptor;
-use crate::notify::{First, race};
 use crate::shell::{Ports, Shell};
-use crate::{busy_poll, driver, listen, return_memory};
+use crate::shell::{busy_poll, return_memory};
 
 pub(crate) struct Worker {
     pub(crate) core: CoreConfig,
@@ -202,7 +203,7 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
         kademlia: (config.routing == Routing::Kademlia).then_some(config.kademlia),
         has_proximity: config.has_proximity(),
         eviction: config.eviction,
-        stopwatch: Some(crate::clock::thread_time),
+        stopwatch: Some(crate::io::clock::thread_time),
         script_time_max: config.script_time_max(),
         is_open: config.work().is_some(),
         doubt_rules: config.doubt_rules(),

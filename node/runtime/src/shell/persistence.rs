@@ -12,7 +12,7 @@ use storage::wal::disk::{DiskDone, DiskJob};
 
 use super::Shell;
 use crate::disk::{ChoreResult, Disk, DiskNews, Submitted};
-use crate::notify::{First, race};
+use crate::io::notify::{First, race};
 
 impl Shell {
     /// Passes the results of the disk thread to the core until the worker ends.

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::Shell;
 use super::turns::Cause;
+use crate::admission::ready_queue::Want;
+use crate::io::notify::race;
 use crate::limits::TURN_MAX;
-use crate::notify::race;
-use crate::ready_queue::Want;
 
 /// The time for which one source has worked since it last gave way.
 #[derive(Default)]
@@ -37,6 +37,6 @@ impl Shell {
     /// Returns when the sockets have been polled, and the waiting peers have had their turn.
     pub(crate) async fn give_way(&self) {
         let waiter = Rc::default();
-        race(self.ready.turn(Want::Peer, &waiter), self.ending.opened()).await;
+        race(self.admission.ready.turn(Want::Peer, &waiter), self.ending.opened()).await;
     }
 }

@@ -384,8 +384,8 @@ fn manifest(package: &str) -> toml::Table {
 const UNSAFE_FILES: &[&str] = &[
     "node/redis/src/lua/stack.rs",
     "node/storage/src/store/prefetch.rs",
-    "node/runtime/src/return_memory.rs",
-    "node/runtime/src/socket.rs",
+    "node/runtime/src/shell/return_memory.rs",
+    "node/runtime/src/io/socket.rs",
 ];
 
 const EMPTY_NAMES: &[&str] = &[

@@ -3,7 +3,7 @@
 use proto::resp::{LONG_COMMAND_BYTES_MAX, LONG_WORDS_MAX, Skip, Violation};
 
 use super::{ApiConnections, ApiQueue, Served, Session, reply};
-use crate::receive_buffer::ReceiveBuffer;
+use crate::io::receive_buffer::ReceiveBuffer;
 
 /// A command that is dropped as it arrives.
 pub(super) struct Oversize {

@@ -116,7 +116,7 @@ impl Task {
                 .borrow_mut()
                 .end(*number, |_, _, out| out.append(&mut reply));
             connections.go_on(connection);
-            connections.shell.ready.note_room();
+            connections.shell.admission.ready.note_room();
         });
     }
 

@@ -3,14 +3,14 @@
 use std::cell::Cell;
 
 use super::PeerLink;
-use crate::account::Account;
-use crate::fair_queue::Need;
+use crate::admission::account::Account;
+use crate::admission::fair_queue::Need;
+use crate::admission::loan::Debt;
 use crate::limits::{
     BYTES_PER_REQUEST, FRAME_DEADLINE, LINK_FRAMES_PER_BATCH, MEMORY_ALLOWANCE, RECEIVE_BYTES_MAX,
 };
-use crate::loan::Debt;
-use crate::long_answers::Recipient;
 use crate::shell::Shell;
+use crate::shell::long_answers::Recipient;
 
 #[derive(Default)]
 pub(super) struct Usage {
@@ -38,19 +38,22 @@ impl PeerLink {
         if !self.is_of_client() {
             return LINK_FRAMES_PER_BATCH;
         }
-        LINK_FRAMES_PER_BATCH.min(self.account.requests_allowed(shell, called) / FRAME_LOAD)
+        LINK_FRAMES_PER_BATCH
+            .min(self.account.requests_allowed(&shell.admission, called) / FRAME_LOAD)
     }
 
     pub(super) async fn client_turn(&self, shell: &Shell) -> Option<Need> {
         let has_frames = self.machine.borrow().received().next().is_some();
         let need = match has_frames && self.frames_allowed(shell, None) == 0 {
             true => Need::Requests,
-            false => shell.ready.is_turn_over().then_some(Need::Time)?,
+            false => shell.admission.ready.is_turn_over().then_some(Need::Time)?,
         };
         if has_frames {
             self.set_deadline(shell, false);
         }
-        self.account.wait(shell, need, || self.is_ending()).await;
+        self.account
+            .wait(&shell.admission, need, || self.is_ending())
+            .await;
         Some(need)
     }
 
@@ -70,7 +73,7 @@ impl PeerLink {
         if bytes > RECEIVE_BYTES_MAX {
             // A link frees its requests at the next receive, which reports a failure again.
             let _ = self.machine.borrow_mut().receive(&[]);
-            shell.buffers.end_stall();
+            shell.admission.buffers.end_stall();
         }
         self.refresh();
     }
@@ -84,9 +87,11 @@ impl PeerLink {
         if !self.account.is_on_credit() {
             self.set_deadline(shell, false);
         }
-        if shell.spare_bytes() < RECEIVE_BYTES_MAX {
+        if shell.admission.spare_bytes() < RECEIVE_BYTES_MAX {
             let need = Need::Buffer(RECEIVE_BYTES_MAX);
-            self.account.wait(shell, need, || self.is_ending()).await;
+            self.account
+                .wait(&shell.admission, need, || self.is_ending())
+                .await;
         }
         self.set_deadline(shell, true);
     }

@@ -11,12 +11,12 @@ use proto::peer::RingParams;
 
 use super::{PeerLink, Side};
 use crate::count::bump;
+use crate::io::socket::Writer;
 use crate::limits::{LINGER_DEADLINE, LINK_OUTPUT_BYTES_MAX, LINK_USER_TIMEOUT};
 use crate::link::Links;
 use crate::link::end::LinkEnd;
-use crate::long_answers::Recipient as _;
 use crate::shell::Shell;
-use crate::socket::Writer;
+use crate::shell::long_answers::Recipient as _;
 
 impl PeerLink {
     /// Queues whole frames. If more than `limit` bytes are queued, the link has to make progress:
@@ -91,13 +91,13 @@ impl PeerLink {
         }
         machine.transmit(&mut out);
         if self.is_of_client() {
-            if out.is_empty() && !links.shell.buffers.is_plentiful() {
+            if out.is_empty() && !links.shell.admission.buffers.is_plentiful() {
                 out = Vec::new();
             }
             drop(queue);
             self.usage.sealed_bytes.set(out.capacity());
             self.refresh();
-            links.shell.ready.note_room();
+            links.shell.admission.ready.note_room();
         }
         if !out.is_empty() {
             self.count_sent(links, out.len());

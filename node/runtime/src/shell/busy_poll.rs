@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use monoio::fs::File;
 
-use super::shell::Shell;
+use super::Shell;
 
 /// Polls until the worker ends, each time for `patience` after the last turn that had work.
 pub(crate) async fn run(shell: Rc<Shell>, patience: Duration) {

@@ -2,7 +2,7 @@
 //! repays it before its next request, unless it has to send more first.
 
 use super::buffer_pool::Overdraft;
-use super::limits::{KERNEL_BYTES, MEMORY_ALLOWANCE, SOCKET_BYTES_MAX};
+use crate::limits::{KERNEL_BYTES, MEMORY_ALLOWANCE, SOCKET_BYTES_MAX};
 
 pub(crate) struct Loan {
     _overdraft: Overdraft,

@@ -4,7 +4,7 @@
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-use super::limits::{
+use crate::limits::{
     ACCEPTS_PER_TURN, ADMIN_CONNECTIONS_MAX, API_CONNECTIONS_MAX, DISK_FILES_MAX, LINKS_MAX,
 };
 

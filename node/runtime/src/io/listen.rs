@@ -12,9 +12,8 @@ use std::time::Duration;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use super::descriptors::accepts_per_turn;
-use super::limits::{ACCEPT_PAUSE, API_UNREAD_BYTES_MAX, LISTEN_BACKLOG};
 use super::notify::{First, Gate, race};
-use super::shell::Shell;
+use crate::limits::{ACCEPT_PAUSE, API_UNREAD_BYTES_MAX, LISTEN_BACKLOG};
 
 /// Binds `count` sockets to one address. They do not listen yet, but no other program can take the
 /// address.
@@ -85,7 +84,8 @@ fn socket(address: SocketAddr, is_shared: bool) -> io::Result<Socket> {
 
 /// Takes the connections that are accepted on one port.
 pub(crate) trait Acceptor {
-    fn shell(&self) -> &Shell;
+    /// Logs why no connection can be accepted now.
+    fn report(&self, error: &io::Error);
 
     /// Opens when no further connection is accepted.
     fn closing(&self) -> &Gate;
@@ -117,7 +117,7 @@ pub(crate) async fn accept(acceptor: &Rc<impl Acceptor>, listener: TcpListener) 
         }
         let count = accepts_per_turn(acceptor.connections_max());
         if let Err(error) = accept_ready(acceptor, &listener, count) {
-            report(acceptor.shell(), &error);
+            acceptor.report(&error);
             let pause = monoio::time::sleep(ACCEPT_PAUSE);
             if let First::Right(()) = race(pause, stop.opened()).await {
                 return Ok(());
@@ -143,12 +143,6 @@ fn accept_ready(
         }
     }
     Ok(())
-}
-
-fn report(shell: &Shell, error: &io::Error) {
-    shell.warn("accept", |left_out| {
-        tracing::warn!(%error, left_out, "cannot accept a connection; trying again shortly");
-    });
 }
 
 const IN_USE_RETRIES: u32 = 40;

@@ -4,15 +4,15 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use super::notify::{First, race};
-use super::shell::Shell;
-use super::timer::Timer;
+use super::Shell;
+use crate::io::notify::{First, race};
+use crate::io::timer::Timer;
 
 /// Watches the memory of a core until the worker ends.
 pub(crate) async fn run(shell: Rc<Shell>) {
     let (mut timer, mut most, mut most_stored) = (Timer::new(), 0, 0);
     loop {
-        let interval = if shell.buffers.is_plentiful() {
+        let interval = if shell.admission.buffers.is_plentiful() {
             INTERVAL
         } else {
             INTERVAL / 10
@@ -22,12 +22,12 @@ pub(crate) async fn run(shell: Rc<Shell>) {
             return;
         };
         // Other cores take and free memory without waking this one.
-        shell.buffers.balance();
-        if !shell.buffers.is_plentiful() || !shell.ready.clients().is_empty() {
+        shell.admission.buffers.balance();
+        if !shell.admission.buffers.is_plentiful() || !shell.admission.ready.clients().is_empty() {
             // The end of a turn calls the clients that wait, and closes stalled connections.
             shell.now();
         }
-        let held = shell.memory.taken();
+        let held = shell.admission.memory.taken();
         most = most.max(held);
         let stored = shell.look(|core| core.shard().store().bytes_used()) as usize;
         most_stored = most_stored.max(stored);

@@ -21,11 +21,11 @@ use monoio::net::UnixStream;
 use monoio::time;
 
 use super::fair_queue::{FairQueue, Need, Place, Supply};
-use super::limits::{
+use crate::io::notify::Notify;
+use crate::limits::{
     HANDSHAKES_PER_PASS, HANDSHAKES_WAITING_MAX, SLICES_PER_PASS, TURN_MAX, WORK_PER_LOOK,
     WORK_PER_TURN,
 };
-use super::notify::Notify;
 
 /// The waiting connections of a core. Peers and handshakes have lines of their own.
 #[derive(Default)]
@@ -307,7 +307,7 @@ mod tests {
     use files::config::IoDriver;
 
     use super::*;
-    use crate::driver;
+    use crate::io::driver;
 
     /// Two handshakes with P-384 used up each pass, so that no other line was ever served.
     #[test]

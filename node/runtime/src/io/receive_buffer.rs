@@ -4,7 +4,7 @@
 
 use monoio::buf::{IoBuf, IoBufMut, SliceMut};
 
-use super::limits::{MEMORY_ALLOWANCE, MESSAGE_BYTES_MAX, RECEIVE_BYTES_MAX, RECEIVE_BYTES_MIN};
+use crate::limits::{MEMORY_ALLOWANCE, MESSAGE_BYTES_MAX, RECEIVE_BYTES_MAX, RECEIVE_BYTES_MIN};
 
 /// Received bytes that are not yet consumed.
 #[derive(Default)]

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use files::config::Config;
 
-use super::limits::REQUESTS_PER_SLICE;
+use crate::limits::REQUESTS_PER_SLICE;
 
 /// One core's part of `requests_max`. It has room for a request of any size.
 pub(crate) fn requests_of_core(config: &Config) -> usize {

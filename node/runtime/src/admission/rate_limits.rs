@@ -15,7 +15,7 @@ use governor::clock::{Clock as _, DefaultClock};
 use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 use tokio::time::sleep;
 
-use super::limits::{RATE_ADDRESSES_MAX, RATE_LOG_PAUSE, RATE_SWEEP_PAUSE};
+use crate::limits::{RATE_ADDRESSES_MAX, RATE_LOG_PAUSE, RATE_SWEEP_PAUSE};
 
 /// The limits of a node, and how much of them each address uses.
 #[derive(Debug)]

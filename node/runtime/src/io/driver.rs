@@ -12,7 +12,7 @@ use monoio::time::TimeDriver;
 use monoio::{FusionRuntime, IoUringDriver, LegacyDriver, RuntimeBuilder};
 use thiserror::Error;
 
-use super::limits::RING_ENTRIES;
+use crate::limits::RING_ENTRIES;
 
 pub(crate) type WorkerRuntime = FusionRuntime<TimeDriver<IoUringDriver>, TimeDriver<LegacyDriver>>;
 

@@ -131,7 +131,7 @@ const CLAIM_BYTES: usize = 64 * 1024;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::share::Part;
+    use crate::admission::share::Part;
 
     #[test]
     fn a_core_may_use_all_but_the_reserves_of_the_others() {

@@ -12,13 +12,13 @@ use engine::request::Asker;
 use monoio::time;
 use proto::codec;
 
-use super::account::Account;
-use super::fair_queue::Need;
-use super::limits::BACKLOG_PAUSE;
-use super::loan::Debt;
-use super::notify::{First, Notify, race};
-use super::share::Part;
-use super::shell::Shell;
+use super::Shell;
+use crate::admission::account::Account;
+use crate::admission::fair_queue::Need;
+use crate::admission::loan::Debt;
+use crate::admission::share::Part;
+use crate::io::notify::{First, Notify, race};
+use crate::limits::BACKLOG_PAUSE;
 
 /// The requests of a core's clients whose long answers are on their way.
 #[derive(Default)]
@@ -76,7 +76,7 @@ impl LongAnswers {
         let is_first = !client.account().has_demands();
         client.account().demands.borrow_mut().push(demand);
         client.refresh();
-        shell.ready.note_room();
+        shell.admission.ready.note_room();
         if is_first {
             shell.spawn(Rc::clone(self).fetch_all(Rc::clone(shell), client));
         }
@@ -115,7 +115,9 @@ impl LongAnswers {
         while let Some((fate, index)) = next(&shell, &*client).await {
             let demand = account.demands.borrow()[index];
             account
-                .wait(&shell, Need::Answer(demand.bytes), || client.has_ended())
+                .wait(&shell.admission, Need::Answer(demand.bytes), || {
+                    client.has_ended()
+                })
                 .await;
             let is_wanted = !client.has_ended();
             shell.input(|core, now| core.handle_grant(demand, is_wanted, now));
@@ -128,20 +130,20 @@ impl LongAnswers {
                 account.reserved.set(0);
             }
             client.refresh();
-            shell.ready.note_room();
+            shell.admission.ready.note_room();
         }
         account.reader.notify();
     }
 
     async fn arrival(&self, shell: &Shell, demand: &Demand) {
-        let (window, arrived) = (Part::of(&shell.window), Rc::<Notify>::default());
+        let (window, arrived) = (Part::of(&shell.admission.window), Rc::<Notify>::default());
         window.set(demand.bytes);
         self.granted
             .borrow_mut()
             .push((demand.asker, Rc::clone(&arrived)));
         if let First::Right(()) = race(arrived.notified(), time::sleep(WINDOW_TIME)).await {
             drop(window);
-            shell.ready.note_room();
+            shell.admission.ready.note_room();
             arrived.notified().await;
         }
     }

@@ -15,11 +15,11 @@ use rustix::io::Errno;
 use rustix::net::SendFlags;
 use socket2::{SockRef, TcpKeepalive};
 
-use super::limits::{
+use super::receive_buffer::ReceiveBuffer;
+use crate::limits::{
     API_KEEPALIVE, API_UNSENT_BYTES_MAX, API_USER_TIMEOUT, FIRST_SENDS, LINK_KEEPALIVE,
     LINK_USER_TIMEOUT,
 };
-use super::receive_buffer::ReceiveBuffer;
 
 pub(crate) struct Reader(OwnedReadHalf<TcpStream>);
 

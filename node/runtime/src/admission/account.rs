@@ -6,12 +6,12 @@ use std::rc::Rc;
 
 use engine::core::room::Demand;
 
+use super::Admission;
 use super::fair_queue::Need;
-use super::limits::{RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, SPARSE_BYTES_MAX};
 use super::loan::{Debt, Loan, State};
-use super::notify::Notify;
 use super::share::Part;
-use super::shell::Shell;
+use crate::io::notify::Notify;
+use crate::limits::{RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, SPARSE_BYTES_MAX};
 
 pub(crate) struct Account {
     /// The load of its requests in progress, and as much of it as counts towards the core's limit.
@@ -39,14 +39,14 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    pub(crate) fn new(shell: &Shell) -> Self {
+    pub(crate) fn new(admission: &Admission) -> Self {
         Self {
             load: Cell::default(),
-            requests: Part::of(&shell.requests),
+            requests: Part::of(&admission.requests),
             is_on_allowance: Cell::default(),
-            memory: Part::of(&shell.memory),
-            reserved: Part::of(&shell.memory),
-            collected: Part::of(&shell.memory),
+            memory: Part::of(&admission.memory),
+            reserved: Part::of(&admission.memory),
+            collected: Part::of(&admission.memory),
             loan: RefCell::default(),
             served: Cell::default(),
             backlog: Cell::default(),
@@ -61,10 +61,10 @@ impl Account {
     ///
     /// A client that sends little at a time has an allowance outside of the limit, because the requests of
     /// others may be stuck for seconds.
-    pub(crate) fn requests_allowed(&self, shell: &Shell, called: Option<Need>) -> usize {
+    pub(crate) fn requests_allowed(&self, admission: &Admission, called: Option<Need>) -> usize {
         let free = match called {
             Some(Need::Requests) => REQUESTS_PER_SLICE,
-            _ => shell.spare_requests(),
+            _ => admission.spare_requests(),
         };
         let own = match self.is_sparse() {
             true => REQUESTS_ALLOWANCE.saturating_sub(self.load.get()),
@@ -133,8 +133,8 @@ impl Account {
     }
 
     /// Counts the bytes of a turn for which the client has waited.
-    pub(crate) fn charge(&self, shell: &Shell, bytes: usize) {
-        shell.ready.clients().advance(bytes);
+    pub(crate) fn charge(&self, admission: &Admission, bytes: usize) {
+        admission.ready.clients().advance(bytes);
         self.served.set(self.served.get() + bytes as u64);
     }
 
@@ -144,7 +144,12 @@ impl Account {
     }
 
     /// Waits in the queue until the client may take what it needs, or `has_ended`.
-    pub(crate) async fn wait(&self, shell: &Shell, need: Need, has_ended: impl Fn() -> bool) {
+    pub(crate) async fn wait(
+        &self,
+        admission: &Admission,
+        need: Need,
+        has_ended: impl Fn() -> bool,
+    ) {
         let (bytes, task) = match need {
             Need::Time | Need::Requests => {
                 let wanted = self
@@ -157,24 +162,24 @@ impl Account {
             Need::Buffer(bytes) => (bytes, &self.reader),
             Need::Answer(bytes) => (bytes, &self.fetcher),
         };
-        let place = shell.ready.clients().place(self.served.get(), bytes);
+        let place = admission.ready.clients().place(self.served.get(), bytes);
         self.served.set(place.start);
         let mut is_called = false;
-        while !has_ended() && !self.may_take(shell, need, is_called) {
-            is_called = shell.ready.wait(place, need, task).await;
+        while !has_ended() && !self.may_take(admission, need, is_called) {
+            is_called = admission.ready.wait(place, need, task).await;
         }
-        self.charge(shell, need.bytes());
+        self.charge(admission, need.bytes());
     }
 
     /// The clients that were called before this one may have taken more than expected.
-    fn may_take(&self, shell: &Shell, need: Need, is_called: bool) -> bool {
-        let has_time = || is_called && shell.ready.admit_client();
+    fn may_take(&self, admission: &Admission, need: Need, is_called: bool) -> bool {
+        let has_time = || is_called && admission.ready.admit_client();
         let takes = |bytes, state| {
-            is_called && (bytes <= shell.buffers.supply() || self.overdraw(shell, state))
+            is_called && (bytes <= admission.buffers.supply() || self.overdraw(admission, state))
         };
         match need {
             Need::Time => has_time(),
-            Need::Requests => shell.requests.free() > 0 && has_time(),
+            Need::Requests => admission.requests.free() > 0 && has_time(),
             Need::Buffer(bytes) => {
                 let is_covered = self.loan.borrow_mut().as_mut().is_some_and(Loan::extend);
                 is_covered || takes(bytes, State::Receiving)
@@ -183,8 +188,8 @@ impl Account {
         }
     }
 
-    fn overdraw(&self, shell: &Shell, state: State) -> bool {
-        let Some(overdraft) = shell.buffers.overdraw() else {
+    fn overdraw(&self, admission: &Admission, state: State) -> bool {
+        let Some(overdraft) = admission.buffers.overdraw() else {
             return false;
         };
         self.loan.replace(Some(Loan::new(overdraft, state)));

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::limits::{RECEIVE_BYTES_MAX, REQUESTS_PER_SLICE};
-use super::notify::Notify;
+use crate::io::notify::Notify;
+use crate::limits::{RECEIVE_BYTES_MAX, REQUESTS_PER_SLICE};
 
 #[derive(Default)]
 pub(crate) struct FairQueue {

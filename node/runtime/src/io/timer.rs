@@ -71,7 +71,7 @@ mod tests {
     use files::config::IoDriver;
 
     use super::*;
-    use crate::driver;
+    use crate::io::driver;
 
     /// Runs `test` with a new timer on each driver.
     fn on_both_drivers(test: impl AsyncFn(Timer)) {
