@@ -1,0 +1,152 @@
+//! The state of a Redis client between its commands.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use proto::resp::Words;
+use redis_commands::{bulks, reply};
+
+use super::oversize::Oversize;
+use super::pubsub::Subscriptions;
+use super::transaction::{Transaction, Watches};
+use crate::cluster::Redirects;
+use crate::front::connection::{ApiConnection, Protocol};
+use crate::front::users::{Role, User, Users};
+
+pub(crate) struct Session {
+    /// The least length of the next command, of which only a part has arrived.
+    pub(super) next_bytes: usize,
+    /// The number of the connection, the same for as long as it lives.
+    pub(super) id: u64,
+    pub(super) since: Duration,
+    /// The name and the version of its library.
+    pub(super) library: [Vec<u8>; 2],
+    pub(super) database: u8,
+    pub(super) is_resp3: bool,
+    pub(super) role: Option<Role>,
+    /// The user that has logged in, if one has.
+    pub(super) login: Option<Rc<User>>,
+    pub(super) is_local: bool,
+    /// Only for clients of Redis Cluster. The node tells these which node has a key.
+    pub(super) redirects: Option<Redirects>,
+    /// When the client first needed the ring while the node was aside.
+    pub(super) refused_at: Option<Duration>,
+    pub(super) transaction: Option<Box<Transaction>>,
+    pub(super) watches: Watches,
+    pub(super) subscriptions: Subscriptions,
+    /// Messages that have come in the middle of an answer.
+    pub(super) pushes: Vec<u8>,
+    pub(super) awaits_task: bool,
+    /// Whether the present command is answered, if it was tried as one step.
+    pub(super) attempt: Option<bool>,
+    /// The next word of a command with several keys, which has begun; 0 if there is none.
+    pub(super) next_word: usize,
+    /// The group of that command.
+    pub(super) group: Option<u32>,
+    /// The words and the length of that command, if it is too long to parse it for each slice.
+    pub(super) begun: Option<(Words, usize)>,
+    pub(super) oversize: Option<Oversize>,
+}
+
+impl Session {
+    pub(crate) fn new(
+        id: u64,
+        users: &Users,
+        is_local: bool,
+        is_cluster: bool,
+        since: Duration,
+    ) -> Self {
+        Self {
+            next_bytes: 0,
+            id,
+            since,
+            library: Default::default(),
+            database: 0,
+            is_resp3: false,
+            role: users.initial_role(is_local),
+            login: None,
+            is_local,
+            redirects: is_cluster.then(Redirects::default),
+            refused_at: None,
+            transaction: None,
+            watches: Watches::None,
+            subscriptions: Subscriptions::default(),
+            pushes: Vec::new(),
+            awaits_task: false,
+            attempt: None,
+            next_word: 0,
+            group: None,
+            begun: None,
+            oversize: None,
+        }
+    }
+
+    /// A command was refused, so its transaction must not run.
+    pub(super) fn spoil(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.spoil();
+        }
+    }
+}
+
+impl ApiConnection {
+    /// Whether the next command cannot have arrived completely. A client that sends a long one byte
+    /// by byte would otherwise cost much time.
+    pub(crate) fn awaits_more(&self, unread: &[u8]) -> bool {
+        match &self.protocol {
+            Protocol::Dht => false,
+            Protocol::Resp(session) => unread.len() < session.borrow().next_bytes,
+        }
+    }
+
+    /// Whether this is a Redis client that has logged in, or needs no password.
+    pub(crate) fn is_logged_in(&self) -> bool {
+        matches!(&self.protocol, Protocol::Resp(session) if session.borrow().role.is_some())
+    }
+
+    /// Whether `users` would give this client a lower role than it has, or none.
+    pub(crate) fn has_lost_rights(&self, users: &Users) -> bool {
+        self.speaks_resp() && {
+            let session = self.session();
+            users.role_now(session.login.as_deref(), session.is_local) < session.role
+        }
+    }
+
+    pub(crate) fn is_subscriber(&self) -> bool {
+        matches!(&self.protocol, Protocol::Resp(session) if !session.borrow().subscriptions.is_empty())
+    }
+
+    /// Sends a message to a subscriber, after the answers to its commands so far.
+    pub(crate) fn push(&self, words: &[&[u8]]) {
+        let mut session = self.session();
+        let is_resp3 = session.is_resp3;
+        let write = |out: &mut Vec<u8>| {
+            reply::push(out, words.len(), is_resp3);
+            bulks::extend(out, words.iter().copied());
+        };
+        if session.next_word > 0 && session.group.is_none() {
+            write(&mut session.pushes);
+            self.kept_bytes.set(session.pushes.len());
+        } else {
+            self.queue.borrow_mut().answer_now(write);
+        }
+        self.account();
+        self.wake_writer();
+    }
+
+    pub(super) fn session(&self) -> std::cell::RefMut<'_, Session> {
+        match &self.protocol {
+            Protocol::Resp(session) => session.borrow_mut(),
+            Protocol::Dht => unreachable!("only a Redis client has a session"),
+        }
+    }
+
+    /// Ends a command that was waiting to go on, because the client sends nothing more.
+    pub(crate) fn end_command(&self) {
+        if let Protocol::Resp(session) = &self.protocol
+            && let Some(group) = session.borrow_mut().group.take()
+        {
+            self.queue.borrow_mut().close_group(group);
+        }
+    }
+}
