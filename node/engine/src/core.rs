@@ -13,6 +13,7 @@ mod copies;
 mod exchange;
 mod formats;
 mod frames;
+mod health;
 mod inbound;
 mod inbox;
 mod lazy;

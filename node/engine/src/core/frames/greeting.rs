@@ -1,0 +1,85 @@
+//! A link comes up: the core learns about the peer, and sifts the frames that have waited for it.
+
+use proto::codec::{self, kind};
+use proto::peer::NodeName;
+use proto::time::Now;
+
+use crate::cluster::levels::TooOld;
+use crate::core::Core;
+use crate::core::inbound::{self, Needs};
+
+impl Core {
+    /// Tells the time ahead of [`Core::handle_hello`], which takes none.
+    pub const fn note_time(&mut self, now: Now) {
+        self.now = now;
+    }
+
+    /// A link to a node with these features is up. After an error, the shell refuses the link.
+    pub fn handle_hello(
+        &mut self,
+        name: &NodeName,
+        features: u64,
+        is_dialled: bool,
+    ) -> Result<(), TooOld> {
+        self.steer_formats(|it| it.handle_hello(name, features, is_dialled))?;
+        if is_dialled {
+            self.take_features(name, features);
+        }
+        if *name != self.config.name {
+            self.peers
+                .handle_hello(name, features, is_dialled, self.now.mono);
+            if is_dialled {
+                self.announce_probation(|peer| peer == name);
+            } else {
+                self.forget_probation(name);
+            }
+            self.drain_peers();
+            self.steer_clock(|clock, _| clock.handle_link(name));
+        }
+        Ok(())
+    }
+
+    /// Notes the setting `replication` of a host that this core has dialled. The largest one holds,
+    /// except in an open ring, where a stranger could fill the others with copies.
+    pub fn handle_replication(&mut self, host: &NodeName, replication: u8, now: Now) {
+        self.now = now;
+        if self.formats.is_open() {
+            return;
+        }
+        let copies = usize::from(replication).min(usize::from(self.config.params.successors) + 1);
+        self.owner
+            .steer_copies(|it, shard| it.handle_replication(host, copies, shard, now));
+        if let Some(ring) = self.ring.as_mut().filter(|it| it.hosts_wanted() <= copies) {
+            ring.want_hosts(copies + 1);
+        }
+    }
+
+    /// Removes the requests that this core has given up from frames that have waited until the link
+    /// to a peer was up. Another attempt may have succeeded, and the late write would replace the
+    /// writes after it. Also removes the messages that the peer is too old for.
+    pub fn remove_given_up(&mut self, peer: &NodeName, frames: &mut Vec<u8>) {
+        let mut kept = Vec::with_capacity(frames.len());
+        let mut is_level_told = false;
+        for frame in codec::frames(frames).map_while(Result::ok) {
+            let kind = frame.header.kind;
+            let may_leave = match inbound::rules(kind).needs {
+                Needs::Nothing => true,
+                Needs::Format(format) => !self.formats.is_old(peer, format),
+                Needs::Peers => !self.levels().is_old(peer) && self.peers.is_linked(peer),
+                Needs::SameLink => false,
+            };
+            if !may_leave {
+                continue;
+            }
+            // Announce the ring's format first, or the peer would store these records without key names and ranks.
+            if !is_level_told && kind::needs_upgrade(kind) {
+                is_level_told = true;
+                kept.extend(self.level_frames(peer));
+            }
+            if self.steer_gateway(|it, cx| it.wants(&frame, peer, cx)) {
+                kept.extend_from_slice(frame.bytes);
+            }
+        }
+        *frames = kept;
+    }
+}
