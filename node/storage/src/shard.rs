@@ -211,6 +211,7 @@ impl Shard {
         shard.store.set_memory_max(extended(memory_max));
         shard.backing = Backing::Recovering(Box::new(Recovering {
             recovery: Recovery::new(log.recovery(), files)
+                .with_read_ahead((memory_max / CAP_BYTES_PER_READ_AHEAD) as usize)
                 .with_key(encryption.as_ref().map(|it| it.key)),
             encryption,
             config: log,
@@ -543,6 +544,9 @@ impl Shard {
 fn extended(memory_max: u64) -> u64 {
     memory_max.saturating_add(memory_max / 16 + RECOVERY_BYTES_MORE)
 }
+
+/// A recovery reads ahead by this part of its cap, so that the sum does not depend on the number of shards.
+const CAP_BYTES_PER_READ_AHEAD: u64 = 256;
 
 /// The least addition to the cap: a few pages, for small stores.
 const RECOVERY_BYTES_MORE: u64 = 256 * 1024;

@@ -81,16 +81,12 @@ impl MasterKey {
     /// Decrypts a segment, or its first blocks, for a [`super::reader::Reader`]. Bytes that are not
     /// authentic are overwritten, so that they read as damage whatever checksums they had.
     pub fn decrypt(&self, file: &mut [u8]) {
-        let key = KeyInfo::decode(file).map(|info| self.derive(&info.random, SEGMENT));
-        let mut at = BLOCK_BYTES;
-        while let Some(rest @ [_, ..]) = file.get_mut(at..) {
-            let length = key.as_ref().and_then(|key| decrypt_batch(key, at, rest));
-            let end = BLOCK_BYTES.min(rest.len());
-            if length.is_none() && !is_zero(&rest[..end]) {
-                rest[..end].fill(DAMAGED);
-            }
-            at += length.unwrap_or(BLOCK_BYTES);
-        }
+        self.decryptor(file).decrypt(0, file, true);
+    }
+
+    /// For the segment that begins with these bytes.
+    pub(super) fn decryptor(&self, header: &[u8]) -> Decryptor {
+        Decryptor(KeyInfo::decode(header).map(|info| self.derive(&info.random, SEGMENT)))
     }
 
     fn extract(&self, salt: &[u8]) -> Prk {
@@ -104,8 +100,32 @@ impl fmt::Debug for MasterKey {
     }
 }
 
+/// The key of one segment; `None` if its header has none, so that no batch is authentic.
+#[derive(Debug)]
+pub(super) struct Decryptor(Option<LessSafeKey>);
+
+impl Decryptor {
+    /// Decrypts the `bytes` of the file from `offset` on, and returns how many it has done. It leaves a
+    /// batch that continues behind them, unless they are the last ones.
+    pub(super) fn decrypt(&self, offset: usize, bytes: &mut [u8], are_last: bool) -> usize {
+        let mut at = BLOCK_BYTES.saturating_sub(offset);
+        while let Some(rest @ [_, ..]) = bytes.get_mut(at..) {
+            let length = self.0.as_ref().and_then(|key| decrypt_batch(key, offset + at, rest, are_last));
+            if length > Some(rest.len()) && !are_last {
+                return at;
+            }
+            let end = BLOCK_BYTES.min(rest.len());
+            if length.is_none() && !is_zero(&rest[..end]) {
+                rest[..end].fill(DAMAGED);
+            }
+            at += length.unwrap_or(BLOCK_BYTES);
+        }
+        bytes.len()
+    }
+}
+
 /// Returns the length of the batch at offset `at`, if an authentic commit record is there.
-fn decrypt_batch(key: &LessSafeKey, at: usize, bytes: &mut [u8]) -> Option<usize> {
+fn decrypt_batch(key: &LessSafeKey, at: usize, bytes: &mut [u8], are_last: bool) -> Option<usize> {
     let (head, rest) = bytes.split_first_chunk_mut::<LONG_COMMIT_BYTES>()?;
     let Entry::Commit(commit) = Entry::decode_trusted(head)?.entry else {
         return None;
@@ -121,6 +141,9 @@ fn decrypt_batch(key: &LessSafeKey, at: usize, bytes: &mut [u8]) -> Option<usize
     )
     .ok()?;
     let length = batch_end(0, commit.batch_bytes)?;
+    if LONG_COMMIT_BYTES + rest.len() < length && !are_last {
+        return Some(length);
+    }
     let body = rest.chunks_mut(length - LONG_COMMIT_BYTES).next()?;
     if key
         .open_in_place_separate_tag(

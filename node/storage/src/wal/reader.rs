@@ -2,7 +2,8 @@
 //! damage if a valid record follows, and the end otherwise: only the log knows the salt, so a
 //! record with a matching checksum was written here, and everything before it as well.
 //!
-//! The reader knows nothing of other segments: [`super::recovery`] decides which records count.
+//! The reader knows nothing of other segments: [`super::recovery`] decides which records count. A recovery
+//! shows it one window of the file after the other, and gets the same pieces as from the whole file.
 
 use super::entry::{HEAD_BYTES, KIND_GROUP, group_bytes, u64_at};
 use proto::planted::{self, Bug};
@@ -20,7 +21,10 @@ use super::names::Lsn;
 /// the last piece is always a [`Piece::End`].
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
+    /// The window: the bytes of the file from `start` on. It ends with a block, or with the file.
     bytes: &'a [u8],
+    start: usize,
+    file_bytes: usize,
     checksums: Checksums,
     at: usize,
     /// The end of the current batch; `None` between batches, and in a batch whose commit record is
@@ -31,7 +35,19 @@ pub struct Reader<'a> {
     group_end: usize,
     /// Bytes that may still be hashed without finding a record.
     budget: usize,
+    search: Option<Search>,
     is_done: bool,
+}
+
+/// The search for a valid record after a place without one. It may take several windows.
+#[derive(Clone, Copy, Debug)]
+struct Search {
+    /// The next offset to try.
+    at: usize,
+    /// First byte after the last byte so far that is not zero.
+    filled: usize,
+    /// The lsn that the bytes at that place claim to have.
+    claimed_lsn: Option<Lsn>,
 }
 
 /// A part of a segment.
@@ -86,23 +102,90 @@ impl<'a> Reader<'a> {
     /// A reader of `bytes`, the whole file of a segment that was written with this salt.
     #[must_use]
     pub fn new(bytes: &'a [u8], salt: u64) -> Self {
+        Reader::of_file(bytes.len(), salt).with_window(0, bytes)
+    }
+
+    /// A reader that has no window yet. It returns `None` whenever it needs the next one.
+    pub(super) fn of_file(file_bytes: usize, salt: u64) -> Self {
         Self {
-            bytes,
+            bytes: &[],
+            start: 0,
+            file_bytes,
             checksums: Checksums::new(salt),
-            at: BLOCK_BYTES.min(bytes.len()),
+            at: BLOCK_BYTES.min(file_bytes),
             batch_end: None,
             last: Lsn(0),
             group_end: 0,
-            budget: bytes.len().saturating_mul(BUDGET_FACTOR),
+            budget: file_bytes.saturating_mul(BUDGET_FACTOR),
+            search: None,
             is_done: false,
         }
+    }
+
+    /// Goes on with the `bytes` of the file from offset `start`.
+    pub(super) fn with_window(self, start: usize, bytes: &[u8]) -> Reader<'_> {
+        assert!(start <= self.needed_from(), "a window leaves no gap");
+        Reader {
+            bytes,
+            start,
+            file_bytes: self.file_bytes,
+            checksums: self.checksums,
+            at: self.at,
+            batch_end: self.batch_end,
+            last: self.last,
+            group_end: self.group_end,
+            budget: self.budget,
+            search: self.search,
+            is_done: self.is_done,
+        }
+    }
+
+    /// The offset of the first byte that the next window has to include.
+    pub(super) fn needed_from(&self) -> usize {
+        match self.search {
+            _ if self.is_done => self.file_bytes,
+            Some(search) => search.at,
+            None => self.at,
+        }
+    }
+
+    /// Ignores the rest of the file.
+    pub(super) const fn stop(&mut self) {
+        self.is_done = true;
+    }
+
+    /// The lsn that the bytes at [`End::offset`] claim to have.
+    pub(super) fn claimed_lsn(&self) -> Option<Lsn> {
+        self.search?.claimed_lsn
+    }
+
+    /// The bytes of the window from offset `at` of the file on.
+    #[inline]
+    fn rest(&self, at: usize) -> &'a [u8] {
+        self.bytes.get(at - self.start..).unwrap_or_default()
+    }
+
+    /// Whether the file may have a record at `at` that the window does not hold completely.
+    fn is_cut(&self, at: usize) -> bool {
+        let rest = self.rest(at);
+        // Other bytes claim any length, and must not make the window grow.
+        let has_kind = matches!(
+            rest.get(12..16),
+            Some([KIND_COMMIT | KIND_RECORD | KIND_GROUP | KIND_DROPPED_SLOT | KIND_STANDING, _, 0, 0])
+        );
+        !self.has_last_window() && (rest.len() < COMMIT_BYTES || has_kind && rest.len() < self.claimed(at))
+    }
+
+    const fn has_last_window(&self) -> bool {
+        self.start + self.bytes.len() == self.file_bytes
     }
 
     /// The record at `self.at`.
     #[inline]
     fn take(&mut self) -> Option<Piece<'a>> {
-        let until = self.batch_end.unwrap_or(self.bytes.len());
-        let rest = self.bytes.get(self.at..until)?;
+        let in_batch = self.batch_end.unwrap_or(self.file_bytes).checked_sub(self.at)?;
+        let rest = self.rest(self.at);
+        let rest = rest.get(..in_batch).unwrap_or(rest);
         let placed = if self.at < self.group_end {
             Entry::decode_trusted(rest)
         } else {
@@ -113,7 +196,7 @@ impl<'a> Reader<'a> {
             if self.batch_end.is_some() {
                 return None;
             }
-            self.batch_end = Some(batch_end(self.at, commit.batch_bytes)?.min(self.bytes.len()));
+            self.batch_end = Some(batch_end(self.at, commit.batch_bytes)?.min(self.file_bytes));
         }
         let offset = self.at as u64;
         self.last = placed.lsn;
@@ -138,10 +221,10 @@ impl<'a> Reader<'a> {
 
     /// Skips the zeros after the last record of a batch. Returns whether there were any.
     fn skip_padding(&mut self) -> bool {
-        let block_end = self.at.next_multiple_of(BLOCK_BYTES).min(self.bytes.len());
+        let block_end = self.at.next_multiple_of(BLOCK_BYTES).min(self.file_bytes);
         let end = self.batch_end.unwrap_or(block_end);
         let is_last_block = self.at < end && end <= block_end;
-        let padding = self.bytes.get(self.at..end);
+        let padding = self.rest(self.at).get(..end.saturating_sub(self.at));
         if !is_last_block || !padding.is_some_and(is_zero) {
             return false;
         }
@@ -151,21 +234,30 @@ impl<'a> Reader<'a> {
     }
 
     /// Handles a place without a valid record: it is damage if another record follows, otherwise
-    /// the end.
+    /// the end. Returns `None` if only a later window can tell.
     #[cold]
-    fn resume(&mut self) -> Piece<'a> {
+    fn resume(&mut self) -> Option<Piece<'a>> {
         let from = self.at;
-        self.budget = self.budget.saturating_sub(self.claimed(from));
-        let next = if planted::is(Bug::CutAtFirstBad) {
-            None
-        } else {
-            self.find(from.saturating_add(ALIGN_BYTES))
-        };
-        let Some(to) = next else {
-            return self.end();
-        };
-        let is_commit =
-            to.is_multiple_of(BLOCK_BYTES) && self.bytes.get(to..).is_some_and(claims_commit);
+        let mut search = self.search.take().unwrap_or_else(|| {
+            self.budget = self.budget.saturating_sub(self.claimed(from));
+            Search {
+                at: from.saturating_add(ALIGN_BYTES),
+                filled: from,
+                claimed_lsn: u64_at(self.rest(from), 16).map(Lsn),
+            }
+        });
+        if planted::is(Bug::CutAtFirstBad) || !self.find(&mut search.at) {
+            search.filled = self.filled().unwrap_or(search.filled);
+            self.search = Some(search);
+            self.is_done = self.has_last_window();
+            return self.is_done.then(|| Piece::End(End {
+                offset: from as u64,
+                announced: self.batch_end.unwrap_or(from) as u64,
+                filled: search.filled as u64,
+            }));
+        }
+        let to = search.at;
+        let is_commit = to.is_multiple_of(BLOCK_BYTES) && claims_commit(self.rest(to));
         let is_in_last_block = self
             .batch_end
             .is_some_and(|end| end.saturating_sub(from) < BLOCK_BYTES);
@@ -173,51 +265,51 @@ impl<'a> Reader<'a> {
         if is_commit || self.batch_end.is_some_and(|end| to >= end) {
             self.batch_end = None;
         }
-        Piece::Damage(Damage {
+        Some(Piece::Damage(Damage {
             from: from as u64,
             to: to as u64,
             is_in_last_block,
-        })
+        }))
     }
 
-    fn end(&mut self) -> Piece<'a> {
-        self.is_done = true;
-        let rest = self.bytes.get(self.at..).unwrap_or(&[]);
+    /// First byte after the last one of this window that is not zero, and lies behind the records.
+    fn filled(&self) -> Option<usize> {
+        let from = self.at.max(self.start);
+        let rest = self.rest(from);
         // Most of the rest is zeros, and whole blocks of them are skipped much faster than bytes.
         let zeros = rest.rchunks(BLOCK_BYTES).take_while(|block| is_zero(block));
         let zero_bytes: usize = zeros.map(<[u8]>::len).sum();
         let mut before = rest.iter().take(rest.len().saturating_sub(zero_bytes));
-        let filled = before.rposition(|byte| *byte != 0);
-        let filled = filled.map_or(0, |last| last.saturating_add(1));
-        Piece::End(End {
-            offset: self.at as u64,
-            announced: self.batch_end.unwrap_or(self.at) as u64,
-            filled: self.at.saturating_add(filled) as u64,
-        })
+        Some(from + before.rposition(|byte| *byte != 0)? + 1)
     }
 
-    /// The offset of the first valid record from `at` on.
-    fn find(&mut self, mut at: usize) -> Option<usize> {
-        while at.saturating_add(COMMIT_BYTES) <= self.bytes.len() {
-            let rest = self.bytes.get(at..)?;
+    /// Moves `at` to the next valid record. Returns false if it reaches the end of the window first.
+    fn find(&mut self, at: &mut usize) -> bool {
+        loop {
+            let rest = self.rest(*at);
+            if rest.len() < COMMIT_BYTES {
+                return false;
+            }
             let block = rest.get(..BLOCK_BYTES).unwrap_or(rest);
             if at.is_multiple_of(BLOCK_BYTES) && is_zero(block) {
-                at = at.saturating_add(BLOCK_BYTES);
+                *at += BLOCK_BYTES;
                 continue;
             }
-            if self.may_start(at, rest) {
-                if self.is_record(at, rest) {
-                    return Some(at);
+            if self.may_start(*at, rest) {
+                if self.is_cut(*at) {
+                    return false;
                 }
-                self.budget = self.budget.saturating_sub(self.claimed(at));
+                if self.is_record(*at, rest) {
+                    return true;
+                }
+                self.budget = self.budget.saturating_sub(self.claimed(*at));
             }
-            at = if self.budget == 0 {
-                at.saturating_add(1).next_multiple_of(BLOCK_BYTES)
+            *at = if self.budget == 0 {
+                (*at + 1).next_multiple_of(BLOCK_BYTES)
             } else {
-                at.saturating_add(ALIGN_BYTES)
+                *at + ALIGN_BYTES
             };
         }
-        None
     }
 
     /// Whether a record may start here. This looks at everything but the checksum, which costs
@@ -255,7 +347,7 @@ impl<'a> Reader<'a> {
 
     /// The length that the bytes at `at` claim to have, which is the cost of hashing them.
     fn claimed(&self, at: usize) -> usize {
-        let head = self.bytes.get(at..).and_then(|rest| rest.first_chunk());
+        let head = self.rest(at).first_chunk();
         let length = head.map_or(0, |head: &[u8; 24]| {
             u64_at(head, 8).unwrap_or(0) & 0xffff_ffff
         });
@@ -271,15 +363,18 @@ impl<'a> Iterator for Reader<'a> {
         if self.is_done {
             return None;
         }
-        if let Some(piece) = self.take() {
-            return Some(piece);
+        while self.search.is_none() {
+            if let Some(piece) = self.take() {
+                return Some(piece);
+            }
+            if self.is_cut(self.at) {
+                return None;
+            }
+            if !self.skip_padding() {
+                break;
+            }
         }
-        if self.skip_padding()
-            && let Some(piece) = self.take()
-        {
-            return Some(piece);
-        }
-        Some(self.resume())
+        self.resume()
     }
 }
 

@@ -4,7 +4,7 @@
 //! interrupted recovery leaves the same files to the next one.
 //!
 //! `intake` reads the files, `head` parses their first blocks, and `walk` decides which records of
-//! a `segment` count.
+//! a `segment` count. Only a `window` of a segment is in memory at a time.
 
 mod head;
 mod intake;
@@ -12,13 +12,15 @@ mod segment;
 #[cfg(test)]
 mod tests;
 mod walk;
+mod window;
 
 use std::collections::VecDeque;
 
 use thiserror::Error;
 
 use self::head::Head;
-use self::intake::Intake;
+use self::intake::{Intake, ReadAhead};
+use self::window::Window;
 use self::walk::{Sink, Walk};
 use super::buffer::{BLOCK_BYTES, Buffer};
 use super::cipher::MasterKey;
@@ -43,6 +45,9 @@ pub struct Recovery {
     fresh: Vec<FileName>,
     next_segment: SegmentNumber,
     intake: Intake,
+    read_ahead: ReadAhead,
+    /// `None` between segments.
+    window: Option<Window>,
     walk: Walk,
     stage: Stage,
     /// The index of the next file in this stage.
@@ -178,6 +183,8 @@ impl Recovery {
         let greatest = files.iter().map(|file| file.name.number()).max();
         let mut recovery = Self {
             intake: Intake::new(segments.clone(), config.is_salvage),
+            read_ahead: ReadAhead::within(usize::MAX),
+            window: None,
             walk: Walk::new(config.is_salvage),
             config,
             files: segments,
@@ -203,6 +210,11 @@ impl Recovery {
     #[must_use]
     pub fn with_key(self, key: Option<MasterKey>) -> Self {
         Self { key, ..self }
+    }
+
+    /// Lets a new recovery read at most about so many bytes ahead.
+    pub(crate) fn with_read_ahead(self, bytes: usize) -> Self {
+        Self { read_ahead: ReadAhead::within(bytes), ..self }
     }
 
     /// The next job, which is always a read.
@@ -297,15 +309,11 @@ impl Recovery {
             self.walk.report.bytes_total += bytes;
             wanted.push_back((index, usize::try_from(bytes).unwrap_or(0)));
         }
-        let at_once = if stage == Stage::Heads {
-            HEADS_AT_ONCE
-        } else {
-            SEGMENTS_AT_ONCE
-        };
-        self.intake.start(wanted, at_once);
+        let read_ahead = if stage == Stage::Heads { HEADS_AHEAD } else { self.read_ahead };
+        self.intake.start(wanted, read_ahead);
     }
 
-    /// Uses the files that are completely read, in order.
+    /// Uses the parts that are completely read, in order.
     fn advance(&mut self, sink: &mut impl Sink) {
         while self.stage != Stage::Over {
             let index = self.next;
@@ -315,16 +323,13 @@ impl Recovery {
             };
             let mut bytes = Buffer::none();
             if is_read {
-                match self.intake.poll_file() {
+                match self.intake.poll_part() {
                     Some(read) => bytes = read,
                     None => return,
                 }
             }
-            self.next += 1;
-            if let Some(key) = &self.key {
-                key.decrypt(bytes.as_mut_bytes());
-            }
-            let result = self.take(index, is_read, bytes.as_bytes(), sink);
+            let result = self.take(index, is_read, bytes.as_mut_bytes(), sink);
+            self.next += usize::from(self.window.is_none());
             self.intake.recycle(bytes);
             if let Err(error) = result {
                 self.end(Err(error));
@@ -332,29 +337,49 @@ impl Recovery {
         }
     }
 
-    /// Uses a file of this stage.
+    /// Uses the next part of a file.
     fn take(
         &mut self,
         index: usize,
         is_read: bool,
-        bytes: &[u8],
+        bytes: &mut [u8],
         sink: &mut impl Sink,
     ) -> Result<(), RecoveryError> {
         match (self.stage, is_read) {
             (Stage::Heads, _) => {
+                if let Some(key) = &self.key {
+key.decrypt(bytes);
+}
                 let warnings = &mut self.walk.report.warnings;
                 let head = Head::read(&self.config, self.key, self.files[index], bytes, warnings)?;
                 self.walk.add(head);
                 Ok(())
             }
-            (Stage::Survey, true) => {
-                self.walk.survey(index, bytes);
-                Ok(())
-            }
-            (Stage::Walk, true) => self.walk.read(index, bytes, sink),
+            (Stage::Survey | Stage::Walk, true) => self.read(index, bytes, sink),
             (Stage::Walk, false) => self.walk.pass(index),
             (Stage::Survey, false) | (Stage::Over, _) => Ok(()),
         }
+    }
+
+    /// Moves the window over the next `bytes` of a segment.
+    fn read(&mut self, index: usize, bytes: &[u8], sink: &mut impl Sink) -> Result<(), RecoveryError> {
+        let (walk, is_survey) = (&mut self.walk, self.stage == Stage::Survey);
+        let window = self.window.get_or_insert_with(|| {
+            if !is_survey {
+                walk.enter(index);
+            }
+            Window::new(self.files[index].bytes as usize, walk.header(index).salt, self.key, bytes)
+        });
+        if is_survey {
+            window.advance(bytes, |reader| walk.survey(index, reader));
+        } else {
+            window.advance(bytes, |reader| walk.read(reader, sink))?;
+        }
+        if window.is_last() {
+            self.window = None;
+            walk.leave()?;
+        }
+        Ok(())
     }
 
     /// Ends the current stage, after its last file.
@@ -393,11 +418,8 @@ impl Recovery {
 /// Bytes of the header's block and of the next block, where the first batch starts.
 const HEAD_BYTES: u64 = 2 * BLOCK_BYTES as u64;
 
-/// Files whose first blocks are read at once.
-const HEADS_AT_ONCE: usize = 8;
-
-/// Segments in memory: the one that the walk uses and the next.
-const SEGMENTS_AT_ONCE: usize = 2;
+/// The first blocks of a file are one part.
+const HEADS_AHEAD: ReadAhead = ReadAhead { part_bytes: HEAD_BYTES as usize, parts: 8 };
 
 /// Longest file that may be a segment: the setting allows 256 MiB.
 const FILE_BYTES_MAX: u64 = 1 << 30;

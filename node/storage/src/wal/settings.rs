@@ -53,7 +53,7 @@ pub enum SyncPolicy {
 /// largest record.
 pub const SEGMENT_BYTES_LEAST: u32 = 256 << 10;
 
-/// Longest segment that the setting allows: a recovery holds two in memory.
+/// Longest segment that the setting allows.
 pub const SEGMENT_BYTES_MOST: u32 = 256 << 20;
 
 /// Shortest segment that a log accepts. Only tests use it; the setting starts higher.

@@ -1,9 +1,8 @@
-//! Reads files, or their beginnings, in order. It does not interpret the contents, and keeps only a
-//! limited number of files in memory.
+//! Reads files, or their beginnings, in order and in parts. It does not interpret the contents, and keeps
+//! only a limited number of parts in memory.
 //!
-//! One job reads a whole file. So the disk reads all of the next file while the caller uses this
-//! one, and nothing is copied. Only after a short or a failed read is a file put together from
-//! pieces.
+//! One job reads a whole part, and the disk reads the next parts while the caller uses this one. Only after a
+//! short or a failed read is a part put together from pieces.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,16 +15,18 @@ use crate::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp, JobI
 #[derive(Debug, Default)]
 pub(super) struct Intake {
     files: Vec<FoundFile>,
-    /// Files not started yet: the index of each, and how many bytes to read.
+    /// Files with parts that are not started yet: the index of each, and how many bytes to read.
     waiting: VecDeque<(usize, usize)>,
-    /// Files in progress, in order.
+    /// The offset of the next part in the first of them.
+    next_offset: usize,
+    /// Parts in progress, in order.
     loading: VecDeque<Loading>,
-    loading_max: usize,
+    read_ahead: ReadAhead,
     /// Pieces to be read again.
     again: VecDeque<Piece>,
     jobs: BTreeMap<JobId, Piece>,
     next_job: u64,
-    /// The memory of files that the caller has used.
+    /// The memory of parts that the caller has used.
     buffers: Vec<Buffer>,
     /// Whether unreadable blocks are replaced by zeros.
     is_lenient: bool,
@@ -34,16 +35,32 @@ pub(super) struct Intake {
     pub(super) unreadable: Vec<(usize, usize)>,
 }
 
+/// The length of a part, which is a multiple of a block, and the most parts in memory.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ReadAhead {
+    pub(super) part_bytes: usize,
+    pub(super) parts: usize,
+}
+
+impl ReadAhead {
+    /// Divides about `bytes` among at least two parts, so that the disk works while the caller does.
+    pub(super) fn within(bytes: usize) -> Self {
+        let part_bytes = (bytes / READS_MAX).clamp(PART_BYTES_MIN, PART_BYTES_MAX) / BLOCK_BYTES * BLOCK_BYTES;
+        Self { part_bytes, parts: (bytes / part_bytes).clamp(2, READS_MAX) }
+    }
+}
+
 #[derive(Debug)]
 struct Loading {
     index: usize,
+    offset: usize,
     length: usize,
     /// Empty until a read has returned data.
     bytes: Buffer,
     missing: usize,
 }
 
-/// A part of a file that one job reads.
+/// The bytes of a file that one job reads.
 #[derive(Clone, Copy, Debug)]
 struct Piece {
     index: usize,
@@ -61,11 +78,10 @@ impl Intake {
         }
     }
 
-    /// Starts to read `files`, each given by its index and length, and keeps at most `loading_max`
-    /// of them in memory.
-    pub(super) fn start(&mut self, files: VecDeque<(usize, usize)>, loading_max: usize) {
+    /// Starts to read `files`, each given by its index and length.
+    pub(super) fn start(&mut self, files: VecDeque<(usize, usize)>, read_ahead: ReadAhead) {
         self.waiting = files;
-        self.loading_max = loading_max;
+        self.read_ahead = read_ahead;
         self.buffers.clear();
     }
 
@@ -79,14 +95,14 @@ impl Intake {
         self.jobs.is_empty()
     }
 
-    /// The next file, once all of it was read.
-    pub(super) fn poll_file(&mut self) -> Option<Buffer> {
+    /// The next part, once all of it was read.
+    pub(super) fn poll_part(&mut self) -> Option<Buffer> {
         let is_whole = self.loading.front()?.missing == 0;
         let loading = is_whole.then(|| self.loading.pop_front())?;
         loading.map(|loading| loading.bytes)
     }
 
-    /// Takes back the memory of a file.
+    /// Takes back the memory of a part.
     pub(super) fn recycle(&mut self, bytes: Buffer) {
         if !bytes.is_empty() {
             self.buffers.push(bytes);
@@ -97,9 +113,9 @@ impl Intake {
         if self.jobs.len() >= READS_MAX {
             return None;
         }
-        // After a stop, no file is in progress and nothing is read again.
+        // After a stop, no part is in progress and nothing is read again.
         let again = self.again.pop_front().filter(|_| !self.loading.is_empty());
-        let piece = again.or_else(|| self.next_file())?;
+        let piece = again.or_else(|| self.next_part())?;
         let file = self.files[piece.index].name;
         let wanted = piece.bytes.next_multiple_of(BLOCK_BYTES);
         let kept = self.buffers.pop();
@@ -120,20 +136,27 @@ impl Intake {
         })
     }
 
-    fn next_file(&mut self) -> Option<Piece> {
-        if self.loading.len() >= self.loading_max {
+    fn next_part(&mut self) -> Option<Piece> {
+        if self.loading.len() >= self.read_ahead.parts {
             return None;
         }
-        let (index, length) = self.waiting.pop_front()?;
+        let (&(index, end), offset) = (self.waiting.front()?, self.next_offset);
+        let length = self.read_ahead.part_bytes.min(end - offset);
+        self.next_offset += length;
+        if self.next_offset == end {
+            self.waiting.pop_front();
+            self.next_offset = 0;
+        }
         self.loading.push_back(Loading {
             index,
+            offset,
             length,
             bytes: Buffer::none(),
             missing: length,
         });
         Some(Piece {
             index,
-            offset: 0,
+            offset,
             bytes: length,
             attempts: 0,
         })
@@ -191,14 +214,15 @@ impl Intake {
             let file = self.files[piece.index].name;
             return Err(RecoveryError::Unreadable { file, error });
         }
-        if let Some(part) = PART_BYTES.into_iter().find(|part| piece.bytes > *part) {
-            let parts = (0..piece.bytes).step_by(part).map(|at| Piece {
+        if piece.bytes > BLOCK_BYTES {
+            // Each block is read again, to find the bad ones.
+            let blocks = (0..piece.bytes).step_by(BLOCK_BYTES).map(|at| Piece {
                 offset: piece.offset + at,
-                bytes: part.min(piece.bytes - at),
+                bytes: BLOCK_BYTES.min(piece.bytes - at),
                 attempts: 0,
                 ..piece
             });
-            self.again.extend(parts);
+            self.again.extend(blocks);
         } else {
             self.place(piece, Buffer::zeroed(piece.bytes));
             self.unreadable.push((piece.index, piece.offset));
@@ -208,7 +232,7 @@ impl Intake {
 
     fn place(&mut self, piece: Piece, read: Buffer) {
         let mut begun = self.loading.iter_mut();
-        let Some(loading) = begun.find(|loading| loading.index == piece.index) else {
+        let Some(loading) = begun.rfind(|it| it.index == piece.index && it.offset <= piece.offset) else {
             return;
         };
         loading.missing -= read.len();
@@ -219,7 +243,7 @@ impl Intake {
         if loading.bytes.is_empty() {
             loading.bytes = Buffer::zeroed(loading.length);
         }
-        let place = &mut loading.bytes.as_mut_bytes()[piece.offset..];
+        let place = &mut loading.bytes.as_mut_bytes()[piece.offset - loading.offset..];
         place[..read.len()].copy_from_slice(read.as_bytes());
     }
 }
@@ -231,8 +255,9 @@ fn broken(reason: &str) -> DiskError {
     }
 }
 
-/// The lengths of the parts in which an unreadable piece is read again, to find its bad blocks.
-const PART_BYTES: [usize; 2] = [256 * BLOCK_BYTES, BLOCK_BYTES];
+/// Shorter reads cost time, and longer ones leave the processor's cache.
+const PART_BYTES_MIN: usize = 256 << 10;
+const PART_BYTES_MAX: usize = 1 << 20;
 
 const READS_MAX: usize = 8;
 

@@ -254,12 +254,27 @@ fn recover(segments: &[&Made]) -> Outcome {
 
 fn recover_with(segments: &[&Made], is_salvage: bool) -> Outcome {
     let files = segments.iter().map(|made| made.file()).collect();
-    recover_files(&files, config(is_salvage), |_, _| None)
+    let whole = recover_files(&files, config(is_salvage), |_, _| None);
+    let blocks = ReadAhead { part_bytes: BLOCK, parts: 3 };
+    let mut in_blocks = recover_in(blocks, &files, config(is_salvage), |_, _| None);
+    // A recovery that fails has read more or less far ahead.
+    in_blocks.report.bytes_read = whole.report.bytes_read;
+    assert_eq!(in_blocks, whole, "the length of the reads changes nothing");
+    whole
 }
 
 /// Runs a recovery. `fail` may replace the result of a job, given its number and the range that it
 /// reads.
 fn recover_files(
+    files: &BTreeMap<FileName, Vec<u8>>,
+    config: RecoveryConfig,
+    fail: impl FnMut(u64, Range<u64>) -> Option<Result<u64, DiskError>>,
+) -> Outcome {
+    recover_in(ReadAhead::within(usize::MAX), files, config, fail)
+}
+
+fn recover_in(
+    read_ahead: ReadAhead,
     files: &BTreeMap<FileName, Vec<u8>>,
     config: RecoveryConfig,
     mut fail: impl FnMut(u64, Range<u64>) -> Option<Result<u64, DiskError>>,
@@ -271,7 +286,7 @@ fn recover_files(
             bytes: bytes.len() as u64,
         })
         .collect();
-    let mut recovery = Recovery::new(config, &found);
+    let mut recovery = Recovery { read_ahead, ..Recovery::new(config, &found) };
     let (mut puts, mut origins) = (Vec::new(), Vec::new());
     for _ in 0..100_000 {
         if let Some(start) = recovery.poll_outcome() {

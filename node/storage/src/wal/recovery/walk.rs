@@ -10,7 +10,8 @@ use super::head::Head;
 use super::segment::{Counted, Segment, block_end};
 use super::{DamagedRange, RecoveryError, RecoveryReport};
 use crate::wal::buffer::BLOCK_BYTES;
-use crate::wal::entry::{COMMIT_BYTES, Entry, Placed, u64_at};
+use crate::wal::entry::{COMMIT_BYTES, Entry, Placed};
+use crate::wal::header::SegmentHeader;
 use crate::wal::log::LogStart;
 use crate::wal::names::{FileName, Lsn, SegmentNumber};
 use crate::wal::reader::{Damage, End, Piece, Reader};
@@ -34,23 +35,30 @@ pub(super) struct Walk {
     /// lsn. Older records cannot be missing, because a segment is removed only after the next one
     /// holds durable records, and after the files that an earlier recovery had no use for.
     empty_start: Option<(usize, Lsn)>,
+    /// `None` between segments, and in a segment in which nothing counts.
+    place: Option<Place>,
 }
 
 /// The state of the walk within one segment.
-struct Place<'a> {
+#[derive(Debug)]
+struct Place {
     index: usize,
     number: SegmentNumber,
     limit: Lsn,
     is_recycled: bool,
-    bytes: &'a [u8],
     damage: Option<Damage>,
     counted: Option<Counted>,
     /// The offset after which records no longer count, once it is known.
     void_from: Option<u64>,
     /// First byte after the last valid record.
     valid_end: u64,
-    /// Entries that count and are not handed on yet.
-    group: Vec<Entry<'a>>,
+}
+
+/// Entries of a window that count and are not handed on yet.
+struct Group<'a, S> {
+    number: SegmentNumber,
+    entries: Vec<Entry<'a>>,
+    sink: S,
 }
 
 /// Receives the entries that count, except commit records.
@@ -89,6 +97,11 @@ impl Walk {
         readable.map(|(index, segment)| (index, segment.head.file_bytes))
     }
 
+    /// The header of a segment that is read.
+    pub(super) fn header(&self, index: usize) -> SegmentHeader {
+        self.segments[index].head.header.expect("a segment without a header is not read")
+    }
+
     /// The number of lsns from the start of the first segment to that of the last one.
     pub(super) fn lsn_span(&self) -> u64 {
         let firsts = self.segments.iter().filter_map(|it| it.head.first);
@@ -98,13 +111,10 @@ impl Walk {
 
     /// Collects what the commit records in a segment attest. A salvage has to know that before it
     /// hands on records after a hole.
-    pub(super) fn survey(&mut self, index: usize, bytes: &[u8]) {
+    pub(super) fn survey(&mut self, index: usize, reader: &mut Reader<'_>) {
         let segment = &mut self.segments[index];
-        let Some(header) = segment.head.header else {
-            return;
-        };
-        segment.is_empty = Some(true);
-        for piece in Reader::new(bytes, header.salt) {
+        segment.is_empty.get_or_insert(true);
+        for piece in reader {
             if let Piece::Entry { placed, .. } = piece {
                 segment.is_empty = Some(false);
                 if let Entry::Commit(commit) = placed.entry {
@@ -146,58 +156,58 @@ impl Walk {
         Ok(())
     }
 
-    /// Goes through the records of a segment.
-    pub(super) fn read(
-        &mut self,
-        index: usize,
-        bytes: &[u8],
-        sink: &mut impl Sink,
-    ) -> Result<(), RecoveryError> {
+    /// Begins a segment. [`Walk::read`] follows for each of its windows, and then [`Walk::leave`].
+    pub(super) fn enter(&mut self, index: usize) {
+        let header = self.header(index);
         let segment = &mut self.segments[index];
-        let Some(header) = segment.head.header else {
-            return Ok(());
-        };
         self.report.segments += 1;
         let is_behind = self.expected.is_some_and(|next| segment.limit <= next);
         if self.hole.is_none() && (is_behind || !segment.may_count()) {
             segment.is_void = true;
-            return Ok(());
+            return;
         }
-        let mut place = Place {
+        self.place = Some(Place {
             index,
             number: segment.head.number,
             limit: segment.limit,
             is_recycled: header.is_recycled,
-            bytes,
             damage: None,
             counted: None,
             void_from: self.hole.as_ref().map(|_| BLOCK_BYTES as u64),
             valid_end: BLOCK_BYTES as u64,
-            group: Vec::new(),
-        };
-        let read = self.read_pieces(&mut place, header.salt, sink);
-        place.hand_on(sink).and(read)?;
-        self.leave(&place)
+        });
     }
 
-    fn read_pieces(
+    /// Goes through the records of a window.
+    pub(super) fn read(&mut self, reader: &mut Reader<'_>, sink: &mut impl Sink) -> Result<(), RecoveryError> {
+        let Some(mut place) = self.place.take() else {
+            reader.stop();
+            return Ok(());
+        };
+        let mut group = Group { number: place.number, entries: Vec::new(), sink };
+        let read = self.read_pieces(&mut place, reader, &mut group);
+        self.place = Some(place);
+        group.hand_on().and(read)
+    }
+
+    fn read_pieces<'a>(
         &mut self,
-        place: &mut Place<'_>,
-        salt: u64,
-        sink: &mut impl Sink,
+        place: &mut Place,
+        reader: &mut Reader<'a>,
+        group: &mut Group<'a, impl Sink>,
     ) -> Result<(), RecoveryError> {
-        for piece in Reader::new(place.bytes, salt) {
+        while let Some(piece) = reader.next() {
             match piece {
                 Piece::Entry { offset, placed } => {
                     let is_next = place.void_from.is_none() && place.damage.is_none();
                     if is_next && Some(placed.lsn) == self.expected && placed.lsn < place.limit {
-                        self.count(place, offset, &placed, sink)?;
-                    } else if !self.judge(place, offset, &placed, sink)? {
-                        break;
+                        self.count(place, offset, &placed, group)?;
+                    } else if !self.judge(place, offset, &placed, group)? {
+reader.stop();
                     }
                 }
                 Piece::Damage(damage) => place.damage = Some(damage),
-                Piece::End(end) => self.note_end(place, end),
+                Piece::End(end) => self.note_end(place, end, reader.claimed_lsn()),
             }
         }
         Ok(())
@@ -207,10 +217,10 @@ impl Walk {
     #[inline]
     fn count<'a>(
         &mut self,
-        place: &mut Place<'a>,
+        place: &mut Place,
         offset: u64,
         placed: &Placed<'a>,
-        sink: &mut impl Sink,
+        group: &mut Group<'a, impl Sink>,
     ) -> Result<(), RecoveryError> {
         let end = offset.saturating_add(placed.bytes as u64);
         let counted = place.counted.get_or_insert(Counted {
@@ -226,9 +236,9 @@ impl Walk {
             return Ok(());
         }
         self.report.records += u64::from(!matches!(placed.entry, Entry::Standing(_)));
-        place.group.push(placed.entry);
-        if place.group.len() == GROUP_ENTRIES {
-            place.hand_on(sink)?;
+        group.entries.push(placed.entry);
+        if group.entries.len() == GROUP_ENTRIES {
+            group.hand_on()?;
         }
         Ok(())
     }
@@ -251,10 +261,10 @@ impl Walk {
     #[cold]
     fn judge<'a>(
         &mut self,
-        place: &mut Place<'a>,
+        place: &mut Place,
         offset: u64,
         placed: &Placed<'a>,
-        sink: &mut impl Sink,
+        group: &mut Group<'a, impl Sink>,
     ) -> Result<bool, RecoveryError> {
         let damage = place.damage.take();
         if place.void_from.is_some() {
@@ -301,14 +311,14 @@ impl Walk {
         if !is_counted {
             return Ok(false);
         }
-        self.count(place, offset, placed, sink)?;
+        self.count(place, offset, placed, group)?;
         Ok(true)
     }
 
     /// Handles a valid record after a hole: it may prove that the hole is damage.
     fn look_behind(
         &mut self,
-        place: &mut Place<'_>,
+        place: &mut Place,
         damage: Option<Damage>,
         offset: u64,
         placed: &Placed<'_>,
@@ -346,12 +356,13 @@ impl Walk {
     }
 
     /// Notes the range after the last record of a segment.
-    fn note_end(&mut self, place: &Place<'_>, end: End) {
+    fn note_end(&mut self, place: &Place, end: End, claimed_lsn: Option<Lsn>) {
         let from = place.void_from.unwrap_or(end.offset);
         let mut to = end.announced.max(place.valid_end);
         if !place.is_recycled {
             to = to.max(end.filled);
-        } else if place.void_from.is_none() && claims(place.bytes, end.offset, self.expected) {
+        } else if place.void_from.is_none() && claimed_lsn.is_some() && claimed_lsn == self.expected {
+// These bytes look like the next record, and not like a rest of the file's earlier use.
             to = to.max(end.offset.saturating_add(BLOCK_BYTES as u64));
         }
         let segment = &mut self.segments[place.index];
@@ -361,7 +372,8 @@ impl Walk {
     }
 
     /// Ends the walk through one segment.
-    fn leave(&mut self, place: &Place<'_>) -> Result<(), RecoveryError> {
+    pub(super) fn leave(&mut self) -> Result<(), RecoveryError> {
+let Some(place) = self.place.take() else { return Ok(()); };
         let segment = &mut self.segments[place.index];
         segment.counted = place.counted;
         if place.counted.is_some() {
@@ -417,7 +429,7 @@ impl Walk {
     /// The range of the records that are missing before a record with a later lsn.
     fn hole_before(
         &self,
-        place: &Place<'_>,
+        place: &Place,
         damage: Option<Damage>,
         offset: u64,
         first: Lsn,
@@ -456,7 +468,7 @@ impl Walk {
 
     /// The least lsn with which the first of all segments can have started, if its start is damaged
     /// and `found` is the first readable record.
-    fn least(&self, place: &Place<'_>, damage: Damage, found: Lsn) -> Lsn {
+    fn least(&self, place: &Place, damage: Damage, found: Lsn) -> Lsn {
         let header = self.segments[place.index].head.header;
         let least = header.map_or(Lsn(1), |header| header.least_lsn);
         let fewest = fewest(found, damage.to.saturating_sub(damage.from));
@@ -496,21 +508,18 @@ impl Walk {
     }
 }
 
-impl Place<'_> {
-    fn hand_on(&mut self, sink: &mut impl Sink) -> Result<(), RecoveryError> {
-        let taken = sink(self.number, &self.group);
-        self.group.clear();
+impl<S: Sink> Group<'_, S> {
+    fn hand_on(&mut self) -> Result<(), RecoveryError> {
+        let taken = (self.sink)(self.number, &self.entries);
+        self.entries.clear();
         taken.map_err(|reason| RecoveryError::Memory { reason })
-    }
-
-    fn is_at_start(&self, damage: Damage) -> bool {
-        self.counted.is_none() && damage.from == BLOCK_BYTES as u64
     }
 }
 
-/// Whether the bytes at `offset` look like a record with the lsn `next`.
-fn claims(bytes: &[u8], offset: u64, next: Option<Lsn>) -> bool {
-    u64_at(bytes, offset as usize + 16).is_some_and(|lsn| next == Some(Lsn(lsn)))
+impl Place {
+    fn is_at_start(&self, damage: Damage) -> bool {
+        self.counted.is_none() && damage.from == BLOCK_BYTES as u64
+    }
 }
 
 /// The least lsn that a record can have if it lies this many bytes before the record `lsn`.

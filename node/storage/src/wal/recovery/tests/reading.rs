@@ -27,10 +27,10 @@ fn large() -> BTreeMap<FileName, Vec<u8>> {
 }
 
 #[test]
-fn a_segment_is_read_by_one_job() {
+fn a_segment_is_read_once_and_in_parts() {
     let files = large();
     let outcome = recover_files(&files, config(false), |_, range| {
-        assert_eq!(range.start, 0);
+        assert!(range.end - range.start <= 1 << 20);
         None
     });
     assert_eq!(outcome.puts.len(), 2 * 20 * 100);
@@ -38,6 +38,16 @@ fn a_segment_is_read_by_one_job() {
     assert_eq!(outcome.report.bytes_read, (bytes + 4 * BLOCK) as u64);
     assert_eq!(outcome.report.bytes_total, outcome.report.bytes_read);
     assert_eq!(outcome.report.segments, 2);
+}
+
+#[test]
+fn a_record_longer_than_a_read_is_found_also_behind_damage() {
+    let mut made = Made::sized(1, 1, 64);
+    let damaged = made.batch_of(0, 3, 5 * BLOCK).from + 7 * BLOCK;
+    made.batch_of(4, 1, 9 * BLOCK);
+    assert_eq!(recover(&[&made]).puts, [2, 3, 4, 6]);
+    made.bytes[damaged] ^= 1;
+    assert_eq!(recover_with(&[&made], true).puts, [2, 4, 6]);
 }
 
 #[test]
@@ -74,7 +84,7 @@ fn a_read_that_fails_ends_the_recovery() {
 
 #[test]
 fn a_short_read_is_not_continued_after_another_one_has_failed() {
-    // The jobs 2 and 3 read the whole segments, and 3 ends first.
+    // The jobs 2 and 3 read the first two parts, and 3 ends first.
     let outcome = recover_files(&large(), config(false), |job, _| match job {
         2 => Some(Ok(BLOCK as u64)),
         3 => Some(Err(error(DiskErrorKind::Broken))),
@@ -94,7 +104,7 @@ fn a_salvage_finds_the_bad_block_of_a_large_segment_with_few_reads() {
     });
     // A block touches at most five records. Both segments are read twice.
     assert!((3_990..4_000).contains(&outcome.puts.len()));
-    assert_eq!(reads, 2 + 4 * (1 + 3 + 256));
+    assert_eq!(reads, 2 + 4 * (3 + 256));
 }
 
 #[test]
