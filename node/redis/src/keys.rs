@@ -104,6 +104,7 @@ fn transfer<const IS_COPY: bool>(
     let Some((data, bytes)) = value.flatten() else {
         return Ok(false);
     };
+    call.view.has_moved |= !IS_COPY;
     call.view.budget.visit(0, bytes)?;
     call.view.item(database, name)?.set(data, expiry_ms);
     Ok(true)

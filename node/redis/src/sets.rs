@@ -47,6 +47,7 @@ pub(super) fn smove(call: &mut Call<'_, '_>) -> Done {
     call.collection(2, Set)?;
     let is_there = call.collection(1, Set)?.get(member).is_some();
     if is_there && args.word(1) != args.word(2) {
+        call.view.has_moved = true;
         call.collection(1, Set)?.remove(&[member]);
         call.collection(2, Set)?.insert(member, &[]);
     }

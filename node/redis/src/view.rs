@@ -44,6 +44,9 @@ pub struct View<'s> {
     pub reads: [u64; 2],
     /// Whether the program has listed keys, and so depends on all writes of the slot.
     pub has_listed: bool,
+    /// Whether it has moved a value or a member to another key, which a full store allows.
+    #[doc(hidden)]
+    pub has_moved: bool,
 }
 
 /// The state that the views of a core share.
@@ -92,6 +95,7 @@ impl<'s> View<'s> {
             index_steps: 0,
             reads: [0; 2],
             has_listed: false,
+has_moved: false,
         }
     }
 

@@ -9,6 +9,7 @@
 mod apply;
 mod drafts;
 mod dropping;
+mod freeing;
 mod in_flight;
 mod mirror;
 mod pending;
@@ -68,6 +69,8 @@ pub struct Shard {
     /// Whether the log was compacted in this turn.
     has_compacted: bool,
     keeps_expired: bool,
+    /// See [`Shard::set_moving`].
+    is_moving: bool,
 }
 
 /// The log of a shard, and its state.
@@ -185,6 +188,7 @@ impl Shard {
             counters: ShardCounters::default(),
             has_compacted: false,
             keeps_expired: false,
+            is_moving: false,
         }
     }
 

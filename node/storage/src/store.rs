@@ -23,7 +23,7 @@ mod prefetch;
 mod promise;
 pub mod record;
 pub(crate) mod replay;
-mod size_class;
+pub(crate) mod size_class;
 mod slab;
 mod slots;
 #[cfg(test)]

@@ -174,17 +174,19 @@ impl Owner {
             .runner
             .run(program, request.is_write(), &mut view, absence);
         let (budget, reads, has_listed) = (view.budget.clone(), view.reads, view.has_listed);
-        let mut used = Vec::new();
+        let (mut used, has_moved) = (Vec::new(), view.has_moved);
         match outcome {
             Ok(_) => used = view.finish(),
             Err(_) => view.abandon(),
         }
+        self.shard.set_moving(has_moved);
         let done = self.end_program(
             (terms, request),
             outcome,
             (&mut used, reads, has_listed),
             now,
         );
+        self.shard.set_moving(false);
         if done.is_err() {
             self.programs.take_back(&mut used);
         }

@@ -13,6 +13,7 @@ use super::standings::Standings;
 use super::{Applied, Backing, Found, Shard, ShardCounters, WriteError, extended, pending};
 use crate::store::delta::Delta;
 use crate::store::record::Record;
+use crate::store::size_class::WASTED_BYTES_MAX;
 use crate::store::{
     Before, Newest, Origin, Probe, Promise, PutError, Store, WARM_RECORDS, check_length,
 };
@@ -88,6 +89,13 @@ impl Shard {
         } else {
             let before = *expired;
             self.take(found, record, slot, now, (expired, end_ms))
+                .or_else(|error| {
+                    self.retry_if_freeing(error, &[*record], |shard| {
+                        // The search for room may have moved records.
+                        let found = shard.pending().find(probe, &record.key);
+                        shard.take(&found, record, slot, now, (&mut 0, end_ms))
+                    })
+                })
                 .inspect_err(|_| *expired = before)
         };
         if let Err(error) = &applied {
@@ -152,15 +160,10 @@ impl Shard {
                         is_newer
                     })
         });
-        let mut promises = Vec::new();
-        if let Err(error) = self.reserve_group(records, &mut promises) {
-            promises
-                .into_iter()
-                .flatten()
-                .for_each(|it| self.store.release(it));
-            self.counters.count_refusal(&error);
-            return Err(error);
-        }
+        let promises = self
+            .reserve_group(records)
+            .or_else(|error| self.retry_if_freeing(error, records, |it| it.reserve_group(records)))
+            .inspect_err(|error| self.counters.count_refusal(error))?;
         let lsns = records.iter().zip(promises).map(|(record, promise)| {
             let (probe, origin) = (self.store.probe(&record.key), Origin::new(Some(slot), 0));
             if self.has_log() {
@@ -193,7 +196,17 @@ impl Shard {
         })
     }
 
-    fn reserve_group(
+    /// Reserves memory and room in the log for all records, or for none.
+    fn reserve_group(&mut self, records: &[Record<'_>]) -> Result<Vec<Option<Promise>>, WriteError> {
+        let mut promises = Vec::new();
+        if let Err(error) = self.reserve_each(records, &mut promises) {
+            promises.into_iter().flatten().for_each(|it| self.store.release(it));
+            return Err(error);
+        }
+        Ok(promises)
+    }
+
+    fn reserve_each(
         &mut self,
         records: &[Record<'_>],
         promises: &mut Vec<Option<Promise>>,
@@ -249,6 +262,12 @@ impl Shard {
     ) -> T {
         let memory_max = self.store.memory_max();
         let cap = extended(memory_max).saturating_add(if is_beyond { memory_max } else { 0 });
+        self.with_cap(cap, write)
+    }
+
+    #[inline(always)]
+    pub(super) fn with_cap<T>(&mut self, cap: u64, write: impl FnOnce(&mut Self) -> T) -> T {
+        let memory_max = self.store.memory_max();
         self.store.set_memory_max(cap);
         let written = write(self);
         self.store.set_memory_max(memory_max);
@@ -367,6 +386,7 @@ impl Shard {
             slot,
             newest: Newest::of(record),
             promise,
+            end_bytes: record.end_bytes() as u8,
         });
         if record.has_label() || record.key.is_hashed() {
             self.keep_details(record);
@@ -513,9 +533,10 @@ impl Shard {
                     put = restore(store, stamp, segment, entries, now);
                 }
                 if let (Err(error), None) = (&put, &reading.excess) {
-                    // A claim may have taken records beyond the cap, and its marks may still follow.
+                    // A claim may have taken records beyond the cap, and its marks may still follow. Writes that
+// free memory pass the cap too, and may begin a page of each size class.
                     reading.excess = Some(show_full(error, memory_max));
-                    store.set_memory_max(extended(memory_max).saturating_mul(2));
+                    store.set_memory_max(extended(memory_max).saturating_mul(2).saturating_add(WASTED_BYTES_MAX));
                     put = restore(store, stamp, segment, entries, now);
                 }
                 put.map_err(|error| show_full(&error, memory_max))
@@ -525,6 +546,7 @@ impl Shard {
 
     /// Opens the log once all of it has been read.
     pub(super) fn end_recovery(&mut self, now: Now) {
+        let value_bytes = self.value_bytes();
         let Backing::Recovering(reading) = &mut self.backing else {
             return;
         };
@@ -536,7 +558,7 @@ impl Shard {
         let excess = reading
             .excess
             .take()
-            .filter(|_| !self.standings.has_marks());
+            .filter(|_| !self.standings.has_marks() && value_bytes > extended(reading.memory_max));
         let outcome = excess.map_or(outcome, |reason| Err(RecoveryError::Memory { reason }));
         let replayed = end_replay(&mut self.store, self.stamp, now);
         self.backing = match outcome.and_then(|start| replayed.map(|()| start)) {

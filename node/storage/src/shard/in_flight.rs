@@ -57,6 +57,8 @@ pub(super) struct Write {
     pub(super) newest: Newest,
     /// The memory promised for a value; `None` for a tombstone.
     pub(super) promise: Option<Promise>,
+    /// The part of that memory which holds the record's end.
+    pub(super) end_bytes: u8,
 }
 
 /// The last write of a key that is in flight.
@@ -173,6 +175,7 @@ impl InFlight {
                     end_ms: last.newest.end_ms,
                 },
                 promise: last.promise,
+end_bytes: last.end_bytes,
             } = write;
         }
     }
@@ -306,7 +309,7 @@ impl InFlight {
     }
 
     #[inline(always)]
-    fn find(&self, hash: u64, key: &Key) -> Option<&Write> {
+    pub(super) fn find(&self, hash: u64, key: &Key) -> Option<&Write> {
         if self.writes.is_empty() {
             return None;
         }
@@ -351,6 +354,7 @@ impl Write {
             end_ms: 0,
         },
         promise: None,
+end_bytes: 0,
     };
 
     #[inline]
@@ -422,6 +426,7 @@ mod tests {
             slot: None,
             newest: Newest::of(&Record::tombstone(key(tag), Version::default(), lsn)),
             promise: None,
+end_bytes: 0,
         }
     }
 

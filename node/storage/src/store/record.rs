@@ -112,7 +112,12 @@ impl<'a> Record<'a> {
     /// Bytes of the record after its head.
     #[inline(always)]
     pub(crate) fn body_bytes(&self) -> usize {
-        self.content_bytes() + if self.has_end() { END_BYTES } else { 0 }
+        self.content_bytes() + self.end_bytes()
+    }
+
+    #[inline(always)]
+    pub(crate) const fn end_bytes(&self) -> usize {
+        if self.has_end() { END_BYTES } else { 0 }
     }
 
     /// The same in a store, which keeps the whole value of a delta.

@@ -47,6 +47,9 @@ const ODD_BYTES: u16 = HEAD_BYTES as u16 % 8;
 /// Bytes of a page. A class wastes at most one page, all classes together 3.5 MiB.
 pub(crate) const PAGE_BYTES: usize = 32 * 1024;
 
+/// The most bytes that all classes waste.
+pub(crate) const WASTED_BYTES_MAX: u64 = CLASSES as u64 * PAGE_BYTES as u64;
+
 #[cfg(test)]
 mod tests {
     use super::*;
