@@ -244,6 +244,15 @@ impl Link {
         *out = std::mem::take(&mut self.tls.sealed);
     }
 
+    /// Frees the memory that past frames have needed.
+    #[doc(hidden)]
+    pub fn shrink(&mut self) {
+        if self.inbox.len() == 0 {
+            self.inbox = Inbox::default();
+        }
+        self.outbox.shrink_to_fit();
+    }
+
     /// The identity of the peer; set as soon as the link is ready.
     #[must_use]
     pub fn peer(&self) -> Option<&PeerIdentity> {

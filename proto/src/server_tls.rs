@@ -149,6 +149,13 @@ impl Session {
         Ok(())
     }
 
+    /// Frees the memory that long records have needed.
+    #[doc(hidden)]
+    pub fn shrink(&mut self) {
+        // rustls shrinks its buffer only before a read.
+        let _ = self.tls.read_tls(&mut NothingYet);
+    }
+
     /// Whether the client has said that it sends nothing more.
     #[must_use]
     pub const fn has_ended(&self) -> bool {
@@ -197,6 +204,15 @@ impl Session {
                 break;
             }
         }
+    }
+}
+
+/// A source without bytes. rustls would take an empty read for the end of the stream.
+struct NothingYet;
+
+impl io::Read for NothingYet {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        Err(io::ErrorKind::WouldBlock.into())
     }
 }
 

@@ -6,6 +6,9 @@
 //! | `requests_max` | a `share` | The node reads no further pipelines. A client that sends little at a time has an allowance. |
 //! | `buffers_max` | a `share`, sized by `buffer_pool` | Long requests wait, and so do long answers (`shell::long_answers`). One client at a time gets a `loan`, or all would wait for each other. |
 //! | requests and connections of an address | `rate_limits` | Requests wait, and further connections are refused. |
+//! | connections (`io::descriptors`) | each port | An idle or stalled connection is closed after a grace. Until there is one, newcomers wait. |
+//!
+//! A client that makes progress is not closed to make room, and an idle one gives its buffers back.
 //!
 //! Each client has an `account` with its parts of the shares. Clients wait in one `fair_queue`, whatever they need.
 

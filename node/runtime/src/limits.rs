@@ -64,6 +64,9 @@ pub(crate) const REST_MIN: Duration = Duration::from_secs(1);
 /// The same for a client that has not sent anything yet: its first request may be on its way.
 pub(crate) const SILENCE_MIN: Duration = Duration::from_millis(50);
 
+/// The most idle connections of each kind that give their buffers back in one turn.
+pub(crate) const SHRINKS_PER_SWEEP: usize = 1024;
+
 /// Age of an unfinished handshake at which its link may be closed to make room for others.
 pub(crate) const HANDSHAKE_AGE_MIN: Duration = Duration::from_millis(250);
 

@@ -21,7 +21,7 @@ use self::spare::Spare;
 use super::count::bump;
 use super::limits::{
     HANDSHAKE_AGE_MIN, HANDSHAKE_DEADLINE, LINK_DIALLING_BYTES_MAX, LINK_OUTPUT_BYTES_MAX,
-    LINK_STUCK_AGES,
+    LINK_STUCK_AGES, REST_MIN, SHRINKS_PER_SWEEP,
 };
 use super::shell::Shell;
 use crate::admission::ready_queue::Want;
@@ -245,10 +245,10 @@ impl Links {
     fn start_accepted(self: &Rc<Self>, stream: TcpStream, from: SocketAddr, machine: Link) {
         let (shell, has_moved) = (&self.shell, machine.is_ready());
         if self.accepted.borrow().len() >= shell.connections_max.accepted
-            && !(has_moved && self.displace_stranger())
+            && !(has_moved && self.displace_stranger() || self.displace_idle_client())
         {
             return shell.warn("links full", |left_out| {
-                tracing::warn!(%from, left_out, "too many links: closing this one");
+                tracing::warn!(%from, left_out, "too many links for the limit of open files: closing this one");
             });
         }
         let (reader, writer, closer) = match socket::open(stream, Purpose::Link, &shell.first_sends)
@@ -286,6 +286,29 @@ impl Links {
             .and_then(|(number, _)| accepted.get(&number))
             .inspect(|link| link.displace())
             .is_some()
+    }
+
+    /// Returns whether the link of a new native client may stay. Clients leave the last places to peers.
+    fn make_room_for_client(&self) -> bool {
+        let (accepted, max) = (self.accepted.borrow(), self.shell.connections_max.accepted);
+        let room = max - max / PLACES_PER_RESERVED;
+        let known = || accepted.values().filter(|it| it.is_up() && !it.is_ending()).count();
+        accepted.len() <= room || known() <= room || self.displace_idle_client()
+    }
+
+    /// Closes the native client that has been idle for the longest time. Returns whether there was one.
+    fn displace_idle_client(&self) -> bool {
+        let (accepted, now) = (self.accepted.borrow(), self.shell.now().mono);
+        let resting = accepted.values().filter_map(|link| Some((link.resting_since()?, link)));
+        let longest = resting.min_by_key(|(since, _)| *since).filter(|(since, _)| *since + REST_MIN <= now);
+        longest.inspect(|(_, link)| link.displace()).is_some()
+    }
+
+    /// Takes the buffers of the native clients that have been idle `since` that time.
+    pub(crate) fn shrink_idle(&self, since: Duration) {
+        let accepted = self.accepted.borrow();
+        let shrunk = accepted.values().filter(|it| it.shrink_if_idle(since));
+        shrunk.take(SHRINKS_PER_SWEEP).for_each(drop);
     }
 
     fn oldest_stranger(&self) -> Option<(u64, Duration)> {
@@ -409,3 +432,6 @@ impl Acceptor for Links {
         self.start_accepted(stream, from, machine);
     }
 }
+
+/// One of so many places for accepted links is kept for new links of peers.
+const PLACES_PER_RESERVED: usize = 64;

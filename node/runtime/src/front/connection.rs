@@ -18,6 +18,7 @@ use crate::admission::loan::Debt;
 use crate::admission::rate_limits::Client;
 use crate::io::deadlines::Watchdog;
 use crate::io::notify::Notify;
+use crate::io::socket::Interrupt;
 use crate::io::receive_buffer::ReceiveBuffer;
 use crate::limits::{
     KERNEL_BYTES, MEMORY_ALLOWANCE, MESSAGE_BYTES_MAX, RECEIVE_BYTES_MAX, REST_MIN, SILENCE_MIN,
@@ -59,6 +60,9 @@ pub(crate) struct ApiConnection {
     is_extended: Cell<bool>,
     /// When the client last sent or received anything, in monotonic time.
     pub(super) moved: Cell<Duration>,
+    /// The value of `moved` when it last gave its buffers back.
+    shrunk_after: Cell<Duration>,
+    pub(super) interrupt: Interrupt,
     /// Whether the client has not sent anything yet.
     pub(super) is_silent: Cell<bool>,
     /// Whether the reader waits for the client, or for memory to receive more.
@@ -122,6 +126,8 @@ impl ApiConnection {
             earned: Cell::default(),
             is_extended: Cell::default(),
             moved: Cell::new(shell.now().mono),
+            shrunk_after: Cell::new(Duration::MAX),
+interrupt: Interrupt::default(),
             is_silent: Cell::new(true),
             is_receiving: Cell::default(),
             awaits_memory: Cell::default(),
@@ -229,6 +235,27 @@ impl ApiConnection {
                 || self.sending_bytes.get() > 0 && self.account.has_demands()
         };
         !self.is_ended.get() && is_client_due && is_resting && is_idle() && !self.is_subscriber()
+    }
+
+    /// Gives the buffers back, if the client has been idle `since` that time. Returns whether it did.
+    pub(super) fn shrink_if_idle(&self, since: Duration) -> bool {
+        let is_idle = self.moved.get() <= since
+            && !self.is_shrunk()
+            && self.is_receiving.get()
+            && self.queue.borrow().in_flight() == 0;
+        if is_idle {
+            self.shrunk_after.set(self.moved.get());
+            self.queue.borrow_mut().shrink();
+            self.account();
+            // The reader and the writer have buffers of their own.
+            self.interrupt.raise();
+            self.writer.notify();
+        }
+        is_idle
+    }
+
+    pub(super) fn is_shrunk(&self) -> bool {
+        self.shrunk_after.get() == self.moved.get()
     }
 
     /// Whether the client holds much memory that it could free by sending or reading more.

@@ -33,7 +33,7 @@ use crate::count::bump;
 use crate::io::deadlines::Watchdog;
 use crate::io::descriptors::accepts_per_turn;
 use crate::io::notify::{Gate, Notify, race};
-use crate::limits::{API_USER_TIMEOUT, MEMORY_ALLOWANCE, REST_MIN};
+use crate::limits::{API_USER_TIMEOUT, REST_MIN, SHRINKS_PER_SWEEP};
 use crate::shell::Shell;
 
 pub(crate) struct ApiConnections {
@@ -254,6 +254,13 @@ impl ApiConnections {
         }
     }
 
+    /// Takes the buffers of the connections that have been idle `since` that time.
+    pub(crate) fn shrink_idle(&self, since: Duration) {
+        let places = self.places.borrow();
+        let shrunk = places.iter().filter(|(_, it)| it.shrink_if_idle(since));
+        shrunk.take(SHRINKS_PER_SWEEP).for_each(drop);
+    }
+
     /// Closes silent connections if memory has been scarce for a while, and no long value has moved.
     pub(crate) fn relieve(&self) {
         let Admission {
@@ -270,10 +277,10 @@ impl ApiConnections {
         }
         let now = self.shell.last_turn();
         let stall = buffers.note_stall(now);
-        if now < self.next_relief.get().max(stall.since + REST_MIN) {
+        if now < self.next_relief.get().max(stall + REST_MIN) {
             return;
         }
-        if wanted > 0 && now > stall.since + API_USER_TIMEOUT {
+        if wanted > 0 && now > stall + API_USER_TIMEOUT {
             // A trickle of bytes must not keep the overdraft from the others.
             let places = self.places.borrow();
             let mut all = places.iter().map(|(_, it)| it);
@@ -281,15 +288,16 @@ impl ApiConnections {
             holder.inspect(|it| it.end());
             return buffers.end_stall();
         }
-        // A client that has stopped within a request looks like one that waits, until its turn comes.
-        let doubts_waiting = stall.overdrafts > OVERDRAFTS_FAILED_MAX;
-        let is_stalled =
-            |it: &ApiConnection| it.is_owing() || doubts_waiting && it.awaits_memory.get();
-        let is_large = |it: &ApiConnection| it.account.memory.held() > MEMORY_ALLOWANCE;
+        // Even without its buffers a connection takes memory, so `buffers_max` also limits their number.
         let are_too_many = is_short && wanted == 0 && self.idle_bytes(now) > memory.taken() / 2;
+        if are_too_many {
+            self.shell.warn("idle connections", |left_out| {
+                tracing::warn!(left_out, "idle connections alone fill buffers_max, so some are closed: raise it");
+            });
+        }
         let relieve = |_| {
-            self.displace(now, &is_stalled)
-                || are_too_many && (self.displace(now, &is_large) || self.displace(now, &|_| true))
+            self.displace(now, &ApiConnection::is_owing)
+                || are_too_many && self.displace(now, &ApiConnection::is_shrunk)
         };
         if !(0..RELIEFS_PER_TURN).all(relieve) {
             self.next_relief.set(now + ROOM_PAUSE);
@@ -299,7 +307,7 @@ impl ApiConnections {
     fn idle_bytes(&self, now: Duration) -> usize {
         let places = self.places.borrow();
         let all = places.iter().map(|(_, it)| it);
-        let idle = all.filter(|it| it.has_rested(now) && !it.is_owing());
+        let idle = all.filter(|it| it.has_rested(now) && it.is_shrunk() && !it.is_owing());
         idle.map(|it| it.account.memory.held()).sum()
     }
 
@@ -358,9 +366,6 @@ impl ApiConnections {
 
 /// The most idle connections that are closed in one turn to free memory.
 const RELIEFS_PER_TURN: usize = 8;
-
-/// After so many clients in a row have stalled with the overdraft, those that wait for it are closed too.
-const OVERDRAFTS_FAILED_MAX: usize = 2;
 
 /// Groups of connections that are searched for an idle one before a full node waits.
 const WINDOWS_MAX: usize = 64;

@@ -182,6 +182,17 @@ impl ApiQueue {
         self.backlog_bytes + self.output.capacity() + unused + self.held_bytes()
     }
 
+    /// Frees the memory that past requests have needed.
+    pub(crate) fn shrink(&mut self) {
+        self.output.shrink_to_fit();
+        self.backlog.shrink_to_fit();
+        self.asked.shrink_to_fit();
+        self.known.shrink();
+        self.writes.shrink_to_fit();
+        self.shard_writes.shrink_to_fit();
+        self.held.shrink_to_fit();
+    }
+
     /// The memory for the answers to requests in progress. Long ones get room of their own.
     pub(crate) fn expected_bytes(&self) -> usize {
         self.values_waiting * self.answer_bytes.or_longest().min(SHORT_ANSWER_BYTES)

@@ -22,10 +22,10 @@ use crate::io::listen::Acceptor;
 use crate::io::notify::{Gate, Notify, race};
 use crate::io::receive_buffer::ReceiveBuffer;
 use crate::io::socket;
-use crate::io::socket::{Purpose, Reader, Writer};
+use crate::io::socket::{Interrupt, Purpose, Reader, Writer};
 use crate::limits::{
     BACKLOG_PAUSE, BYTES_PER_WORK, FRAME_DEADLINE, HANDSHAKE_DEADLINE, LINGER_DEADLINE,
-    OUTPUT_BYTES_KEPT, PIPELINE_WAIT, WORK_PER_LOOK, time_earned,
+    OUTPUT_BYTES_KEPT, PIPELINE_WAIT, RECEIVE_BYTES_MIN, WORK_PER_LOOK, time_earned,
 };
 use crate::shell::Shell;
 
@@ -248,8 +248,7 @@ async fn read_requests(
     loop {
         connection.is_receiving.set(true);
         if buffer.growth() >= shell.admission.spare_bytes() {
-            buffer.release();
-            connection.set_received(buffer.capacity());
+            release_buffers(connection, reader, buffer);
         }
         if let growth @ 1.. = buffer.growth() {
             if growth > shell.admission.spare_bytes() && !account.is_on_credit() {
@@ -261,7 +260,8 @@ async fn read_requests(
             }
             connection.set_received(buffer.next_capacity());
         }
-        let result = reader.receive(buffer).await;
+        let has_spare = buffer.has_spare() || reader.has_spare();
+        let result = reader.receive(buffer, has_spare.then_some(&connection.interrupt)).await;
         connection.is_receiving.set(false);
         match result {
             Ok(0) if connection.watchdog.has_expired() => return End::Broken,
@@ -279,6 +279,11 @@ async fn read_requests(
                     shell.spend(1 + count / BYTES_PER_WORK);
                 }
             }
+            Err(error) if Interrupt::is_cause(&error) => {
+                release_buffers(connection, reader, buffer);
+                shell.admission.ready.note_room();
+                continue;
+            }
             Err(_) => return End::Broken,
         }
         connection.queue.borrow_mut().begin_pipeline();
@@ -289,6 +294,24 @@ async fn read_requests(
         }
         let unread = buffer.unread().len() + usize::from(reader.is_partial());
         watch_frame(shell, connection, unread, received);
+    }
+}
+
+/// Frees the memory that the received bytes do not need.
+#[cold]
+fn release_buffers(connection: &ApiConnection, reader: &mut Incoming, buffer: &mut ReceiveBuffer) {
+    buffer.release();
+    // Others wait for the overdraft, so its holder goes on with long receives.
+    if !connection.account.is_on_credit() {
+        reader.release();
+    }
+    match reader.tls_bytes() {
+        Some(bytes) => {
+            connection.set_tls(bytes);
+            connection.set_received(buffer.capacity());
+        }
+        // Without TLS, the kernel gets this buffer at once.
+        None => connection.set_received(buffer.capacity().max(RECEIVE_BYTES_MIN)),
     }
 }
 
@@ -385,7 +408,12 @@ async fn write_answers(
         }
         let next = connection.queue.borrow_mut().take_output(&mut buffer);
         match next {
-            Next::Wait => connection.writer.notified().await,
+            Next::Wait => {
+                if connection.is_shrunk() {
+                    buffer = Vec::new();
+                }
+                connection.writer.notified().await;
+            }
             Next::End => {
                 writer.finish().await;
                 break;
@@ -431,7 +459,7 @@ async fn linger(
         .arm(&connection.watchdog, shell.now().mono + LINGER_DEADLINE);
     loop {
         buffer.consume(buffer.unread().len());
-        if !matches!(reader.receive(buffer).await, Ok(1..)) {
+        if !matches!(reader.receive(buffer, None).await, Ok(1..)) {
             return;
         }
     }

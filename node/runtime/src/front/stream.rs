@@ -7,7 +7,7 @@ use std::rc::{Rc, Weak};
 use proto::server_tls::{ServerTls, Session, SessionError};
 
 use crate::io::receive_buffer::ReceiveBuffer;
-use crate::io::socket::{Reader, Writer};
+use crate::io::socket::{Interrupt, Reader, Writer};
 
 /// The direction from a client to the node.
 pub(super) struct Incoming {
@@ -72,7 +72,7 @@ pub(super) async fn shake_hands(
         is_partial: false,
     };
     while !session.borrow().is_ready() {
-        let received = reader.receive(&mut decryption.received).await;
+        let received = reader.receive(&mut decryption.received, None).await;
         if !matches!(received, Ok(1..)) || !turn().await {
             return Err(Failure::Gone);
         }
@@ -111,9 +111,9 @@ impl Decryption {
 impl Incoming {
     /// Receives once, and moves what is decrypted into the free part of `buffer`. This may be
     /// nothing yet. Returns the number of received bytes; 0 means that the client sends no more.
-    pub(super) async fn receive(&mut self, buffer: &mut ReceiveBuffer) -> io::Result<usize> {
+    pub(super) async fn receive(&mut self, buffer: &mut ReceiveBuffer, interrupt: Option<&Interrupt>) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
-            return self.socket.receive(buffer).await;
+            return self.socket.receive(buffer, interrupt).await;
         };
         if !tls.plaintext.is_empty() {
             return Ok(buffer.take_from(&mut tls.plaintext));
@@ -121,10 +121,24 @@ impl Incoming {
         if tls.session.borrow().has_ended() {
             return Ok(0);
         }
-        let count = self.socket.receive(&mut tls.received).await?;
+        let count = self.socket.receive(&mut tls.received, interrupt).await?;
         tls.decrypt().map_err(io::Error::other)?;
         buffer.take_from(&mut tls.plaintext);
         Ok(count)
+    }
+
+    /// Whether [`Incoming::release`] would free much.
+    pub(super) fn has_spare(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.received.has_spare())
+    }
+
+    /// Frees the memory that TLS has needed for long requests.
+    pub(super) fn release(&mut self) {
+        if let Some(tls) = &mut self.tls {
+            tls.received.release();
+            tls.plaintext.shrink_to_fit();
+            tls.session.borrow_mut().shrink();
+        }
     }
 
     /// Whether the client has sent only a part of a TLS record.
@@ -132,10 +146,10 @@ impl Incoming {
         self.tls.as_ref().is_some_and(|tls| tls.is_partial)
     }
 
-    /// The memory that TLS needs for the connection, in bytes; `None` without TLS.
+    /// The memory that TLS needs for the next receive, in bytes; `None` without TLS.
     pub(super) fn tls_bytes(&self) -> Option<usize> {
         let tls = self.tls.as_ref()?;
-        Some(tls.received.capacity() + tls.plaintext.capacity() + SESSION_BYTES)
+        Some(tls.received.next_capacity() + tls.plaintext.capacity() + SESSION_BYTES)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The receive buffer of one connection: unread bytes at the front, room for the next receive
 //! behind them. It grows while receives fill it or a message does not fit. It shrinks when receives
-//! stay small, so that thousands of idle connections need little memory.
+//! stay small, and its owner releases it when the client is idle.
 
 use monoio::buf::{IoBuf, IoBufMut, SliceMut};
 
@@ -27,6 +27,11 @@ impl ReceiveBuffer {
     /// Memory of the buffer in bytes.
     pub(crate) fn capacity(&self) -> usize {
         self.bytes.capacity()
+    }
+
+    /// Whether the next receive keeps more than the least memory, although no message has begun.
+    pub(crate) const fn has_spare(&self) -> bool {
+        (self.bytes.capacity() > RECEIVE_BYTES_MIN || self.was_filled) && self.bytes.is_empty()
     }
 
     pub(crate) fn consume(&mut self, count: usize) {
@@ -71,6 +76,10 @@ impl ReceiveBuffer {
     /// Frees the memory that the unread bytes do not need. The next receive enlarges the buffer
     /// only if the message in it needs that.
     pub(crate) fn release(&mut self) {
+        if self.bytes.is_empty() {
+*self = Self::default();
+return;
+}
         self.bytes.drain(..std::mem::take(&mut self.consumed));
         let needed = (self.bytes.len() * 2 + 1).next_power_of_two();
         self.bytes.shrink_to(needed.max(RECEIVE_BYTES_MIN));

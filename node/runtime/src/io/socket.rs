@@ -1,15 +1,15 @@
 //! Connected sockets of a core: their options, and a second handle. That handle makes the first
 //! sends of a turn, and shuts a connection down while its operations are in the kernel. Operations
-//! are never cancelled: they end because the socket is shut down.
+//! are never dropped: they end because the socket is shut down, or through an [`Interrupt`].
 
 use std::cell::Cell;
 use std::io;
 use std::net::{Shutdown, TcpStream as StdStream};
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::rc::Rc;
 use std::time::Duration;
 
-use monoio::io::{AsyncReadRent, AsyncWriteRent, OwnedReadHalf, OwnedWriteHalf, Splitable};
+use monoio::io::{CancelHandle, CancelableAsyncReadRent, Canceller, AsyncReadRent, AsyncWriteRent, OwnedReadHalf, OwnedWriteHalf, Splitable};
 use monoio::net::TcpStream;
 use rustix::io::Errno;
 use rustix::net::SendFlags;
@@ -22,6 +22,10 @@ use crate::limits::{
 };
 
 pub(crate) struct Reader(OwnedReadHalf<TcpStream>);
+
+/// Takes the buffer of a receive back from the kernel, which would keep it for as long as the client is idle.
+#[derive(Default)]
+pub(crate) struct Interrupt(Cell<Option<Canceller>>);
 
 pub(crate) struct Writer {
     half: OwnedWriteHalf<TcpStream>,
@@ -113,11 +117,34 @@ impl FirstSends {
 }
 
 impl Reader {
-    /// Receives into the free part of `buffer`. 0 bytes mean the end of the stream.
-    pub(crate) async fn receive(&mut self, buffer: &mut ReceiveBuffer) -> io::Result<usize> {
-        let (result, lent) = self.0.read(buffer.lend()).await;
+    /// Receives into the free part of `buffer`. 0 bytes mean the end of the stream. An `interrupt` costs
+    /// time, so pass one only if there is memory to free.
+    pub(crate) async fn receive(&mut self, buffer: &mut ReceiveBuffer, interrupt: Option<&Interrupt>) -> io::Result<usize> {
+        let (result, lent) = match interrupt {
+            None => self.0.read(buffer.lend()).await,
+            Some(interrupt) => self.0.cancelable_read(buffer.lend(), interrupt.handle()).await,
+        };
         buffer.put_back(lent);
         result
+    }
+}
+
+impl Interrupt {
+    /// Ends the receive in progress, if that has this interrupt and no bytes yet.
+    pub(crate) fn raise(&self) {
+        drop(self.0.take().map(Canceller::cancel));
+    }
+
+    /// Whether a receive has ended by an interrupt, and can be repeated.
+    pub(crate) fn is_cause(error: &io::Error) -> bool {
+        error.raw_os_error() == Some(libc::ECANCELED)
+    }
+
+    fn handle(&self) -> CancelHandle {
+        let canceller = self.0.take().unwrap_or_default();
+        let handle = canceller.handle();
+        self.0.set(Some(canceller));
+        handle
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) enum LinkEnd {
     Stalled,
     #[error("ca_cert has changed, and the peer has shown no certificate that it trusts")]
     Untrusted,
-    #[error("closed during its handshake, to make room for others")]
+    #[error("closed while idle or during its handshake, to make room for others")]
     Displaced,
     #[error("the peer does not read what is sent to it")]
     Stuck,

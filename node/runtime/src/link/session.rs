@@ -34,7 +34,7 @@ use crate::count::bump;
 use crate::io::deadlines::Watchdog;
 use crate::io::notify::{Gate, Notify, race};
 use crate::io::receive_buffer::ReceiveBuffer;
-use crate::io::socket::{self, Reader, Writer};
+use crate::io::socket::{self, Interrupt, Reader, Writer};
 use crate::limits::{
     BYTES_PER_WORK, CONNECT_AGE_MIN, LINK_OUTPUT_BYTES_PAUSE, MEMORY_ALLOWANCE, WORK_PER_LOOK,
 };
@@ -169,7 +169,7 @@ impl PeerLink {
         }
     }
 
-    /// Ends a link that has not finished its handshake, to make room for others.
+    /// Ends a link that is idle or has not finished its handshake, to make room for others.
     pub(crate) fn displace(&self) {
         self.set_end(LinkEnd::Displaced);
         self.cut();
@@ -301,7 +301,7 @@ impl PeerLink {
 
     /// Notes who the peer is. Call this when the handshake has shown it.
     fn meet(&self, links: &Links) {
-        self.admit(&links.shell);
+        self.admit(links);
         let machine = self.machine.borrow();
         let Some(hello) = machine.peer_hello().filter(|it| it.role == Role::Node) else {
             return;
@@ -346,8 +346,8 @@ impl PeerLink {
         }
     }
 
-    /// Counts the link of a native client towards the connection limit of its address.
-    fn admit(&self, shell: &Shell) {
+    /// Counts the link of a native client towards the connection limits of the core and of its address.
+    fn admit(&self, links: &Links) {
         let Side::Accepted { from, .. } = &self.side else {
             return;
         };
@@ -480,7 +480,7 @@ async fn read_frames(
         let has_arrived = !link.is_up() && link.machine.borrow().is_ready();
         let received = match has_arrived {
             true => Ok(0),
-            false => reader.receive(buffer).await,
+            false => reader.receive(buffer, link.interrupt(buffer)).await,
         };
         match received {
             Ok(0) if has_arrived => {}
@@ -493,6 +493,10 @@ async fn read_frames(
                     .map_or_else(LinkEnd::Failed, |()| LinkEnd::Closed);
             }
             Ok(count) => bump(&links.counts.bytes_in, count as u64),
+            Err(error) if Interrupt::is_cause(&error) => {
+                buffer.release();
+                continue;
+            }
             Err(error) => return LinkEnd::Broken(error.to_string()),
         }
         if link.is_of_client() {
@@ -548,7 +552,7 @@ async fn read_frames(
 /// Reads on for a moment. A socket that is closed with unread bytes sends a reset, and the peer may
 /// then lose the alert or the reason that was just sent.
 async fn linger(reader: &mut Reader, buffer: &mut ReceiveBuffer) {
-    while matches!(reader.receive(buffer).await, Ok(1..)) {
+    while matches!(reader.receive(buffer, None).await, Ok(1..)) {
         buffer.consume(buffer.unread().len());
     }
 }

@@ -1,8 +1,11 @@
 //! Keeps the link of a native client within the limits that all clients of a core share.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use super::PeerLink;
+use crate::io::receive_buffer::ReceiveBuffer;
+use crate::io::socket::Interrupt;
 use crate::admission::account::Account;
 use crate::admission::fair_queue::Need;
 use crate::admission::loan::Debt;
@@ -20,6 +23,9 @@ pub(super) struct Usage {
     /// The bytes received since the last whole request.
     received_bytes: Cell<usize>,
     pub(super) sealed_bytes: Cell<usize>,
+    /// Whether the client has been idle since it gave its buffers back.
+    pub(super) is_shrunk: Cell<bool>,
+    interrupt: Interrupt,
 }
 
 impl Usage {
@@ -57,7 +63,36 @@ impl PeerLink {
         Some(need)
     }
 
+    /// Since when a native client has had no request in progress.
+    pub(crate) fn resting_since(&self) -> Option<Duration> {
+        let is_resting = self.is_of_client()
+            && !self.is_ending()
+            && self.usage.requests.get() + self.usage.received_bytes.get() == 0
+            && self.is_flushed()
+            && self.machine.borrow().received().next().is_none();
+        is_resting.then(|| self.heard_at.get().max(self.progress.get()))
+    }
+
+    /// Gives the buffers back, if a native client has been idle `since` that time. Returns whether it did.
+    pub(crate) fn shrink_if_idle(&self, since: Duration) -> bool {
+        let is_idle = !self.usage.is_shrunk.get() && self.resting_since().is_some_and(|it| it <= since);
+        if is_idle {
+            self.usage.is_shrunk.set(true);
+            self.machine.borrow_mut().shrink();
+            // The reader and the writer have buffers of their own.
+            self.usage.interrupt.raise();
+            self.writer.notify();
+        }
+        is_idle
+    }
+
+    /// The interrupt for the next receive into `buffer`, if that may have to be freed.
+    pub(super) fn interrupt(&self, buffer: &ReceiveBuffer) -> Option<&Interrupt> {
+        (buffer.has_spare() && self.is_of_client()).then_some(&self.usage.interrupt)
+    }
+
     pub(super) fn note_received(&self, bytes: usize) {
+        self.usage.is_shrunk.set(false);
         self.usage.received_bytes.update(|it| it + bytes);
         self.account.backlog.set(self.usage.received_bytes.get());
     }
