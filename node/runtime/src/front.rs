@@ -2,6 +2,7 @@
 
 mod answer_bytes;
 mod answers;
+mod backlog;
 mod batch;
 mod connection;
 pub(crate) mod connections;

@@ -171,6 +171,14 @@ impl Account {
         self.charge(admission, need.bytes());
     }
 
+    /// Waits for a turn to send messages. One message can give work to thousands of writers at once.
+    pub(crate) async fn wait_to_send(&self, admission: &Admission) {
+        let (place, task) = (admission.ready.clients().place(self.served.get(), RECEIVE_BYTES_MIN), Rc::default());
+        self.served.set(place.start);
+        while !(admission.ready.wait(place, Need::Time, &task).await && admission.ready.admit_client()) {}
+        self.charge(admission, RECEIVE_BYTES_MIN);
+    }
+
     /// The clients that were called before this one may have taken more than expected.
     fn may_take(&self, admission: &Admission, need: Need, is_called: bool) -> bool {
         let has_time = || is_called && admission.ready.admit_client();

@@ -12,6 +12,7 @@ pub(crate) fn requests_of_core(config: &Config) -> usize {
     (config.requests_max / usize::from(config.shards)).max(REQUESTS_PER_SLICE)
 }
 
+#[derive(Default)]
 pub(crate) struct Share {
     max: Cell<usize>,
     taken: Cell<usize>,

@@ -237,6 +237,10 @@ interrupt: Interrupt::default(),
         !self.is_ended.get() && is_client_due && is_resting && is_idle() && !self.is_subscriber()
     }
 
+    pub(super) fn has_stopped_reading(&self, now: Duration) -> bool {
+        self.sending_bytes.get() > 0 && now >= self.moved.get() + REST_MIN
+    }
+
     /// Gives the buffers back, if the client has been idle `since` that time. Returns whether it did.
     pub(super) fn shrink_if_idle(&self, since: Duration) -> bool {
         let is_idle = self.moved.get() <= since

@@ -13,6 +13,7 @@ mod known;
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use engine::core::room::SHORT_ANSWER_BYTES;
@@ -24,6 +25,7 @@ use storage::rewind::pop_and_rewind;
 
 use self::known::{KnownAnswers, Run};
 use super::answer_bytes::AnswerBytes;
+use super::backlog::{Backlog, Chunk};
 use super::group::{Group, Groups};
 use super::meter::{Meter, Start};
 use crate::limits::{
@@ -35,9 +37,8 @@ use crate::limits::{
 #[derive(Default)]
 pub(crate) struct ApiQueue {
     output: Vec<u8>,
-    /// Earlier output that the client has not read yet, and its length.
-    backlog: VecDeque<Vec<u8>>,
-    backlog_bytes: usize,
+    /// Earlier output that the client has not read yet.
+    backlog: Backlog,
     /// Requests whose answers are sent in order.
     asked: VecDeque<Asked>,
     first_asked: u32,
@@ -179,13 +180,13 @@ impl ApiQueue {
     /// The memory of the queue in bytes.
     pub(crate) fn memory(&self) -> usize {
         let unused = self.held.capacity() + self.known.memory() - self.answers_bytes();
-        self.backlog_bytes + self.output.capacity() + unused + self.held_bytes()
+        self.backlog.memory() + self.output.capacity() + unused + self.held_bytes()
     }
 
     /// Frees the memory that past requests have needed.
     pub(crate) fn shrink(&mut self) {
         self.output.shrink_to_fit();
-        self.backlog.shrink_to_fit();
+        self.backlog.shrink();
         self.asked.shrink_to_fit();
         self.known.shrink();
         self.writes.shrink_to_fit();
@@ -346,6 +347,23 @@ impl ApiQueue {
                 encode(&mut self.output);
             }
         }
+    }
+
+    /// Adds a message for a subscriber, after all answers so far. It is copied only if it has to wait for one.
+    pub(super) fn add_message(&mut self, message: &Rc<Chunk>) {
+        if !self.asked.is_empty() {
+            return self.answer_now(|out| out.extend_from_slice(message.bytes()));
+        }
+        if !self.output.is_empty() {
+            self.backlog.add_answers(self.output.clone());
+            self.output.clear();
+        }
+        self.backlog.add_message(message);
+    }
+
+    /// The bytes of the unsent messages that it shares with other subscribers.
+    pub(super) const fn message_bytes(&self) -> usize {
+        self.backlog.message_bytes()
     }
 
     /// Adds a plain read that is about to start.
@@ -534,7 +552,7 @@ impl ApiQueue {
         self.is_finished = true;
         self.is_broken = true;
         self.output = Vec::new();
-        (self.backlog, self.backlog_bytes) = (VecDeque::new(), 0);
+        self.backlog = Backlog::default();
     }
 
     /// Whether the connection is lost.
@@ -551,8 +569,7 @@ impl ApiQueue {
         let is_full = self.output.len() >= API_OUTPUT_BYTES_PAUSE;
         if is_full {
             // The copy has no spare capacity.
-            self.backlog.push_back(self.output.clone());
-            self.backlog_bytes += self.output.len();
+            self.backlog.add_answers(self.output.clone());
             self.output = Vec::new();
         }
         is_full
@@ -608,7 +625,7 @@ impl ApiQueue {
             bytes > 0,
             "a buffer without capacity would not count as a send"
         );
-        self.backlog.push_back(Vec::with_capacity(bytes));
+        self.backlog.add_answers(Vec::with_capacity(bytes));
     }
 
     /// Gives the collected answers to the writer in exchange for an emptied buffer.
@@ -616,9 +633,8 @@ impl ApiQueue {
         if self.is_broken {
             return Next::End;
         }
-        if let Some(oldest) = self.backlog.pop_front() {
-            self.backlog_bytes -= oldest.len();
-            *emptied = oldest;
+        if !self.backlog.is_empty() {
+self.backlog.take(emptied);
             return Next::Write;
         }
         if self.may_send() {

@@ -406,7 +406,16 @@ async fn write_answers(
             };
             let _ = race(whole, time::sleep(PIPELINE_WAIT)).await;
         }
+        let has_messages = connection.queue.borrow().message_bytes() > 0;
+        if has_messages && shell.admission.ready.is_turn_over() {
+            connection.account.wait_to_send(&shell.admission).await;
+        }
         let next = connection.queue.borrow_mut().take_output(&mut buffer);
+        if has_messages {
+            // No request has paid for this work. It begins a turn, whose end calls the next writers.
+            shell.now();
+            shell.spend(1 + buffer.len() / BYTES_PER_WORK);
+        }
         match next {
             Next::Wait => {
                 if connection.is_shrunk() {

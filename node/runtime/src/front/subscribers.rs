@@ -9,11 +9,13 @@ use engine::broker::{HUB, Lease, RENEWAL, Topic, Topics};
 use monoio::time;
 use proto::key::Key;
 use proto::message::Answer;
-use redis_commands::bulks::Bulks;
+use redis_commands::bulks::{self, Bulks};
 use redis_commands::channels::SWITCH_MASTER;
 use redis_commands::reply;
 use tokio::sync::{mpsc, oneshot};
 
+use super::backlog::Chunk;
+use crate::admission::share::{Part, Share};
 use super::connection::ApiConnection;
 use super::connections::ApiConnections;
 use crate::count::bump;
@@ -29,6 +31,8 @@ pub(crate) struct Subscribers {
     leases: RefCell<BTreeMap<Key, Rc<Kept>>>,
     /// The sum of [`weight`] over all subscriptions.
     weight: Cell<usize>,
+    /// The memory of the messages that a subscriber has not read yet.
+    unread: Rc<Share>,
     pub(crate) closed: Cell<u64>,
 }
 
@@ -84,27 +88,44 @@ impl Subscribers {
                 Topic::SHARD => &[b"smessage", topic.name(), text],
                 _ => &[b"message", topic.name(), text],
             };
+            // The message for each version of the protocol.
+            let mut encoded = [None, None];
             for client in clients.values().filter(|it| !it.has_ended()) {
-                if client.account.memory.held()
-                    <= if shell.admission.buffers.has_backlog_room() {
-                        UNREAD_BYTES_MAX
-                    } else {
-                        SCARCE_BYTES_MAX
-                    }
-                {
-                    client.push(words);
+                if !self.is_too_slow(shell, client) {
+                    let is_resp3 = client.speaks_resp3();
+                    client.push(encoded[usize::from(is_resp3)].get_or_insert_with(|| self.encode(shell, words, is_resp3)));
                     continue;
                 }
                 bump(&self.closed, 1);
                 shell.warn("subscriber", |left_out| {
                     tracing::warn!(
                         left_out,
-                        "closing a subscriber that does not read its messages in time"
+                        "closing a subscriber that does not read its messages in time: they exceed 32 MiB, or the room in buffers_max"
                     );
                 });
                 client.end();
             }
         }
+    }
+
+    fn encode(&self, shell: &Shell, words: &[&[u8]], is_resp3: bool) -> Rc<Chunk> {
+        let mut bytes = Vec::with_capacity(words.iter().map(|it| it.len() + FRAMING_BYTES).sum());
+        reply::push(&mut bytes, words.len(), is_resp3);
+        bulks::extend(&mut bytes, words.iter().copied());
+        Chunk::message(bytes, [&shell.admission.memory, &self.unread].map(Part::of))
+    }
+
+    /// Publishers do not wait for subscribers, so only a cap bounds the unread messages.
+    fn is_too_slow(&self, shell: &Shell, client: &ApiConnection) -> bool {
+        let (buffers, memory) = (&shell.admission.buffers, &shell.admission.memory);
+        let own_bytes = client.account.memory.held();
+        let unread_bytes = own_bytes + client.queue.borrow().message_bytes();
+        if unread_bytes <= SCARCE_BYTES_MAX || buffers.has_backlog_room() {
+            return unread_bytes > UNREAD_BYTES_MAX;
+        }
+        // A subscriber that reads must not pay for the memory of other clients.
+        let are_messages_to_blame = own_bytes > SCARCE_BYTES_MAX || self.unread.taken() > buffers.equal_part() / 2;
+        unread_bytes > UNREAD_BYTES_MAX || client.has_stopped_reading(shell.last_turn()) || memory.free() == 0 && are_messages_to_blame
     }
 
     fn wake(&self, key: &Key) {
@@ -256,6 +277,8 @@ fn weight(topic: &Topic) -> usize {
 }
 
 const NO_PLACE: u32 = u32::MAX;
-/// The buffers of a subscriber, usually and when `buffers_max` is nearly used.
+/// Room for the length and the line ends of a word.
+const FRAMING_BYTES: usize = 16;
+/// The unread bytes that a subscriber may have, usually and when `buffers_max` is nearly used.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
 const SCARCE_BYTES_MAX: usize = 256 << 10;

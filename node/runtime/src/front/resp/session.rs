@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use proto::resp::Words;
-use redis_commands::{bulks, reply};
 
 use super::oversize::Oversize;
 use super::pubsub::Subscriptions;
 use super::transaction::{Transaction, Watches};
 use crate::cluster::Redirects;
+use crate::front::backlog::Chunk;
 use crate::front::connection::{ApiConnection, Protocol};
 use crate::front::users::{Role, User, Users};
 
@@ -116,19 +116,18 @@ impl ApiConnection {
         matches!(&self.protocol, Protocol::Resp(session) if !session.borrow().subscriptions.is_empty())
     }
 
+    pub(crate) fn speaks_resp3(&self) -> bool {
+self.session().is_resp3
+}
+
     /// Sends a message to a subscriber, after the answers to its commands so far.
-    pub(crate) fn push(&self, words: &[&[u8]]) {
-        let mut session = self.session();
-        let is_resp3 = session.is_resp3;
-        let write = |out: &mut Vec<u8>| {
-            reply::push(out, words.len(), is_resp3);
-            bulks::extend(out, words.iter().copied());
-        };
+    pub(crate) fn push(&self, message: &Rc<Chunk>) {
+let mut session = self.session();
         if session.next_word > 0 && session.group.is_none() {
-            write(&mut session.pushes);
+            session.pushes.extend_from_slice(message.bytes());
             self.kept_bytes.set(session.pushes.len());
         } else {
-            self.queue.borrow_mut().answer_now(write);
+            self.queue.borrow_mut().add_message(message);
         }
         self.account();
         self.wake_writer();
