@@ -43,6 +43,7 @@ pub(crate) mod own_hosts;
 mod questions;
 pub(crate) mod readiness;
 mod routing;
+mod seats;
 mod sentinel;
 pub(crate) mod server;
 mod serving;

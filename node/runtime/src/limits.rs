@@ -222,7 +222,11 @@ pub(crate) const ADMIN_CONNECTIONS_MAX: usize = 64;
 /// Connections to both that may watch keys, and so last for hours.
 pub(crate) const WATCHERS_MAX: usize = ADMIN_CONNECTIONS_MAX / 2;
 
-/// Time after which a busy HTTP server tells one more connection to end.
+/// The grace of an HTTPS client for each step before its first request. A pool with one thread prepares all its
+/// connections before it sends anything.
+pub(crate) const HTTPS_STEP_MIN: Duration = Duration::from_secs(2);
+
+/// Time after which a full HTTP server looks again for a connection whose grace is over.
 pub(crate) const PLACE_PAUSE: Duration = Duration::from_millis(20);
 
 /// Time for an admin client to send its request, and longest time for which it may read nothing of

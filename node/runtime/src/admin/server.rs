@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::HttpBody as _;
-use axum::http::{Request, StatusCode, header};
+use axum::http::{HeaderValue, Request, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::future::join_all;
 use hyper::body::Incoming;
@@ -23,16 +23,17 @@ use proto::tls::Chain;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::access::{self, Asked, Grant};
+use super::seats::{Seat, Seats};
+use crate::io::socket;
 use super::{kv, questions, router, serving, values_router};
 use crate::admission::rate_limits::{Client, RateLimits, Service};
 use crate::limits::{
-    ACCEPT_PAUSE, ADMIN_CONNECTIONS_MAX, ADMIN_PEER_DEADLINE, LINGER_DEADLINE, PLACE_PAUSE,
+    ACCEPT_PAUSE, ADMIN_PEER_DEADLINE, HTTPS_STEP_MIN, LINGER_DEADLINE, PLACE_PAUSE, REST_MIN,
 };
 use crate::node::Node;
 
@@ -82,50 +83,13 @@ impl Visitor {
     }
 }
 
-/// A connection as the accepting task sees it.
-#[derive(Default)]
-struct Seat {
-    has_asked: AtomicBool,
-    /// Whether the client waits for an answer, or gets one without an end.
-    is_busy: AtomicBool,
-    /// Notified when another connection needs its place.
-    wanted: Notify,
-}
-
-/// The connections of an address, oldest first.
-#[derive(Default)]
-struct Seats(Vec<Arc<Seat>>);
-
-impl Seats {
-    fn add(&mut self) -> Arc<Seat> {
-        self.forget_closed();
-        let seat = Arc::default();
-        self.0.push(Arc::clone(&seat));
-        seat
-    }
-
-    /// Asks a connection to end: idle ones first, and then those that have lasted longest.
-    fn evict(&mut self) {
-        self.forget_closed();
-        let idle = self.0.iter().position(|seat| !seat.is_busy.load(Relaxed));
-        if !self.0.is_empty() {
-            self.0.remove(idle.unwrap_or(0)).wanted.notify_one();
-        }
-    }
-
-    fn forget_closed(&mut self) {
-        self.0.retain(|seat| Arc::strong_count(seat) > 1);
-    }
-}
-
 impl Server {
     async fn accept(self, listener: net::TcpListener) {
         let listener = match TcpListener::from_std(listener) {
             Ok(listener) => listener,
             Err(error) => return tracing::error!(%error, "cannot start an HTTP server"),
         };
-        let places = Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX));
-        let mut seats = Seats::default();
+        let mut seats = Seats::new();
         loop {
             let Ok((stream, peer)) = listener.accept().await else {
                 // There is no free file descriptor, or the client has gone again.
@@ -135,17 +99,10 @@ impl Server {
             let Ok(client) = self.limits.admit(self.service, peer.ip()) else {
                 continue;
             };
-            let place = loop {
-                if let Ok(place) = Arc::clone(&places).try_acquire_owned() {
-                    break place;
-                }
-                seats.evict();
-                let _ = timeout(PLACE_PAUSE, places.acquire()).await;
-            };
-            let seat = seats.add();
+            let seat = seats.take().await;
             tokio::spawn(
                 self.clone()
-                    .receive((stream, peer.ip()), client, seat, place),
+                    .receive((stream, peer.ip()), client, seat),
             );
         }
     }
@@ -158,9 +115,9 @@ impl Server {
         (stream, from): (TcpStream, IpAddr),
         client: Option<Client>,
         seat: Arc<Seat>,
-        _place: OwnedSemaphorePermit,
     ) -> io::Result<()> {
         SockRef::from(&stream).set_tcp_user_timeout(Some(ADMIN_PEER_DEADLINE))?;
+        stream.set_nodelay(true)?;
         let own = stream.local_addr()?.ip();
         let clients = self.node.current().identity.clients.clone();
         let clients = clients.filter(|_| self.service == Service::Http);
@@ -170,10 +127,15 @@ impl Server {
             client,
             grant: Mutex::default(),
         };
+        // The time in the kernel's queue counts. Otherwise a newcomer would wait there until all silent
+        // connections before it have had their grace.
+        let grace = if visitor.has_tls { HTTPS_STEP_MIN } else { REST_MIN };
+        seat.await_client(grace.saturating_sub(socket::age(&stream)));
         if let Some(clients) = clients {
             let stream = tokio::select! {
-                stream = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls)) => stream??,
-                () = seat.wanted.notified() => return Ok(()),
+                biased;
+                stream = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls, &seat)) => stream??,
+                () = seat.wanted() => return Ok(()),
             };
             let chain = stream
                 .get_ref()
@@ -235,16 +197,20 @@ impl Server {
         visitor: &Visitor,
         seat: Arc<Seat>,
     ) {
-        let (server, seat) = (self, &seat);
+        let (server, seat, has_asked) = (self, &seat, &AtomicBool::new(false));
         let number = self.connections.fetch_add(1, Relaxed);
         let answer = service_fn(|request| async move {
-            seat.has_asked.store(true, Relaxed);
-            seat.is_busy.store(true, Relaxed);
-            let answer = kv::CONNECTION
+            has_asked.store(true, Relaxed);
+            seat.note_busy();
+            let mut answer = kv::CONNECTION
                 .scope(number, server.answer(visitor, request))
                 .await?;
             let has_end = answer.body().size_hint().exact().is_some();
-            seat.is_busy.store(!has_end, Relaxed);
+            if has_end && seat.is_crowded() {
+                answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            } else if has_end {
+                seat.await_client(REST_MIN);
+            }
             Ok::<_, Infallible>(answer)
         });
         let connection = http1::Builder::new()
@@ -256,21 +222,20 @@ impl Server {
             let mut connection = pin!(connection);
             // An error here concerns only this client.
             tokio::select! {
+                biased;
                 _ = connection.as_mut() => {}
-                () = seat.wanted.notified() => {
-                    // The client may still wait for its last answer, or read it.
-                    connection.as_mut().graceful_shutdown();
-                    let mut may_read = seat.has_asked.load(Relaxed);
-                    while may_read {
-                        let ended = timeout(ADMIN_PEER_DEADLINE, connection.as_mut()).await;
-                        may_read = ended.is_err() && seat.is_busy.load(Relaxed);
+                () = seat.wanted() => {
+                    // The client may still read its last answer, and the deadlines end one that does not.
+                    if has_asked.load(Relaxed) {
+                        connection.as_mut().graceful_shutdown();
+                        let _ = connection.await;
                     }
                     return;
                 }
             }
         }
         // The client may still send a value that was refused.
-        linger(stream).await;
+        linger(stream, seat).await;
     }
 
     async fn answer(
@@ -311,18 +276,23 @@ impl Server {
     }
 }
 
-async fn secure(mut stream: TcpStream, tls: &ServerTls) -> io::Result<TlsStream<TcpStream>> {
+async fn secure(mut stream: TcpStream, tls: &ServerTls, seat: &Seat) -> io::Result<TlsStream<TcpStream>> {
     let mut first = [0];
     if stream.peek(&mut first).await? > 0 && !server_tls::begins_tls(first[0]) {
         stream.write_all(NEEDS_TLS).await?;
-        linger(stream).await;
+        linger(stream, seat).await;
         return Err(io::ErrorKind::InvalidData.into());
     }
+    seat.await_client(HTTPS_STEP_MIN);
     let accepted = TlsAcceptor::from(tls.config()).accept(stream);
     match accepted.into_fallible().await {
-        Ok(stream) => Ok(stream),
+        Ok(stream) => {
+socket::acknowledge(stream.get_ref().0);
+seat.await_client(HTTPS_STEP_MIN);
+Ok(stream)
+}
         Err((error, stream)) => {
-            linger(stream).await;
+            linger(stream, seat).await;
             Err(error)
         }
     }
@@ -330,28 +300,19 @@ async fn secure(mut stream: TcpStream, tls: &ServerTls) -> io::Result<TlsStream<
 
 /// Reads on for a moment. A socket that is closed with unread bytes sends a reset, and the client
 /// may then lose the answer.
-async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, seat: &Seat) {
+seat.await_client(PLACE_PAUSE);
     let read = async {
         stream.shutdown().await?;
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     };
-    let _ = timeout(LINGER_DEADLINE, read).await;
+    tokio::select! {
+        _ = timeout(LINGER_DEADLINE, read) => {}
+        () = seat.wanted() => {}
+    }
 }
 
 /// The answer to a client without TLS that has to use it.
 const NEEDS_TLS: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 32\r\n\r\n\
                            this port needs TLS: use https:\n";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn connections_in_a_row_leave_nothing_behind() {
-        let mut seats = Seats::default();
-        let _open = seats.add();
-        (0..1000).for_each(|_| drop(seats.add()));
-        assert_eq!(seats.0.len(), 2);
-    }
-}

@@ -208,6 +208,7 @@ async fn open(
     watchdog.disarm();
     let (tls, refusal) = match tls {
         Ok(tls) => {
+            watchdog.closer().acknowledge();
             connection.chain.replace(tls.chain());
             connection.tls.replace(tls.session());
             (Some(tls), None)

@@ -215,32 +215,21 @@ impl Closer {
         u64::try_from(bytes).unwrap_or(0)
     }
 
+    pub(crate) fn acknowledge(&self) {
+acknowledge(&*self.0);
+}
+
     pub(crate) fn has_unread(&self) -> bool {
         rustix::io::ioctl_fionread(&*self.0).is_ok_and(|bytes| bytes > 0)
     }
 
     /// The time since the other side has connected or last sent bytes. It is zero if unread bytes
     /// wait, or if the kernel does not tell.
-    #[expect(unsafe_code, reason = "no safe interface has this call")]
     pub(crate) fn silence(&self) -> Duration {
         if self.has_unread() {
             return Duration::ZERO;
         }
-        let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
-        // SAFETY: the structure has only numbers, so zeros are valid. The descriptor is open as long
-        // as `self`, and the call writes at most `length` bytes. If it fails, it leaves the zeros.
-        let info = unsafe {
-            let mut info: libc::tcp_info = std::mem::zeroed();
-            libc::getsockopt(
-                self.0.as_raw_fd(),
-                libc::IPPROTO_TCP,
-                libc::TCP_INFO,
-                (&raw mut info).cast(),
-                &raw mut length,
-            );
-            info
-        };
-        Duration::from_millis(info.tcpi_last_data_recv.into())
+        Duration::from_millis(tcp_info(&*self.0).tcpi_last_data_recv.into())
     }
 
     /// Gives a client `more` than the usual time to read its answers.
@@ -252,6 +241,35 @@ impl Closer {
     pub(crate) fn discard(&self) {
         let _ = SockRef::from(&*self.0).set_linger(Some(Duration::ZERO));
     }
+}
+
+/// The time that a connection has spent in the kernel's queue. Call this before the first send.
+pub(crate) fn age(socket: impl AsFd) -> Duration {
+    Duration::from_millis(tcp_info(socket).tcpi_last_data_sent.into())
+}
+
+/// Acknowledges the received bytes now. No message answers the end of a TLS handshake, so the kernel would wait
+/// for 40 ms, and a client without `TCP_NODELAY` holds its first request back until then.
+pub(crate) fn acknowledge(socket: impl AsFd) {
+    let _ = SockRef::from(&socket).set_tcp_quickack(true);
+}
+
+#[expect(unsafe_code, reason = "no safe interface has this call")]
+fn tcp_info(socket: impl AsFd) -> libc::tcp_info {
+        let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+        // SAFETY: the structure has only numbers, so zeros are valid. The descriptor is open as long
+        // as `socket`, and the call writes at most `length` bytes. If it fails, it leaves the zeros.
+        unsafe {
+            let mut info: libc::tcp_info = std::mem::zeroed();
+            libc::getsockopt(
+                socket.as_fd().as_raw_fd(),
+                libc::IPPROTO_TCP,
+                libc::TCP_INFO,
+                (&raw mut info).cast(),
+                &raw mut length,
+            );
+            info
+        }
 }
 
 /// The most bytes in one send. The kernel takes some tens of microseconds to copy them, and the

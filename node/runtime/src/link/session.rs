@@ -229,6 +229,9 @@ impl PeerLink {
                 self.settled.open();
                 let watchdog = self.watchdog.borrow();
                 watchdog.iter().for_each(|watchdog| watchdog.disarm());
+            } else if let (Some(_), Some(watchdog)) = (machine.peer_key(), &*self.watchdog.borrow()) {
+                // The handshake has ended, and the Hello has not come with it.
+                watchdog.closer().acknowledge();
             }
             self.writer.notify();
         }

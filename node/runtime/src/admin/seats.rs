@@ -1,0 +1,112 @@
+//! The places of an HTTP server's connections. While newcomers wait for one, each answer tells its client to
+//! connect anew, and connections without a request are closed after a grace. So no request is lost.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use crate::limits::{ADMIN_CONNECTIONS_MAX, PLACE_PAUSE};
+
+/// The places at one address.
+pub(super) struct Seats {
+    free: Arc<Semaphore>,
+    taken: Vec<Weak<Seat>>,
+    is_crowded: Arc<AtomicBool>,
+}
+
+/// The place of one connection. Dropping it lets the next one in.
+pub(super) struct Seat {
+    _permit: OwnedSemaphorePermit,
+    /// The end of its grace; `None` while the client waits for an answer.
+    due: Mutex<Option<Instant>>,
+    wanted: Notify,
+    is_crowded: Arc<AtomicBool>,
+}
+
+impl Seats {
+    pub(super) fn new() -> Self {
+        Self {
+            free: Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX)),
+            taken: Vec::new(),
+            is_crowded: Arc::default(),
+        }
+    }
+
+    /// Waits for a place.
+    pub(super) async fn take(&mut self) -> Arc<Seat> {
+        let permit = loop {
+            if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
+                break permit;
+            }
+            self.is_crowded.store(true, Relaxed);
+            let overdue = self.taken.iter().filter_map(Weak::upgrade).filter(|it| it.is_overdue());
+            if let Some(longest) = overdue.min_by_key(|it| *it.due()) {
+                longest.wanted.notify_one();
+            }
+            let _ = timeout(PLACE_PAUSE, self.free.acquire()).await;
+        };
+        self.is_crowded.store(false, Relaxed);
+        let seat = Arc::new(Seat {
+            _permit: permit,
+            due: Mutex::default(),
+            wanted: Notify::new(),
+            is_crowded: Arc::clone(&self.is_crowded),
+        });
+        self.taken.retain(|it| it.strong_count() > 0);
+        self.taken.push(Arc::downgrade(&seat));
+        seat
+    }
+}
+
+impl Seat {
+    /// Whether a newcomer waits.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.is_crowded.load(Relaxed)
+    }
+
+    /// The next step is the client's, which has this `grace` for it. Its bytes so far are read in any case.
+    pub(super) fn await_client(&self, grace: Duration) {
+        *self.due() = Some(Instant::now() + grace.max(PLACE_PAUSE));
+    }
+
+    pub(super) fn note_busy(&self) {
+        *self.due() = None;
+    }
+
+    /// Waits until the connection has to make room. Poll the connection first: a request may just have come.
+    pub(super) async fn wanted(&self) {
+        loop {
+            self.wanted.notified().await;
+            if self.is_overdue() {
+                return self.note_busy();
+            }
+        }
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.due().is_some_and(|it| it <= Instant::now())
+    }
+
+    fn due(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.due.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn connections_in_a_row_leave_nothing_behind() {
+        let mut seats = Seats::new();
+        let _open = seats.take().await;
+        for _ in 0..1000 {
+            seats.take().await;
+        }
+        assert_eq!(seats.taken.len(), 2);
+    }
+}
