@@ -2,6 +2,8 @@
 //! that no core waits for a disk or a terminal. Its level and its file may change while the node
 //! runs. Values and secrets are never logged.
 
+mod libraries;
+
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{self, IsTerminal as _, Write};
@@ -19,6 +21,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::{SubscriberInitExt as _, TryInitError};
 use tracing_subscriber::{Layer as _, Registry, reload};
 
+use self::libraries::LibraryLimit;
 use crate::disk::blocking;
 use crate::error::ServeError;
 
@@ -60,6 +63,7 @@ pub(crate) fn init(config: &Config) -> Result<Log, ServeError> {
     let _: Result<(), TryInitError> = tracing_subscriber::registry()
         .with(filter)
         .with(lines)
+        .with(LibraryLimit::new())
         .try_init();
     Ok(Log {
         control: LogControl {
@@ -97,7 +101,7 @@ fn filter(level: LogLevel) -> Targets {
         LogLevel::Trace => LevelFilter::TRACE,
     };
     let others = ours.min(LevelFilter::WARN);
-    let own_crates = ["data", "files", "proto", "runtime"].map(|name| (name, ours));
+    let own_crates = OWN_CRATES.map(|name| (name, ours));
     Targets::new().with_default(others).with_targets(own_crates)
 }
 
@@ -195,3 +199,5 @@ const fn priority(level: Level) -> u8 {
         Level::DEBUG | Level::TRACE => 7,
     }
 }
+
+const OWN_CRATES: [&str; 4] = ["data", "files", "proto", "runtime"];
