@@ -156,7 +156,7 @@ impl SlotMap {
 #[derive(Debug, Default)]
 pub(crate) struct Redirects {
     next: Duration,
-    /// Only for redis-rs: when the client last renewed its map. Its blocking connection does that
+    /// Only for redis-rs and go-redis: when the client last renewed its map. They do that soon
     /// only after `MOVED`. A dead host cannot send this answer, so the others have to.
     renewed_at: Option<Duration>,
 }
@@ -164,7 +164,7 @@ pub(crate) struct Redirects {
 impl Redirects {
     /// Notes the name of the client's library, which it tells when it connects.
     pub(crate) fn note_library(&mut self, name: &[u8], now: Duration) {
-        self.renewed_at = name.starts_with(b"redis-rs").then_some(now);
+        self.renewed_at = (name.starts_with(b"redis-rs") || name.starts_with(b"go-redis")).then_some(now);
     }
 
     /// Whether the client is redirected even for a key of this host, so that it renews its map. The
@@ -361,11 +361,13 @@ mod tests {
     }
 
     #[test]
-    fn only_redis_rs_is_redirected_to_this_host_and_once_for_a_change_of_the_ring() {
+    fn only_slow_libraries_are_redirected_to_this_host_and_once_for_a_change_of_the_ring() {
         let (cluster, mut redirects) = (Cluster::default(), Redirects::default());
         let at = Duration::from_millis;
         redirects.note_library(b"redis-py", at(0));
         assert!(!redirects.is_outdated(at(100), at(2_000)));
+        redirects.note_library(b"go-redis(,go1.24)", at(0));
+        assert!(redirects.is_outdated(at(100), at(2_000)));
         redirects.note_library(b"redis-rs", at(0));
         assert!(
             !redirects.is_outdated(at(100), at(1_000)),
