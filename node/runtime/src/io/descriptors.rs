@@ -55,7 +55,8 @@ impl ConnectionsMax {
                 files,
                 clients,
                 links,
-                "the limit of open files (ulimit -n) allows only so many clients and links"
+                peers = max.dialled,
+                "the limit of open files (ulimit -n) allows only so many clients and links, and each shard dials only so many peers: raise it, or LimitNOFILE= of the service"
             );
         }
         max
@@ -81,6 +82,14 @@ const CONNECTIONS_TOLD: usize = 1024;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_unit_lets_the_most_shards_dial_a_thousand_peers() {
+        let unit = include_str!("../../../../deploy/chordite.service");
+        let limit = unit.lines().find_map(|it| it.strip_prefix("LimitNOFILE=")).unwrap();
+        let max = ConnectionsMax::of(limit.parse().unwrap(), proto::limits::SHARDS_MAX);
+        assert!(max.dialled >= 1_000 && max.api >= CONNECTIONS_TOLD, "{max:?}");
+    }
 
     #[test]
     fn connections_follow_the_limit_and_leave_the_reserve() {

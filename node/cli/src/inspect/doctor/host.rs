@@ -31,7 +31,7 @@ fn kernel() -> Finding {
 
 fn uring() -> Finding {
     match runtime::check_io_uring() {
-        Ok(how) => Finding::fine("io_uring", format!("available: {how}")),
+        Ok(how) => Finding::fine("io_uring", format!("available: {how}; monitoring may show an idle shard as I/O wait, although it waits for the network")),
         Err(why) => Finding::warn("io_uring", format!("refused: {why}"), "cores use epoll"),
     }
 }
@@ -50,11 +50,12 @@ fn locked_memory() -> Finding {
 }
 
 fn open_files() -> Finding {
-    match getrlimit(Resource::Nofile).current {
-        Some(files) if files < OPEN_FILES_MIN => Finding::warn(
+    // A node raises its limit to the hard one.
+    match getrlimit(Resource::Nofile).maximum {
+        Some(files) if files < OPEN_FILES_PER_CORE * processors() => Finding::warn(
             "open files",
             format!("{files}, and each connection takes at least two"),
-            "raise it to 65536 (ulimit -n, LimitNOFILE=)",
+            "raise it to 1048576 (ulimit -n, LimitNOFILE=)",
         ),
         Some(files) => Finding::fine("open files", files.to_string()),
         None => Finding::fine("open files", "unlimited"),
@@ -86,6 +87,6 @@ fn clock() -> Finding {
 
 /// Locked memory of a ring with 256 entries, as measured: 292 of them fit into 8 MiB.
 const RING_BYTES: u64 = 8 * 1024 * 1024 / 292 + 1;
-const OPEN_FILES_MIN: u64 = 4_096;
+const OPEN_FILES_PER_CORE: u64 = 4_096;
 /// The start of 2025, when this program did not exist yet.
 const CLOCK_MIN: Duration = Duration::from_secs(1_735_689_600);
