@@ -109,14 +109,13 @@ impl Info {
     ) -> Result<Vec<Database>, Failure> {
         // The INFO of a Chordite node counts only the node's own keys, and that of a proxy may count none.
         let is_of_ring = self.is_chordite() && !self.is_cluster();
-        let mut all = match is_of_ring || !self.0.contains_key("# Keyspace") {
-            true => count(connection, only)?,
-            false => self
-                .0
-                .iter()
-                .filter_map(|(name, it)| Database::parse(name, it))
-                .collect(),
-        };
+        let mut all = Vec::from_iter(self.0.iter().filter_map(|(name, it)| Database::parse(name, it)));
+        if is_of_ring || all.iter().all(|it| it.keys == 0) {
+            let counted = count(connection, only)?;
+            // A listed database is scanned even if both counts are out of date.
+            all.retain(|listed| !is_of_ring && counted.iter().all(|it| it.number != listed.number));
+            all.extend(counted);
+        }
         if let Some(number) = only {
             all.retain(|it| it.number == number);
             all.resize(

@@ -10,10 +10,12 @@ use std::time::Duration;
 use clap::Args;
 use http_client::{FileError, client_config, read_authorities};
 use redis::{ConnectionAddr, ConnectionInfo, IntoConnectionInfo as _, cmd};
+use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, DEFAULT_VERSIONS, RootCertStore, StreamOwned};
 
 use super::connection::{Connection, Refusal, Stream, broken};
+use super::verifier::Verifier;
 use crate::failure::Failure;
 
 #[derive(Args, Debug)]
@@ -63,8 +65,8 @@ impl SourceArgs {
         let has_path = redis::parse_redis_url(&self.source)
             .is_some_and(|it| it.path().len() > 1 && it.has_host());
         let database = u32::try_from(info.redis.db).map_err(|_| wrong())?;
-        let tls = match info.addr {
-            ConnectionAddr::TcpTls { .. } => Some(Arc::new(self.tls()?)),
+        let tls = match &info.addr {
+            ConnectionAddr::TcpTls { host, .. } => Some(Arc::new(self.tls(host.clone().try_into().map_err(|_| wrong())?)?)),
             _ if self.source_ca.is_none() && self.source_cert.is_none() => None,
             _ => {
                 return Err(Failure::usage(
@@ -80,15 +82,20 @@ impl SourceArgs {
     }
 
     /// Unlike all other connections, these may use TLS 1.2.
-    fn tls(&self) -> Result<ClientConfig, Failure> {
+    fn tls(&self, named: ServerName<'static>) -> Result<ClientConfig, Failure> {
         let unusable = |error: FileError| Failure::usage(format!("cannot use {error}"));
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(match &self.source_ca {
-            Some(file) => read_authorities(file).map_err(unusable)?,
-            None => rustls_native_certs::load_native_certs().certs,
-        });
+        let trusted = self.source_ca.as_deref().map(read_authorities).transpose().map_err(unusable)?;
+        roots.add_parsable_certificates(trusted.clone().unwrap_or_else(|| rustls_native_certs::load_native_certs().certs));
         let own = self.source_cert.clone().zip(self.source_key.clone());
-        client_config(DEFAULT_VERSIONS, roots, own.map(Into::into).as_ref()).map_err(unusable)
+        let mut config = client_config(DEFAULT_VERSIONS, roots.clone(), own.map(Into::into).as_ref()).map_err(unusable)?;
+        let usual = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(config.crypto_provider()));
+        // This fails only without any authority, and then the handshake says so.
+        if let Ok(usual) = usual.build() {
+            let trusted = trusted.unwrap_or_default();
+            config.dangerous().set_certificate_verifier(Arc::new(Verifier { usual, named, trusted }));
+        }
+        Ok(config)
     }
 }
 
