@@ -7,6 +7,7 @@
 mod api;
 mod cli;
 mod hosts;
+mod limits;
 mod redis;
 mod ring;
 mod security;

@@ -16,6 +16,13 @@ pub const fn resident_sum(memory_max: u64, buffers_max: u64) -> u64 {
     used + used / 4 + BASE_BYTES
 }
 
+/// The same for a node with so many shards.
+#[doc(hidden)]
+#[must_use]
+pub const fn resident_of_shards(memory_max: u64, buffers_max: u64, shards: u8) -> u64 {
+    resident_sum(memory_max, buffers_max) + shards.saturating_sub(4) as u64 * (8 << 20)
+}
+
 /// The largest `memory_max` for a limit, in whole MiB. A small node needs less than
 /// [`resident_max`], so it gets a quarter of the limit.
 pub(super) fn within(limit: u64) -> u64 {

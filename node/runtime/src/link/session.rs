@@ -357,7 +357,11 @@ impl PeerLink {
         if !self.is_of_client() {
             return;
         }
-        match shell
+        self.heard_at.set(links.shell.now().mono);
+        if !links.make_room_for_client() {
+            return self.refuse("this shard has all the busy links that the node's limit of open files allows");
+        }
+        match links.shell
             .admission
             .rate_limits
             .admit(Service::Native, from.ip())

@@ -77,6 +77,8 @@ fn the_page_shows_the_ring_and_changes_values() {
     let down =
         format!("return document.getElementById('doubt').innerText.includes('{name} is down')");
     wait_for(&browser, "the page warns of the missing node", &down);
+    let left = "return document.getElementById('nodes').innerText.includes('2 of 3 left') && !document.body.innerText.includes('complete')";
+    wait_for(&browser, "the page counts the copies that are left", left);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! `chordite import`, from Valkey and from another node.
 
 mod roles;
+mod sources;
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -290,7 +291,7 @@ fn a_cluster_of_valkey_is_imported_with_tls_1_2_and_a_password() {
     finish(
         &openssl,
         format!(
-            "{new} -subj /CN=node -keyout {dir}/key.pem -out {dir}/cert.pem -CA {dir}/ca.pem -CAkey {dir}/ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1"
+            "{new} -subj /CN=node -keyout {dir}/key.pem -out {dir}/cert.pem -CA {dir}/ca.pem -CAkey {dir}/ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost"
         ),
     );
     let ports = [(); 3].map(|()| ports::reserve(2));
@@ -319,7 +320,8 @@ fn a_cluster_of_valkey_is_imported_with_tls_1_2_and_a_password() {
     }
     let (target, url) = (
         RingBuilder::new(1).single(),
-        format!("rediss://:secret@{}", nodes[1]),
+        // The cluster names its nodes by their addresses, which the certificate lacks.
+format!("rediss://:secret@localhost:{}", ports[1]),
     );
     let untrusted = import(&url, target.plan.admin(), &[]);
     assert!(

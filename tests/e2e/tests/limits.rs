@@ -1,0 +1,76 @@
+//! Well-behaved applications stay within the limits that stop floods. `cargo bench --bench footprint` bounds
+//! the memory that they take.
+
+mod full_ring;
+mod handshakes;
+mod pools;
+mod subscribers;
+
+use std::net::SocketAddr;
+
+use harness::builder::RingBuilder;
+use harness::deadline::secs;
+use harness::hosts::Hosts;
+use harness::resp::Client;
+use harness::{endpoint, ports};
+use rustix::process::{Resource, getrlimit, setrlimit};
+
+#[test]
+fn pools_and_bursts_are_served() {
+    let (hosts, https) = start(&["buffers_max = 32MiB"]);
+    pools::idle_redis_clients_give_their_buffers_back(&hosts, 200);
+    pools::idle_native_clients_give_their_buffers_back(&hosts, 20);
+    pools::all_https_requests_are_answered(https, 200);
+    subscribers::all_get_a_burst(&hosts, 200, 100);
+    handshakes::no_client_waits_for_an_acknowledgement(&hosts, https);
+    handshakes::warnings_of_rustls_are_limited(&hosts, 20);
+}
+
+#[test]
+#[ignore = "long: thousands of connections"]
+fn pools_and_bursts_of_ten_times_the_size_are_served() {
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    setrlimit(Resource::Nofile, files).expect("the hard limit allows it");
+    let (hosts, https) = start(&["buffers_max = 32MiB"]);
+    pools::idle_redis_clients_give_their_buffers_back(&hosts, 2_000);
+    pools::idle_native_clients_give_their_buffers_back(&hosts, 200);
+    pools::all_https_requests_are_answered(https, 2_000);
+    handshakes::warnings_of_rustls_are_limited(&hosts, 200);
+    drop(hosts);
+    let (hosts, _) = start(&[]);
+    for (subscribers, messages) in [(1_000, 100), (1_000, 1_000), (4_000, 250)] {
+        subscribers::all_get_a_burst(&hosts, subscribers, messages);
+    }
+}
+
+#[test]
+fn idle_clients_give_their_buffers_back_with_epoll_and_without_tls() {
+    let hosts = RingBuilder::new(1).set(&["io_driver = epoll"]).start();
+    pools::idle_redis_clients_give_their_buffers_back(&hosts, 20);
+}
+
+/// The ring of `init`, and the HTTPS port of its first host.
+fn start(settings: &[&str]) -> (Hosts, SocketAddr) {
+    let mut hosts = RingBuilder::new(3).set(&endpoint::tls_settings()).set(settings).busy().plan();
+    let https = SocketAddr::from(([127, 0, 0, 1], ports::reserve(1)));
+    hosts.plans[0].settings.push(format!("http_address = {https}"));
+    hosts.start(0..3);
+    hosts.wait_level();
+    (hosts, https)
+}
+
+fn client(hosts: &Hosts, host: usize) -> Client {
+    Client::at(hosts.endpoint(host), secs(60))
+}
+
+/// The authority of the certificate that clients see.
+fn authority() -> String {
+    let certificate = endpoint::tls_settings()[0].trim_start_matches("client_cert=");
+    certificate.replace("cert.pem", "ca.pem")
+}
+
+fn metric(hosts: &Hosts, host: usize, name: &str) -> usize {
+    let page = hosts.page(host, "/metrics").expect("the host answers");
+    page.metric(&format!("chordite_{name}")).expect("the metric exists") as usize
+}
