@@ -545,7 +545,9 @@ impl Shard {
 /// The memory cap for records that were accepted before: those in the log, and those of other
 /// hosts. It is above the configured one, because the same records may take a little more memory
 /// when they arrive in another order.
-fn extended(memory_max: u64) -> u64 {
+#[doc(hidden)]
+#[must_use]
+pub const fn extended(memory_max: u64) -> u64 {
     memory_max.saturating_add(memory_max / 16 + RECOVERY_BYTES_MORE)
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::slot::Slot;
 use proto::time::Now;
-use storage::shard::{end_replay, restore};
+use storage::shard::{end_replay, extended, restore};
 use storage::store::record::Record;
 use storage::store::{Store, StoreLimits};
 use storage::wal::entry::Entry;
@@ -29,7 +29,7 @@ impl Survivors {
     /// No records yet, for `shards` shards with `memory_max` bytes in total. `seed` is secret.
     pub(crate) fn new(shards: u8, memory_max: u64, seed: u64, now: Now) -> Self {
         let shards = shards.max(1);
-        let memory_max = memory_max / u64::from(shards);
+        let memory_max = extended(memory_max / u64::from(shards));
         let store = |shard| {
             Store::new(
                 StoreLimits { memory_max },

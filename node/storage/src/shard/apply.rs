@@ -192,15 +192,25 @@ impl Shard {
         now: Now,
     ) -> Result<(), WriteError> {
         self.with_copies_cap(false, |it| {
-            it.apply_group(&mut records, slot, now).map(drop)
+            // Only the owner knows the command.
+            it.set_moving(true);
+            let applied = it.apply_group(&mut records, slot, now);
+            it.set_moving(false);
+            applied.map(drop)
         })
     }
 
     /// Reserves memory and room in the log for all records, or for none.
-    fn reserve_group(&mut self, records: &[Record<'_>]) -> Result<Vec<Option<Promise>>, WriteError> {
+    fn reserve_group(
+        &mut self,
+        records: &[Record<'_>],
+    ) -> Result<Vec<Option<Promise>>, WriteError> {
         let mut promises = Vec::new();
         if let Err(error) = self.reserve_each(records, &mut promises) {
-            promises.into_iter().flatten().for_each(|it| self.store.release(it));
+            promises
+                .into_iter()
+                .flatten()
+                .for_each(|it| self.store.release(it));
             return Err(error);
         }
         Ok(promises)
@@ -521,22 +531,20 @@ impl Shard {
                 if is_tight && std::mem::take(&mut self.keeps_expired) {
                     // The expired values make room. They are due within the next second.
                     let mono = now.mono + std::time::Duration::from_secs(1);
-                    replay::save_expired(
-                        store,
-                        Now {
-                            wall_ms: now.wall_ms + 1_000,
-                            ..now
-                        },
-                    );
+                    replay::save_expired(store, now);
                     store.advance(Now { mono, ..now }, usize::MAX);
                     store.shrink_to_fit();
                     put = restore(store, stamp, segment, entries, now);
                 }
                 if let (Err(error), None) = (&put, &reading.excess) {
                     // A claim may have taken records beyond the cap, and its marks may still follow. Writes that
-// free memory pass the cap too, and may begin a page of each size class.
+                    // free memory pass the cap too, and may begin a page of each size class.
                     reading.excess = Some(show_full(error, memory_max));
-                    store.set_memory_max(extended(memory_max).saturating_mul(2).saturating_add(WASTED_BYTES_MAX));
+                    store.set_memory_max(
+                        extended(memory_max)
+                            .saturating_mul(2)
+                            .saturating_add(WASTED_BYTES_MAX),
+                    );
                     put = restore(store, stamp, segment, entries, now);
                 }
                 put.map_err(|error| show_full(&error, memory_max))
@@ -555,10 +563,12 @@ impl Shard {
         };
         self.recovered = Some(reading.recovery.report().clone());
         self.store.set_memory_max(reading.memory_max);
+        // Moves may fill the cap for copies, and values may then still grow within their slots.
+        let values_max = extended(reading.memory_max).saturating_add(reading.memory_max / 8);
         let excess = reading
             .excess
             .take()
-            .filter(|_| !self.standings.has_marks() && value_bytes > extended(reading.memory_max));
+            .filter(|_| !self.standings.has_marks() && value_bytes > values_max);
         let outcome = excess.map_or(outcome, |reason| Err(RecoveryError::Memory { reason }));
         let replayed = end_replay(&mut self.store, self.stamp, now);
         self.backing = match outcome.and_then(|start| replayed.map(|()| start)) {

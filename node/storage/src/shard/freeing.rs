@@ -1,8 +1,13 @@
 //! Decides which writes a full shard still takes, so that its users can free memory.
 //!
 //! A shorter value may need a page of another size class, and a long one has room of its own until it is
-//! committed. The cap would refuse both, although the records shrink. The rule looks only at the records,
-//! so owners and replicas agree.
+//! committed. The cap would refuse both, although the records shrink. So:
+//!
+//! - A write that makes no record longer always passes.
+//! - A write that sets a lifetime or moves bytes to another key passes while the values themselves take no more than
+//!   the cap for copies. Such writes can add a little, and would otherwise do so without end.
+//!
+//! A replica applies the same rules to its higher cap.
 
 use proto::key::{KEY_BYTES, Key};
 
@@ -11,8 +16,7 @@ use crate::store::PutError;
 use crate::store::record::{HEAD_BYTES, Record};
 
 impl Shard {
-    /// Says whether the next writes only move values or members to other keys. Those may add a name or a
-    /// head, and so get half of the reserve for copies. The replicas then have room for them too.
+    /// Says whether the next writes may move values or members to other keys, and so add a name or a head.
     #[doc(hidden)]
     pub const fn set_moving(&mut self, is_moving: bool) {
         self.is_moving = is_moving;
@@ -34,34 +38,42 @@ impl Shard {
     }
 
     fn cap_for(&self, records: &[Record<'_>]) -> u64 {
-        let (mut added, mut replaced, mut deleted) = (0, 0, 0);
+        let (mut new_bytes, mut old_bytes, mut deleted_bytes, mut longer) = (0, 0, 0, 0);
         for record in records {
-            let old = self.content_bytes(&record.key).map_or(0, |it| HEAD_BYTES + it);
+            let (old, old_end) = self.newest_bytes(&record.key).unwrap_or_default();
+            old_bytes += old - old_end;
             if record.value.is_some() {
-                // An end does not count: a lifetime adds one, and no record has two.
-                added += HEAD_BYTES + record.stored_bytes() - record.end_bytes();
-                replaced += old;
+                let new = HEAD_BYTES + record.stored_bytes();
+                new_bytes += new - record.end_bytes();
+                longer += usize::from(new > old);
             } else {
-                deleted += old;
+                deleted_bytes += old as u64;
             }
         }
-        if added <= replaced + deleted {
-            return u64::MAX;
-        }
         let cap = self.store.memory_max();
-        let reserve = if self.is_moving { (extended(cap) - cap) / 2 } else { 0 };
-        cap.saturating_add(reserve + deleted as u64)
-    }
-
-    /// The bytes of the newest value of a key and of its label; `None` if it has no value.
-    fn content_bytes(&self, key: &Key) -> Option<usize> {
-        match self.in_flight.find(self.store.probe(key).hash(), key) {
-            Some(write) => Some(write.promise?.body_bytes() as usize - usize::from(write.end_bytes)),
-            None => self.store.record(key).filter(|it| it.value.is_some()).map(|it| it.content_bytes()),
+        match extended(cap).checked_sub(self.value_bytes()) {
+            _ if longer == 0 => u64::MAX,
+            Some(_) if new_bytes <= old_bytes => u64::MAX,
+            Some(reserve) if self.is_moving && longer < records.len() => {
+                reserve.saturating_add(self.store.bytes_used() + deleted_bytes)
+            }
+            _ => cap,
         }
     }
 
-    /// The memory of the values by the measure of this rule, which no write beyond the cap enlarges.
+    /// The memory of the newest value of a key, and the part of it that holds its end.
+    fn newest_bytes(&self, key: &Key) -> Option<(usize, usize)> {
+        if let Some(write) = self.in_flight.find(self.store.probe(key).hash(), key) {
+            return Some((
+                HEAD_BYTES + write.promise?.body_bytes() as usize,
+                write.end_bytes.into(),
+            ));
+        }
+        let held = self.store.record(key).filter(|it| it.value.is_some())?;
+        Some((HEAD_BYTES + held.body_bytes(), held.end_bytes()))
+    }
+
+    /// The memory of the values without ends, index and unused parts of pages.
     pub(super) fn value_bytes(&self) -> u64 {
         let key_bytes = (self.store.len() + self.store.tombstones()) * KEY_BYTES as u64;
         self.store.payload_bytes() - key_bytes + self.store.len() * HEAD_BYTES as u64

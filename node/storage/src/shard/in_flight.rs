@@ -175,7 +175,7 @@ impl InFlight {
                     end_ms: last.newest.end_ms,
                 },
                 promise: last.promise,
-end_bytes: last.end_bytes,
+                end_bytes: last.end_bytes,
             } = write;
         }
     }
@@ -354,7 +354,7 @@ impl Write {
             end_ms: 0,
         },
         promise: None,
-end_bytes: 0,
+        end_bytes: 0,
     };
 
     #[inline]
@@ -426,7 +426,7 @@ mod tests {
             slot: None,
             newest: Newest::of(&Record::tombstone(key(tag), Version::default(), lsn)),
             promise: None,
-end_bytes: 0,
+            end_bytes: 0,
         }
     }
 

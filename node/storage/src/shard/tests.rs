@@ -248,6 +248,36 @@ fn a_recovery_prepares_for_all_records_of_the_log_and_frees_what_they_do_not_nee
     }
 }
 
+/// The two writes each look harmless, but together they would let a value grow for ever.
+#[test]
+fn lifetimes_do_not_let_a_full_shard_outgrow_its_next_start() {
+    let (mut disk, now) = (MemoryDisk::default(), Now::at_ms(1_000));
+    let (mut shard, mut writes) = (started(&mut disk, 1_000), 0);
+    let mut put = |shard: &mut Shard, number: usize, bytes, expiry_ms| {
+        writes += 1;
+        let record = Record::new(
+            Key::from_name(number.to_string()),
+            version(1_000, writes),
+            expiry_ms,
+            &[7; 2_000][..bytes],
+        );
+        let applied = shard.apply(&record, None, now);
+        if writes % 100 == 0 {
+            run(shard, &mut disk, now);
+        }
+        applied.is_ok()
+    };
+    let keys = (0..).take_while(|it| put(&mut shard, *it, 96, 0)).count();
+    let mut grows = |bytes| {
+        (0..keys).all(|it| put(&mut shard, it, bytes, 2_000) && put(&mut shard, it, bytes + 8, 0))
+    };
+    let rounds = (96..400).step_by(8).take_while(|it| grows(*it)).count();
+    assert!((1..20).contains(&rounds), "{rounds}");
+    assert!(put(&mut shard, 0, 1, 0), "a shorter value always passes");
+    run(&mut shard, &mut disk, now);
+    assert_eq!(started(&mut disk, 1_000).memory().records, keys as u64);
+}
+
 #[test]
 fn a_dropped_slot_takes_the_records_before_it_away_and_none_after_it() {
     let in_slot = |slot: u8, tag: u8| {

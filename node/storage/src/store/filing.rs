@@ -457,7 +457,8 @@ impl Store {
         returned: u64,
     ) -> Result<(), PutError> {
         let mut needed = self.growth(body_bytes, hash);
-        if needed == 0 {
+        // Above the cap, writes that free memory would otherwise keep making room for new records.
+        if needed == 0 && self.bytes_used() <= self.memory_max {
             return Ok(());
         }
         let bytes_max = self.memory_max.saturating_add(returned);

@@ -67,15 +67,38 @@ pub(crate) fn note_standing(store: &mut Store, standing: &Standing, slots: Vec<S
     }
 }
 
-/// Call this before expired values are swept in the middle of a log.
+/// Call this before expired values are swept in the middle of a log. The sweep may take those of the next second too.
 pub(crate) fn save_expired(store: &mut Store, now: Now) {
     let (mut cursor, mut saved) = (Some(ScanCursor::default()), Vec::new());
+    let soon = Now {
+        wall_ms: now.wall_ms + 1_000,
+        ..now
+    };
     while let Some(at) = cursor {
         cursor = store.scan(at, 0, |record| {
-            saved.extend(is_expired_base(record, now).then_some(record.key));
+            saved.extend(is_expired_base(record, soon).then_some(record.key));
         });
     }
-    saved.iter().for_each(|key| save(store, key));
+    for key in &saved {
+        save(store, key);
+        // The sweep comes after all copies, which would then double the memory.
+        expire(store, key, now);
+    }
+}
+
+/// Replaces an expired value as [`restore`] would have done.
+fn expire(store: &mut Store, key: &Key, now: Now) {
+    let place = store.place(store.probe(key), key);
+    let Some(handle) = place.handle.filter(|_| store.has_expired(&place, now)) else {
+        return;
+    };
+    let held = store.slab.slot(handle);
+    let tombstone = Record::tombstone(*key, held.version(), held.end_ms());
+    let origin = Origin::new(None, held.segment().into());
+    store.remove(key, now.wall_ms);
+    if !is_forgotten(tombstone.end_ms, now.wall_ms) {
+        store.bury(&tombstone, origin, now);
+    }
 }
 
 /// A value that has expired since it was written becomes a tombstone if it is still needed to
@@ -136,7 +159,12 @@ fn note_whole(store: &mut Store, record: &Record<'_>, origin: Origin, is_gone: b
     {
         replay.orphans.remove(&(slot(), record.key));
     }
-    if let Some(replay) = store.replay.as_mut().filter(|_| record.is_forget()) {
+    // No delta follows for a value that was replaced, deleted or evicted.
+    if let Some(replay) = store
+        .replay
+        .as_mut()
+        .filter(|it| record.is_forget() || !it.has_saved(record))
+    {
         replay.expired.remove(&record.key);
     }
     if is_gone && is_expired_base(record, now) {

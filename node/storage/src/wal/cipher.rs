@@ -20,7 +20,7 @@ use std::fmt;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, Tag};
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 
-use super::batch::Place;
+use super::batch::{BATCH_BYTES_MAX, Place};
 use super::buffer::{BLOCK_BYTES, Buffer};
 use super::entry::{COMMIT_BYTES, Entry, LONG_COMMIT_BYTES};
 use super::header::{KeyInfo, SegmentHeader};
@@ -110,7 +110,10 @@ impl Decryptor {
     pub(super) fn decrypt(&self, offset: usize, bytes: &mut [u8], are_last: bool) -> usize {
         let mut at = BLOCK_BYTES.saturating_sub(offset);
         while let Some(rest @ [_, ..]) = bytes.get_mut(at..) {
-            let length = self.0.as_ref().and_then(|key| decrypt_batch(key, offset + at, rest, are_last));
+            let length = self
+                .0
+                .as_ref()
+                .and_then(|key| decrypt_batch(key, offset + at, rest, are_last));
             if length > Some(rest.len()) && !are_last {
                 return at;
             }
@@ -224,7 +227,10 @@ impl Encryptor {
 
     pub(super) fn recycle(&mut self, mut copy: Buffer) {
         copy.clear();
-        self.pool.push(copy);
+        // The batch of a long value would keep its memory for good.
+        if copy.capacity() <= BATCH_BYTES_MAX {
+            self.pool.push(copy);
+        }
     }
 }
 

@@ -171,9 +171,15 @@ impl<'a> Reader<'a> {
         // Other bytes claim any length, and must not make the window grow.
         let has_kind = matches!(
             rest.get(12..16),
-            Some([KIND_COMMIT | KIND_RECORD | KIND_GROUP | KIND_DROPPED_SLOT | KIND_STANDING, _, 0, 0])
+            Some([
+                KIND_COMMIT | KIND_RECORD | KIND_GROUP | KIND_DROPPED_SLOT | KIND_STANDING,
+                _,
+                0,
+                0
+            ])
         );
-        !self.has_last_window() && (rest.len() < COMMIT_BYTES || has_kind && rest.len() < self.claimed(at))
+        !self.has_last_window()
+            && (rest.len() < COMMIT_BYTES || has_kind && rest.len() < self.claimed(at))
     }
 
     const fn has_last_window(&self) -> bool {
@@ -183,7 +189,10 @@ impl<'a> Reader<'a> {
     /// The record at `self.at`.
     #[inline]
     fn take(&mut self) -> Option<Piece<'a>> {
-        let in_batch = self.batch_end.unwrap_or(self.file_bytes).checked_sub(self.at)?;
+        let in_batch = self
+            .batch_end
+            .unwrap_or(self.file_bytes)
+            .checked_sub(self.at)?;
         let rest = self.rest(self.at);
         let rest = rest.get(..in_batch).unwrap_or(rest);
         let placed = if self.at < self.group_end {
@@ -250,11 +259,13 @@ impl<'a> Reader<'a> {
             search.filled = self.filled().unwrap_or(search.filled);
             self.search = Some(search);
             self.is_done = self.has_last_window();
-            return self.is_done.then(|| Piece::End(End {
-                offset: from as u64,
-                announced: self.batch_end.unwrap_or(from) as u64,
-                filled: search.filled as u64,
-            }));
+            return self.is_done.then(|| {
+                Piece::End(End {
+                    offset: from as u64,
+                    announced: self.batch_end.unwrap_or(from) as u64,
+                    filled: search.filled as u64,
+                })
+            });
         }
         let to = search.at;
         let is_commit = to.is_multiple_of(BLOCK_BYTES) && claims_commit(self.rest(to));

@@ -20,8 +20,8 @@ use thiserror::Error;
 
 use self::head::Head;
 use self::intake::{Intake, ReadAhead};
-use self::window::Window;
 use self::walk::{Sink, Walk};
+use self::window::Window;
 use super::buffer::{BLOCK_BYTES, Buffer};
 use super::cipher::MasterKey;
 use super::disk::{DiskDone, DiskError, DiskJob};
@@ -214,7 +214,10 @@ impl Recovery {
 
     /// Lets a new recovery read at most about so many bytes ahead.
     pub(crate) fn with_read_ahead(self, bytes: usize) -> Self {
-        Self { read_ahead: ReadAhead::within(bytes), ..self }
+        Self {
+            read_ahead: ReadAhead::within(bytes),
+            ..self
+        }
     }
 
     /// The next job, which is always a read.
@@ -309,7 +312,11 @@ impl Recovery {
             self.walk.report.bytes_total += bytes;
             wanted.push_back((index, usize::try_from(bytes).unwrap_or(0)));
         }
-        let read_ahead = if stage == Stage::Heads { HEADS_AHEAD } else { self.read_ahead };
+        let read_ahead = if stage == Stage::Heads {
+            HEADS_AHEAD
+        } else {
+            self.read_ahead
+        };
         self.intake.start(wanted, read_ahead);
     }
 
@@ -348,8 +355,8 @@ impl Recovery {
         match (self.stage, is_read) {
             (Stage::Heads, _) => {
                 if let Some(key) = &self.key {
-key.decrypt(bytes);
-}
+                    key.decrypt(bytes);
+                }
                 let warnings = &mut self.walk.report.warnings;
                 let head = Head::read(&self.config, self.key, self.files[index], bytes, warnings)?;
                 self.walk.add(head);
@@ -362,13 +369,23 @@ key.decrypt(bytes);
     }
 
     /// Moves the window over the next `bytes` of a segment.
-    fn read(&mut self, index: usize, bytes: &[u8], sink: &mut impl Sink) -> Result<(), RecoveryError> {
+    fn read(
+        &mut self,
+        index: usize,
+        bytes: &[u8],
+        sink: &mut impl Sink,
+    ) -> Result<(), RecoveryError> {
         let (walk, is_survey) = (&mut self.walk, self.stage == Stage::Survey);
         let window = self.window.get_or_insert_with(|| {
             if !is_survey {
                 walk.enter(index);
             }
-            Window::new(self.files[index].bytes as usize, walk.header(index).salt, self.key, bytes)
+            Window::new(
+                self.files[index].bytes as usize,
+                walk.header(index).salt,
+                self.key,
+                bytes,
+            )
         });
         if is_survey {
             window.advance(bytes, |reader| walk.survey(index, reader));
@@ -419,7 +436,10 @@ key.decrypt(bytes);
 const HEAD_BYTES: u64 = 2 * BLOCK_BYTES as u64;
 
 /// The first blocks of a file are one part.
-const HEADS_AHEAD: ReadAhead = ReadAhead { part_bytes: HEAD_BYTES as usize, parts: 8 };
+const HEADS_AHEAD: ReadAhead = ReadAhead {
+    part_bytes: HEAD_BYTES as usize,
+    parts: 8,
+};
 
 /// Longest file that may be a segment: the setting allows 256 MiB.
 const FILE_BYTES_MAX: u64 = 1 << 30;

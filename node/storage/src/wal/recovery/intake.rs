@@ -45,8 +45,12 @@ pub(super) struct ReadAhead {
 impl ReadAhead {
     /// Divides about `bytes` among at least two parts, so that the disk works while the caller does.
     pub(super) fn within(bytes: usize) -> Self {
-        let part_bytes = (bytes / READS_MAX).clamp(PART_BYTES_MIN, PART_BYTES_MAX) / BLOCK_BYTES * BLOCK_BYTES;
-        Self { part_bytes, parts: (bytes / part_bytes).clamp(2, READS_MAX) }
+        let part_bytes =
+            (bytes / READS_MAX).clamp(PART_BYTES_MIN, PART_BYTES_MAX) / BLOCK_BYTES * BLOCK_BYTES;
+        Self {
+            part_bytes,
+            parts: (bytes / part_bytes).clamp(2, READS_MAX),
+        }
     }
 }
 
@@ -232,7 +236,8 @@ impl Intake {
 
     fn place(&mut self, piece: Piece, read: Buffer) {
         let mut begun = self.loading.iter_mut();
-        let Some(loading) = begun.rfind(|it| it.index == piece.index && it.offset <= piece.offset) else {
+        let Some(loading) = begun.rfind(|it| it.index == piece.index && it.offset <= piece.offset)
+        else {
             return;
         };
         loading.missing -= read.len();

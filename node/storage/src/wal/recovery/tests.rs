@@ -255,7 +255,10 @@ fn recover(segments: &[&Made]) -> Outcome {
 fn recover_with(segments: &[&Made], is_salvage: bool) -> Outcome {
     let files = segments.iter().map(|made| made.file()).collect();
     let whole = recover_files(&files, config(is_salvage), |_, _| None);
-    let blocks = ReadAhead { part_bytes: BLOCK, parts: 3 };
+    let blocks = ReadAhead {
+        part_bytes: BLOCK,
+        parts: 3,
+    };
     let mut in_blocks = recover_in(blocks, &files, config(is_salvage), |_, _| None);
     // A recovery that fails has read more or less far ahead.
     in_blocks.report.bytes_read = whole.report.bytes_read;
@@ -286,7 +289,10 @@ fn recover_in(
             bytes: bytes.len() as u64,
         })
         .collect();
-    let mut recovery = Recovery { read_ahead, ..Recovery::new(config, &found) };
+    let mut recovery = Recovery {
+        read_ahead,
+        ..Recovery::new(config, &found)
+    };
     let (mut puts, mut origins) = (Vec::new(), Vec::new());
     for _ in 0..100_000 {
         if let Some(start) = recovery.poll_outcome() {

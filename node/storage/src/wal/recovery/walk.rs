@@ -99,7 +99,10 @@ impl Walk {
 
     /// The header of a segment that is read.
     pub(super) fn header(&self, index: usize) -> SegmentHeader {
-        self.segments[index].head.header.expect("a segment without a header is not read")
+        self.segments[index]
+            .head
+            .header
+            .expect("a segment without a header is not read")
     }
 
     /// The number of lsns from the start of the first segment to that of the last one.
@@ -179,12 +182,20 @@ impl Walk {
     }
 
     /// Goes through the records of a window.
-    pub(super) fn read(&mut self, reader: &mut Reader<'_>, sink: &mut impl Sink) -> Result<(), RecoveryError> {
+    pub(super) fn read(
+        &mut self,
+        reader: &mut Reader<'_>,
+        sink: &mut impl Sink,
+    ) -> Result<(), RecoveryError> {
         let Some(mut place) = self.place.take() else {
             reader.stop();
             return Ok(());
         };
-        let mut group = Group { number: place.number, entries: Vec::new(), sink };
+        let mut group = Group {
+            number: place.number,
+            entries: Vec::new(),
+            sink,
+        };
         let read = self.read_pieces(&mut place, reader, &mut group);
         self.place = Some(place);
         group.hand_on().and(read)
@@ -203,7 +214,7 @@ impl Walk {
                     if is_next && Some(placed.lsn) == self.expected && placed.lsn < place.limit {
                         self.count(place, offset, &placed, group)?;
                     } else if !self.judge(place, offset, &placed, group)? {
-reader.stop();
+                        reader.stop();
                     }
                 }
                 Piece::Damage(damage) => place.damage = Some(damage),
@@ -361,8 +372,9 @@ reader.stop();
         let mut to = end.announced.max(place.valid_end);
         if !place.is_recycled {
             to = to.max(end.filled);
-        } else if place.void_from.is_none() && claimed_lsn.is_some() && claimed_lsn == self.expected {
-// These bytes look like the next record, and not like a rest of the file's earlier use.
+        } else if place.void_from.is_none() && claimed_lsn.is_some() && claimed_lsn == self.expected
+        {
+            // These bytes look like the next record, and not like a rest of the file's earlier use.
             to = to.max(end.offset.saturating_add(BLOCK_BYTES as u64));
         }
         let segment = &mut self.segments[place.index];
@@ -373,7 +385,9 @@ reader.stop();
 
     /// Ends the walk through one segment.
     pub(super) fn leave(&mut self) -> Result<(), RecoveryError> {
-let Some(place) = self.place.take() else { return Ok(()); };
+        let Some(place) = self.place.take() else {
+            return Ok(());
+        };
         let segment = &mut self.segments[place.index];
         segment.counted = place.counted;
         if place.counted.is_some() {

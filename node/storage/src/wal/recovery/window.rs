@@ -43,7 +43,10 @@ impl Window {
             Some(decryptor) => decryptor.decrypt(offset, new, is_last),
             None => new.len(),
         };
-        let mut reader = self.reader.clone().with_window(self.start, &self.bytes[..self.plain_bytes]);
+        let mut reader = self
+            .reader
+            .clone()
+            .with_window(self.start, &self.bytes[..self.plain_bytes]);
         let result = read(&mut reader);
         self.reader = reader.with_window(self.start, &[]);
         result
