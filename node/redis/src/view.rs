@@ -95,7 +95,7 @@ impl<'s> View<'s> {
             index_steps: 0,
             reads: [0; 2],
             has_listed: false,
-has_moved: false,
+            has_moved: false,
         }
     }
 

@@ -164,7 +164,8 @@ pub(crate) struct Redirects {
 impl Redirects {
     /// Notes the name of the client's library, which it tells when it connects.
     pub(crate) fn note_library(&mut self, name: &[u8], now: Duration) {
-        self.renewed_at = (name.starts_with(b"redis-rs") || name.starts_with(b"go-redis")).then_some(now);
+        self.renewed_at =
+            (name.starts_with(b"redis-rs") || name.starts_with(b"go-redis")).then_some(now);
     }
 
     /// Whether the client is redirected even for a key of this host, so that it renews its map. The

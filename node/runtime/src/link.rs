@@ -290,17 +290,28 @@ impl Links {
 
     /// Returns whether the link of a new native client may stay. Clients leave the last places to peers.
     fn make_room_for_client(&self) -> bool {
-        let (accepted, max) = (self.accepted.borrow(), self.shell.connections_max.accepted);
-        let room = max - max / PLACES_PER_RESERVED;
-        let known = || accepted.values().filter(|it| it.is_up() && !it.is_ending()).count();
+        let (accepted, room) = (
+            self.accepted.borrow(),
+            self.shell.connections_max.of_clients(),
+        );
+        let known = || {
+            accepted
+                .values()
+                .filter(|it| it.is_up() && !it.is_ending())
+                .count()
+        };
         accepted.len() <= room || known() <= room || self.displace_idle_client()
     }
 
     /// Closes the native client that has been idle for the longest time. Returns whether there was one.
     fn displace_idle_client(&self) -> bool {
         let (accepted, now) = (self.accepted.borrow(), self.shell.now().mono);
-        let resting = accepted.values().filter_map(|link| Some((link.resting_since()?, link)));
-        let longest = resting.min_by_key(|(since, _)| *since).filter(|(since, _)| *since + REST_MIN <= now);
+        let resting = accepted
+            .values()
+            .filter_map(|link| Some((link.resting_since()?, link)));
+        let longest = resting
+            .min_by_key(|(since, _)| *since)
+            .filter(|(since, _)| *since + REST_MIN <= now);
         longest.inspect(|(_, link)| link.displace()).is_some()
     }
 
@@ -432,6 +443,3 @@ impl Acceptor for Links {
         self.start_accepted(stream, from, machine);
     }
 }
-
-/// One of so many places for accepted links is kept for new links of peers.
-const PLACES_PER_RESERVED: usize = 64;

@@ -52,9 +52,15 @@ fn idle_clients_give_their_buffers_back_with_epoll_and_without_tls() {
 
 /// The ring of `init`, and the HTTPS port of its first host.
 fn start(settings: &[&str]) -> (Hosts, SocketAddr) {
-    let mut hosts = RingBuilder::new(3).set(&endpoint::tls_settings()).set(settings).busy().plan();
+    let mut hosts = RingBuilder::new(3)
+        .set(&endpoint::tls_settings())
+        .set(settings)
+        .busy()
+        .plan();
     let https = SocketAddr::from(([127, 0, 0, 1], ports::reserve(1)));
-    hosts.plans[0].settings.push(format!("http_address = {https}"));
+    hosts.plans[0]
+        .settings
+        .push(format!("http_address = {https}"));
     hosts.start(0..3);
     hosts.wait_level();
     (hosts, https)
@@ -72,5 +78,6 @@ fn authority() -> String {
 
 fn metric(hosts: &Hosts, host: usize, name: &str) -> usize {
     let page = hosts.page(host, "/metrics").expect("the host answers");
-    page.metric(&format!("chordite_{name}")).expect("the metric exists") as usize
+    page.metric(&format!("chordite_{name}"))
+        .expect("the metric exists") as usize
 }

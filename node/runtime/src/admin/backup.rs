@@ -4,6 +4,7 @@
 mod copies;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
@@ -92,17 +93,23 @@ pub(super) async fn read(
     while done < wanted.len() && out.len() < BLOCK_BYTES {
         // The first values tell whether many fit.
         let next = &wanted[done..wanted.len().min(done + done.clamp(1, READS_MAX))];
-        let answers = try_join_all(
-            next.iter()
-                .map(|entry| kv::ask(&node, Request::get(entry.key))),
-        )
+        let (node, kept_bytes) = (&node, &AtomicUsize::new(0));
+        let answers = try_join_all((0..next.len()).map(|index| async move {
+            let found = match kv::ask(node, Request::get(next[index].key)).await? {
+                Answer::Absent(_) => None,
+                answer => Some(answer.into_found().ok_or(NoAnswer::Late)?),
+            };
+            // Values far beyond a block are dropped as they arrive, and read again later.
+            let bytes = found.as_ref().map_or(0, |(_, it)| it.value.len());
+            let has_room = kept_bytes.fetch_add(bytes, Ordering::Relaxed) < KEPT_BYTES_MAX;
+            Ok::<_, Refusal>((has_room || index == 0).then_some(found))
+        }))
         .await?;
-        for (entry, answer) in next.iter().zip(answers) {
+        for (entry, found) in next.iter().zip(answers.into_iter().map_while(|it| it)) {
             if out.len() >= BLOCK_BYTES {
                 break;
             }
-            if !matches!(answer, Answer::Absent(_)) {
-                let (kind, found) = answer.into_found().ok_or(NoAnswer::Late)?;
+            if let Some((kind, found)) = found {
                 Entry {
                     kind,
                     expiry_ms: found.expiry_ms,
@@ -211,6 +218,7 @@ fn entries(body: &[u8]) -> Result<Vec<Entry<'_>>, Refusal> {
 const COUNT: &str = "chordite-count";
 /// Requests in progress at a time. Each read may bring a value of `value_max`.
 const READS_MAX: usize = 64;
+const KEPT_BYTES_MAX: usize = 4 * BLOCK_BYTES;
 const WRITES_MAX: usize = 256;
 /// The bits above these in a cursor are the database.
 const CURSOR_BITS: u32 = 56;

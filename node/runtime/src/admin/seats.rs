@@ -1,21 +1,21 @@
 //! The places of an HTTP server's connections. While newcomers wait for one, each answer tells its client to
 //! connect anew, and connections without a request are closed after a grace. So no request is lost.
 
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::limits::{ADMIN_CONNECTIONS_MAX, PLACE_PAUSE};
+use crate::limits::{ADMIN_CONNECTIONS_MAX, HTTPS_STEP_MIN, PLACE_PAUSE};
 
 /// The places at one address.
 pub(super) struct Seats {
     free: Arc<Semaphore>,
     taken: Vec<Weak<Seat>>,
-    is_crowded: Arc<AtomicBool>,
+    crowd: Arc<Crowd>,
 }
 
 /// The place of one connection. Dropping it lets the next one in.
@@ -24,7 +24,14 @@ pub(super) struct Seat {
     /// The end of its grace; `None` while the client waits for an answer.
     due: Mutex<Option<Instant>>,
     wanted: Notify,
-    is_crowded: Arc<AtomicBool>,
+    crowd: Arc<Crowd>,
+}
+
+#[derive(Default)]
+struct Crowd {
+    is_waiting: AtomicBool,
+    /// The excess of recent connections that lost their places before a request, over those that sent one.
+    stalled: AtomicUsize,
 }
 
 impl Seats {
@@ -32,7 +39,7 @@ impl Seats {
         Self {
             free: Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX)),
             taken: Vec::new(),
-            is_crowded: Arc::default(),
+            crowd: Arc::default(),
         }
     }
 
@@ -42,19 +49,23 @@ impl Seats {
             if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
                 break permit;
             }
-            self.is_crowded.store(true, Relaxed);
-            let overdue = self.taken.iter().filter_map(Weak::upgrade).filter(|it| it.is_overdue());
+            self.crowd.is_waiting.store(true, Relaxed);
+            let overdue = self
+                .taken
+                .iter()
+                .filter_map(Weak::upgrade)
+                .filter(|it| it.is_overdue());
             if let Some(longest) = overdue.min_by_key(|it| *it.due()) {
                 longest.wanted.notify_one();
             }
             let _ = timeout(PLACE_PAUSE, self.free.acquire()).await;
         };
-        self.is_crowded.store(false, Relaxed);
+        self.crowd.is_waiting.store(false, Relaxed);
         let seat = Arc::new(Seat {
             _permit: permit,
             due: Mutex::default(),
             wanted: Notify::new(),
-            is_crowded: Arc::clone(&self.is_crowded),
+            crowd: Arc::clone(&self.crowd),
         });
         self.taken.retain(|it| it.strong_count() > 0);
         self.taken.push(Arc::downgrade(&seat));
@@ -65,12 +76,37 @@ impl Seats {
 impl Seat {
     /// Whether a newcomer waits.
     pub(super) fn is_crowded(&self) -> bool {
-        self.is_crowded.load(Relaxed)
+        self.crowd.is_waiting.load(Relaxed)
     }
 
     /// The next step is the client's, which has this `grace` for it. Its bytes so far are read in any case.
     pub(super) fn await_client(&self, grace: Duration) {
         *self.due() = Some(Instant::now() + grace.max(PLACE_PAUSE));
+    }
+
+    /// The same for a step before the first request over TLS. Such a grace cannot pass in the kernel's queue, so it
+    /// is short while most clients stall. Otherwise they would keep the others there for minutes.
+    pub(super) fn await_step(&self) {
+        let is_flood = self.crowd.stalled.load(Relaxed) > ADMIN_CONNECTIONS_MAX;
+        self.await_client(if is_flood {
+            FLOOD_STEP_MIN
+        } else {
+            HTTPS_STEP_MIN
+        });
+    }
+
+    /// The connection loses its place before its first request.
+    pub(super) fn note_stalled(&self) {
+        let stalled = &self.crowd.stalled;
+        stalled.store(
+            (stalled.load(Relaxed) + 1).min(ADMIN_CONNECTIONS_MAX * 5 / 4),
+            Relaxed,
+        );
+    }
+
+    pub(super) fn note_first_request(&self) {
+        let stalled = &self.crowd.stalled;
+        stalled.store(stalled.load(Relaxed).saturating_sub(1), Relaxed);
     }
 
     pub(super) fn note_busy(&self) {
@@ -95,6 +131,8 @@ impl Seat {
         self.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+const FLOOD_STEP_MIN: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {

@@ -21,7 +21,7 @@ use hyper_util::service::TowerToHyperService;
 use proto::server_tls::{self, ServerTls};
 use proto::tls::Chain;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
@@ -29,11 +29,12 @@ use tokio_rustls::server::TlsStream;
 
 use super::access::{self, Asked, Grant};
 use super::seats::{Seat, Seats};
-use crate::io::socket;
 use super::{kv, questions, router, serving, values_router};
 use crate::admission::rate_limits::{Client, RateLimits, Service};
+use crate::io::socket;
 use crate::limits::{
-    ACCEPT_PAUSE, ADMIN_PEER_DEADLINE, HTTPS_STEP_MIN, LINGER_DEADLINE, PLACE_PAUSE, REST_MIN,
+    ACCEPT_PAUSE, ADMIN_PEER_DEADLINE, HTTPS_STEP_MIN, LINGER_DEADLINE, PLACE_PAUSE,
+    RECEIVE_BYTES_MIN, REST_MIN, time_earned,
 };
 use crate::node::Node;
 
@@ -100,10 +101,7 @@ impl Server {
                 continue;
             };
             let seat = seats.take().await;
-            tokio::spawn(
-                self.clone()
-                    .receive((stream, peer.ip()), client, seat),
-            );
+            tokio::spawn(self.clone().receive((stream, peer.ip()), client, seat));
         }
     }
 
@@ -129,13 +127,20 @@ impl Server {
         };
         // The time in the kernel's queue counts. Otherwise a newcomer would wait there until all silent
         // connections before it have had their grace.
-        let grace = if visitor.has_tls { HTTPS_STEP_MIN } else { REST_MIN };
+        let grace = if visitor.has_tls {
+            HTTPS_STEP_MIN
+        } else {
+            REST_MIN
+        };
         seat.await_client(grace.saturating_sub(socket::age(&stream)));
         if let Some(clients) = clients {
             let stream = tokio::select! {
                 biased;
                 stream = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls, &seat)) => stream??,
-                () = seat.wanted() => return Ok(()),
+                () = seat.wanted() => {
+                    seat.note_stalled();
+                    return Ok(());
+                }
             };
             let chain = stream
                 .get_ref()
@@ -200,16 +205,21 @@ impl Server {
         let (server, seat, has_asked) = (self, &seat, &AtomicBool::new(false));
         let number = self.connections.fetch_add(1, Relaxed);
         let answer = service_fn(|request| async move {
-            has_asked.store(true, Relaxed);
+            if !has_asked.swap(true, Relaxed) {
+                seat.note_first_request();
+            }
             seat.note_busy();
             let mut answer = kv::CONNECTION
                 .scope(number, server.answer(visitor, request))
                 .await?;
-            let has_end = answer.body().size_hint().exact().is_some();
-            if has_end && seat.is_crowded() {
-                answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-            } else if has_end {
-                seat.await_client(REST_MIN);
+            // An answer without an end keeps its place, and has a limit of its own.
+            if let Some(bytes) = answer.body().size_hint().exact() {
+                seat.await_client(REST_MIN + time_earned(bytes as usize));
+                if seat.is_crowded() {
+                    answer
+                        .headers_mut()
+                        .insert(header::CONNECTION, HeaderValue::from_static("close"));
+                }
             }
             Ok::<_, Infallible>(answer)
         });
@@ -225,10 +235,12 @@ impl Server {
                 biased;
                 _ = connection.as_mut() => {}
                 () = seat.wanted() => {
-                    // The client may still read its last answer, and the deadlines end one that does not.
+                    // The client may still read its last answer.
                     if has_asked.load(Relaxed) {
                         connection.as_mut().graceful_shutdown();
-                        let _ = connection.await;
+                        let _ = timeout(ADMIN_PEER_DEADLINE, connection).await;
+                    } else {
+                        seat.note_stalled();
                     }
                     return;
                 }
@@ -276,21 +288,25 @@ impl Server {
     }
 }
 
-async fn secure(mut stream: TcpStream, tls: &ServerTls, seat: &Seat) -> io::Result<TlsStream<TcpStream>> {
+async fn secure(
+    mut stream: TcpStream,
+    tls: &ServerTls,
+    seat: &Seat,
+) -> io::Result<TlsStream<TcpStream>> {
     let mut first = [0];
     if stream.peek(&mut first).await? > 0 && !server_tls::begins_tls(first[0]) {
         stream.write_all(NEEDS_TLS).await?;
         linger(stream, seat).await;
         return Err(io::ErrorKind::InvalidData.into());
     }
-    seat.await_client(HTTPS_STEP_MIN);
+    seat.await_step();
     let accepted = TlsAcceptor::from(tls.config()).accept(stream);
     match accepted.into_fallible().await {
         Ok(stream) => {
-socket::acknowledge(stream.get_ref().0);
-seat.await_client(HTTPS_STEP_MIN);
-Ok(stream)
-}
+            socket::acknowledge(stream.get_ref().0);
+            seat.await_step();
+            Ok(stream)
+        }
         Err((error, stream)) => {
             linger(stream, seat).await;
             Err(error)
@@ -301,10 +317,14 @@ Ok(stream)
 /// Reads on for a moment. A socket that is closed with unread bytes sends a reset, and the client
 /// may then lose the answer.
 async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, seat: &Seat) {
-seat.await_client(PLACE_PAUSE);
+    seat.await_client(PLACE_PAUSE);
     let read = async {
         stream.shutdown().await?;
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+        let mut ignored = vec![0; RECEIVE_BYTES_MIN];
+        while let bytes @ 1.. = stream.read(&mut ignored).await? {
+            seat.await_client(time_earned(bytes));
+        }
+        io::Result::Ok(())
     };
     tokio::select! {
         _ = timeout(LINGER_DEADLINE, read) => {}

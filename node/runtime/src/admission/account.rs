@@ -173,9 +173,17 @@ impl Account {
 
     /// Waits for a turn to send messages. One message can give work to thousands of writers at once.
     pub(crate) async fn wait_to_send(&self, admission: &Admission) {
-        let (place, task) = (admission.ready.clients().place(self.served.get(), RECEIVE_BYTES_MIN), Rc::default());
+        let (place, task) = (
+            admission
+                .ready
+                .clients()
+                .place(self.served.get(), RECEIVE_BYTES_MIN),
+            Rc::default(),
+        );
         self.served.set(place.start);
-        while !(admission.ready.wait(place, Need::Time, &task).await && admission.ready.admit_client()) {}
+        while !(admission.ready.wait(place, Need::Time, &task).await
+            && admission.ready.admit_client())
+        {}
         self.charge(admission, RECEIVE_BYTES_MIN);
     }
 

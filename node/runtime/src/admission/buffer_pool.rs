@@ -26,8 +26,7 @@ pub(crate) struct BufferPool {
     equal_part: Cell<usize>,
     /// The holder of the overdraft has the second reference.
     overdraft: Rc<()>,
-    /// Since when memory is scarce, and no client has finished a long request or read a long answer.
-    stall: Cell<Option<Duration>>,
+    stall: Cell<Option<Stall>>,
     /// When idle connections were last asked for their buffers.
     swept_at: Cell<Duration>,
 }
@@ -35,6 +34,14 @@ pub(crate) struct BufferPool {
 /// Lets one client of a core finish its request or get its answer although no memory is free. Clients
 /// that fill the memory would otherwise wait for each other.
 pub(crate) type Overdraft = Rc<()>;
+
+/// A time in which memory is scarce, and no client has finished a long request or read a long answer.
+#[derive(Clone, Copy)]
+pub(crate) struct Stall {
+    pub(crate) since: Duration,
+    /// The number of clients that have taken the overdraft meanwhile.
+    pub(crate) overdrafts: usize,
+}
 
 impl BufferPool {
     pub(crate) fn new(claims: Claims, cores: u8, buffers_max: u64) -> Self {
@@ -47,7 +54,7 @@ impl BufferPool {
             equal_part: Cell::default(),
             overdraft: Rc::default(),
             stall: Cell::default(),
-swept_at: Cell::default(),
+            swept_at: Cell::default(),
         };
         pool.set_max(buffers_max);
         pool
@@ -97,21 +104,35 @@ swept_at: Cell::default(),
     }
 
     pub(crate) fn overdraw(&self) -> Option<Overdraft> {
-        self.may_overdraw().then(|| Rc::clone(&self.overdraft))
+        self.may_overdraw().then(|| {
+            let count = |it: Stall| Stall {
+                overdrafts: it.overdrafts + 1,
+                ..it
+            };
+            self.stall.update(|stall| stall.map(count));
+            Rc::clone(&self.overdraft)
+        })
     }
 
     /// Returns a time if the connections that have been idle since then have to give their buffers back now.
     #[inline]
     pub(crate) fn poll_sweep(&self, now: Duration) -> Option<Duration> {
-        let pause = if self.is_plentiful() { REST_MIN } else { SCARCE_SWEEP_PAUSE };
+        let pause = if self.is_plentiful() {
+            REST_MIN
+        } else {
+            SCARCE_SWEEP_PAUSE
+        };
         (now >= self.swept_at.get() + pause).then(|| self.swept_at.replace(now))
     }
 
-    /// Memory is scarce. Returns the beginning of the stall, which may be `now`.
-    pub(crate) fn note_stall(&self, now: Duration) -> Duration {
-        let since = self.stall.get().unwrap_or(now);
-        self.stall.set(Some(since));
-        since
+    /// Memory is scarce. Returns the stall, which may begin `now`.
+    pub(crate) fn note_stall(&self, now: Duration) -> Stall {
+        let stall = self.stall.get().unwrap_or(Stall {
+            since: now,
+            overdrafts: 0,
+        });
+        self.stall.set(Some(stall));
+        stall
     }
 
     pub(crate) fn end_stall(&self) {

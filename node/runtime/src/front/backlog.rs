@@ -27,7 +27,10 @@ impl Chunk {
         for part in &parts {
             part.set(bytes.capacity() + size_of::<Self>());
         }
-        Rc::new(Self { bytes, parts: Some(parts) })
+        Rc::new(Self {
+            bytes,
+            parts: Some(parts),
+        })
     }
 
     pub(super) fn bytes(&self) -> &[u8] {
@@ -72,7 +75,11 @@ impl Backlog {
         let subscribers = self.chunks.front().map_or(1, Rc::strong_count);
         let room = (COPIES_BYTES / subscribers).clamp(COPY_BYTES_MIN, COPY_BYTES_MAX);
         emptied.reserve_exact(room.min(self.message_bytes));
-        while let Some(message) = self.chunks.front().filter(|it| it.parts.is_some() && emptied.len() < room) {
+        while let Some(message) = self
+            .chunks
+            .front()
+            .filter(|it| it.parts.is_some() && emptied.len() < room)
+        {
             let rest = &message.bytes[self.taken..];
             let count = rest.len().min(room - emptied.len());
             emptied.extend_from_slice(&rest[..count]);
@@ -82,6 +89,9 @@ impl Backlog {
                 self.chunks.pop_front();
                 self.taken = 0;
             }
+        }
+        if self.chunks.is_empty() {
+            self.chunks.shrink_to(CHUNKS_KEPT);
         }
     }
 
@@ -93,7 +103,10 @@ impl Backlog {
 /// The bytes of the copies of all subscribers of a message, and the bounds for each.
 const COPIES_BYTES: usize = 1 << 20;
 const COPY_BYTES_MIN: usize = 15 << 10;
-const COPY_BYTES_MAX: usize = 256 << 10;
+const COPY_BYTES_MAX: usize = 60 << 10;
+
+/// An empty queue keeps room for so many chunks.
+const CHUNKS_KEPT: usize = 64;
 
 #[cfg(test)]
 mod tests {

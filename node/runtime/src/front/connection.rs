@@ -18,8 +18,8 @@ use crate::admission::loan::Debt;
 use crate::admission::rate_limits::Client;
 use crate::io::deadlines::Watchdog;
 use crate::io::notify::Notify;
-use crate::io::socket::Interrupt;
 use crate::io::receive_buffer::ReceiveBuffer;
+use crate::io::socket::Interrupt;
 use crate::limits::{
     KERNEL_BYTES, MEMORY_ALLOWANCE, MESSAGE_BYTES_MAX, RECEIVE_BYTES_MAX, REST_MIN, SILENCE_MIN,
     time_earned,
@@ -60,6 +60,8 @@ pub(crate) struct ApiConnection {
     is_extended: Cell<bool>,
     /// When the client last sent or received anything, in monotonic time.
     pub(super) moved: Cell<Duration>,
+    /// When the writer last began a send, or the kernel took a part of one.
+    sent_at: Cell<Duration>,
     /// The value of `moved` when it last gave its buffers back.
     shrunk_after: Cell<Duration>,
     pub(super) interrupt: Interrupt,
@@ -126,8 +128,9 @@ impl ApiConnection {
             earned: Cell::default(),
             is_extended: Cell::default(),
             moved: Cell::new(shell.now().mono),
+            sent_at: Cell::default(),
             shrunk_after: Cell::new(Duration::MAX),
-interrupt: Interrupt::default(),
+            interrupt: Interrupt::default(),
             is_silent: Cell::new(true),
             is_receiving: Cell::default(),
             awaits_memory: Cell::default(),
@@ -166,6 +169,11 @@ interrupt: Interrupt::default(),
     /// Notes that the client has sent or received something at `now`.
     pub(crate) fn moved(&self, now: Duration) {
         self.moved.set(now);
+    }
+
+    pub(super) fn note_sent(&self, now: Duration) {
+        self.sent_at.set(now);
+        self.moved(now);
     }
 
     pub(crate) fn set_received(&self, bytes: usize) {
@@ -238,7 +246,7 @@ interrupt: Interrupt::default(),
     }
 
     pub(super) fn has_stopped_reading(&self, now: Duration) -> bool {
-        self.sending_bytes.get() > 0 && now >= self.moved.get() + REST_MIN
+        self.sending_bytes.get() > 0 && now >= self.sent_at.get() + REST_MIN
     }
 
     /// Gives the buffers back, if the client has been idle `since` that time. Returns whether it did.

@@ -254,11 +254,20 @@ impl ApiConnections {
         }
     }
 
-    /// Takes the buffers of the connections that have been idle `since` that time.
+    /// Takes the buffers of the connections that have been idle `since` that time, and those of subscribers that
+    /// have stopped reading while others need the memory.
     pub(crate) fn shrink_idle(&self, since: Duration) {
         let places = self.places.borrow();
         let shrunk = places.iter().filter(|(_, it)| it.shrink_if_idle(since));
         shrunk.take(SHRINKS_PER_SWEEP).for_each(drop);
+        if !self.shell.admission.buffers.has_backlog_room() {
+            let now = self.shell.last_turn();
+            for (_, connection) in places.iter() {
+                if connection.has_stopped_reading(now) && connection.is_subscriber() {
+                    self.subscribers.close_if_slow(&self.shell, connection);
+                }
+            }
+        }
     }
 
     /// Closes silent connections if memory has been scarce for a while, and no long value has moved.
@@ -277,10 +286,10 @@ impl ApiConnections {
         }
         let now = self.shell.last_turn();
         let stall = buffers.note_stall(now);
-        if now < self.next_relief.get().max(stall + REST_MIN) {
+        if now < self.next_relief.get().max(stall.since + REST_MIN) {
             return;
         }
-        if wanted > 0 && now > stall + API_USER_TIMEOUT {
+        if wanted > 0 && now > stall.since + API_USER_TIMEOUT {
             // A trickle of bytes must not keep the overdraft from the others.
             let places = self.places.borrow();
             let mut all = places.iter().map(|(_, it)| it);
@@ -288,15 +297,22 @@ impl ApiConnections {
             holder.inspect(|it| it.end());
             return buffers.end_stall();
         }
+        // A client that has stopped within a request looks like one that waits, until its turn comes.
+        let doubts_waiting = stall.overdrafts > OVERDRAFTS_FAILED_MAX;
+        let is_stalled =
+            |it: &ApiConnection| it.is_owing() || doubts_waiting && it.awaits_memory.get();
         // Even without its buffers a connection takes memory, so `buffers_max` also limits their number.
         let are_too_many = is_short && wanted == 0 && self.idle_bytes(now) > memory.taken() / 2;
         if are_too_many {
             self.shell.warn("idle connections", |left_out| {
-                tracing::warn!(left_out, "idle connections alone fill buffers_max, so some are closed: raise it");
+                tracing::warn!(
+                    left_out,
+                    "idle connections alone fill buffers_max, so some are closed: raise it"
+                );
             });
         }
         let relieve = |_| {
-            self.displace(now, &ApiConnection::is_owing)
+            self.displace(now, &is_stalled)
                 || are_too_many && self.displace(now, &ApiConnection::is_shrunk)
         };
         if !(0..RELIEFS_PER_TURN).all(relieve) {
@@ -366,6 +382,9 @@ impl ApiConnections {
 
 /// The most idle connections that are closed in one turn to free memory.
 const RELIEFS_PER_TURN: usize = 8;
+
+/// After so many clients in a row have stalled with the overdraft, those that wait for it are closed too.
+const OVERDRAFTS_FAILED_MAX: usize = 2;
 
 /// Groups of connections that are searched for an idle one before a full node waits.
 const WINDOWS_MAX: usize = 64;

@@ -52,6 +52,11 @@ impl Group {
 }
 
 impl Groups {
+    pub(super) fn shrink(&mut self) {
+        self.groups.shrink_to_fit();
+        self.parts.shrink_to_fit();
+    }
+
     pub(super) const fn held_bytes(&self) -> usize {
         self.held_bytes
     }

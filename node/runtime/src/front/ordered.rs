@@ -189,6 +189,7 @@ impl ApiQueue {
         self.backlog.shrink();
         self.asked.shrink_to_fit();
         self.known.shrink();
+        self.groups.shrink();
         self.writes.shrink_to_fit();
         self.shard_writes.shrink_to_fit();
         self.held.shrink_to_fit();
@@ -634,7 +635,7 @@ impl ApiQueue {
             return Next::End;
         }
         if !self.backlog.is_empty() {
-self.backlog.take(emptied);
+            self.backlog.take(emptied);
             return Next::Write;
         }
         if self.may_send() {

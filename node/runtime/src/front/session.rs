@@ -262,7 +262,9 @@ async fn read_requests(
             connection.set_received(buffer.next_capacity());
         }
         let has_spare = buffer.has_spare() || reader.has_spare();
-        let result = reader.receive(buffer, has_spare.then_some(&connection.interrupt)).await;
+        let result = reader
+            .receive(buffer, has_spare.then_some(&connection.interrupt))
+            .await;
         connection.is_receiving.set(false);
         match result {
             Ok(0) if connection.watchdog.has_expired() => return End::Broken,
@@ -430,10 +432,10 @@ async fn write_answers(
             }
             Next::Write => {
                 let is_long = buffer.len() > OUTPUT_BYTES_KEPT;
-                connection.moved(shell.last_turn());
+                connection.note_sent(shell.last_turn());
                 connection.sending(buffer.capacity());
                 connection.resume();
-                let taken = || connection.moved(shell.last_turn());
+                let taken = || connection.note_sent(shell.last_turn());
                 let (result, emptied) = writer.send(std::mem::take(&mut buffer), taken).await;
                 buffer = emptied;
                 connection.sending(0);

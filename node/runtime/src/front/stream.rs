@@ -111,7 +111,11 @@ impl Decryption {
 impl Incoming {
     /// Receives once, and moves what is decrypted into the free part of `buffer`. This may be
     /// nothing yet. Returns the number of received bytes; 0 means that the client sends no more.
-    pub(super) async fn receive(&mut self, buffer: &mut ReceiveBuffer, interrupt: Option<&Interrupt>) -> io::Result<usize> {
+    pub(super) async fn receive(
+        &mut self,
+        buffer: &mut ReceiveBuffer,
+        interrupt: Option<&Interrupt>,
+    ) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
             return self.socket.receive(buffer, interrupt).await;
         };
@@ -129,7 +133,9 @@ impl Incoming {
 
     /// Whether [`Incoming::release`] would free much.
     pub(super) fn has_spare(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.received.has_spare())
+        self.tls
+            .as_ref()
+            .is_some_and(|tls| tls.received.has_spare())
     }
 
     /// Frees the memory that TLS has needed for long requests.

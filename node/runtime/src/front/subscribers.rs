@@ -15,9 +15,9 @@ use redis_commands::reply;
 use tokio::sync::{mpsc, oneshot};
 
 use super::backlog::Chunk;
-use crate::admission::share::{Part, Share};
 use super::connection::ApiConnection;
 use super::connections::ApiConnections;
+use crate::admission::share::{Part, Share};
 use crate::count::bump;
 use crate::io::notify::{Notify, race};
 use crate::shell::Shell;
@@ -90,20 +90,15 @@ impl Subscribers {
             };
             // The message for each version of the protocol.
             let mut encoded = [None, None];
-            for client in clients.values().filter(|it| !it.has_ended()) {
-                if !self.is_too_slow(shell, client) {
+            for client in clients.values() {
+                self.close_if_slow(shell, client);
+                if !client.has_ended() {
                     let is_resp3 = client.speaks_resp3();
-                    client.push(encoded[usize::from(is_resp3)].get_or_insert_with(|| self.encode(shell, words, is_resp3)));
-                    continue;
-                }
-                bump(&self.closed, 1);
-                shell.warn("subscriber", |left_out| {
-                    tracing::warn!(
-                        left_out,
-                        "closing a subscriber that does not read its messages in time: they exceed 32 MiB, or the room in buffers_max"
+                    client.push(
+                        encoded[usize::from(is_resp3)]
+                            .get_or_insert_with(|| self.encode(shell, words, is_resp3)),
                     );
-                });
-                client.end();
+                }
             }
         }
     }
@@ -115,6 +110,19 @@ impl Subscribers {
         Chunk::message(bytes, [&shell.admission.memory, &self.unread].map(Part::of))
     }
 
+    pub(super) fn close_if_slow(&self, shell: &Shell, client: &ApiConnection) {
+        if !client.has_ended() && self.is_too_slow(shell, client) {
+            bump(&self.closed, 1);
+            shell.warn("subscriber", |left_out| {
+                    tracing::warn!(
+                        left_out,
+                        "closing a subscriber that does not read its messages in time: they exceed 32 MiB, or the room in buffers_max"
+                    );
+                });
+            client.end();
+        }
+    }
+
     /// Publishers do not wait for subscribers, so only a cap bounds the unread messages.
     fn is_too_slow(&self, shell: &Shell, client: &ApiConnection) -> bool {
         let (buffers, memory) = (&shell.admission.buffers, &shell.admission.memory);
@@ -124,8 +132,11 @@ impl Subscribers {
             return unread_bytes > UNREAD_BYTES_MAX;
         }
         // A subscriber that reads must not pay for the memory of other clients.
-        let are_messages_to_blame = own_bytes > SCARCE_BYTES_MAX || self.unread.taken() > buffers.equal_part() / 2;
-        unread_bytes > UNREAD_BYTES_MAX || client.has_stopped_reading(shell.last_turn()) || memory.free() == 0 && are_messages_to_blame
+        let are_messages_to_blame =
+            own_bytes > SCARCE_BYTES_MAX || self.unread.taken() > buffers.equal_part() / 2;
+        unread_bytes > UNREAD_BYTES_MAX
+            || client.has_stopped_reading(shell.last_turn())
+            || memory.free() == 0 && are_messages_to_blame
     }
 
     fn wake(&self, key: &Key) {

@@ -36,6 +36,11 @@ impl ConnectionsMax {
         }
     }
 
+    /// The accepted links from which on further native clients would take the places for new links of peers.
+    pub(crate) fn of_clients(&self) -> usize {
+        (self.accepted - accepts_per_turn(self.accepted)).max(CONNECTIONS_MIN)
+    }
+
     /// Raises the limit of open files as far as possible and divides it between `shards` cores. The
     /// usual soft limit of 1,024 exists for programs that use `select`, which this one does not.
     pub(crate) fn of_process(shards: usize) -> Self {
@@ -86,9 +91,15 @@ mod tests {
     #[test]
     fn the_unit_lets_the_most_shards_dial_a_thousand_peers() {
         let unit = include_str!("../../../../deploy/chordite.service");
-        let limit = unit.lines().find_map(|it| it.strip_prefix("LimitNOFILE=")).unwrap();
+        let limit = unit
+            .lines()
+            .find_map(|it| it.strip_prefix("LimitNOFILE="))
+            .unwrap();
         let max = ConnectionsMax::of(limit.parse().unwrap(), proto::limits::SHARDS_MAX);
-        assert!(max.dialled >= 1_000 && max.api >= CONNECTIONS_TOLD, "{max:?}");
+        assert!(
+            max.dialled >= 1_000 && max.api >= CONNECTIONS_TOLD,
+            "{max:?}"
+        );
     }
 
     #[test]

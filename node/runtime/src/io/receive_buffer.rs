@@ -77,9 +77,9 @@ impl ReceiveBuffer {
     /// only if the message in it needs that.
     pub(crate) fn release(&mut self) {
         if self.bytes.is_empty() {
-*self = Self::default();
-return;
-}
+            *self = Self::default();
+            return;
+        }
         self.bytes.drain(..std::mem::take(&mut self.consumed));
         let needed = (self.bytes.len() * 2 + 1).next_power_of_two();
         self.bytes.shrink_to(needed.max(RECEIVE_BYTES_MIN));

@@ -9,7 +9,10 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::rc::Rc;
 use std::time::Duration;
 
-use monoio::io::{CancelHandle, CancelableAsyncReadRent, Canceller, AsyncReadRent, AsyncWriteRent, OwnedReadHalf, OwnedWriteHalf, Splitable};
+use monoio::io::{
+    AsyncReadRent, AsyncWriteRent, CancelHandle, CancelableAsyncReadRent, Canceller, OwnedReadHalf,
+    OwnedWriteHalf, Splitable,
+};
 use monoio::net::TcpStream;
 use rustix::io::Errno;
 use rustix::net::SendFlags;
@@ -119,10 +122,18 @@ impl FirstSends {
 impl Reader {
     /// Receives into the free part of `buffer`. 0 bytes mean the end of the stream. An `interrupt` costs
     /// time, so pass one only if there is memory to free.
-    pub(crate) async fn receive(&mut self, buffer: &mut ReceiveBuffer, interrupt: Option<&Interrupt>) -> io::Result<usize> {
+    pub(crate) async fn receive(
+        &mut self,
+        buffer: &mut ReceiveBuffer,
+        interrupt: Option<&Interrupt>,
+    ) -> io::Result<usize> {
         let (result, lent) = match interrupt {
             None => self.0.read(buffer.lend()).await,
-            Some(interrupt) => self.0.cancelable_read(buffer.lend(), interrupt.handle()).await,
+            Some(interrupt) => {
+                self.0
+                    .cancelable_read(buffer.lend(), interrupt.handle())
+                    .await
+            }
         };
         buffer.put_back(lent);
         result
@@ -216,8 +227,8 @@ impl Closer {
     }
 
     pub(crate) fn acknowledge(&self) {
-acknowledge(&*self.0);
-}
+        acknowledge(&*self.0);
+    }
 
     pub(crate) fn has_unread(&self) -> bool {
         rustix::io::ioctl_fionread(&*self.0).is_ok_and(|bytes| bytes > 0)
@@ -256,20 +267,20 @@ pub(crate) fn acknowledge(socket: impl AsFd) {
 
 #[expect(unsafe_code, reason = "no safe interface has this call")]
 fn tcp_info(socket: impl AsFd) -> libc::tcp_info {
-        let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
-        // SAFETY: the structure has only numbers, so zeros are valid. The descriptor is open as long
-        // as `socket`, and the call writes at most `length` bytes. If it fails, it leaves the zeros.
-        unsafe {
-            let mut info: libc::tcp_info = std::mem::zeroed();
-            libc::getsockopt(
-                socket.as_fd().as_raw_fd(),
-                libc::IPPROTO_TCP,
-                libc::TCP_INFO,
-                (&raw mut info).cast(),
-                &raw mut length,
-            );
-            info
-        }
+    let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+    // SAFETY: the structure has only numbers, so zeros are valid. The descriptor is open as long
+    // as `socket`, and the call writes at most `length` bytes. If it fails, it leaves the zeros.
+    unsafe {
+        let mut info: libc::tcp_info = std::mem::zeroed();
+        libc::getsockopt(
+            socket.as_fd().as_raw_fd(),
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            (&raw mut info).cast(),
+            &raw mut length,
+        );
+        info
+    }
 }
 
 /// The most bytes in one send. The kernel takes some tens of microseconds to copy them, and the

@@ -229,7 +229,8 @@ impl PeerLink {
                 self.settled.open();
                 let watchdog = self.watchdog.borrow();
                 watchdog.iter().for_each(|watchdog| watchdog.disarm());
-            } else if let (Some(_), Some(watchdog)) = (machine.peer_key(), &*self.watchdog.borrow()) {
+            } else if let (Some(_), Some(watchdog)) = (machine.peer_key(), &*self.watchdog.borrow())
+            {
                 // The handshake has ended, and the Hello has not come with it.
                 watchdog.closer().acknowledge();
             }
@@ -359,9 +360,12 @@ impl PeerLink {
         }
         self.heard_at.set(links.shell.now().mono);
         if !links.make_room_for_client() {
-            return self.refuse("this shard has all the busy links that the node's limit of open files allows");
+            return self.refuse(
+                "this shard has all the busy links that the node's limit of open files allows",
+            );
         }
-        match links.shell
+        match links
+            .shell
             .admission
             .rate_limits
             .admit(Service::Native, from.ip())
@@ -507,7 +511,7 @@ async fn read_frames(
             Err(error) => return LinkEnd::Broken(error.to_string()),
         }
         if link.is_of_client() {
-            link.note_received(buffer.unread().len());
+            link.note_received(buffer.unread().len(), shell.last_turn());
         }
         let mut called = link.turn(shell).await;
         if link.is_ending() {

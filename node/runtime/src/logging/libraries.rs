@@ -18,7 +18,10 @@ pub(super) struct LibraryLimit {
 
 impl LibraryLimit {
     pub(super) fn new() -> Self {
-        Self { limit: Mutex::default(), start: Instant::now() }
+        Self {
+            limit: Mutex::default(),
+            start: Instant::now(),
+        }
     }
 }
 
@@ -26,7 +29,10 @@ impl<S: Subscriber> Layer<S> for LibraryLimit {
     /// An event cannot get a further field, so one that passes is logged anew with the count.
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
-        if OWN_CRATES.iter().any(|it| metadata.target().starts_with(it)) {
+        if OWN_CRATES
+            .iter()
+            .any(|it| metadata.target().starts_with(it))
+        {
             return true;
         }
         // The text may vary, so the place in the source tells the kind. The crate `log` has that in fields.
@@ -40,7 +46,9 @@ impl<S: Subscriber> Layer<S> for LibraryLimit {
         });
         let mut limit = self.limit.lock().unwrap_or_else(PoisonError::into_inner);
         match limit.pass(metadata.name(), &place, self.start.elapsed()) {
-            Some(left_out) if *metadata.level() == Level::ERROR => tracing::error!(left_out, "{text}"),
+            Some(left_out) if *metadata.level() == Level::ERROR => {
+                tracing::error!(left_out, "{text}");
+            }
             Some(left_out) => tracing::warn!(left_out, "{text}"),
             None => {}
         }

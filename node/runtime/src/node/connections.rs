@@ -141,9 +141,14 @@ impl Transport for Connections {
                 .handle_event(&self.shell, event, self.recipient(event.asker()));
         }
         self.api.relieve();
-if let Some(since) = self.shell.admission.buffers.poll_sweep(self.shell.last_turn()) {
-                self.api.shrink_idle(since);
-                self.links.shrink_idle(since);
+        if let Some(since) = self
+            .shell
+            .admission
+            .buffers
+            .poll_sweep(self.shell.last_turn())
+        {
+            self.api.shrink_idle(since);
+            self.links.shrink_idle(since);
         }
         if self.links.has_unreachable() {
             self.shell.turn.notify();

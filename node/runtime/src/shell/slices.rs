@@ -37,6 +37,10 @@ impl Shell {
     /// Returns when the sockets have been polled, and the waiting peers have had their turn.
     pub(crate) async fn give_way(&self) {
         let waiter = Rc::default();
-        race(self.admission.ready.turn(Want::Peer, &waiter), self.ending.opened()).await;
+        race(
+            self.admission.ready.turn(Want::Peer, &waiter),
+            self.ending.opened(),
+        )
+        .await;
     }
 }

@@ -9,7 +9,11 @@ use super::{client, start};
 /// Regression: a shorter value needed a page of another size class, and got OOM.
 #[test]
 fn all_hosts_of_a_full_ring_take_writes_that_free_memory() {
-    let (mut hosts, _) = start(&["memory_max = 8MiB", "write_quorum = 3", "write_quorum_min = 3"]);
+    let (mut hosts, _) = start(&[
+        "memory_max = 8MiB",
+        "write_quorum = 3",
+        "write_quorum_min = 3",
+    ]);
     free_when_full(&hosts);
     hosts.kill([2]);
     hosts.start([2]);
@@ -19,16 +23,22 @@ fn all_hosts_of_a_full_ring_take_writes_that_free_memory() {
 
 #[test]
 fn so_does_a_node_without_a_log() {
-    free_when_full(&RingBuilder::new(1).set(&["memory_max = 8MiB", "data_dir = none"]).start());
+    free_when_full(
+        &RingBuilder::new(1)
+            .set(&["memory_max = 8MiB", "data_dir = none"])
+            .start(),
+    );
 }
 
 fn free_when_full(hosts: &Hosts) {
-    let (mut client, mut fill, mut free) = (client(hosts, 0), Pipeline::default(), Pipeline::default());
+    let (mut client, mut fill, mut free) =
+        (client(hosts, 0), Pipeline::default(), Pipeline::default());
     // In this database, all keys are in one shard.
     fill.add(&["SELECT", "16"], OK);
     // The collections shrink through many size classes, and the long ones begin with deltas.
     for (size, member_bytes) in [("short", 8), ("long", 3_000)] {
-        let [hash, set, moved, sorted] = ["hash", "set", "moved", "sorted"].map(|it| format!("{size} {it}"));
+        let [hash, set, moved, sorted] =
+            ["hash", "set", "moved", "sorted"].map(|it| format!("{size} {it}"));
         for number in 0..20 {
             let member = &format!("{number:0member_bytes$}");
             fill.add(&["HSET", &hash, member, "value"], ONE);
@@ -63,7 +73,11 @@ fn free_when_full(hosts: &Hosts) {
 fn fill_up(client: &mut Client, round: usize) {
     for bytes in [200_000, 20_000, 2_100] {
         let value = "f".repeat(bytes);
-        let mut set = |number| client.ask(&[&["SET", &format!("{round} {bytes} {number}"), &value]]).unwrap();
+        let mut set = |number| {
+            client
+                .ask(&[&["SET", &format!("{round} {bytes} {number}"), &value]])
+                .unwrap()
+        };
         assert!((0..100).any(|it| is_oom(&set(it))), "the memory fills up");
     }
 }
@@ -72,7 +86,12 @@ fn check_rest(client: &mut Client) {
     let mut rest = Pipeline::default();
     rest.add(&["SELECT", "16"], OK);
     rest.add(&["STRLEN", LONG_NAME], ":900000\r\n");
-    for (command, key) in [("HLEN", "hash"), ("SCARD", "set"), ("SCARD", "moved"), ("ZCARD", "sorted")] {
+    for (command, key) in [
+        ("HLEN", "hash"),
+        ("SCARD", "set"),
+        ("SCARD", "moved"),
+        ("ZCARD", "sorted"),
+    ] {
         rest.add(&[command, &format!("short {key}")], ONE);
         rest.add(&[command, &format!("long {key}")], ONE);
     }

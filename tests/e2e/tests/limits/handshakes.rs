@@ -17,9 +17,13 @@ use super::authority;
 /// Regression: without `TCP_NODELAY`, each first request waited for a delayed acknowledgement. That takes at
 /// least 40 ms, so a single quicker answer shows that there is none, however busy the machine is.
 pub(super) fn no_client_waits_for_an_acknowledgement(hosts: &Hosts, https: SocketAddr) {
-    for (address, request) in [(hosts.resp(0), "PING\r\n"), (https, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")] {
+    for (address, request) in [
+        (hosts.resp(0), "PING\r\n"),
+        (https, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+    ] {
         deadline::until("an answer comes without that wait", secs(30), || {
-            let mut stream = StreamOwned::new(session("127.0.0.1"), TcpStream::connect(address).unwrap());
+            let mut stream =
+                StreamOwned::new(session("127.0.0.1"), TcpStream::connect(address).unwrap());
             let start = Instant::now();
             stream.conn.complete_io(&mut stream.sock).unwrap();
             stream.write_all(request.as_bytes()).unwrap();
@@ -50,7 +54,9 @@ pub(super) fn warnings_of_rustls_are_limited(hosts: &Hosts, clients: usize) {
 
 fn session(server: &'static str) -> ClientConnection {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(authority()).unwrap()).unwrap();
+    roots
+        .add(CertificateDer::from_pem_file(authority()).unwrap())
+        .unwrap();
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

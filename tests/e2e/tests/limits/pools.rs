@@ -18,7 +18,11 @@ use super::{authority, client, metric};
 
 /// Regression: they kept all of `buffers_max`, and were then closed.
 pub(super) fn idle_redis_clients_give_their_buffers_back(hosts: &Hosts, count: usize) {
-    let (value, mut long, mut short) = ("x".repeat(100_000), Pipeline::default(), Pipeline::default());
+    let (value, mut long, mut short) = (
+        "x".repeat(100_000),
+        Pipeline::default(),
+        Pipeline::default(),
+    );
     long.add(&["SET", "pooled", &value], OK);
     long.add(&["GET", "pooled"], &bulk(&value));
     short.add(&["STRLEN", "pooled"], ":100000\r\n");
@@ -38,9 +42,13 @@ pub(super) fn idle_native_clients_give_their_buffers_back(hosts: &Hosts, count: 
     let mut pool = Vec::from_iter((0..count).map(|_| hosts.native(0)));
     for _ in 0..2 {
         for link in &mut pool {
-            let [put, get] = [Request::put(key, 0, &value[..]), Request::get(key)].map(Message::Request);
+            let [put, get] =
+                [Request::put(key, 0, &value[..]), Request::get(key)].map(Message::Request);
             assert!(link.ask(&put, |it| matches!(it, Message::Answer(Answer::Stored(_)))));
-            assert!(link.ask(&get, |it| matches!(it, Message::Answer(Answer::Value(found)) if found.value == value)));
+            assert!(link.ask(
+                &get,
+                |it| matches!(it, Message::Answer(Answer::Value(found)) if found.value == value)
+            ));
         }
         await_buffers(hosts, 0);
     }
@@ -48,10 +56,23 @@ pub(super) fn idle_native_clients_give_their_buffers_back(hosts: &Hosts, count: 
 
 /// Regression: each newcomer closed a connection in its handshake.
 pub(super) fn all_https_requests_are_answered(https: SocketAddr, count: usize) {
-    let Some(node) = skip::find("node") else { return };
-    let args = ["-e", AGENT, &format!("https://{https}/kv/absent"), &authority(), &count.to_string()];
+    let Some(node) = skip::find("node") else {
+        return;
+    };
+    let args = [
+        "-e",
+        AGENT,
+        &format!("https://{https}/kv/absent"),
+        &authority(),
+        &count.to_string(),
+    ];
     let said = Process::finish(&node, &args, secs(120));
-    assert_eq!(said.stdout, format!("{{\"404\":{}}}\n", 2 * count), "{}", said.stderr);
+    assert_eq!(
+        said.stdout,
+        format!("{{\"404\":{}}}\n", 2 * count),
+        "{}",
+        said.stderr
+    );
 }
 
 /// Regression: idle clients kept all places, and new links were closed.
@@ -59,19 +80,29 @@ pub(super) fn all_https_requests_are_answered(https: SocketAddr, count: usize) {
 fn an_idle_native_client_makes_room_for_a_peer() {
     /// The links of a shard whose process may open few files.
     const LINKS_MAX: usize = 32;
-    let Some(prlimit) = &skip::find("prlimit") else { return };
+    let Some(prlimit) = &skip::find("prlimit") else {
+        return;
+    };
     let (authority, mut plan) = (Authority::create("pool"), Plan::local("pool"));
     plan.settings = vec!["shards = 1".into()];
     plan.write(&authority);
     let mut node = plan.start_under(prlimit, &["--nofile=400:400"]);
     node.wait_ready();
-    let (name, address) = (NodeName::parse("127.0.0.1:1").unwrap(), node.plan.at(1).parse().unwrap());
+    let (name, address) = (
+        NodeName::parse("127.0.0.1:1").unwrap(),
+        node.plan.at(1).parse().unwrap(),
+    );
     let dial = |subject, role| {
         let own = Own::new(authority.issue(&subject), "pool", &name, role);
-        deadline::until("the node takes the link", secs(20), || Native::dial(address, &own, None).ok())
+        deadline::until("the node takes the link", secs(20), || {
+            Native::dial(address, &own, None).ok()
+        })
     };
     let _pool = [(); LINKS_MAX].map(|()| dial(Subject::client("pool", &name), Role::Client));
-    assert!(dial(Subject::node("pool", &name), Role::Node).ask(&Message::Ping, |it| matches!(it, Message::Pong)));
+    assert!(
+        dial(Subject::node("pool", &name), Role::Node)
+            .ask(&Message::Ping, |it| matches!(it, Message::Pong))
+    );
     node.wait_log(&["to make room for others"]);
     node.wait_log(&["the limit of open files", "peers=16"]);
 }

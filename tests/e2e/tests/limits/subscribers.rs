@@ -12,12 +12,18 @@ pub(super) fn all_get_a_burst(hosts: &Hosts, subscribers: usize, messages: usize
     let channel = format!("{messages} to {subscribers}");
     let mut all = Vec::from_iter((0..subscribers).map(|_| client(hosts, 0)));
     for subscriber in &mut all {
-        assert!(matches!(subscriber.ask(&[&["SUBSCRIBE", &channel]]), Ok(Reply::List(_))));
+        assert!(matches!(
+            subscriber.ask(&[&["SUBSCRIBE", &channel]]),
+            Ok(Reply::List(_))
+        ));
     }
     let (mut burst, mut expected) = (Pipeline::default(), Pipeline::default());
     for number in 0..messages {
         let text = format!("{number:5}").repeat(1_000);
-        burst.add(&["PUBLISH", &channel, &text], &format!(":{subscribers}\r\n"));
+        burst.add(
+            &["PUBLISH", &channel, &text],
+            &format!(":{subscribers}\r\n"),
+        );
         // A message has the form of a command.
         expected.add(&["message", &channel, &text], "");
     }

@@ -321,7 +321,7 @@ fn a_cluster_of_valkey_is_imported_with_tls_1_2_and_a_password() {
     let (target, url) = (
         RingBuilder::new(1).single(),
         // The cluster names its nodes by their addresses, which the certificate lacks.
-format!("rediss://:secret@localhost:{}", ports[1]),
+        format!("rediss://:secret@localhost:{}", ports[1]),
     );
     let untrusted = import(&url, target.plan.admin(), &[]);
     assert!(

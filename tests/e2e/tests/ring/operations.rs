@@ -29,6 +29,12 @@ fn a_dead_host_shows_everywhere_until_it_returns_or_is_forgotten() {
     wait_down(&hosts, 1);
     hosts.running[&0].wait_log(&["WARN", &is_down]);
     assert_eq!(column(&hosts, 2, "STATE"), "down");
+    assert_eq!(column(&hosts, 0, "LACKING"), column(&hosts, 0, "SLOTS"));
+    assert!(
+        hosts
+            .command(0, &["ring"])
+            .contains("only 2 of 3 copies left")
+    );
     for command in [&["ring"][..], &["ring", "--check"], &["ready", "--level"]] {
         assert!(hosts.command(0, command).contains(&is_down), "{command:?}");
     }

@@ -228,6 +228,16 @@ fn thousands_of_clients_that_never_finish_tls_keep_nobody_out() {
     if let Some(said) = secure.redis_cli(&["SET", "fruit", "apple"]) {
         assert_eq!(said.stdout, "OK\n", "{}", said.stderr);
     }
+    let _stalled = Vec::from_iter((0..1_000).map(|_| {
+        let mut stream =
+            TcpStream::connect(("127.0.0.1", secure.http)).expect("the kernel accepts it");
+        stream.write_all(&[0x16]).expect("it is open");
+        stream
+    }));
+    // With the usual grace for each of them, this client would wait for half a minute.
+    if let Some(said) = secure.curl(&["--max-time", "20"]) {
+        assert_eq!(said.code, Some(0), "{said:?}");
+    }
     // They are gone when the time for a handshake is over.
     deadline::until("the strangers are gone", secs(30), || {
         let metrics = http::get(secure.node.plan.admin(), "/metrics", secs(10)).ok()?;

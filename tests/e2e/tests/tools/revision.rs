@@ -1,4 +1,4 @@
-//! The macro that names the revision, in a small package with a repository of its own.
+//! The parts of the build: the compiler's wrapper, and the macro that names the revision.
 
 use std::fs;
 use std::path::Path;
@@ -6,6 +6,17 @@ use std::path::Path;
 use harness::deadline::secs;
 use harness::process::Process;
 use harness::{binaries, skip, workdir};
+
+/// Regression: sccache asks for this, and refused to build.
+#[test]
+fn the_wrapper_of_the_compiler_tells_its_version() {
+    let said = Process::finish(
+        &binaries::workspace_dir().join(".cargo/rustc"),
+        &["-vV"],
+        secs(60),
+    );
+    assert!(said.stdout.starts_with("rustc "), "{said:?}");
+}
 
 #[test]
 fn a_commit_changes_the_revision_and_compiles_no_library() {

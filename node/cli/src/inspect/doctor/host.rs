@@ -31,7 +31,12 @@ fn kernel() -> Finding {
 
 fn uring() -> Finding {
     match runtime::check_io_uring() {
-        Ok(how) => Finding::fine("io_uring", format!("available: {how}; monitoring may show an idle shard as I/O wait, although it waits for the network")),
+        Ok(how) => Finding::fine(
+            "io_uring",
+            format!(
+                "available: {how}; monitoring may show an idle shard as I/O wait, although it waits for the network"
+            ),
+        ),
         Err(why) => Finding::warn("io_uring", format!("refused: {why}"), "cores use epoll"),
     }
 }

@@ -14,8 +14,19 @@ pub(super) fn render(members: &[RingMember], reports: &Reports) -> String {
     let lacks_hosts = reports.copies_left(members).is_some();
     let mut seen = down.clone();
     let first = members.iter().filter(|member| seen.insert(&member.node));
-    let rows = first.map(|it| row(&it.node, it.host_state(), it.host.as_ref(), reports, lacks_hosts));
-    let rows = rows.chain(down.iter().map(|host| row(host, "down", None, reports, lacks_hosts)));
+    let rows = first.map(|it| {
+        row(
+            &it.node,
+            it.host_state(),
+            it.host.as_ref(),
+            reports,
+            lacks_hosts,
+        )
+    });
+    let rows = rows.chain(
+        down.iter()
+            .map(|host| row(host, "down", None, reports, lacks_hosts)),
+    );
     let head = [
         "HOST",
         "STATE",
@@ -74,7 +85,13 @@ pub(crate) fn doubt(members: &[RingMember]) -> (u64, Vec<&str>) {
     (slots, Vec::from_iter(awaited))
 }
 
-fn row(name: &str, state: &str, host: Option<&HostStatus>, reports: &Reports, lacks_hosts: bool) -> [String; 14] {
+fn row(
+    name: &str,
+    state: &str,
+    host: Option<&HostStatus>,
+    reports: &Reports,
+    lacks_hosts: bool,
+) -> [String; 14] {
     let figure = |field: fn(&HostStatus) -> u64| {
         host.map_or_else(|| "-".to_owned(), |host| field(host).to_string())
     };
@@ -90,9 +107,9 @@ fn row(name: &str, state: &str, host: Option<&HostStatus>, reports: &Reports, la
         figure(|host| host.slots_served),
         figure(|host| host.slots_unserved),
         match lacks_hosts {
-true => figure(|host| host.slots_lacking.max(host.slots_served)),
-false => figure(|host| host.slots_lacking),
-},
+            true => figure(|host| host.slots_lacking.max(host.slots_served)),
+            false => figure(|host| host.slots_lacking),
+        },
         figure(|host| host.records),
         figure(|host| host.records_sent),
         figure(|host| host.bytes_sent),

@@ -47,8 +47,18 @@ impl Reports {
     /// The copies that are left of each value, and those that it should have, if too few hosts run for all.
     /// No host counts these as lacking, because it has nowhere to send them.
     pub(super) fn copies_left(&self, members: &[RingMember]) -> Option<(usize, usize)> {
-        let running = BTreeSet::from_iter(members.iter().filter(|it| super::is_inside(it)).map(|it| &it.node)).len();
-        let replication = self.0.values().map(|it| usize::from(it.replication)).max()?;
+        let running = BTreeSet::from_iter(
+            members
+                .iter()
+                .filter(|it| super::is_inside(it))
+                .map(|it| &it.node),
+        )
+        .len();
+        let replication = self
+            .0
+            .values()
+            .map(|it| usize::from(it.replication))
+            .max()?;
         let wanted = replication.min(running + self.down(members).len());
         (running < wanted).then_some((running, wanted))
     }
@@ -89,8 +99,11 @@ impl Reports {
             .0
             .values()
             .flat_map(|it| it.exclusion.iter().chain(&it.warnings));
-        let copies = self.copies_left(members).map(|(left, wanted)| format!("values have only {left} of {wanted} copies left"));
-        down.chain(copies).chain(others.cloned())
+        let copies = self
+            .copies_left(members)
+            .map(|(left, wanted)| format!("values have only {left} of {wanted} copies left"));
+        down.chain(copies)
+            .chain(others.cloned())
             .map(|it| format!("warning: {it}\n"))
             .collect()
     }

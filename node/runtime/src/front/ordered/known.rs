@@ -46,8 +46,8 @@ impl KnownAnswers {
     }
 
     pub(super) fn shrink(&mut self) {
-self.bytes.shrink_to_fit();
-}
+        self.bytes.shrink_to_fit();
+    }
 
     pub(super) const fn len(&self) -> usize {
         self.count

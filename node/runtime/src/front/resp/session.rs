@@ -49,7 +49,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(
+    pub(in crate::front) fn new(
         id: u64,
         users: &Users,
         is_local: bool,
@@ -92,7 +92,7 @@ impl Session {
 impl ApiConnection {
     /// Whether the next command cannot have arrived completely. A client that sends a long one byte
     /// by byte would otherwise cost much time.
-    pub(crate) fn awaits_more(&self, unread: &[u8]) -> bool {
+    pub(in crate::front) fn awaits_more(&self, unread: &[u8]) -> bool {
         match &self.protocol {
             Protocol::Dht => false,
             Protocol::Resp(session) => unread.len() < session.borrow().next_bytes,
@@ -100,29 +100,29 @@ impl ApiConnection {
     }
 
     /// Whether this is a Redis client that has logged in, or needs no password.
-    pub(crate) fn is_logged_in(&self) -> bool {
+    pub(in crate::front) fn is_logged_in(&self) -> bool {
         matches!(&self.protocol, Protocol::Resp(session) if session.borrow().role.is_some())
     }
 
     /// Whether `users` would give this client a lower role than it has, or none.
-    pub(crate) fn has_lost_rights(&self, users: &Users) -> bool {
+    pub(in crate::front) fn has_lost_rights(&self, users: &Users) -> bool {
         self.speaks_resp() && {
             let session = self.session();
             users.role_now(session.login.as_deref(), session.is_local) < session.role
         }
     }
 
-    pub(crate) fn is_subscriber(&self) -> bool {
+    pub(in crate::front) fn is_subscriber(&self) -> bool {
         matches!(&self.protocol, Protocol::Resp(session) if !session.borrow().subscriptions.is_empty())
     }
 
-    pub(crate) fn speaks_resp3(&self) -> bool {
-self.session().is_resp3
-}
+    pub(in crate::front) fn speaks_resp3(&self) -> bool {
+        self.session().is_resp3
+    }
 
     /// Sends a message to a subscriber, after the answers to its commands so far.
-    pub(crate) fn push(&self, message: &Rc<Chunk>) {
-let mut session = self.session();
+    pub(in crate::front) fn push(&self, message: &Rc<Chunk>) {
+        let mut session = self.session();
         if session.next_word > 0 && session.group.is_none() {
             session.pushes.extend_from_slice(message.bytes());
             self.kept_bytes.set(session.pushes.len());
@@ -141,7 +141,7 @@ let mut session = self.session();
     }
 
     /// Ends a command that was waiting to go on, because the client sends nothing more.
-    pub(crate) fn end_command(&self) {
+    pub(in crate::front) fn end_command(&self) {
         if let Protocol::Resp(session) = &self.protocol
             && let Some(group) = session.borrow_mut().group.take()
         {

@@ -4,11 +4,11 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use super::PeerLink;
-use crate::io::receive_buffer::ReceiveBuffer;
-use crate::io::socket::Interrupt;
 use crate::admission::account::Account;
 use crate::admission::fair_queue::Need;
 use crate::admission::loan::Debt;
+use crate::io::receive_buffer::ReceiveBuffer;
+use crate::io::socket::Interrupt;
 use crate::limits::{
     BYTES_PER_REQUEST, FRAME_DEADLINE, LINK_FRAMES_PER_BATCH, MEMORY_ALLOWANCE, RECEIVE_BYTES_MAX,
 };
@@ -63,11 +63,12 @@ impl PeerLink {
         Some(need)
     }
 
-    /// Since when a native client has had no request in progress.
+    /// Since when a native client has been silent without a request in progress. A long one has a deadline.
     pub(crate) fn resting_since(&self) -> Option<Duration> {
         let is_resting = self.is_of_client()
             && !self.is_ending()
-            && self.usage.requests.get() + self.usage.received_bytes.get() == 0
+            && self.usage.requests.get() == 0
+            && self.usage.received_bytes.get() <= MEMORY_ALLOWANCE
             && self.is_flushed()
             && self.machine.borrow().received().next().is_none();
         is_resting.then(|| self.heard_at.get().max(self.progress.get()))
@@ -75,7 +76,8 @@ impl PeerLink {
 
     /// Gives the buffers back, if a native client has been idle `since` that time. Returns whether it did.
     pub(crate) fn shrink_if_idle(&self, since: Duration) -> bool {
-        let is_idle = !self.usage.is_shrunk.get() && self.resting_since().is_some_and(|it| it <= since);
+        let is_idle =
+            !self.usage.is_shrunk.get() && self.resting_since().is_some_and(|it| it <= since);
         if is_idle {
             self.usage.is_shrunk.set(true);
             self.machine.borrow_mut().shrink();
@@ -91,7 +93,8 @@ impl PeerLink {
         (buffer.has_spare() && self.is_of_client()).then_some(&self.usage.interrupt)
     }
 
-    pub(super) fn note_received(&self, bytes: usize) {
+    pub(super) fn note_received(&self, bytes: usize, now: Duration) {
+        self.heard_at.set(now);
         self.usage.is_shrunk.set(false);
         self.usage.received_bytes.update(|it| it + bytes);
         self.account.backlog.set(self.usage.received_bytes.get());

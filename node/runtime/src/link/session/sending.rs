@@ -91,7 +91,9 @@ impl PeerLink {
         }
         machine.transmit(&mut out);
         if self.is_of_client() {
-            if out.is_empty() && (self.usage.is_shrunk.get() || !links.shell.admission.buffers.is_plentiful()) {
+            if out.is_empty()
+                && (self.usage.is_shrunk.get() || !links.shell.admission.buffers.is_plentiful())
+            {
                 out = Vec::new();
             }
             drop(queue);

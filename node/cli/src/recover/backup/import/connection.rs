@@ -144,7 +144,9 @@ pub(super) fn broken(address: &str, error: &io::Error) -> Failure {
     let remedy = match why.to_lowercase().contains("certificate")
         || why.contains("HandshakeFailure")
     {
-        true if why.contains("not valid for name") => "use a name of its certificate in the URL, or give that certificate itself with --source-ca",
+        true if why.contains("not valid for name") => {
+            "use a name of its certificate in the URL, or give that certificate itself with --source-ca"
+        }
         true => "name its authority with --source-ca, and a client certificate with --source-cert",
         false => "check that it runs, its address, and whether it needs rediss://",
     };

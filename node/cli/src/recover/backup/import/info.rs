@@ -109,9 +109,14 @@ impl Info {
     ) -> Result<Vec<Database>, Failure> {
         // The INFO of a Chordite node counts only the node's own keys, and that of a proxy may count none.
         let is_of_ring = self.is_chordite() && !self.is_cluster();
-        let mut all = Vec::from_iter(self.0.iter().filter_map(|(name, it)| Database::parse(name, it)));
+        let mut all = Vec::from_iter(
+            self.0
+                .iter()
+                .filter_map(|(name, it)| Database::parse(name, it)),
+        );
         if is_of_ring || all.iter().all(|it| it.keys == 0) {
-            let counted = count(connection, only)?;
+            let is_listed = !is_of_ring && self.0.contains_key("# Keyspace");
+            let counted = count(connection, only, is_listed)?;
             // A listed database is scanned even if both counts are out of date.
             all.retain(|listed| !is_of_ring && counted.iter().all(|it| it.number != listed.number));
             all.extend(counted);
@@ -144,14 +149,23 @@ impl Database {
     }
 }
 
-/// Asks for the size of each database in turn. The connection has to be in database 0.
-fn count(connection: &mut Connection, only: Option<u32>) -> Result<Vec<Database>, Failure> {
+/// Asks for the size of each database in turn. The connection has to be in database 0. If `INFO` has
+/// a list too, a user who may not select other databases is no error.
+fn count(
+    connection: &mut Connection,
+    only: Option<u32>,
+    is_listed: bool,
+) -> Result<Vec<Database>, Failure> {
     let mut all = Vec::new();
     for number in only.map_or(0..=u32::from(ALL_DATABASES) - 1, |it| it..=it) {
         if number > 0 {
             match connection.ask(cmd("SELECT").arg(number))? {
                 Ok(()) => {}
-                Err(Refusal::Error(why)) if why.starts_with("ERR") => break,
+                Err(Refusal::Error(why))
+                    if why.starts_with("ERR") || is_listed && why.starts_with("NOPERM") =>
+                {
+                    break;
+                }
                 Err(refusal) => return Err(connection.refused(&refusal)),
             }
         }

@@ -66,7 +66,9 @@ impl SourceArgs {
             .is_some_and(|it| it.path().len() > 1 && it.has_host());
         let database = u32::try_from(info.redis.db).map_err(|_| wrong())?;
         let tls = match &info.addr {
-            ConnectionAddr::TcpTls { host, .. } => Some(Arc::new(self.tls(host.clone().try_into().map_err(|_| wrong())?)?)),
+            ConnectionAddr::TcpTls { host, .. } => Some(Arc::new(
+                self.tls(host.clone().try_into().map_err(|_| wrong())?)?,
+            )),
             _ if self.source_ca.is_none() && self.source_cert.is_none() => None,
             _ => {
                 return Err(Failure::usage(
@@ -85,15 +87,38 @@ impl SourceArgs {
     fn tls(&self, named: ServerName<'static>) -> Result<ClientConfig, Failure> {
         let unusable = |error: FileError| Failure::usage(format!("cannot use {error}"));
         let mut roots = RootCertStore::empty();
-        let trusted = self.source_ca.as_deref().map(read_authorities).transpose().map_err(unusable)?;
-        roots.add_parsable_certificates(trusted.clone().unwrap_or_else(|| rustls_native_certs::load_native_certs().certs));
+        let trusted = self
+            .source_ca
+            .as_deref()
+            .map(read_authorities)
+            .transpose()
+            .map_err(unusable)?;
+        roots.add_parsable_certificates(
+            trusted
+                .clone()
+                .unwrap_or_else(|| rustls_native_certs::load_native_certs().certs),
+        );
         let own = self.source_cert.clone().zip(self.source_key.clone());
-        let mut config = client_config(DEFAULT_VERSIONS, roots.clone(), own.map(Into::into).as_ref()).map_err(unusable)?;
-        let usual = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(config.crypto_provider()));
+        let mut config = client_config(
+            DEFAULT_VERSIONS,
+            roots.clone(),
+            own.map(Into::into).as_ref(),
+        )
+        .map_err(unusable)?;
+        let usual = WebPkiServerVerifier::builder_with_provider(
+            roots.into(),
+            Arc::clone(config.crypto_provider()),
+        );
         // This fails only without any authority, and then the handshake says so.
         if let Ok(usual) = usual.build() {
             let trusted = trusted.unwrap_or_default();
-            config.dangerous().set_certificate_verifier(Arc::new(Verifier { usual, named, trusted }));
+            config
+                .dangerous()
+                .set_certificate_verifier(Arc::new(Verifier {
+                    usual,
+                    named,
+                    trusted,
+                }));
         }
         Ok(config)
     }

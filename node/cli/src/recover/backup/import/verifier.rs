@@ -33,11 +33,21 @@ impl ServerCertVerifier for Verifier {
         verify(dialled).or_else(|_| verify(&self.named))
     }
 
-    fn verify_tls12_signature(&self, message: &[u8], shown: &CertificateDer<'_>, signature: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.usual.verify_tls12_signature(message, shown, signature)
     }
 
-    fn verify_tls13_signature(&self, message: &[u8], shown: &CertificateDer<'_>, signature: &DigitallySignedStruct) -> Result<HandshakeSignatureValid, Error> {
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
         self.usual.verify_tls13_signature(message, shown, signature)
     }
 
