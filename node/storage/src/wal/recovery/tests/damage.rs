@@ -4,6 +4,7 @@
 use std::thread;
 
 use super::*;
+use crate::wal::reader::Reader;
 
 /// A segment of 64 KiB, mostly full: batches with records of many lengths and of all kinds, all of
 /// them attested.
@@ -68,10 +69,13 @@ fn walk_all(
     let read: Vec<usize> = walk.lengths().map(|(index, _)| index).collect();
     for (index, bytes) in files.values().enumerate() {
         if read.contains(&index) {
-            walk.read(index, bytes, &mut |_, entries: &[Entry<'_>]| {
+            walk.enter(index);
+            let mut reader = Reader::new(bytes, walk.header(index).salt);
+            walk.read(&mut reader, &mut |_, entries: &[Entry<'_>]| {
                 puts.extend(entries.iter().map(|entry| origin(entry).0));
                 Ok(())
             })?;
+            walk.leave()?;
         } else {
             walk.pass(index)?;
         }
