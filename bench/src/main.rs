@@ -67,7 +67,7 @@ enum Command {
         /// Every ring of the scenario gets a twin called NAME-beside, which runs the other build.
         /// Both take their turns right after each other. For each load the result shows the cost in
         /// this build divided by the cost in the other. A ratio above 1.03 misses the goal.
-        /// A scenario whose own goals name twins, such as `valkey`, measures and judges only those.
+        /// A scenario whose own goals name twins measures and judges only those.
         #[arg(long, value_name = "DIR")]
         beside: Option<PathBuf>,
         /// The program that sends the requests

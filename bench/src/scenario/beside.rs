@@ -119,7 +119,15 @@ mod tests {
 
     #[test]
     fn goals_that_name_twins_choose_their_turns() {
-        let mut scenario = Scenario::parse(built_in::text("valkey").unwrap()).unwrap();
+        let goal = r#"
+            [[goal]]
+            name = "over the other build"
+            measure = "rate"
+            of = "ring-plain/plain-get-d16"
+            over = "ring-local-beside/plain-get-d16"
+            "#;
+        let mut scenario =
+            Scenario::parse(&[built_in::text("valkey").unwrap(), goal].concat()).unwrap();
         scenario.keep_only(&["plain-get-d16".to_owned()]).unwrap();
         let goals = scenario.goal.clone();
         assert_eq!(scenario.absent_twins().count(), 1);
