@@ -222,9 +222,12 @@ pub(crate) const ADMIN_CONNECTIONS_MAX: usize = 64;
 /// Connections to both that may watch keys, and so last for hours.
 pub(crate) const WATCHERS_MAX: usize = ADMIN_CONNECTIONS_MAX / 2;
 
-/// The grace of an HTTPS client for each step before its first request. A pool with one thread prepares all its
-/// connections before it sends anything.
-pub(crate) const HTTPS_STEP_MIN: Duration = Duration::from_secs(2);
+/// Time for which a silent HTTPS client waits in the kernel, where it takes no place. A pool with one thread opens all
+/// its connections before it sends on any, and may need 10 ms for each.
+pub(crate) const HTTPS_SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// The grace of such a client for each further step before its first request.
+pub(crate) const HTTPS_STEP_MIN: Duration = Duration::from_secs(4);
 
 /// Time after which a full HTTP server looks again for a connection whose grace is over.
 pub(crate) const PLACE_PAUSE: Duration = Duration::from_millis(20);

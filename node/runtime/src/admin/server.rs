@@ -33,7 +33,7 @@ use super::{kv, questions, router, serving, values_router};
 use crate::admission::rate_limits::{Client, RateLimits, Service};
 use crate::io::socket;
 use crate::limits::{
-    ACCEPT_PAUSE, ADMIN_PEER_DEADLINE, HTTPS_STEP_MIN, LINGER_DEADLINE, PLACE_PAUSE,
+    ACCEPT_PAUSE, ADMIN_PEER_DEADLINE, HTTPS_SILENCE_MAX, LINGER_DEADLINE, PLACE_PAUSE,
     RECEIVE_BYTES_MIN, REST_MIN, time_earned,
 };
 use crate::node::Node;
@@ -90,6 +90,9 @@ impl Server {
             Ok(listener) => listener,
             Err(error) => return tracing::error!(%error, "cannot start an HTTP server"),
         };
+        if self.service == Service::Http && self.node.current().identity.clients.is_some() {
+            socket::defer_accept(&listener, HTTPS_SILENCE_MAX);
+        }
         let mut seats = Seats::new();
         loop {
             let Ok((stream, peer)) = listener.accept().await else {
@@ -127,12 +130,7 @@ impl Server {
         };
         // The time in the kernel's queue counts. Otherwise a newcomer would wait there until all silent
         // connections before it have had their grace.
-        let grace = if visitor.has_tls {
-            HTTPS_STEP_MIN
-        } else {
-            REST_MIN
-        };
-        seat.await_client(grace.saturating_sub(socket::age(&stream)));
+        seat.await_client(REST_MIN.saturating_sub(socket::age(&stream)));
         if let Some(clients) = clients {
             let stream = tokio::select! {
                 biased;

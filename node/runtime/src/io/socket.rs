@@ -254,6 +254,23 @@ impl Closer {
     }
 }
 
+/// Lets the kernel keep each new connection until it sends something, or for about `patience`.
+#[expect(unsafe_code, reason = "no safe interface has this call")]
+pub(crate) fn defer_accept(listener: impl AsFd, patience: Duration) {
+    let seconds = patience.as_secs() as libc::c_int;
+    // SAFETY: the descriptor is open as long as `listener`, and the call reads one `c_int`. If it fails,
+    // connections are accepted at once.
+    unsafe {
+        libc::setsockopt(
+            listener.as_fd().as_raw_fd(),
+            libc::IPPROTO_TCP,
+            libc::TCP_DEFER_ACCEPT,
+            (&raw const seconds).cast(),
+            size_of_val(&seconds) as libc::socklen_t,
+        );
+    }
+}
+
 /// The time that a connection has spent in the kernel's queue. Call this before the first send.
 pub(crate) fn age(socket: impl AsFd) -> Duration {
     Duration::from_millis(tcp_info(socket).tcpi_last_data_sent.into())

@@ -63,7 +63,9 @@ fn free_when_full(hosts: &Hosts) {
     client.check(&fill);
     for (round, pipeline) in [first, free].iter().enumerate() {
         fill_up(&mut client, round);
-        let refused = client.ask(&[&["APPEND", "word", &value[..3_000]]]).unwrap();
+        let refused = client
+            .ask(&[&["APPEND", "word", &value[..30_000]]])
+            .unwrap();
         assert!(is_oom(&refused), "{refused:?}");
         client.check(pipeline);
     }

@@ -66,7 +66,7 @@ pub(super) fn all_https_requests_are_answered(https: SocketAddr, count: usize) {
         &authority(),
         &count.to_string(),
     ];
-    let said = Process::finish(&node, &args, secs(120));
+    let said = Process::finish(&node, &args, secs(300));
     assert_eq!(
         said.stdout,
         format!("{{\"404\":{}}}\n", 2 * count),

@@ -234,7 +234,7 @@ fn thousands_of_clients_that_never_finish_tls_keep_nobody_out() {
         stream.write_all(&[0x16]).expect("it is open");
         stream
     }));
-    // With the usual grace for each of them, this client would wait for half a minute.
+    // With the usual grace for each of them, this client would wait for a minute.
     if let Some(said) = secure.curl(&["--max-time", "20"]) {
         assert_eq!(said.code, Some(0), "{said:?}");
     }
