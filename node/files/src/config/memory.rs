@@ -20,7 +20,24 @@ pub const fn resident_sum(memory_max: u64, buffers_max: u64) -> u64 {
 #[doc(hidden)]
 #[must_use]
 pub const fn resident_of_shards(memory_max: u64, buffers_max: u64, shards: u8) -> u64 {
-    resident_sum(memory_max, buffers_max) + shards.saturating_sub(4) as u64 * (8 << 20)
+    resident_sum(memory_max, buffers_max) + further_shards_bytes(shards)
+}
+
+/// [`BASE_BYTES`] covers the first shards.
+const fn further_shards_bytes(shards: u8) -> u64 {
+    shards.saturating_sub(BASE_SHARDS) as u64 * SHARD_BYTES
+}
+
+/// The part of a limit from which the defaults are derived. `memory_max` and `buffers_max` are those that the
+/// whole limit would give. They stay if they fit without the allocator's margin, because a node may not
+/// start with less memory than it had.
+pub(super) fn beside_shards(limit: u64, shards: u8, memory_max: u64, buffers_max: u64) -> u64 {
+    let rest = limit.saturating_sub(further_shards_bytes(shards));
+    if memory_max + buffers_max + BASE_BYTES <= rest {
+        limit
+    } else {
+        rest
+    }
 }
 
 /// The largest `memory_max` for a limit, in whole MiB. A small node needs less than
@@ -77,6 +94,9 @@ pub(super) const BUFFERS_BYTES_MIN: u64 = 16 << 20;
 pub(super) const BUFFERS_BYTES_PER_SHARD: u64 = 32 << 20;
 const SMALL_BUFFERS_BYTES: u64 = 32 << 20;
 const BASE_BYTES: u64 = 88 << 20;
+const BASE_SHARDS: u8 = 4;
+/// The tables, the log's batches and the heap of a shard, as `cargo bench --bench footprint` shows them.
+const SHARD_BYTES: u64 = 12 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -102,6 +122,16 @@ mod tests {
             ("4:memory:/\n0::/", None),
         ] {
             assert_eq!(limit_of(groups, mount.path()), limit, "{groups}");
+        }
+    }
+
+    #[test]
+    fn defaults_shrink_only_for_shards_that_they_leave_no_room_for() {
+        let (limit, buffers_max) = (1 << 30, SMALL_BUFFERS_BYTES);
+        let default = |shards| within(beside_shards(limit, shards, within(limit), buffers_max));
+        assert_eq!([1, 4, 16].map(default), [716 << 20; 3]);
+        for shards in [24, 64] {
+            assert!(resident_of_shards(default(shards), buffers_max, shards) <= limit);
         }
     }
 

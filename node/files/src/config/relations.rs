@@ -106,7 +106,16 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
     {
         setting.text = show_duration(config.reach_timeout * 2 / 5);
     }
-    let limit = memory::cgroup_limit();
+    let limit = memory::cgroup_limit().map(|limit| {
+        let memory_max = match settings["memory_max"].is_default() {
+            true => config.memory_max.min(memory::within(limit)),
+            false => config.memory_max,
+        };
+        let buffers_max = config
+            .buffers_max
+            .min(memory::buffers_within(limit, memory_max));
+        memory::beside_shards(limit, config.shards, memory_max, buffers_max)
+    });
     if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
         && let Some(fitting) = limit.map(memory::within)
         && fitting < config.memory_max

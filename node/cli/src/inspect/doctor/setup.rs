@@ -156,7 +156,7 @@ fn exposure(config: &Config) -> Finding {
 fn memory(config: &Config) -> Option<Finding> {
     let (limit, needed) = (
         memory::cgroup_limit()?,
-        memory::resident_sum(config.memory_max, config.buffers_max),
+        memory::resident_of_shards(config.memory_max, config.buffers_max, config.shards),
     );
     let detail = format!(
         "the cgroup allows {} MiB; a full node takes up to {} MiB, with {} MiB of memory_max and {} MiB of buffers_max",
@@ -169,7 +169,7 @@ fn memory(config: &Config) -> Option<Finding> {
         Finding::warn(
             "memory",
             detail,
-            "raise the limit or lower these settings, or the kernel may stall or kill the node",
+            "raise the limit or lower these settings or `shards`, or the kernel may stall or kill the node",
         )
     } else {
         Finding::fine("memory", detail)
