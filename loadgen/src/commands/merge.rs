@@ -12,7 +12,7 @@ use driver::run::timeline::Timeline;
 use driver::run::{Outcome, RunError, begin_log, digest, make_dir, outages, output};
 use reporting::conditions::differences;
 use reporting::folder::{Folder, FolderError};
-use reporting::verdict::{EXCUSED_ABSENCES, STRICT};
+use reporting::verdict::{EXCUSED_ABSENCES, FOREIGN_VALUES, STRICT};
 use reporting::{
     Bottleneck, Generator, HLOG_FILE, IntervalStats, Outage, Percentiles, RingMode, SCHEMA,
     SUMMARY_FILE, Summary, Workload,
@@ -121,6 +121,7 @@ pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outco
     };
     summary.set_metric(STRICT, "flag", sum(STRICT).min(1));
     summary.set_metric(EXCUSED_ABSENCES, "values", sum(EXCUSED_ABSENCES));
+    summary.set_metric(FOREIGN_VALUES, "values", sum(FOREIGN_VALUES));
     let mode = summaries.iter().find_map(|it| RingMode::of(it));
     summary
         .metrics
