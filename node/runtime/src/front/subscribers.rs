@@ -128,15 +128,15 @@ impl Subscribers {
         let (buffers, memory) = (&shell.admission.buffers, &shell.admission.memory);
         let own_bytes = client.account.memory.held();
         let unread_bytes = own_bytes + client.queue.borrow().message_bytes();
-        if unread_bytes <= SCARCE_BYTES_MAX || buffers.has_backlog_room() {
-            return unread_bytes > UNREAD_BYTES_MAX;
-        }
-        // A subscriber that reads must not pay for the memory of other clients.
-        let are_messages_to_blame =
-            own_bytes > SCARCE_BYTES_MAX || self.unread.taken() > buffers.equal_part() / 2;
-        unread_bytes > UNREAD_BYTES_MAX
-            || client.has_stopped_reading(shell.last_turn())
-            || memory.free() == 0 && are_messages_to_blame
+        // A subscriber must not pay for the memory of other clients.
+        let is_to_blame = own_bytes > SCARCE_BYTES_MAX
+            || unread_bytes > SCARCE_BYTES_MAX && self.unread.taken() > buffers.equal_part() / 2;
+        // Those that have stopped reading go first, which usually leaves room for the others.
+        let is_scarce = || match client.has_stopped_reading(shell.last_turn()) {
+            true => !buffers.has_backlog_room(),
+            false => memory.free() == 0,
+        };
+        unread_bytes > UNREAD_BYTES_MAX || is_to_blame && is_scarce()
     }
 
     fn wake(&self, key: &Key) {

@@ -22,7 +22,7 @@ impl Shard {
         self.is_moving = is_moving;
     }
 
-    /// Repeats a `write` that has failed with `error`, if its `records` are entitled to a higher cap.
+    /// Repeats a `write` that has failed with `error`, if its `records` may pass the cap.
     #[cold]
     pub(super) fn retry_if_freeing<T>(
         &mut self,
@@ -31,14 +31,14 @@ impl Shard {
         write: impl FnOnce(&mut Self) -> Result<T, WriteError>,
     ) -> Result<T, WriteError> {
         let is_full = matches!(error, WriteError::Store(PutError::Full { .. }));
-        match is_full.then(|| self.cap_for(records)) {
-            Some(cap) if cap > self.store.memory_max() => self.with_cap(cap, write),
-            _ => Err(error),
+        match is_full && self.may_pass_cap(records) {
+            true => self.with_cap(u64::MAX, write),
+            false => Err(error),
         }
     }
 
-    fn cap_for(&self, records: &[Record<'_>]) -> u64 {
-        let (mut new_bytes, mut old_bytes, mut deleted_bytes, mut longer) = (0, 0, 0, 0);
+    fn may_pass_cap(&self, records: &[Record<'_>]) -> bool {
+        let (mut new_bytes, mut old_bytes, mut longer) = (0, 0, 0);
         for record in records {
             let (old, old_end) = self.newest_bytes(&record.key).unwrap_or_default();
             old_bytes += old - old_end;
@@ -46,19 +46,13 @@ impl Shard {
                 let new = HEAD_BYTES + record.stored_bytes();
                 new_bytes += new - record.end_bytes();
                 longer += usize::from(new > old);
-            } else {
-                deleted_bytes += old as u64;
             }
         }
-        let cap = self.store.memory_max();
-        match extended(cap).checked_sub(self.value_bytes()) {
-            _ if longer == 0 => u64::MAX,
-            Some(_) if new_bytes <= old_bytes => u64::MAX,
-            Some(reserve) if self.is_moving && longer < records.len() => {
-                reserve.saturating_add(self.store.bytes_used() + deleted_bytes)
-            }
-            _ => cap,
-        }
+        let growth = new_bytes.saturating_sub(old_bytes);
+        let is_entitled = growth == 0 || self.is_moving && longer < records.len();
+        // The values do not include the writes in flight, each of which may add as much.
+        let expected = self.value_bytes() + (growth * (self.in_flight.len() + 1)) as u64;
+        longer == 0 || is_entitled && expected <= extended(self.store.memory_max())
     }
 
     /// The memory of the newest value of a key, and the part of it that holds its end.

@@ -64,7 +64,7 @@ fn free_when_full(hosts: &Hosts) {
     for (round, pipeline) in [first, free].iter().enumerate() {
         fill_up(&mut client, round);
         let refused = client
-            .ask(&[&["APPEND", "word", &value[..30_000]]])
+            .ask(&[&["APPEND", "word", &value[..100_000]]])
             .unwrap();
         assert!(is_oom(&refused), "{refused:?}");
         client.check(pipeline);
