@@ -564,7 +564,7 @@ impl Shard {
         self.recovered = Some(reading.recovery.report().clone());
         self.store.set_memory_max(reading.memory_max);
         // Moves may fill the cap for copies, and values may then still grow within their slots.
-        let values_max = extended(reading.memory_max).saturating_add(reading.memory_max / 8);
+        let values_max = extended(reading.memory_max).saturating_add(reading.memory_max / 16);
         let excess = reading
             .excess
             .take()

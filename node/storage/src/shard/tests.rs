@@ -252,17 +252,17 @@ fn a_recovery_prepares_for_all_records_of_the_log_and_frees_what_they_do_not_nee
 #[test]
 fn lifetimes_do_not_let_a_full_shard_outgrow_its_next_start() {
     let (mut disk, now) = (MemoryDisk::default(), Now::at_ms(1_000));
-    let (mut shard, mut writes) = (started(&mut disk, 1_000), 0);
+    let (mut shard, mut stamp) = (started(&mut disk, 1_000), version(1_000, 0).stamp);
     let mut put = |shard: &mut Shard, number: usize, bytes, expiry_ms| {
-        writes += 1;
+        stamp += 1;
         let record = Record::new(
             Key::from_name(number.to_string()),
-            version(1_000, writes),
+            Version { stamp, source: 7 },
             expiry_ms,
             &[7; 2_000][..bytes],
         );
         let applied = shard.apply(&record, None, now);
-        if writes % 100 == 0 {
+        if stamp.is_multiple_of(100) {
             run(shard, &mut disk, now);
         }
         applied.is_ok()

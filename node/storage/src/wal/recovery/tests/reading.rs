@@ -54,9 +54,10 @@ fn a_record_longer_than_a_read_is_found_also_behind_damage() {
 fn short_and_interrupted_reads_are_gone_on_with() {
     let files = large();
     let whole = recover_files(&files, config(false), |_, _| None);
+    let mut interrupted = std::collections::BTreeSet::new();
     let outcome = recover_files(&files, config(false), |job, range| match job % 3 {
         0 | 2 if range.end - range.start > 3 * BLOCK as u64 => Some(Ok(3 * BLOCK as u64 + 7)),
-        1 => Some(Err(error(DiskErrorKind::Interrupted))),
+        1 if interrupted.insert(range.start) => Some(Err(error(DiskErrorKind::Interrupted))),
         _ => None,
     });
     assert_eq!((outcome.start, outcome.puts), (whole.start, whole.puts));
