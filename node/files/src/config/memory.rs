@@ -28,28 +28,32 @@ const fn further_shards_bytes(shards: u8) -> u64 {
     shards.saturating_sub(BASE_SHARDS) as u64 * SHARD_BYTES
 }
 
-/// The part of a limit from which the defaults are derived. `memory_max` and `buffers_max` are those that the
-/// whole limit would give. They stay if they fit without the allocator's margin, because a node may not
-/// start with less memory than it had.
-pub(super) fn beside_shards(limit: u64, shards: u8, memory_max: u64, buffers_max: u64) -> u64 {
-    let rest = limit.saturating_sub(further_shards_bytes(shards));
-    if memory_max + buffers_max + BASE_BYTES <= rest {
-        limit
-    } else {
-        rest
+/// The default `memory_max` under a limit, if it would be `usual` without one. Further shards lower it only if it
+/// does not even fit without the allocator's margin, because a full node may not start with less than it had.
+pub(super) fn default_memory(usual: u64, limit: u64, shards: u8) -> u64 {
+    let (fitting, rest) = (
+        usual.min(within(limit)),
+        limit.saturating_sub(further_shards_bytes(shards)),
+    );
+    match fitting + BUFFERS_BYTES_MIN + BASE_BYTES <= rest {
+        true => fitting,
+        false => fitting.min(within(rest)),
     }
 }
 
 /// The largest `memory_max` for a limit, in whole MiB. A small node needs less than
 /// [`resident_max`], so it gets a quarter of the limit.
-pub(super) fn within(limit: u64) -> u64 {
+fn within(limit: u64) -> u64 {
     (limit.saturating_sub(resident_max(0)) / 5 * 4).max(limit / 4) >> 20 << 20
 }
 
 /// The `buffers_max` that a full store leaves of a limit, in whole MiB, but at least the smallest
 /// one. The buffers give way because a node does not start with more records than `memory_max`.
-pub(super) fn buffers_within(limit: u64, memory_max: u64) -> u64 {
-    (limit.saturating_sub(resident_sum(memory_max, 0)) / 5 * 4).max(BUFFERS_BYTES_MIN) >> 20 << 20
+pub(super) fn buffers_within(limit: u64, memory_max: u64, shards: u8) -> u64 {
+    let beside_store = limit.saturating_sub(resident_sum(memory_max, 0)) / 5 * 4;
+    let beside_shards =
+        limit.saturating_sub(memory_max + BASE_BYTES + further_shards_bytes(shards));
+    beside_store.min(beside_shards).max(BUFFERS_BYTES_MIN) >> 20 << 20
 }
 
 /// The lowest memory limit of this process's cgroup and those above it. `memory.high` counts too,
@@ -128,8 +132,12 @@ mod tests {
     #[test]
     fn defaults_shrink_only_for_shards_that_they_leave_no_room_for() {
         let (limit, buffers_max) = (1 << 30, SMALL_BUFFERS_BYTES);
-        let default = |shards| within(beside_shards(limit, shards, within(limit), buffers_max));
-        assert_eq!([1, 4, 16].map(default), [716 << 20; 3]);
+        let default = |shards| default_memory(1 << 30, limit, shards);
+        assert_eq!([1, 4, 20].map(default), [716 << 20; 3]);
+        assert_eq!(
+            [16, 20].map(|it| buffers_within(limit, 716 << 20, it) >> 20),
+            [32, 28]
+        );
         for shards in [24, 64] {
             assert!(resident_of_shards(default(shards), buffers_max, shards) <= limit);
         }

@@ -106,18 +106,10 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
     {
         setting.text = show_duration(config.reach_timeout * 2 / 5);
     }
-    let limit = memory::cgroup_limit().map(|limit| {
-        let memory_max = match settings["memory_max"].is_default() {
-            true => config.memory_max.min(memory::within(limit)),
-            false => config.memory_max,
-        };
-        let buffers_max = config
-            .buffers_max
-            .min(memory::buffers_within(limit, memory_max));
-        memory::beside_shards(limit, config.shards, memory_max, buffers_max)
-    });
+    let limit = memory::cgroup_limit();
     if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
-        && let Some(fitting) = limit.map(memory::within)
+        && let Some(fitting) =
+            limit.map(|it| memory::default_memory(config.memory_max, it, config.shards))
         && fitting < config.memory_max
     {
         config.memory_max = fitting.max(u64::from(config.shards) << 21);
@@ -135,7 +127,7 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
         && let Some(limit) = limit
     {
         config.buffers_max =
-            memory::buffers_within(limit, config.memory_max).min(config.buffers_max);
+            memory::buffers_within(limit, config.memory_max, config.shards).min(config.buffers_max);
         setting.text = show_size(config.buffers_max);
     }
     if settings["virtual_nodes"].is_auto() {
