@@ -1,5 +1,5 @@
 //! The places of an HTTP server's connections. While newcomers wait for one, each answer tells its client to
-//! connect anew, and connections without a request are closed after a grace. So no request is lost.
+//! connect anew, and connections without a request are closed after a grace.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -15,6 +15,8 @@ use crate::limits::{ADMIN_CONNECTIONS_MAX, HTTPS_STEP_MIN, PLACE_PAUSE};
 pub(super) struct Seats {
     free: Arc<Semaphore>,
     taken: Vec<Weak<Seat>>,
+    /// When a newcomer last had to wait.
+    crowded_at: Instant,
     crowd: Arc<Crowd>,
 }
 
@@ -39,17 +41,23 @@ impl Seats {
         Self {
             free: Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX)),
             taken: Vec::new(),
+            crowded_at: Instant::now(),
             crowd: Arc::default(),
         }
     }
 
     /// Waits for a place.
     pub(super) async fn take(&mut self) -> Arc<Seat> {
+        if self.crowded_at.elapsed() > HTTPS_STEP_MIN {
+            // Any flood is over.
+            self.crowd.stalled.store(0, Relaxed);
+        }
         let permit = loop {
             if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
                 break permit;
             }
             self.crowd.is_waiting.store(true, Relaxed);
+            self.crowded_at = Instant::now();
             let overdue = self
                 .taken
                 .iter()

@@ -254,7 +254,7 @@ impl ApiConnections {
         }
     }
 
-    /// Takes the buffers of the connections that have been idle `since` that time, and those of subscribers that
+    /// Takes the buffers of the connections that have been idle `since` that time, and closes subscribers that
     /// have stopped reading while others need the memory.
     pub(crate) fn shrink_idle(&self, since: Duration) {
         let places = self.places.borrow();

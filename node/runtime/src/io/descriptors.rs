@@ -38,7 +38,8 @@ impl ConnectionsMax {
 
     /// The accepted links from which on further native clients would take the places for new links of peers.
     pub(crate) fn of_clients(&self) -> usize {
-        (self.accepted - accepts_per_turn(self.accepted)).max(CONNECTIONS_MIN)
+        // Handshakes in the last places of all are closed early.
+        (self.accepted - 2 * accepts_per_turn(self.accepted)).max(CONNECTIONS_MIN)
     }
 
     /// Raises the limit of open files as far as possible and divides it between `shards` cores. The
