@@ -9,6 +9,8 @@ use proto::version::Version;
 
 use super::*;
 use crate::store::record::Record;
+use crate::wal::buffer::Buffer;
+use crate::wal::cipher::MasterKey;
 use crate::wal::entry::Entry;
 use crate::wal::log::LogStart;
 use crate::wal::memory_disk::MemoryDisk;
@@ -245,6 +247,43 @@ fn a_recovery_prepares_for_all_records_of_the_log_and_frees_what_they_do_not_nee
     assert_eq!(used, needed);
     for tag in 0..=u8::MAX {
         assert_eq!(read(&shard, tag, 1_000), read(&writer, tag, 1_000));
+    }
+}
+
+#[test]
+fn batches_across_the_reads_of_a_recovery_are_found_with_and_without_a_key() {
+    let secrets = Encryption {
+        key: MasterKey::new([1; 32]),
+        entropy: [2; 32],
+    };
+    for encryption in [None, Some(secrets)] {
+        let (mut disk, now) = (MemoryDisk::default(), Now::at_ms(1_000));
+        let (mut config, mut log) = (CONFIG, LOG);
+        (config.memory_max, log.segment_bytes) = (32 << 20, 2 << 20);
+        let values = [100_000, 200_000, 1, 900_000, 250_000, 700_000, 5_000].map(|it| vec![7; it]);
+        let mut shard = Shard::with_encrypted_log(config, log, encryption.clone(), &[]);
+        run(&mut shard, &mut disk, now);
+        for (tag, value) in (0..).zip(&values) {
+            shard
+                .apply(
+                    &Record::new(key(tag), version(1_000, 1), 0, value),
+                    None,
+                    now,
+                )
+                .unwrap();
+            run(&mut shard, &mut disk, now);
+        }
+        let mut shard = Shard::with_encrypted_log(config, log, encryption, &disk.files());
+        while let Phase::Recovering(_) = shard.phase() {
+            let jobs = Vec::from_iter(std::iter::from_fn(|| shard.poll_job(now)));
+            let done = Vec::from_iter(jobs.into_iter().map(|it| disk.carry_out(it)));
+            let ahead: usize = done.iter().flat_map(|it| &it.buffer).map(Buffer::len).sum();
+            assert!((1..=512 << 10).contains(&ahead), "{ahead} bytes at once");
+            done.into_iter().for_each(|it| shard.handle_disk(it, now));
+        }
+        for (tag, value) in (0..).zip(&values) {
+            assert!(shard.store.get(&key(tag), 1_000).unwrap().value == value);
+        }
     }
 }
 
