@@ -53,3 +53,7 @@ pub mod wal;
 
 /// A value that needs no allocation if it is as short as most counters.
 pub type ShortValue = smallvec::SmallVec<[u8; 16]>;
+
+/// The quick tier does not optimise unit tests, so its sweeps take one of so many cases. The long tier takes all.
+#[cfg(test)]
+const SWEEP_STEP: u32 = if cfg!(debug_assertions) { 5 } else { 1 };

@@ -530,7 +530,7 @@ fn op_with_steps() -> impl Strategy<Value = Op> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / crate::SWEEP_STEP, failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn a_store_does_what_its_model_does(ops in proptest::collection::vec(op(), 1..120)) {

@@ -415,7 +415,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..Default::default() })]
+        #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / crate::SWEEP_STEP, failure_persistence: None, ..Default::default() })]
 
         #[test]
         fn what_was_admitted_fits_when_it_comes(

@@ -133,7 +133,11 @@ fn flipped_bits_in_a_recycled_segment_lose_no_record_silently() {
     for (place, byte) in made.bytes[at..].iter_mut().enumerate() {
         *byte = (place % 251) as u8;
     }
-    flip_each(&[&made], made.name(), (0..at * 8).step_by(11));
+    flip_each(
+        &[&made],
+        made.name(),
+        (0..at * 8).step_by(11 * crate::SWEEP_STEP as usize),
+    );
 }
 
 #[test]
@@ -157,7 +161,11 @@ fn flipped_bits_in_a_log_with_a_past_lose_no_record_silently() {
     assert_eq!(whole.sealed(), [(1, 1, 4), (3, 5, 11), (4, 12, 17)]);
     for made in all {
         let bits = made.at * 8;
-        let [_, refused] = flip_each(&all, made.name(), (0..bits).step_by(7));
+        let [_, refused] = flip_each(
+            &all,
+            made.name(),
+            (0..bits).step_by(7 * crate::SWEEP_STEP as usize),
+        );
         assert_eq!(refused > 0, made.header.number.0 != 2, "{}", made.name());
     }
 }

@@ -151,7 +151,7 @@ fn story(lives: &[Life]) -> (World, Outcome) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 400,
+        cases: 400 / crate::SWEEP_STEP,
         failure_persistence: None,
         ..ProptestConfig::default()
     })]
