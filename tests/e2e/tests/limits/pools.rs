@@ -113,14 +113,17 @@ fn await_buffers(hosts: &Hosts, bytes_max: usize) {
     });
 }
 
-/// Each worker sends two requests in a row. It prints how often each outcome occurs.
+/// Each worker sends two requests in a row. It prints how often each outcome occurs. Without a shared context, an agent
+/// computes for seconds between its connects and its first bytes. A pause stands for that, whatever the machine's speed.
 const AGENT: &str = r#"
 const https = require("https"), [url, ca, count] = process.argv.slice(1), outcomes = {};
-const agent = new https.Agent({ keepAlive: true, ca: require("fs").readFileSync(ca) });
+const secureContext = require("tls").createSecureContext({ ca: require("fs").readFileSync(ca) });
+const agent = new https.Agent({ keepAlive: true, secureContext });
 const ask = () => new Promise((end) => https
   .get(url, { agent }, (it) => it.resume().on("end", () => end(it.statusCode)))
   .on("error", (it) => end(it.message))
 ).then((it) => outcomes[it] = (outcomes[it] ?? 0) + 1);
 Promise.all(Array.from({ length: count }, () => ask().then(ask)))
   .then(() => console.log(JSON.stringify(outcomes)));
+process.nextTick(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2000));
 "#;
