@@ -35,7 +35,10 @@ fn main() {
             holds &= full_cache(&name, shards, memory_mib, (values, value_bytes));
         }
     }
-    holds &= !is_wanted("expired") || expired_cache(if is_full { 60_000 } else { 10 });
+    // With the longer lifetime, most values are evicted before they expire.
+    for lifetime_s in [1, 20].into_iter().filter(|_| is_wanted("expired")) {
+        holds &= expired_cache(if is_full { 60_000 } else { 10 }, lifetime_s);
+    }
     assert!(holds || !is_full, "a bound is missed");
 }
 
@@ -76,12 +79,12 @@ fn full_cache(name: &str, shards: u8, memory_mib: u64, values: (u64, usize)) -> 
 }
 
 /// A recovery keeps expired values for a while, because a later delta may prolong them.
-fn expired_cache(values: u64) -> bool {
-    let mut hosts = filled(4, 102, (values, 5_000), "20");
+fn expired_cache(values: u64, lifetime_s: u64) -> bool {
+    let mut hosts = filled(4, 102, (values, 5_000), &lifetime_s.to_string());
     let running = peak_mib(&hosts);
-    let restart = peak_after(&mut hosts, |_| deadline::pass(secs(20)));
+    let restart = peak_after(&mut hosts, |_| deadline::pass(secs(lifetime_s)));
     println!(
-        "footprint/expired: peaks of {running} MiB running, {restart} in a restart after all lifetimes"
+        "footprint/expired: peaks of {running} MiB running, {restart} in a restart after lifetimes of {lifetime_s} s"
     );
     restart * 100 <= running * 115
 }

@@ -200,13 +200,21 @@ fn gather(
     let mut shards = Vec::new();
     for (shard, path) in old.shards() {
         let config = layout.recovery(shard, is_salvage);
-        let read = reading::read_with_key(&path, config, old.key, watch, |entry| {
+        survivors.allow_second_pass();
+        let mut read = reading::read_with_key(&path, config.clone(), old.key, watch, |entry| {
             if manifest.needs_migration() {
                 survivors.migrate(entry, layout.tombstone_age)
             } else {
                 survivors.apply(entry)
             }
         })?;
+        if read.outcome.is_ok() && survivors.begin_second_pass() {
+            let again = reading::read_with_key(&path, config, old.key, watch, |entry| {
+                survivors.apply_again(entry)
+            })?;
+            // The survivors reflect the findings of the first pass.
+            read.outcome = again.outcome.and(read.outcome);
+        }
         match &read.outcome {
             Ok(start) => survivors.observe(start.stamp),
             Err(error) => {

@@ -34,10 +34,12 @@ pub use self::replay::{end_replay, restore};
 use self::standings::Standings;
 use super::slice::Slice;
 use super::store::record::RecordRef;
+#[doc(hidden)]
+pub use super::store::replay::second_pass;
 use super::store::{Eviction, Probe, PutError, Segments, Store, StoreLimits, Swept, flushes};
 use super::wal::cipher::Encryption;
 use super::wal::disk::{DiskDone, DiskJob};
-use super::wal::log::{AppendError, Dropped, Log, LogReport};
+use super::wal::log::{AppendError, Dropped, Log, LogReport, LogStart};
 use super::wal::names::Lsn;
 use super::wal::recovery::{FoundFile, Recovery, RecoveryError, RecoveryReport};
 use super::wal::settings::LogConfig;
@@ -88,6 +90,10 @@ enum Backing {
 /// A log that is being read.
 struct Recovering {
     recovery: Recovery,
+    /// The same again, until it is needed for a [`second_pass`].
+    again: Option<Recovery>,
+    /// During that pass, the findings of the first one, which the store reflects.
+    first: Option<(LogStart, RecoveryReport)>,
     config: LogConfig,
     encryption: Option<Encryption>,
     memory_max: u64,
@@ -213,10 +219,16 @@ impl Shard {
         let mut shard = Self::new(config);
         let memory_max = config.memory_max;
         shard.store.set_memory_max(extended(memory_max));
-        shard.backing = Backing::Recovering(Box::new(Recovering {
-            recovery: Recovery::new(log.recovery(), files)
+        second_pass::allow(&mut shard.store);
+        let recovery = || {
+            Recovery::new(log.recovery(), files)
                 .with_read_ahead((memory_max / CAP_BYTES_PER_READ_AHEAD) as usize)
-                .with_key(encryption.as_ref().map(|it| it.key)),
+                .with_key(encryption.as_ref().map(|it| it.key))
+        };
+        shard.backing = Backing::Recovering(Box::new(Recovering {
+            recovery: recovery(),
+            again: Some(recovery()),
+            first: None,
             encryption,
             config: log,
             memory_max,

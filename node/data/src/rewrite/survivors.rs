@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::slot::Slot;
 use proto::time::Now;
-use storage::shard::{end_replay, extended, restore};
+use storage::shard::{end_replay, extended, restore, second_pass};
 use storage::store::record::Record;
 use storage::store::{Store, StoreLimits};
 use storage::wal::entry::Entry;
@@ -96,6 +96,29 @@ impl Survivors {
         }
     }
 
+    /// Call this before a log that can be read twice.
+    pub(super) fn allow_second_pass(&mut self) {
+        self.stores.iter_mut().for_each(second_pass::allow);
+    }
+
+    /// Returns whether [`Survivors::apply_again`] has to get all entries of that log.
+    pub(super) fn begin_second_pass(&mut self) -> bool {
+        let mut is_needed = false;
+        for store in &mut self.stores {
+            is_needed |= second_pass::begin(store, self.now);
+        }
+        is_needed
+    }
+
+    pub(super) fn apply_again(&mut self, entry: &Entry<'_>) -> Result<(), String> {
+        let Entry::Record(record) = entry else {
+            return Ok(());
+        };
+        let shard = shard_of(record.key.slot(), self.stores.len());
+        second_pass::restore(&mut self.stores[shard], record, 0, self.now)
+            .map_err(|error| error.to_string())
+    }
+
     /// Call this after the last entry of each log. It fails if the log has only deltas of a value.
     pub(crate) fn end_log(&mut self) -> Result<(), RecoveryError> {
         let ends = self
@@ -146,7 +169,9 @@ fn shard_of(slot: Slot, shards: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use proto::key::Key;
+    use proto::label::Kind;
     use proto::version::Version;
+    use storage::store::delta::Delta;
     use storage::store::record::RecordRef;
 
     use super::*;
@@ -177,6 +202,30 @@ mod tests {
     fn found(survivors: &Survivors, tag: u8) -> Option<RecordRef<'_>> {
         let stores = survivors.stores();
         stores[shard_of(key(tag).slot(), stores.len())].get(&key(tag), NOW_MS)
+    }
+
+    #[test]
+    fn a_second_pass_finds_the_prolonged_values_of_each_shard() {
+        let mut survivors = Survivors::new(2, 1 << 20, 7, Now::at_ms(NOW_MS));
+        let long = vec![7; 20_000];
+        let change = Delta::encode(version(1), (Kind::String, long.len()), [(0, &b"x"[..])]);
+        let bases = (0..=u8::MAX).map(|tag| Record::new(key(tag), version(1), 9, &long));
+        let deltas = (1..9).map(|tag| Record {
+            kind: Kind::Hash,
+            ..Record::new(key(tag), version(2), 0, &change)
+        });
+        let log = Vec::from_iter(bases.chain(deltas).map(Entry::Record));
+        survivors.allow_second_pass();
+        log.iter().try_for_each(|it| survivors.apply(it)).unwrap();
+        assert!(survivors.begin_second_pass());
+        log.iter()
+            .try_for_each(|it| survivors.apply_again(it))
+            .unwrap();
+        survivors.end_log().unwrap();
+        assert_eq!(survivors.records(), 8);
+        for tag in 1..9 {
+            assert!(found(&survivors, tag).unwrap().value == [b"x", &long[1..]].concat());
+        }
     }
 
     /// The stamp of the version of key 1 that is left after these entries.

@@ -10,7 +10,9 @@ use proto::time::Now;
 use super::in_flight::Write;
 use super::replay::{end_replay, restore, restore_keeping};
 use super::standings::Standings;
-use super::{Applied, Backing, Found, Shard, ShardCounters, WriteError, extended, pending};
+use super::{
+    Applied, Backing, Found, Shard, ShardCounters, WriteError, extended, pending, second_pass,
+};
 use crate::store::delta::Delta;
 use crate::store::record::Record;
 use crate::store::size_class::WASTED_BYTES_MAX;
@@ -90,7 +92,12 @@ impl Shard {
             let before = *expired;
             self.take(found, record, slot, now, (expired, end_ms))
                 .or_else(|error| {
-                    self.retry_if_freeing(error, &[*record], |shard| {
+                    // A shortened lifetime has given the record an end, which takes memory too.
+                    let ended = Record {
+                        end_ms: record.end_ms.max(*end_ms),
+                        ..*record
+                    };
+                    self.retry_if_freeing(error, &[ended], |shard| {
                         // The search for room may have moved records.
                         let found = shard.pending().find(probe, &record.key);
                         shard.take(&found, record, slot, now, (&mut 0, end_ms))
@@ -508,6 +515,20 @@ impl Shard {
             return;
         };
         let (store, stamp, memory_max) = (&mut self.store, &mut self.stamp, reading.memory_max);
+        if reading.first.is_some() {
+            reading
+                .recovery
+                .handle_disk_grouped(done, |segment, entries| {
+                    let restored = entries.iter().try_for_each(|entry| match entry {
+                        Entry::Record(record) => {
+                            second_pass::restore(store, record, segment.0, now)
+                        }
+                        _ => Ok(()),
+                    });
+                    restored.map_err(|error| show_full(&error, memory_max))
+                });
+            return self.end_recovery(now);
+        }
         if let Some(records) = reading.recovery.poll_estimate() {
             store.expect_records(records);
         }
@@ -537,14 +558,9 @@ impl Shard {
                     put = restore(store, stamp, segment, entries, now);
                 }
                 if let (Err(error), None) = (&put, &reading.excess) {
-                    // A claim may have taken records beyond the cap, and its marks may still follow. Writes that
-                    // free memory pass the cap too, and may begin a page of each size class.
+                    // A claim may have taken records beyond the cap, and its marks may still follow.
                     reading.excess = Some(show_full(error, memory_max));
-                    store.set_memory_max(
-                        extended(memory_max)
-                            .saturating_mul(2)
-                            .saturating_add(WASTED_BYTES_MAX),
-                    );
+                    store.set_memory_max(highest_cap(memory_max));
                     put = restore(store, stamp, segment, entries, now);
                 }
                 put.map_err(|error| show_full(&error, memory_max))
@@ -561,7 +577,23 @@ impl Shard {
         let Some(outcome) = reading.recovery.poll_outcome() else {
             return;
         };
-        self.recovered = Some(reading.recovery.report().clone());
+        if let Some(again) = reading.again.take()
+            && let Ok(start) = &outcome
+            && second_pass::begin(&mut self.store, now)
+        {
+            reading.first = Some((start.clone(), reading.recovery.report().clone()));
+            reading.recovery = again;
+            // Whether the values of that pass fit is decided at its end.
+            reading
+                .excess
+                .get_or_insert_with(|| format!("this shard may use {} bytes", reading.memory_max));
+            return self.store.set_memory_max(highest_cap(reading.memory_max));
+        }
+        let (outcome, report) = match reading.first.take() {
+            Some((start, report)) => (outcome.map(|_| start), report),
+            None => (outcome, reading.recovery.report().clone()),
+        };
+        self.recovered = Some(report);
         self.store.set_memory_max(reading.memory_max);
         // Moves may fill the cap for copies, and values may then still grow within their slots.
         let values_max = extended(reading.memory_max).saturating_add(reading.memory_max / 16);
@@ -587,6 +619,14 @@ impl Shard {
             Err(error) => Backing::Failed(error),
         };
     }
+}
+
+/// The most memory that the records of a log can need. Writes that free memory pass even the cap of claims, and may
+/// begin a page of each size class.
+const fn highest_cap(memory_max: u64) -> u64 {
+    extended(memory_max)
+        .saturating_mul(2)
+        .saturating_add(WASTED_BYTES_MAX)
 }
 
 /// Whether a record changes nothing in a key whose newest one is `old`. A delta cannot be applied twice.

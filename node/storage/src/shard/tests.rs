@@ -278,7 +278,8 @@ fn batches_across_the_reads_of_a_recovery_are_found_with_and_without_a_key() {
             let jobs = Vec::from_iter(std::iter::from_fn(|| shard.poll_job(now)));
             let done = Vec::from_iter(jobs.into_iter().map(|it| disk.carry_out(it)));
             let ahead: usize = done.iter().flat_map(|it| &it.buffer).map(Buffer::len).sum();
-            assert!((1..=512 << 10).contains(&ahead), "{ahead} bytes at once");
+            assert!(!done.is_empty(), "the recovery stalls");
+            assert!(ahead <= 512 << 10, "{ahead} bytes at once");
             done.into_iter().for_each(|it| shard.handle_disk(it, now));
         }
         for (tag, value) in (0..).zip(&values) {
@@ -311,7 +312,7 @@ fn lifetimes_do_not_let_a_full_shard_outgrow_its_next_start() {
         (0..keys).all(|it| put(&mut shard, it, bytes, 2_000) && put(&mut shard, it, bytes + 8, 0))
     };
     let rounds = (96..400).step_by(8).take_while(|it| grows(*it)).count();
-    assert!((1..20).contains(&rounds), "{rounds}");
+    assert!((1..20).contains(&rounds), "{rounds} rounds of {keys} keys");
     assert!(put(&mut shard, 0, 1, 0), "a shorter value always passes");
     run(&mut shard, &mut disk, now);
     assert_eq!(started(&mut disk, 1_000).memory().records, keys as u64);

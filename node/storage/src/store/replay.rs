@@ -3,7 +3,10 @@
 //! Two things make deltas harder than whole values. A base may have expired by now, although a later
 //! delta has prolonged it. And compaction may have freed a base, whose rewrite then follows.
 
+pub mod second_pass;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use proto::key::{KEY_BYTES, Key};
 use proto::mark::{Standing, Term};
@@ -29,12 +32,16 @@ pub(super) struct Replay {
     orphans: BTreeMap<(Slot, Key), Orphan>,
     /// The slots whose last standing says that this host has no complete copy.
     incomplete: BTreeSet<Slot>,
+    /// `None` if the caller reads the log only once.
+    dropping: Option<second_pass::Dropping>,
 }
 
 struct Orphan {
     version: Version,
     expiry_ms: u64,
     segment: u64,
+    /// Whether its copy did not count at the time, so that a missing base is no damage.
+    is_excused: bool,
 }
 
 /// Ends a replay whose log has this greatest stamp. Returns a key whose value is missing although it
@@ -43,7 +50,8 @@ pub(crate) fn end(store: &mut Store, stamp: u64, now: Now) -> Option<(Key, u64)>
     let wall_ms = now.wall_ms.max(wall_ms(stamp));
     let replay = store.replay.take()?;
     let orphans = replay.orphans.into_iter();
-    let mut orphans = orphans.filter(|((slot, _), _)| !replay.incomplete.contains(slot));
+    let mut orphans =
+        orphans.filter(|((slot, _), it)| !it.is_excused && !replay.incomplete.contains(slot));
     let ((_, key), orphan) = orphans.find(|(_, it)| !is_expired(it.expiry_ms, wall_ms))?;
     Some((key, orphan.segment))
 }
@@ -57,12 +65,13 @@ pub(crate) fn note_standing(store: &mut Store, standing: &Standing, slots: Vec<S
     for slot in slots {
         if is_incomplete {
             store.replay.get_or_insert_default().incomplete.insert(slot);
-        } else if store
-            .replay
-            .as_mut()
-            .is_some_and(|it| it.incomplete.remove(&slot))
+        } else if let Some(replay) = &mut store.replay
+            && replay.incomplete.remove(&slot)
         {
-            drop_orphans(store, slot, |_, _| true);
+            // A second pass may still find their bases.
+            for (_, orphan) in replay.orphans.range_mut(keys_of(slot)) {
+                orphan.is_excused = true;
+            }
         }
     }
 }
@@ -153,19 +162,9 @@ fn note_whole(store: &mut Store, record: &Record<'_>, origin: Origin, is_gone: b
             !record.is_forget() && record.key.flushes(key) && it.stamp < record.version.stamp
         });
     }
-    if let Some(replay) = &mut store.replay
-        && let Some(orphan) = replay.orphans.get(&(slot(), record.key))
-        && (orphan.version <= record.version || record.is_forget())
-    {
-        replay.orphans.remove(&(slot(), record.key));
-    }
-    // No delta follows for a value that was replaced, deleted or evicted.
-    if let Some(replay) = store
-        .replay
-        .as_mut()
-        .filter(|it| record.is_forget() || !it.has_saved(record))
-    {
-        replay.expired.remove(&record.key);
+    if let Some(replay) = &mut store.replay {
+        replay.drop_older_orphan(slot(), record);
+        replay.drop_replaced(record);
     }
     if is_gone && is_expired_base(record, now) {
         store
@@ -185,6 +184,10 @@ fn restore_delta(
     now: Now,
 ) -> Result<bool, PutError> {
     let (key, place) = (record.key, store.place(probe, &record.key));
+    // A copy that was fetched again has the base that the earlier one lacked.
+    if let Some(replay) = &mut store.replay {
+        replay.drop_older_orphan(key.slot(), record);
+    }
     if !store.lacks_base(&place, record) {
         if !is_gone {
             return Ok(true);
@@ -199,19 +202,19 @@ fn restore_delta(
         return Ok(false);
     }
     let base = replay.expired.remove(&key);
-    let Some((base, segment)) = base.filter(|(it, _)| it.entry.version == delta.base) else {
+    let Some((mut whole, segment)) = base.filter(|(it, _)| it.entry.version == delta.base) else {
         let orphan = Orphan {
             version: record.version,
             expiry_ms: record.expiry_ms,
             segment: origin.segment,
+            is_excused: false,
         };
         replay.orphans.insert((key.slot(), key), orphan);
         return Ok(is_gone);
     };
-    let mut value = base.value.unwrap_or_default();
-    delta.apply(&mut value);
-    let mut whole = copy_of(&delta.whole(record, &[]));
-    whole.value = Some(value);
+    let base_bytes = whole.value.as_ref().map_or(0, Vec::len);
+    replay.added_bytes += delta.len.saturating_sub(base_bytes) as u64;
+    apply_delta(&mut whole, record, delta);
     let origin = Origin::new(origin.slot, segment);
     let put = match is_gone {
         true => Ok(true),
@@ -235,6 +238,13 @@ fn restore_delta(
     put
 }
 
+fn apply_delta(base: &mut Copied, record: &Record<'_>, delta: &Delta<'_>) {
+    let mut value = base.value.take().unwrap_or_default();
+    delta.apply(&mut value);
+    *base = copy_of(&delta.whole(record, &[]));
+    base.value = Some(value);
+}
+
 /// Keeps a copy of the value of a key, which is about to be removed.
 fn save(store: &mut Store, key: &Key) {
     if let Some(handle) = store.place(store.probe(key), key).handle {
@@ -250,23 +260,28 @@ pub(crate) fn drop_orphans(store: &mut Store, slot: Slot, is_gone: impl Fn(&Key,
     let Some(replay) = &mut store.replay else {
         return;
     };
-    let [first, last] = [0, u8::MAX].map(|it| (slot, Key::from_bytes([it; KEY_BYTES])));
-    let orphans = replay.orphans.range(first..=last);
+    let orphans = replay.orphans.range(keys_of(slot));
     let gone = orphans.filter(|((_, key), it)| is_gone(key, it.version));
     for place in Vec::from_iter(gone.map(|(place, _)| *place)) {
         replay.orphans.remove(&place);
     }
 }
 
+fn keys_of(slot: Slot) -> RangeInclusive<(Slot, Key)> {
+    let [first, last] = [0, u8::MAX].map(|it| (slot, Key::from_bytes([it; KEY_BYTES])));
+    first..=last
+}
+
 /// No delta follows for a value that had expired long before the log got this stamp. A wrong clock
 /// may have given the stamp, so it is trusted only if memory is at stake.
 pub(crate) fn prune_expired(store: &mut Store, stamp: u64) {
-    let bytes_max = (store.memory_max / 8).min(PRUNE_BYTES_MAX);
-    if let Some(replay) = store
-        .replay
-        .as_mut()
-        .filter(|it| it.added_bytes > bytes_max)
-    {
+    let used_bytes = store.bytes_used();
+    let Some(replay) = &mut store.replay else {
+        return;
+    };
+    if replay.dropping.is_some() {
+        replay.drop_bases(stamp, used_bytes);
+    } else if replay.added_bytes > (store.memory_max / 8).min(PRUNE_BYTES_MAX) {
         let by_ms = wall_ms(stamp).saturating_sub(PRUNE_MARGIN_MS);
         replay
             .expired
@@ -276,6 +291,21 @@ pub(crate) fn prune_expired(store: &mut Store, stamp: u64) {
 }
 
 impl Replay {
+    fn drop_older_orphan(&mut self, slot: Slot, record: &Record<'_>) {
+        if let Some(orphan) = self.orphans.get(&(slot, record.key))
+            && (orphan.version <= record.version || record.is_forget())
+        {
+            self.orphans.remove(&(slot, record.key));
+        }
+    }
+
+    /// No delta follows for a value that was replaced, deleted or evicted.
+    fn drop_replaced(&mut self, record: &Record<'_>) {
+        if record.is_forget() || !self.has_saved(record) {
+            self.expired.remove(&record.key);
+        }
+    }
+
     fn has_saved(&self, record: &Record<'_>) -> bool {
         self.expired
             .get(&record.key)

@@ -160,6 +160,62 @@ fn a_delta_without_its_base_is_refused_and_in_a_log_is_damage() {
     );
 }
 
+/// The log has twice as many bytes of expired values as the store may hold.
+#[test]
+fn a_prolonged_value_is_found_in_a_second_pass_if_its_base_had_no_room() {
+    let [first, second, third] = [1, 2, 3].map(|it| version(1_000, it));
+    let [one, two] = [(first, 0), (second, 1)]
+        .map(|(base, at)| Delta::encode(base, (Kind::String, LONG.len()), [(at, &b"x"[..])]));
+    let (mut disk, now) = (MemoryDisk::default(), Now::at_ms(1_000));
+    let mut writer = Shard::with_log(
+        ShardConfig {
+            memory_max: 1 << 24,
+            ..CONFIG
+        },
+        LogConfig {
+            space_percent: u32::MAX,
+            ..LOG
+        },
+        &[],
+    );
+    let bases = (0..700).map(|it| Record::new(name(it), first, 2_000, &LONG));
+    let later = [
+        delta(name(0), second, 3_000, &one),
+        delta(name(0), third, 90_000, &two),
+        delta(name(1), second, 3_000, &one),
+        delta(name(2), second, 90_000, &one),
+        Record::tombstone(name(2), third, 0),
+    ];
+    run(&mut writer, &mut disk, now);
+    for record in bases.chain(later) {
+        writer.apply(&record, None, now).unwrap();
+        run(&mut writer, &mut disk, now);
+    }
+    let (mut shard, now, mut has_second_pass) = (
+        Shard::with_log(CONFIG, LOG, &disk.files()),
+        Now::at_ms(5_000),
+        false,
+    );
+    while let Some(job) = shard.poll_job(now) {
+        shard.handle_disk(disk.carry_out(job), now);
+        has_second_pass |= matches!(&shard.backing, Backing::Recovering(it) if it.first.is_some());
+    }
+    assert!(has_second_pass && shard.is_serving());
+    // Compaction has to keep the value when it frees the segments of all bases.
+    for ms in (5..20).map(|it| it * 1_000) {
+        shard.handle_timeout(Now::at_ms(ms));
+        run(&mut shard, &mut disk, Now::at_ms(ms));
+    }
+    assert!(matches!(shard.phase(), Phase::Open(report) if report.segments_freed > 0));
+    for shard in [shard, started(&mut disk, 20_000)] {
+        assert_eq!(
+            bytes(&shard, &name(0), 20_000),
+            Some([b"xx", &LONG[2..]].concat())
+        );
+        assert_eq!(shard.memory().records, 1);
+    }
+}
+
 #[test]
 fn a_flush_hides_older_records_at_once_and_frees_them_in_steps() {
     let (mut shard, now) = (
