@@ -29,13 +29,10 @@ fn pools_and_bursts_are_served() {
 #[test]
 #[ignore = "long: thousands of connections"]
 fn pools_and_bursts_of_ten_times_the_size_are_served() {
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    setrlimit(Resource::Nofile, files).expect("the hard limit allows it");
-    let (hosts, https) = start(&["buffers_max = 32MiB"]);
+    allow_all_files();
+    let (hosts, _) = start(&["buffers_max = 32MiB"]);
     pools::idle_redis_clients_give_their_buffers_back(&hosts, 2_000);
     pools::idle_native_clients_give_their_buffers_back(&hosts, 200);
-    pools::all_https_requests_are_answered(https, 2_000);
     handshakes::warnings_of_rustls_are_limited(&hosts, 200);
     drop(hosts);
     let (hosts, _) = start(&[]);
@@ -44,10 +41,25 @@ fn pools_and_bursts_of_ten_times_the_size_are_served() {
     }
 }
 
+/// Node.js sends the first message of all handshakes before it continues any. That has to fit into the grace of 4 s.
+#[test]
+#[ignore = "long: thousands of connections"]
+fn an_https_pool_of_ten_times_the_size_is_served() {
+    allow_all_files();
+    let (_hosts, https) = start(&["buffers_max = 32MiB"]);
+    pools::all_https_requests_are_answered(https, 2_000);
+}
+
 #[test]
 fn idle_clients_give_their_buffers_back_with_epoll_and_without_tls() {
     let hosts = RingBuilder::new(1).set(&["io_driver = epoll"]).start();
     pools::idle_redis_clients_give_their_buffers_back(&hosts, 20);
+}
+
+fn allow_all_files() {
+    let mut files = getrlimit(Resource::Nofile);
+    files.current = files.maximum;
+    setrlimit(Resource::Nofile, files).expect("the hard limit allows it");
 }
 
 /// The ring of `init`, and the HTTPS port of its first host.
