@@ -89,21 +89,7 @@ impl Shard {
         {
             self.append(probe, record, slot, Some(promise))
         } else {
-            let before = *expired;
-            self.take(found, record, slot, now, (expired, end_ms))
-                .or_else(|error| {
-                    // A shortened lifetime has given the record an end, which takes memory too.
-                    let ended = Record {
-                        end_ms: record.end_ms.max(*end_ms),
-                        ..*record
-                    };
-                    self.retry_if_freeing(error, &[ended], |shard| {
-                        // The search for room may have moved records.
-                        let found = shard.pending().find(probe, &record.key);
-                        shard.take(&found, record, slot, now, (&mut 0, end_ms))
-                    })
-                })
-                .inspect_err(|_| *expired = before)
+            self.take_or_pass_cap(found, record, slot, now, (expired, end_ms))
         };
         if let Err(error) = &applied {
             self.counters.count_refusal(error);
@@ -297,6 +283,33 @@ impl Shard {
         let probe = self.store.probe(key);
         self.store.has_expired(&self.store.place(probe, key), now)
             && !self.in_flight.contains(probe.hash(), key)
+    }
+
+    /// Applies any record, beyond the cap if it frees memory. Inlined, the retry would slow down all writes.
+    #[inline(never)]
+    fn take_or_pass_cap(
+        &mut self,
+        found: &Found,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+        (expired, end_ms): (&mut u64, &mut u64),
+    ) -> Result<Applied, WriteError> {
+        let before = *expired;
+        self.take(found, record, slot, now, (expired, end_ms))
+            .or_else(|error| {
+                // A shortened lifetime has given the record an end, which takes memory too.
+                let ended = Record {
+                    end_ms: record.end_ms.max(*end_ms),
+                    ..*record
+                };
+                self.retry_if_freeing(error, &[ended], |shard| {
+                    // The search for room may have moved records.
+                    let found = shard.pending().find(found.probe, &record.key);
+                    shard.take(&found, record, slot, now, (&mut 0, end_ms))
+                })
+            })
+            .inspect_err(|_| *expired = before)
     }
 
     /// Applies any record.
