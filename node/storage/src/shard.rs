@@ -90,7 +90,7 @@ enum Backing {
 /// A log that is being read.
 struct Recovering {
     recovery: Recovery,
-    /// The same again, until it is needed for a [`second_pass`].
+    /// An unused recovery of the same files, for a [`second_pass`].
     again: Option<Recovery>,
     /// During that pass, the findings of the first one, which the store reflects.
     first: Option<(LogStart, RecoveryReport)>,

@@ -16,7 +16,7 @@ pub const fn resident_sum(memory_max: u64, buffers_max: u64) -> u64 {
     used + used / 4 + BASE_BYTES
 }
 
-/// The same for a node with so many shards.
+/// Adds the memory of further shards to [`resident_sum`].
 #[doc(hidden)]
 #[must_use]
 pub const fn resident_of_shards(memory_max: u64, buffers_max: u64, shards: u8) -> u64 {

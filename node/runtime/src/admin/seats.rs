@@ -92,7 +92,7 @@ impl Seat {
         *self.due() = Some(Instant::now() + grace.max(PLACE_PAUSE));
     }
 
-    /// The same for a step before the first request over TLS. Such a grace cannot pass in the kernel's queue, so it
+    /// Gives a TLS client its grace for a step before its first request. That time cannot pass in the kernel's queue, so it
     /// is short while most clients stall. Otherwise they would keep the others there for minutes.
     pub(super) fn await_step(&self) {
         let is_flood = self.crowd.stalled.load(Relaxed) > ADMIN_CONNECTIONS_MAX;
