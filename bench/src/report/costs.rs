@@ -56,6 +56,8 @@ pub(crate) enum Cost {
     Mailed,
     /// Reads that a core served from a sleeping one.
     Visited,
+    /// Reads that a lease covered, so that they waited for no other host.
+    Leased,
 }
 
 /// The costs of one turn: for each request, or for each second of an idle turn.
@@ -141,10 +143,11 @@ impl Costs {
 
 const FILE: &str = "costs.json";
 
-const OF_REQUEST: [(Cost, &str); 9] = [
+const OF_REQUEST: [(Cost, &str); 10] = [
     (Cost::ThreadWakes, "wakes of threads"),
     (Cost::Mailed, "share mailed"),
     (Cost::Visited, "share visited"),
+    (Cost::Leased, "share leased"),
     (Cost::Mails, "mails"),
     (Cost::Wakes, "wakes"),
     (Cost::Frames, "frames"),

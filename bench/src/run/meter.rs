@@ -181,11 +181,12 @@ const COMMANDS_OF_START: f64 = 100.0;
 const POLL: Duration = Duration::from_millis(20);
 const IDLE_SAMPLE: Duration = Duration::from_millis(100);
 
-const COUNTERS: [(Cost, &str); 4] = [
+const COUNTERS: [(Cost, &str); 5] = [
     (Cost::Mails, "mailbox_parcels"),
     (Cost::Wakes, "mailbox_wakes"),
     (Cost::Frames, "frames_received"),
     (Cost::Syncs, "wal_syncs"),
+    (Cost::Leased, "store_leased_reads"),
 ];
 
 #[cfg(test)]
