@@ -145,6 +145,19 @@ impl Tale {
     fn distance(&self) -> f64 {
         self.bound.distance(self.latest.value)
     }
+
+    /// The bound and the latest figure as text. Results store even long waits in microseconds.
+    fn wanted_and_latest(&self) -> (String, String) {
+        let (value, unit) = (self.latest.value, shown(&self.latest.unit));
+        if unit != "µs" || value < 1e3 {
+            return (self.bound.to_string(), format!("{} {unit}", figure(value)));
+        }
+        let bound = match self.bound {
+            Bound::AtMost(limit) => Bound::AtMost(limit / 1e3),
+            Bound::AtLeast(limit) => Bound::AtLeast(limit / 1e3),
+        };
+        (format!("{bound} ms"), format!("{} ms", figure(value / 1e3)))
+    }
 }
 
 fn page(opening: &str, tales: &[Tale]) -> String {
@@ -152,15 +165,15 @@ fn page(opening: &str, tales: &[Tale]) -> String {
         "goal", "scenario", "wanted", "latest", "verdict", "build", "run",
     ]);
     for tale in tales {
-        let latest = &tale.latest;
+        let (wanted, latest) = tale.wanted_and_latest();
         table.row([
             tale.name.clone(),
             tale.scenario.clone(),
-            tale.bound.to_string(),
-            format!("{} {}", figure(latest.value), shown(&latest.unit)),
+            wanted,
+            latest,
             tale.verdict().to_string(),
-            latest.build.clone(),
-            latest.link(),
+            tale.latest.build.clone(),
+            tale.latest.link(),
         ]);
     }
     let missed: Vec<_> = tales
@@ -221,6 +234,16 @@ mod tests {
             "{text}"
         );
         assert_eq!(tale(Bound::AtMost(0.0), 0.0).distance(), 0.0);
+    }
+
+    #[test]
+    fn long_waits_are_shown_in_milliseconds() {
+        let mut wait = tale(Bound::AtMost(1_050_000.0), 899_755.0);
+        wait.latest.unit = "µs".into();
+        let (wanted, latest) = wait.wanted_and_latest();
+        assert_eq!([wanted, latest], ["≤ 1050 ms", "900 ms"]);
+        wait.latest.value = 45.0;
+        assert_eq!(wait.wanted_and_latest().1, "45.0 µs");
     }
 
     #[test]
