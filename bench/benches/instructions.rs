@@ -4,6 +4,10 @@
 //!
 //! `cargo bench --bench instructions`, with valgrind installed. Incremental builds exceed the
 //! bounds.
+//!
+//! Each path on the ring takes about half a minute, most of it to found the ring. The program checks
+//! that copies have ranks, that a confirmed read waits for another node, and that all three nodes
+//! store each write. Each turn ends as in a node, by polling the outputs and the next timeout.
 
 use std::collections::BTreeMap;
 use std::env;

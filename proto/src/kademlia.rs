@@ -2,6 +2,10 @@
 //!
 //! A contact is a host, with the id of its virtual node 0. The machine only routes: the ring decides
 //! who owns a position, and [`crate::chord::Router`] takes the last step there.
+//!
+//! A joining host finds its place in the ring by a forwarded lookup. It then looks up its own id by
+//! XOR distance, and refreshes the buckets that have room. A core learns the senders of its answers,
+//! and core 0 also those of `FindNode`.
 
 mod lookup;
 mod table;

@@ -3,6 +3,10 @@
 //!
 //! A *probe* is two pings in a row, because the first one may have to open the link. A *survey*
 //! probes a list of candidates. If the first hosts are all equally far, probing stops for an hour.
+//!
+//! A survey for a finger ends at a candidate among the nearest eighth of all measured hosts. That
+//! halves the probes, and the finger is hardly further away. Most candidates are never used again,
+//! so a shard keeps only some of the links that have carried nothing but probes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

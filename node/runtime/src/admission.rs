@@ -9,6 +9,15 @@
 //! | connections (`io::descriptors`) | each port | An idle or stalled connection is closed after a grace. Until there is one, newcomers wait. |
 //!
 //! A client that makes progress is not closed to make room, and an idle one gives its buffers back.
+//! If the buffers are full and no long value has moved for a second, the node closes the clients that have stopped
+//! reading or sending. After two in a row have stopped in their turn, it also closes those that wait with a part of a
+//! request.
+//!
+//! An answer gets no room in advance if a third node passes it on, if its request exceeds 256 KiB and goes to another
+//! node, or if the gateway or the owner runs an older release.
+//!
+//! A core takes at most two steps of TLS handshakes at the peer port, and two at the ports for Redis, before it serves
+//! waiting clients and peers again.
 //!
 //! Each client has an `account` with its parts of the shares. Clients wait in one `fair_queue`, whatever they need.
 

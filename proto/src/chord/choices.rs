@@ -2,6 +2,10 @@
 //!
 //! Any member between the start of a finger and that of the next one serves as this finger. So the
 //! owner of the start gives way to one of its successors that has a clearly shorter round trip.
+//!
+//! A probe refreshes such a finger. It costs less than a lookup, and keeps the link open. In a ring of
+//! up to about 64 hosts the surveys repeat early, because hosts that start together are busy and
+//! have incomplete lists.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

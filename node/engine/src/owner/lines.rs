@@ -6,6 +6,8 @@
 //!
 //! A read is named by its place in the table of `replies`. Most reads meet no other one on their slot. Such a
 //! *lone* read is only noted under the slot, which saves a tenth of a confirmed read's instructions.
+//!
+//! While a line waits here, its slot has no fast path, and none of its requests leaves the node.
 
 use std::iter;
 

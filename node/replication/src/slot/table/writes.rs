@@ -1,4 +1,8 @@
 //! Finds the queue for the writes of each slot, and keeps the rows in step with the queues.
+//!
+//! A slot's own queue also marks the exceptions from the watermarks: a write that a replica has
+//! refused or was never sent, and one that it has got through a repair or a `Store`. Once that queue
+//! is empty, the slot shares one again.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;

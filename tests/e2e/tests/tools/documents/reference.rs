@@ -52,20 +52,45 @@ fn fill(page: &str, part: &str, lines: &[String]) -> String {
 
 fn settings() -> Vec<String> {
     let mut lines = Vec::new();
+    let mut live = Vec::new();
     let named = Section::NAMED.map(|(_, section)| section);
     for section in [Section::Global].into_iter().chain(named) {
         let title = format!("key {}", section.place());
-        lines.extend(head(&[&title, "default", "meaning", "allowed", "change"]));
+        lines.extend(head(&[&title, "default", "meaning", "allowed"]));
         for key in KEYS.iter().filter(|key| key.section == section) {
-            let allowed = key.allowed();
-            // The page explains the units once.
-            let allowed = allowed.split(" (units ").next().unwrap_or_default();
-            let change = if key.is_live { "reload" } else { "restart" };
+            let allowed = shorten(&key.allowed());
             let name = format!("`{}`", key.name);
-            lines.push(row(&[&name, key.default_shown(), key.doc, allowed, change]));
+            lines.push(row(&[&name, key.default_shown(), key.doc, &allowed]));
+            if key.is_live {
+                live.push(name);
+            }
         }
     }
+    let live = live.join(", ");
+    let changes = format!("A reload applies {live}. All other settings need a restart.");
+    lines.extend([String::new(), changes]);
     lines
+}
+
+/// Leaves out the syntax that the page explains once, or that the default and the range show.
+fn shorten(allowed: &str) -> String {
+    let phrases = [
+        ("ADDRESS:PORT, [IPv6]:PORT or HOST:PORT", "an address"),
+        (", port 1 to 65535", ""),
+        ("a whole number from ", ""),
+        ("a duration from ", ""),
+        ("a size from ", ""),
+        ("the path of a file", "a path"),
+        (", or blank for none", ""),
+        (", or blank", ""),
+        ("several separated by commas", "or several"),
+    ];
+    let allowed = allowed.split(" (units ").next().unwrap_or_default();
+    let mut text = allowed.to_owned();
+    for (long, short) in phrases {
+        text = text.replace(long, short);
+    }
+    text
 }
 
 fn metrics() -> Vec<String> {
@@ -78,12 +103,14 @@ fn metrics() -> Vec<String> {
     let mut rows = Vec::new();
     for (name, help) in comments("# HELP ") {
         let (_, kind) = comments("# TYPE ").find(|it| it.0 == name).expect(name);
+        // The page tells the types by their names.
+        assert_eq!(kind == "counter", name.ends_with("_total"), "{name}");
         // A histogram has no series under its bare name.
         let suffix = if kind == "histogram" { "_bucket" } else { "" };
-        rows.push(row(&[&format!("`{name}{suffix}`"), kind, help]));
+        rows.push(row(&[&format!("`{name}{suffix}`"), help]));
     }
     rows.sort();
-    [head(&["metric", "type", "meaning"]), rows].concat()
+    [head(&["metric", "meaning"]), rows].concat()
 }
 
 fn head(titles: &[&str]) -> Vec<String> {
