@@ -28,7 +28,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::access::{self, Asked, Grant};
-use super::seats::{Seat, Seats};
+use super::places::{HttpPlace, HttpPlaces};
 use super::{kv, questions, router, serving, values_router};
 use crate::admission::rate_limits::{Client, RateLimits, Service};
 use crate::io::socket;
@@ -93,7 +93,7 @@ impl Server {
         if self.service == Service::Http && self.node.current().identity.clients.is_some() {
             socket::defer_accept(&listener, HTTPS_SILENCE_MAX);
         }
-        let mut seats = Seats::new();
+        let mut places = HttpPlaces::new();
         loop {
             let Ok((stream, peer)) = listener.accept().await else {
                 // There is no free file descriptor, or the client has gone again.
@@ -103,8 +103,8 @@ impl Server {
             let Ok(client) = self.limits.admit(self.service, peer.ip()) else {
                 continue;
             };
-            let seat = seats.take().await;
-            tokio::spawn(self.clone().receive((stream, peer.ip()), client, seat));
+            let place = places.take().await;
+            tokio::spawn(self.clone().receive((stream, peer.ip()), client, place));
         }
     }
 
@@ -115,7 +115,7 @@ impl Server {
         self,
         (stream, from): (TcpStream, IpAddr),
         client: Option<Client>,
-        seat: Arc<Seat>,
+        place: Arc<HttpPlace>,
     ) -> io::Result<()> {
         SockRef::from(&stream).set_tcp_user_timeout(Some(ADMIN_PEER_DEADLINE))?;
         stream.set_nodelay(true)?;
@@ -130,13 +130,13 @@ impl Server {
         };
         // The time in the kernel's queue counts. Otherwise a newcomer would wait there until all silent
         // connections before it have had their grace.
-        seat.await_client(REST_MIN.saturating_sub(socket::age(&stream)));
+        place.await_client(REST_MIN.saturating_sub(socket::age(&stream)));
         if let Some(clients) = clients {
             let stream = tokio::select! {
                 biased;
-                stream = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls, &seat)) => stream??,
-                () = seat.wanted() => {
-                    seat.note_stalled();
+                stream = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls, &place)) => stream??,
+                () = place.wanted() => {
+                    place.note_stalled();
                     return Ok(());
                 }
             };
@@ -150,14 +150,14 @@ impl Server {
                 biased;
                 () = self.distrust(Some(clients.tls), chain) => {}
                 () = self.withdrawal(&visitor) => {}
-                () = self.converse(stream, &visitor, seat) => {}
+                () = self.converse(stream, &visitor, place) => {}
             }
         } else {
             tokio::select! {
                 biased;
                 () = self.distrust(None, Chain::new()), if self.service == Service::Http => {}
                 () = self.withdrawal(&visitor) => {}
-                () = self.converse(stream, &visitor, seat) => {}
+                () = self.converse(stream, &visitor, place) => {}
             }
         }
         Ok(())
@@ -198,22 +198,22 @@ impl Server {
         &self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin,
         visitor: &Visitor,
-        seat: Arc<Seat>,
+        place: Arc<HttpPlace>,
     ) {
-        let (server, seat, has_asked) = (self, &seat, &AtomicBool::new(false));
+        let (server, place, has_asked) = (self, &place, &AtomicBool::new(false));
         let number = self.connections.fetch_add(1, Relaxed);
         let answer = service_fn(|request| async move {
             if !has_asked.swap(true, Relaxed) {
-                seat.note_first_request();
+                place.note_first_request();
             }
-            seat.note_busy();
+            place.note_busy();
             let mut answer = kv::CONNECTION
                 .scope(number, server.answer(visitor, request))
                 .await?;
             // An answer without an end keeps its place, and has a limit of its own.
             if let Some(bytes) = answer.body().size_hint().exact() {
-                seat.await_client(REST_MIN + time_earned(bytes as usize));
-                if seat.is_crowded() {
+                place.await_client(REST_MIN + time_earned(bytes as usize));
+                if place.is_crowded() {
                     answer
                         .headers_mut()
                         .insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -232,20 +232,20 @@ impl Server {
             tokio::select! {
                 biased;
                 _ = connection.as_mut() => {}
-                () = seat.wanted() => {
+                () = place.wanted() => {
                     // The client may still read its last answer.
                     if has_asked.load(Relaxed) {
                         connection.as_mut().graceful_shutdown();
                         let _ = timeout(ADMIN_PEER_DEADLINE, connection).await;
                     } else {
-                        seat.note_stalled();
+                        place.note_stalled();
                     }
                     return;
                 }
             }
         }
         // The client may still send a value that was refused.
-        linger(stream, seat).await;
+        linger(stream, place).await;
     }
 
     async fn answer(
@@ -289,24 +289,24 @@ impl Server {
 async fn secure(
     mut stream: TcpStream,
     tls: &ServerTls,
-    seat: &Seat,
+    place: &HttpPlace,
 ) -> io::Result<TlsStream<TcpStream>> {
     let mut first = [0];
     if stream.peek(&mut first).await? > 0 && !server_tls::begins_tls(first[0]) {
         stream.write_all(NEEDS_TLS).await?;
-        linger(stream, seat).await;
+        linger(stream, place).await;
         return Err(io::ErrorKind::InvalidData.into());
     }
-    seat.await_step();
+    place.await_step();
     let accepted = TlsAcceptor::from(tls.config()).accept(stream);
     match accepted.into_fallible().await {
         Ok(stream) => {
             socket::acknowledge(stream.get_ref().0);
-            seat.await_step();
+            place.await_step();
             Ok(stream)
         }
         Err((error, stream)) => {
-            linger(stream, seat).await;
+            linger(stream, place).await;
             Err(error)
         }
     }
@@ -314,19 +314,19 @@ async fn secure(
 
 /// Reads on for a moment. A socket that is closed with unread bytes sends a reset, and the client
 /// may then lose the answer.
-async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, seat: &Seat) {
-    seat.await_client(PLACE_PAUSE);
+async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin, place: &HttpPlace) {
+    place.await_client(PLACE_PAUSE);
     let read = async {
         stream.shutdown().await?;
         let mut ignored = vec![0; RECEIVE_BYTES_MIN];
         while let bytes @ 1.. = stream.read(&mut ignored).await? {
-            seat.await_client(time_earned(bytes));
+            place.await_client(time_earned(bytes));
         }
         io::Result::Ok(())
     };
     tokio::select! {
         _ = timeout(LINGER_DEADLINE, read) => {}
-        () = seat.wanted() => {}
+        () = place.wanted() => {}
     }
 }
 

@@ -12,16 +12,16 @@ use tokio::time::timeout;
 use crate::limits::{ADMIN_CONNECTIONS_MAX, HTTPS_STEP_MIN, PLACE_PAUSE};
 
 /// The places at one address.
-pub(super) struct Seats {
+pub(super) struct HttpPlaces {
     free: Arc<Semaphore>,
-    taken: Vec<Weak<Seat>>,
+    taken: Vec<Weak<HttpPlace>>,
     /// When a newcomer last had to wait.
     crowded_at: Instant,
     crowd: Arc<Crowd>,
 }
 
 /// The place of one connection. Dropping it lets the next one in.
-pub(super) struct Seat {
+pub(super) struct HttpPlace {
     _permit: OwnedSemaphorePermit,
     /// The end of its grace; `None` while the client waits for an answer.
     due: Mutex<Option<Instant>>,
@@ -36,7 +36,7 @@ struct Crowd {
     stalled: AtomicUsize,
 }
 
-impl Seats {
+impl HttpPlaces {
     pub(super) fn new() -> Self {
         Self {
             free: Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX)),
@@ -47,7 +47,7 @@ impl Seats {
     }
 
     /// Waits for a place.
-    pub(super) async fn take(&mut self) -> Arc<Seat> {
+    pub(super) async fn take(&mut self) -> Arc<HttpPlace> {
         if self.crowded_at.elapsed() > HTTPS_STEP_MIN {
             // Any flood is over.
             self.crowd.stalled.store(0, Relaxed);
@@ -69,19 +69,19 @@ impl Seats {
             let _ = timeout(PLACE_PAUSE, self.free.acquire()).await;
         };
         self.crowd.is_waiting.store(false, Relaxed);
-        let seat = Arc::new(Seat {
+        let place = Arc::new(HttpPlace {
             _permit: permit,
             due: Mutex::default(),
             wanted: Notify::new(),
             crowd: Arc::clone(&self.crowd),
         });
         self.taken.retain(|it| it.strong_count() > 0);
-        self.taken.push(Arc::downgrade(&seat));
-        seat
+        self.taken.push(Arc::downgrade(&place));
+        place
     }
 }
 
-impl Seat {
+impl HttpPlace {
     /// Whether a newcomer waits.
     pub(super) fn is_crowded(&self) -> bool {
         self.crowd.is_waiting.load(Relaxed)
@@ -148,11 +148,11 @@ mod tests {
 
     #[tokio::test]
     async fn connections_in_a_row_leave_nothing_behind() {
-        let mut seats = Seats::new();
-        let _open = seats.take().await;
+        let mut places = HttpPlaces::new();
+        let _open = places.take().await;
         for _ in 0..1000 {
-            seats.take().await;
+            places.take().await;
         }
-        assert_eq!(seats.taken.len(), 2);
+        assert_eq!(places.taken.len(), 2);
     }
 }
