@@ -226,9 +226,6 @@ pub(crate) const WATCHERS_MAX: usize = ADMIN_CONNECTIONS_MAX / 2;
 /// its connections before it sends on any, and may need 10 ms for each.
 pub(crate) const HTTPS_SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// The grace of such a client for each further step before its first request.
-pub(crate) const HTTPS_STEP_MIN: Duration = Duration::from_secs(4);
-
 /// Time after which a full HTTP server looks again for a connection whose grace is over.
 pub(crate) const PLACE_PAUSE: Duration = Duration::from_millis(20);
 

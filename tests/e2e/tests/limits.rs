@@ -42,7 +42,7 @@ fn pools_and_bursts_of_ten_times_the_size_are_served() {
     }
 }
 
-/// Node.js sends the first message of all handshakes before it continues any. That has to fit into the grace of 4 s.
+/// Node.js sends the first message of all handshakes before it continues any. That has to fit into the deadline of 5 s.
 #[test]
 #[ignore = "long: thousands of connections"]
 fn an_https_pool_of_ten_times_the_size_is_served() {

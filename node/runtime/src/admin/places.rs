@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::limits::{ADMIN_CONNECTIONS_MAX, HTTPS_STEP_MIN, PLACE_PAUSE};
+use crate::limits::{ADMIN_CONNECTIONS_MAX, ADMIN_PEER_DEADLINE, PLACE_PAUSE};
 
 /// The places at one address.
 pub(super) struct HttpPlaces {
@@ -48,7 +48,7 @@ impl HttpPlaces {
 
     /// Waits for a place.
     pub(super) async fn take(&mut self) -> Arc<HttpPlace> {
-        if self.crowded_at.elapsed() > HTTPS_STEP_MIN {
+        if self.crowded_at.elapsed() > ADMIN_PEER_DEADLINE {
             // Any flood is over.
             self.crowd.stalled.store(0, Relaxed);
         }
@@ -92,18 +92,19 @@ impl HttpPlace {
         *self.due() = Some(Instant::now() + grace.max(PLACE_PAUSE));
     }
 
-    /// Gives a TLS client its grace for a step before its first request. That time cannot pass in the kernel's queue, so it
-    /// is short while most clients stall. Otherwise they would keep the others there for minutes.
+    /// Gives a TLS client the whole deadline for a step before its first request: a pool with one thread begins all its
+    /// handshakes before it continues any. That time cannot pass in the kernel's queue, so it is short while most
+    /// clients stall. Otherwise they would keep the others there for minutes.
     pub(super) fn await_step(&self) {
         let is_flood = self.crowd.stalled.load(Relaxed) > ADMIN_CONNECTIONS_MAX;
         self.await_client(if is_flood {
             FLOOD_STEP_MIN
         } else {
-            HTTPS_STEP_MIN
+            ADMIN_PEER_DEADLINE
         });
     }
 
-    /// The connection loses its place before its first request.
+    /// The connection loses its place or reaches its deadline before its first request.
     pub(super) fn note_stalled(&self) {
         let stalled = &self.crowd.stalled;
         stalled.store(

@@ -132,13 +132,14 @@ impl Server {
         // connections before it have had their grace.
         place.await_client(REST_MIN.saturating_sub(socket::age(&stream)));
         if let Some(clients) = clients {
-            let stream = tokio::select! {
+            let secured = tokio::select! {
                 biased;
-                stream = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls, &place)) => stream??,
-                () = place.wanted() => {
-                    place.note_stalled();
-                    return Ok(());
-                }
+                secured = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls, &place)) => secured.ok(),
+                () = place.wanted() => None,
+            };
+            let Some(stream) = secured.transpose()? else {
+                place.note_stalled();
+                return Ok(());
             };
             let chain = stream
                 .get_ref()
@@ -231,7 +232,11 @@ impl Server {
             // An error here concerns only this client.
             tokio::select! {
                 biased;
-                _ = connection.as_mut() => {}
+                ended = connection.as_mut() => {
+                    if ended.is_err_and(|it| it.is_timeout()) && !has_asked.load(Relaxed) {
+                        return place.note_stalled();
+                    }
+                }
                 () = place.wanted() => {
                     // The client may still read its last answer.
                     if has_asked.load(Relaxed) {
