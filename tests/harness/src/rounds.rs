@@ -25,6 +25,12 @@ pub fn count(ordinary: u64) -> u64 {
     })
 }
 
+/// The size of a sweep: `quick` in the quick tier, and `full` in the long one, which has the release profile.
+#[doc(hidden)]
+pub const fn sweep<T: Copy>(quick: T, full: T) -> T {
+    if cfg!(debug_assertions) { quick } else { full }
+}
+
 pub const SEED: &str = "CHORDITE_SEED";
 pub const ROUNDS: &str = "CHORDITE_ROUNDS";
 

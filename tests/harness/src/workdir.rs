@@ -5,11 +5,10 @@
 //! The next test program removes them. The process id in the name tells which program a folder
 //! belongs to.
 
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::process;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::{fs, process, thread};
 
 use crate::{binaries, mounts};
 
@@ -39,7 +38,8 @@ fn remove_ended(all: &Path) {
         let pid = entry.file_name();
         if !Path::new("/proc").join(&pid).exists() {
             mounts::release(&entry.path());
-            let _ = fs::remove_dir_all(entry.path());
+            // The logs of all end-to-end tests take many seconds. The next program removes any rest.
+            thread::spawn(move || fs::remove_dir_all(entry.path()));
         }
     }
 }

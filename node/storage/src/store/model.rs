@@ -452,7 +452,7 @@ fn a_spare_page_at_the_cap_does_not_hide_that_the_tables_grow() {
         put(40, 33, 60_153, 2081),
         put(36, 4, 4_198_528, 1948),
     ];
-    for memory_max in (130_000..160_000).step_by(64) {
+    for memory_max in (130_000..160_000).step_by(64 * crate::SWEEP_STEP as usize) {
         let mut run = Run::new(memory_max);
         ops.iter().for_each(|op| run.apply(op));
     }

@@ -439,7 +439,8 @@ mod tests {
     /// Small records alone: the index splits while thousands of writes are in flight.
     #[test]
     fn thousands_of_small_writes_in_flight_fit() {
-        for memory_max in [300_000, 700_000, 1_500_000, 3_000_000] {
+        let caps = [1_500_000, 300_000, 700_000, 3_000_000];
+        for memory_max in caps.into_iter().step_by(crate::SWEEP_STEP as usize) {
             let mut run = Run::new(memory_max, 9);
             for round in 0..40u16 {
                 for number in 0..1_000 {

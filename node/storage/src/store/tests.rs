@@ -76,12 +76,12 @@ fn a_warmed_probe_is_right_after_records_have_moved() {
 
 #[test]
 fn overhead_is_at_most_56_bytes_a_record() {
-    let count = if cfg!(debug_assertions) {
-        250_000
+    let (count, lens): (_, &[_]) = if cfg!(debug_assertions) {
+        (250_000, &[65])
     } else {
-        1_000_000
+        (1_000_000, &[64, 65, 200, 400])
     };
-    for len in [64, 65, 200, 400] {
+    for &len in lens {
         let mut store = store(u64::MAX);
         let value = vec![1; len];
         for number in 0..count {

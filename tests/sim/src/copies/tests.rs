@@ -1,5 +1,6 @@
 //! Small explorations, and random walks with faults.
 
+use harness::rounds::sweep;
 use replication::Copies as _;
 
 use super::cast::Cast;
@@ -36,9 +37,17 @@ fn a_write_reaches_all_copies_in_every_order_of_messages() {
 }
 
 #[test]
+fn a_repeated_write_keeps_its_promise_in_the_first_orders_of_messages() {
+    for triple in repeated_writes() {
+        let explored = explore(triple.plan(0), 2_000, true);
+        assert!(explored.healed > 0, "{triple}: {explored:?}");
+    }
+}
+
+#[test]
+#[ignore = "long: many states"]
 fn a_repeated_write_keeps_its_promise_in_every_order_of_messages() {
-    for other in [Event::Write, Event::Retry, Event::Leave] {
-        let triple = Triple([Event::Write, Event::Retry, other]);
+    for triple in repeated_writes() {
         let explored = explore(triple.plan(0), 100_000, true);
         assert!(explored.is_complete, "{triple}: {explored:?}");
     }
@@ -55,7 +64,7 @@ fn the_first_states_of_all_triples_of_events_break_no_promise() {
 
 #[test]
 fn random_walks_with_all_kinds_of_faults_lose_nothing() {
-    for seed in 0..5_000 {
+    for seed in 0..sweep(500, 5_000) {
         if let Err(found) = trial(seed) {
             panic!("seed {seed}: {found:?}");
         }
@@ -64,7 +73,7 @@ fn random_walks_with_all_kinds_of_faults_lose_nothing() {
 
 #[test]
 fn random_walks_keep_the_promises_of_known_slots() {
-    for seed in 0..5_000 {
+    for seed in 0..sweep(500, 5_000) {
         if let Err(found) = trial_with_marks(seed) {
             panic!("seed {seed}: {found:?}");
         }
@@ -80,7 +89,7 @@ fn each_rule_of_known_slots_prevents_its_counter_example() {
 
 #[test]
 fn random_walks_with_ranks_show_one_history() {
-    for seed in 0..1_000 {
+    for seed in 0..sweep(200, 1_000) {
         if let Err(found) = trial_with_ranks(seed) {
             panic!("seed {seed}: {found:?}");
         }
@@ -208,6 +217,11 @@ impl Script {
     fn has_copy(&self, number: Number) -> bool {
         self.world.hosts[number].log.held(&self.cast.key).is_some()
     }
+}
+
+fn repeated_writes() -> [Triple; 3] {
+    [Event::Write, Event::Retry, Event::Leave]
+        .map(|other| Triple([Event::Write, Event::Retry, other]))
 }
 
 fn explore(plan: Plan, states_max: usize, has_late_news: bool) -> Explored {

@@ -15,6 +15,7 @@ mod sweep;
 use std::time::Duration;
 
 use engine::request::Ticket;
+use harness::rounds::sweep;
 use proto::chord::invariant::is_ideal;
 use proto::key::Key;
 use proto::message::{Answer, Request};
@@ -242,15 +243,15 @@ fn one_seed_gives_one_run() {
             world.set_stalls(node, 50, Duration::from_millis(20));
             world.set_mail(node, 5, Duration::from_millis(5));
         }
-        world.run_to(seconds(10));
-        for number in 0..200u8 {
+        world.run_to(seconds(sweep(4, 10)));
+        for number in 0..sweep(50, 200u8) {
             let request = Request::put(key(number), 0, vec![number; 100]);
             world.ask(usize::from(number) % 4, number % 2, Asked::Key(request));
             world.run_for(Duration::from_millis(2));
         }
         world.kill(3);
         world.cut_power(1);
-        world.run_for(seconds(5));
+        world.run_for(seconds(sweep(2, 5)));
         for kind in [
             FaultKind::SlowMessage,
             FaultKind::Duplicate,

@@ -244,8 +244,10 @@ mod tests {
     #[test]
     fn every_size_works_and_a_small_one_shows_the_hosts() {
         let watch = watch();
+        // The quick tier takes each width and each height, and the long tier each pair.
+        let step: u16 = if cfg!(debug_assertions) { 7 } else { 1 };
         for width in 1..=45 {
-            for height in 1..=20 {
+            for height in (1 + width % step..=20).step_by(step.into()) {
                 drawn(&watch, (width, height), true);
             }
         }

@@ -36,7 +36,7 @@ fn key(number: usize) -> Key {
 }
 
 fn trials(change: impl Fn(&mut Setup), run: impl Fn(&mut Trial)) {
-    let seeds = std::env::var("CHORDITE_SEEDS").map_or(4, |it| it.parse::<u64>().unwrap() / 5);
+    let seeds = std::env::var("CHORDITE_SEEDS").map_or(3, |it| it.parse::<u64>().unwrap() / 5);
     let only = std::env::var(harness::rounds::SEED).map(|it| it.parse::<u64>().unwrap());
     for seed in only.map_or(0..seeds, |it| it..it + 1) {
         println!("seed {seed}");
