@@ -14,7 +14,7 @@ fn rings(nodes: usize) -> impl Iterator<Item = World> {
 }
 
 fn rings_with(nodes: usize, change: fn(&mut Setup)) -> impl Iterator<Item = World> {
-    (0..4).map(move |seed| {
+    (0..harness::rounds::sweep(2, 4)).map(move |seed| {
         println!("seed {seed}");
         let mut setup = Setup::new(seed, nodes);
         (setup.cores, setup.doubt.needs_majority) = (2, seed % 2 == 1);
