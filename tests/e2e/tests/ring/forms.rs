@@ -25,6 +25,7 @@ fn a_ring_of_three_forms() {
 }
 
 #[test]
+#[ignore = "long: a large ring"]
 fn a_ring_of_five_forms() {
     forms_and_serves(5);
 }

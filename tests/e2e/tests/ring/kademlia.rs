@@ -2,6 +2,7 @@
 //! joins, kills, cuts and known slots with this routing.
 
 use harness::deadline::{self, secs};
+use harness::rounds::sweep;
 use harness::test_slots::Permit;
 use harness::{namespace, skip};
 use hex::FromHex as _;
@@ -36,7 +37,7 @@ fn lookups_converge_by_xor_and_end_at_the_owner() {
             .iter()
             .map(|it| id(&it["id"])),
     );
-    for key in 0..8 {
+    for key in 0..sweep(4, 8) {
         let found = json(&hosts, &format!("lookup {key} --trace"));
         let target = id(&found["target"]);
         assert_eq!(
@@ -48,12 +49,13 @@ fn lookups_converge_by_xor_and_end_at_the_owner() {
             assert_eq!(found["rpcs"], found["path"].as_array().unwrap().len());
         }
         ids.sort_by_key(|it| it.xor(&target));
-        deadline::until("the closest nodes are known", secs(60), || {
+        deadline::slowly(secs(60), || {
             let found = json(&hosts, &format!("lookup {key} --closest"));
             (Vec::from_iter(found["closest"].as_array()?.iter().map(|it| id(&it["id"])))
                 == ids[..3])
                 .then_some(())
-        });
+        })
+        .expect("the closest nodes are known");
     }
     assert_eq!(json(&hosts, "status")["members"][0]["fingers"], Value::Null);
     hosts.sh("

@@ -1,8 +1,9 @@
-//! Simulated nodes under faults: a hundred seeds in an ordinary run. `CHORDITE_SEEDS` sets another
-//! number of seeds; `just sim SEED` shows one.
+//! Simulated nodes under faults: `CHORDITE_SEEDS` sets the number of seeds, and `just sim SEED`
+//! shows one.
 
 use std::thread;
 
+use harness::rounds::sweep;
 use harness::test_slots::{Permit, UNITS_PER_CORE};
 use sim::nodes::campaign::{Campaign, Totals};
 use sim::nodes::failover::changes::Changes;
@@ -12,7 +13,9 @@ use sim::nodes::marks::Mark;
 #[test]
 fn simulation_of_many_seeds() {
     let count = std::env::var("CHORDITE_SEEDS").ok();
-    let count = count.and_then(|count| count.parse().ok()).unwrap_or(100);
+    let count = count
+        .and_then(|count| count.parse().ok())
+        .unwrap_or(sweep(30, 100));
     let totals = run(0, count);
     println!(
         "{} seeds in {:.1?}, {:.1} hours: {:.0} times real time",
@@ -50,7 +53,7 @@ fn simulation_of_many_seeds() {
 
 #[test]
 fn simulation_with_kademlia() {
-    let failures = run(sim::nodes::swarm::KADEMLIA_SEEDS, 20).failures;
+    let failures = run(sim::nodes::swarm::KADEMLIA_SEEDS, sweep(6, 20)).failures;
     assert!(failures.is_empty(), "{failures:?}");
 }
 

@@ -2,6 +2,7 @@
 //! same for larger ones. Some rings are broken on purpose, to check that the explorer finds the
 //! fault.
 
+use harness::rounds::sweep;
 use sim::model::claims::Assumption;
 use sim::model::run::{Effort, HEALS, Plan, Report};
 
@@ -26,17 +27,21 @@ const RINGS: &[(&str, u8, u8, Assumption)] = &[
     ("Mjj", 2, 0, Assumption::Successors),
     ("Mjj", 2, 2, Assumption::Successors),
     ("MMj", 1, 2, Assumption::Nothing),
-    ("MjMj", 2, 0, Assumption::Successors),
     ("MMM", 0, 2, Assumption::Nothing),
+    ("MMMM", 0, 1, Assumption::Proof),
+];
+
+/// Rings with four places and two events, for the long tier.
+const LARGER_RINGS: &[(&str, u8, u8, Assumption)] = &[
+    ("MjMj", 2, 0, Assumption::Successors),
     ("MMMM", 0, 2, Assumption::Successors),
     ("MMMM", 0, 2, Assumption::Nothing),
-    ("MMMM", 0, 1, Assumption::Proof),
     ("MMMj", 1, 1, Assumption::Proof),
 ];
 
 #[test]
 fn small_rings_keep_their_invariant_and_heal() {
-    for (ring, joins, failures, assumption) in RINGS {
+    for (ring, joins, failures, assumption) in RINGS.iter().chain(sweep(&[][..], LARGER_RINGS)) {
         let report = explore(&Plan::of(ring, *joins, *failures, *assumption));
         let story = report.broken.iter().map(|(_, story)| story.join("\n"));
         let story = story.collect::<Vec<_>>().join("\n\n");
@@ -57,7 +62,8 @@ fn members_that_return_take_their_place_again() {
 
 #[test]
 fn shortcuts_lead_to_the_same_members_in_fewer_states() {
-    for (ring, joins, failures) in [("MMMM", 0, 2), ("MMj", 1, 1), ("Mjj", 2, 1)] {
+    let rings = [("MMj", 1, 1), ("Mjj", 2, 1), ("MMMM", 0, 2)];
+    for (ring, joins, failures) in rings.into_iter().take(sweep(2, 3)) {
         let mut plan = Plan::of(ring, joins, failures, Assumption::Successors);
         let whole = explore(&plan);
         plan.scope.shortcuts = true;

@@ -4,6 +4,7 @@ use std::fs;
 
 use harness::deadline::{self, millis, secs};
 use harness::ring::Ring;
+use harness::rounds::sweep;
 use harness::{dht, http};
 use proto::key::Key;
 use rustix::process::Signal;
@@ -161,10 +162,10 @@ pub(super) fn too_few_hosts_refuse_writes(mode: Mode) {
 /// Requests that wait in the sockets of a paused node must not get old values when it wakes up:
 /// another node may have newer ones by then.
 pub(super) fn a_node_that_was_paused_shows_no_old_value(mode: Mode) {
-    let ring = mode.ring(4).set(SETTINGS).dev();
+    let ring = mode.ring(sweep(3, 4)).set(SETTINGS).dev();
     let (key, name) = (Key::from_name("fruit"), "fruit");
     let owner = ring.owner(&ring.all(), key.as_bytes());
-    let via = (owner + 1) % 4;
+    let via = (owner + 1) % ring.nodes.len();
     let put = |value: &str| command(&ring, via, &["put", name, value]);
     assert_eq!(put("apple").code, Some(0));
     let mut client = ring.client(owner);

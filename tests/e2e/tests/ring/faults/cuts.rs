@@ -1,14 +1,15 @@
-//! The network between five hosts is cut, and mended.
+//! The network between the hosts of a ring is cut, and mended.
 
 use harness::hosts::Hosts;
 use harness::namespace::{self, Switch};
+use harness::rounds::sweep;
 
 use super::Mode;
 use super::losses::wait_copies;
 use super::stock::{KEYS, Stock, expect, pipe};
 
-fn ring(mode: Mode, settings: &[&str]) -> (Hosts, Stock) {
-    let hosts = mode.ring(5).set(settings).in_namespaces().start();
+fn ring(mode: Mode, count: usize, settings: &[&str]) -> (Hosts, Stock) {
+    let hosts = mode.ring(count).set(settings).in_namespaces().start();
     let stock = hosts.at(0, || mode.stock(hosts.endpoint(0)));
     wait_copies(&hosts);
     (hosts, stock)
@@ -16,7 +17,7 @@ fn ring(mode: Mode, settings: &[&str]) -> (Hosts, Stock) {
 
 /// Cuts or mends all ways between the hosts before `border` and the others.
 fn across(hosts: &Hosts, border: usize, change: fn(&Switch, usize, usize)) {
-    let all = [0, 1, 2, 3, 4];
+    let all = Vec::from_iter(0..hosts.plans.len());
     hosts
         .switch()
         .between(&all[..border], &all[border..], change);
@@ -26,22 +27,25 @@ pub(super) fn a_host_that_is_cut_off_starts_no_counter_and_grants_no_held_lock(m
     if !namespace::are_available() {
         return;
     }
-    let (hosts, mut stock) = ring(mode, &[]);
+    // From four hosts on, the last one has no copy of some slots.
+    let count: usize = sweep(4, 5);
+    let last = count - 1;
+    let (hosts, mut stock) = ring(mode, count, &[]);
     stock.may_fork = mode == Mode::Serve;
-    across(&hosts, 4, Switch::mute);
-    hosts.at(4, || stock.wait_doubt(hosts.endpoint(4)));
-    hosts.wait_page(4, "/readyz?level", 503, "in doubt");
+    across(&hosts, last, Switch::mute);
+    hosts.at(last, || stock.wait_doubt(hosts.endpoint(last)));
+    hosts.wait_page(last, "/readyz?level", 503, "in doubt");
     hosts.at(0, || stock.wait_whole(hosts.endpoint(0)));
-    across(&hosts, 4, Switch::unmute);
+    across(&hosts, last, Switch::unmute);
     hosts.wait_level();
-    hosts.at(4, || stock.wait_whole(hosts.endpoint(4)));
+    hosts.at(last, || stock.wait_whole(hosts.endpoint(last)));
 }
 
 pub(super) fn no_lock_is_granted_on_both_sides(mode: Mode) {
     if !namespace::are_available() {
         return;
     }
-    let (hosts, mut stock) = ring(mode, &["minority = refuse"]);
+    let (hosts, mut stock) = ring(mode, 5, &["minority = refuse"]);
     across(&hosts, 3, Switch::mute);
     let mut granted = Vec::new();
     // Once while the hosts notice the cut, and once afterwards.

@@ -11,6 +11,7 @@ use harness::deadline::{self, millis, secs};
 use harness::hosts::Hosts;
 use harness::partitions::Partitions;
 use harness::resp::{Client, Pipeline, Reply};
+use harness::rounds::sweep;
 use harness::skip;
 use harness::writer::OverOnDrop;
 use proto::key::Key;
@@ -44,7 +45,7 @@ pub(super) fn pipelined_reads_never_go_back_while_others_write(mode: Mode) {
         let mut counts = Vec::new();
         for host in (0..3).cycle().take(24) {
             let mut client = client(hosts, host);
-            for _ in 0..8 {
+            for _ in 0..sweep(4, 8) {
                 client.send(&pipeline.commands).unwrap();
                 let replies = std::iter::repeat_with(|| client.receive().unwrap());
                 let read = Vec::from_iter(replies.filter_map(count_in).take(2 * READS.len()));

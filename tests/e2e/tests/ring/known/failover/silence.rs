@@ -5,14 +5,16 @@ use harness::deadline;
 use harness::hosts::Hosts;
 use harness::namespace::{self, Switch};
 use harness::process;
+use harness::rounds::sweep;
 use rustix::process::Signal;
 
 use super::{FAULT_LASTS, counting, errors_until_served, expect_unnoticed};
 
 #[test]
 fn no_request_fails_when_a_silent_host_wakes() {
-    let hosts = RingBuilder::new(5).start();
-    let pid = hosts.running[&4].process.pid();
+    let count: usize = sweep(4, 5);
+    let hosts = RingBuilder::new(count).start();
+    let pid = hosts.running[&(count - 1)].process.pid();
     heal(
         &hosts,
         || process::pause(pid),
