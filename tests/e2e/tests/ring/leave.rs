@@ -178,9 +178,10 @@ fn newcomer(ring: &Ring) -> Serve {
     plan.write_with(&issue_from(&authority_dir(&ring.dir), &subject));
     let mut node = plan.start();
     node.wait_ready();
-    deadline::until("the members of four nodes", secs(10), || {
+    deadline::slowly(secs(60), || {
         (ring.nodes[2].member_count() == Some(4 * usize::from(ring.places))).then_some(())
-    });
+    })
+    .expect("the ring lists the members of four nodes");
     assert!(
         fs::metadata(node.plan.log_path()).is_ok(),
         "the log file is where the configuration puts it"

@@ -62,10 +62,11 @@ fn a_finger_is_a_near_node_if_its_interval_has_one() {
             continue;
         }
         replaced += 1;
-        deadline::until("the last finger is near", secs(60), || {
+        deadline::slowly(secs(60), || {
             let last = id(status(*node)["members"][0]["fingers"].as_array()?.last()?);
             (last.is_between(&start, me) && is_near(nodes[&last])).then_some(())
-        });
+        })
+        .expect("the last finger is near");
     }
     assert!(replaced >= 2, "{replaced}");
 }

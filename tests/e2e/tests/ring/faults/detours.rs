@@ -69,10 +69,10 @@ fn ask<'a>(
     for _ in keys {
         let answered = client.receive(|request, answer| {
             let at = asked.iter().position(|asked| *asked == request)?;
-            let owner = circle.owner(&circle.all(), keys[at].as_bytes());
             assert!(
                 is_good(&keys[at], answer),
-                "node {via} says of a key of node {owner}: {answer:?}"
+                "node {via} says of a key of node {}: {answer:?}",
+                circle.owner(&circle.all(), keys[at].as_bytes())
             );
             Some(())
         });
@@ -83,13 +83,15 @@ fn ask<'a>(
 /// Some keys of each node. In this round only node `by` writes these keys.
 fn keys(circle: &Circle, round: usize, by: usize) -> Vec<Key> {
     let all = circle.all();
-    let mut keys = Vec::new();
-    for owner in &all {
-        let any = (0..).map(|at| dht::key(&format!("{round} {by} {at}")));
-        let own = any.filter(|key| circle.owner(&all, key) == *owner);
-        keys.extend(own.take(KEYS).map(Key::from_bytes));
-    }
-    keys
+    let mut counts = vec![0; all.len()];
+    let is_needed = |key: &dht::KeyBytes| {
+        let owner = circle.owner(&all, key);
+        counts[owner] += 1;
+        counts[owner] <= KEYS
+    };
+    let any = (0..).map(|at| dht::key(&format!("{round} {by} {at}")));
+    let needed = any.filter(is_needed).take(KEYS * all.len());
+    needed.map(Key::from_bytes).collect()
 }
 
 const KEYS: usize = 16;

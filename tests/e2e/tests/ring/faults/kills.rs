@@ -10,13 +10,16 @@
 //! this test runs a tenth of them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::random::Dice;
 use harness::ring::Ring;
 use harness::rounds;
-use harness::writer::{self, Doubt, Writer};
+use harness::writer::{self, Doubt, OverOnDrop, Writer};
 
 use super::Mode;
 
@@ -100,13 +103,28 @@ fn strike_under_load(
 ) {
     let links = ring.links();
     let acknowledged = 500 + dice.below(3000);
-    writer::under_load(writers, links, acknowledged, || {
-        strike(ring, fate, doubt, dice);
+    let progress = &AtomicU64::new(0);
+    let (is_paced, is_over) = (&AtomicBool::new(false), &AtomicBool::new(false));
+    let goes_on = move || {
+        if is_paced.load(Ordering::Relaxed) {
+            deadline::pass(PACE);
+        }
+        !is_over.load(Ordering::Relaxed)
+    };
+    thread::scope(|scope| {
+        let _over = OverOnDrop(is_over);
+        for (writer, mut link) in writers.iter_mut().zip(links) {
+            scope.spawn(move || writer.work(&mut link, progress, |_| goes_on()));
+        }
+        deadline::until("enough writes are acknowledged", secs(120), || {
+            (progress.load(Ordering::Relaxed) >= acknowledged).then_some(())
+        });
+        strike(ring, fate, doubt, dice, is_paced);
     });
     doubt.set(Vec::new());
 }
 
-fn strike(ring: &mut Ring, fate: Fate, doubt: &Doubt, dice: &mut Dice) {
+fn strike(ring: &mut Ring, fate: Fate, doubt: &Doubt, dice: &mut Dice, is_paced: &AtomicBool) {
     let order = ring.order(&ring.all());
     let nodes = order.len();
     let at = dice.index(nodes);
@@ -147,10 +165,15 @@ fn strike(ring: &mut Ring, fate: Fate, doubt: &Doubt, dice: &mut Dice) {
             ring.kill(*victim);
         }
     }
+    // The load slows down only now, so that the victims end with many writes in flight.
+    is_paced.store(true, Ordering::Relaxed);
     deadline::pass(millis(dice.below(1000)));
     victims.iter().for_each(|victim| ring.restart(*victim));
     ring.wait_whole(&ring.all());
 }
+
+/// The pause of a writer after each answer while the victims return.
+const PACE: Duration = millis(rounds::sweep(20, 0));
 
 /// `kill_rounds` runs this many rounds for each round here.
 const RING_SHARE: u64 = 10;

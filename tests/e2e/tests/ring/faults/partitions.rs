@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use harness::acknowledged::Seen;
-use harness::deadline::secs;
+use harness::deadline::{self, millis, secs};
 use harness::hosts::Hosts;
 use harness::namespace;
 use harness::process::Process;
@@ -190,6 +190,7 @@ fn write(ring: &Hosts, via: usize, cut: u64, lasts: u64) -> Vec<Written> {
         let (request, version) = answered.expect("an answer");
         let (key, value) = asked.remove(&request).expect("it was asked");
         written.extend(version.map(|version| (key, value, version)));
+        deadline::pass(millis(rounds::sweep(5, 0)));
     }
 }
 

@@ -10,6 +10,7 @@ use harness::deadline::{self, millis, secs};
 use harness::dht::{self, Client, KeyBytes};
 use harness::http;
 use harness::ring::Ring;
+use harness::rounds::sweep;
 
 use super::Mode;
 
@@ -95,7 +96,7 @@ fn read_during(mut client: Client, keys: &[KeyBytes], event: impl FnOnce()) -> V
                 if is_last {
                     return rounds;
                 }
-                deadline::pass(millis(10));
+                deadline::pass(millis(sweep(80, 10)));
             }
         });
         event();

@@ -3,7 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use harness::deadline::{self, secs};
+use harness::deadline::{self, millis, secs};
+use harness::rounds::sweep;
 use rustix::process::Signal;
 
 use super::Mode;
@@ -18,7 +19,10 @@ fn restart_all(mode: Mode, signal: Signal, gap: Duration) {
         .map(|host| hosts.endpoint(host))
         .into_iter()
         .cycle();
-    let client = || drop(stock.round(addresses.next().expect("a cycle")));
+    let client = || {
+        stock.round(addresses.next().expect("a cycle"));
+        deadline::pass(millis(sweep(250, 0)));
+    };
     during(client, || {
         for host in 0..5 {
             hosts.start([host]);

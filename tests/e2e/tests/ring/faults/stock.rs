@@ -79,10 +79,11 @@ impl Stock {
     /// Goes on until a round has errors, and all of them are about doubt.
     pub(crate) fn wait_doubt(&mut self, address: impl Into<Endpoint> + Copy) {
         let is_doubt = |it: &String| it.starts_with("-NOREPLICAS") && it.contains("in doubt");
-        deadline::until("requests fail only for doubt", secs(60), || {
+        deadline::slowly(secs(60), || {
             let errors = self.round(address);
             (!errors.is_empty() && errors.iter().all(is_doubt)).then_some(())
-        });
+        })
+        .expect("requests fail only for doubt");
     }
 }
 

@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use harness::counting::{Clients, Outcome};
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
+use harness::rounds::sweep;
 use harness::{deployed, http, resp};
 
 use super::stock::{KEYS, pipe};
@@ -94,7 +95,7 @@ fn expect_served(hosts: &Hosts, through: &[usize], fault: &str) {
         pairs.flat_map(errors).collect()
     };
     let mut errors = Vec::new();
-    deadline::within(SERVED_WITHIN, || {
+    deadline::slowly(SERVED_WITHIN, || {
         errors = round();
         errors.is_empty().then_some(())
     });
@@ -111,7 +112,7 @@ fn expect_served(hosts: &Hosts, through: &[usize], fault: &str) {
             "{fault}: served at first, then {}",
             brief(&errors)
         );
-        deadline::pass(FAULT_LASTS / 10);
+        deadline::pass(FAULT_LASTS / sweep(5, 10));
     }
 }
 
@@ -148,7 +149,8 @@ fn brief(errors: &[String]) -> String {
     format!("{} errors, from {first:?} to {last:?}", errors.len())
 }
 
-const CLIENTS: usize = 16;
+/// Nine are the fewest that send each of three kinds of request to each of three hosts.
+const CLIENTS: usize = sweep(9, 16);
 
 /// Longer than a node takes to answer with an error.
 const PATIENCE: Duration = secs(30);
