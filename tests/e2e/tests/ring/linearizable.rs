@@ -1,6 +1,9 @@
 //! Each slot of a ring with the settings of `chordite init` is linearizable: partitions that once
 //! broke that, and commands on several keys. In a ring of three, A owns the keys of a test.
+//!
+//! Each ring is cut only once, because A would be on probation after a second cut.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, TryRecvError};
 use std::thread;
 
@@ -14,8 +17,27 @@ use proto::key::Key;
 use rustix::process::Signal;
 
 #[test]
-fn a_transfer_of_an_owner_that_was_cut_off_is_whole_or_absent() {
+fn commands_on_several_keys_are_atomic() {
     let hosts = Hosts::start();
+    a_command_on_keys_of_one_slot_is_one_step_as_far_as_it_fits(&hosts);
+    a_transfer_of_an_owner_that_was_cut_off_is_whole_or_absent(&hosts);
+}
+
+#[test]
+fn reads_and_writes_keep_their_order() {
+    let hosts = Hosts::start();
+    a_long_pipeline_of_confirmed_reads_keeps_its_order_without_errors(&hosts);
+    a_write_whose_answer_is_lost_does_not_undo_the_next_one(&hosts);
+}
+
+#[test]
+fn a_lease_serves_only_reads_and_ends_in_time() {
+    let hosts = Hosts::start();
+    reads_use_leases_and_requests_that_decide_about_locks_never_do(&hosts);
+    a_lease_ends_while_its_owner_is_paused(&hosts);
+}
+
+fn a_transfer_of_an_owner_that_was_cut_off_is_whole_or_absent(hosts: &Hosts) {
     let [a, b, c] = hosts.keys();
     hosts.answer(B, &["MSET", &a, "100", &b, "100", &c, "100"]);
     hosts.cut(&[[Some(A), None], [None, Some(A)]]);
@@ -50,9 +72,7 @@ fn a_lock_that_was_seen_free_does_not_come_back_with_its_owner() {
     hosts.expect(&["GET", &lock], &Reply::Nil);
 }
 
-#[test]
-fn a_write_whose_answer_is_lost_does_not_undo_the_next_one() {
-    let hosts = Hosts::start();
+fn a_write_whose_answer_is_lost_does_not_undo_the_next_one(hosts: &Hosts) {
     let [a, b, c, d, e, f] = hosts.keys();
     // Each command changes its first key.
     let commands = [
@@ -113,9 +133,7 @@ fn an_owner_that_was_replaced_unawares_answers_nothing() {
 }
 
 /// Regression: after a step had failed, its keys were read or written one by one.
-#[test]
-fn a_command_on_keys_of_one_slot_is_one_step_as_far_as_it_fits() {
-    let hosts = Hosts::start();
+fn a_command_on_keys_of_one_slot_is_one_step_as_far_as_it_fits(hosts: &Hosts) {
     let keys: [String; 2_000] = hosts.keys();
     let keys = keys.each_ref().map(String::as_str);
     let mset = |keys: &[&str], value| {
@@ -144,9 +162,7 @@ fn a_command_on_keys_of_one_slot_is_one_step_as_far_as_it_fits() {
     assert_eq!(on("DEL", &keys), Reply::Integer(2_000));
 }
 
-#[test]
-fn a_long_pipeline_of_confirmed_reads_keeps_its_order_without_errors() {
-    let hosts = Hosts::start();
+fn a_long_pipeline_of_confirmed_reads_keeps_its_order_without_errors(hosts: &Hosts) {
     let [a, b] = hosts.keys();
     hosts.answer(A, &["SET", &a, "0"]);
     for host in [A, B] {
@@ -173,9 +189,7 @@ fn a_long_pipeline_of_confirmed_reads_keeps_its_order_without_errors() {
     }
 }
 
-#[test]
-fn reads_use_leases_and_requests_that_decide_about_locks_never_do() {
-    let hosts = Hosts::start();
+fn reads_use_leases_and_requests_that_decide_about_locks_never_do(hosts: &Hosts) {
     let ([lock, absent], mut client) = (hosts.keys(), hosts.client(A));
     let counts = || {
         let page = http::get(hosts.ring.nodes[A].admin, "/metrics", PATIENCE).unwrap();
@@ -209,9 +223,7 @@ fn reads_use_leases_and_requests_that_decide_about_locks_never_do() {
     }
 }
 
-#[test]
-fn a_lease_ends_while_its_owner_is_paused() {
-    let hosts = Hosts::start();
+fn a_lease_ends_while_its_owner_is_paused(hosts: &Hosts) {
     let ([key], mut client) = (hosts.keys(), hosts.client(A));
     hosts.answer(A, &["SET", &key, "old"]);
     assert_eq!(client.ask(&[&["GET", &key]]).unwrap(), text("old"));
@@ -227,6 +239,7 @@ struct Hosts {
     partitions: Partitions,
     /// A hash tag whose slot A owns.
     tag: String,
+    keys_used: AtomicUsize,
 }
 
 impl Hosts {
@@ -237,6 +250,7 @@ impl Hosts {
         let tag = tags.find(|tag| ring.owner(&[A, B, C], Key::from_name(tag).as_bytes()) == A);
         let hosts = Self {
             tag: tag.expect("the tags have no end"),
+            keys_used: AtomicUsize::new(0),
             ring,
             partitions,
         };
@@ -246,9 +260,10 @@ impl Hosts {
         hosts
     }
 
-    /// Keys of one slot of A.
+    /// New keys of one slot of A.
     fn keys<const COUNT: usize>(&self) -> [String; COUNT] {
-        std::array::from_fn(|number| format!("{{{}}}{number}", self.tag))
+        let first = self.keys_used.fetch_add(COUNT, Ordering::Relaxed);
+        std::array::from_fn(|at| format!("{{{}}}{}", self.tag, first + at))
     }
 
     /// Blocks directions from one host to another one. `None` stands for all hosts.

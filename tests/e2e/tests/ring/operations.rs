@@ -95,12 +95,18 @@ fn no_host_warns_of_one_that_has_left_or_is_forgotten() {
 }
 
 #[test]
-fn two_emptied_hosts_wait_for_the_third() {
+fn values_outlive_emptied_hosts_and_a_host_with_less_replication() {
     let mut hosts = RingBuilder::new(3).start();
     let mut stock = Stock::fill(hosts.resp(0));
-    wait_records(&hosts, 2 * KEYS);
+    two_emptied_hosts_wait_for_the_third(&mut hosts, &mut stock);
+    hosts.wait_level();
+    the_largest_replication_holds_while_hosts_differ(hosts, stock);
+}
+
+fn two_emptied_hosts_wait_for_the_third(hosts: &mut Hosts, stock: &mut Stock) {
+    wait_records(hosts, 2 * KEYS);
     hosts.end(0..3, Signal::QUIT);
-    (0..2).for_each(|host| empty(&hosts, host));
+    (0..2).for_each(|host| empty(hosts, host));
     hosts.start(0..2);
     for host in 0..2 {
         // This line comes after the pauses of both bootstrappers.
@@ -159,10 +165,7 @@ fn a_ring_is_founded_by_order_and_keeps_its_format_beside_an_older_folder() {
     }
 }
 
-#[test]
-fn the_largest_replication_holds_while_hosts_differ() {
-    let mut hosts = RingBuilder::new(3).start();
-    let mut stock = Stock::fill(hosts.resp(0));
+fn the_largest_replication_holds_while_hosts_differ(mut hosts: Hosts, mut stock: Stock) {
     hosts.end([2], Signal::TERM);
     hosts.plans[2]
         .settings

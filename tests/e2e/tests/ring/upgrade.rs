@@ -58,10 +58,9 @@ impl Upgrade {
         self.end([host], Signal::TERM);
     }
 
-    /// Stops all hosts, and gives them the manifests of a ring that is not upgraded.
-    fn stop_at_format_2(&mut self) {
+    /// Gives the stopped hosts the manifests of a ring that is not upgraded.
+    fn set_format_2(&self) {
         for host in 0..3 {
-            self.stop(host);
             let (path, mut manifest) = self.manifest_json(host);
             manifest["format"] = 2.into();
             // Without a level, the node would refuse this manifest over a log of format 3.
@@ -359,7 +358,8 @@ fn an_upgrade_waits_for_a_host_that_is_away() {
     let program = binaries::chordite();
     let mut hosts = start(&program, RingBuilder::without_init(3));
     assert_eq!(hosts.formats(), [5; 3], "a new ring starts upgraded");
-    hosts.stop_at_format_2();
+    hosts.end(0..3, Signal::QUIT);
+    hosts.set_format_2();
     hosts.launch_all(&program);
     let write = format!("SET {LONG} 1");
     assert_eq!(
@@ -387,7 +387,8 @@ fn an_upgrade_waits_for_a_host_that_is_away() {
 fn hosts_that_have_lost_their_data_do_not_upgrade_their_ring() {
     let program = binaries::chordite();
     let mut hosts = start(&program, RingBuilder::without_init(3));
-    hosts.stop_at_format_2();
+    (0..3).for_each(|host| hosts.stop(host));
+    hosts.set_format_2();
     for host in [0, 1] {
         fs::remove_dir_all(hosts.plans[host].dir.join("data")).expect("it is there");
         hosts.launch(host, &program);

@@ -8,7 +8,9 @@ use std::thread;
 use harness::builder::RingBuilder;
 use harness::counting::{Clients, Outcome};
 use harness::deadline::{self, millis, secs};
+use harness::hosts::Hosts;
 use harness::resp;
+use harness::rounds::sweep;
 use rustix::process::Signal;
 
 use super::super::stock::pipe;
@@ -16,30 +18,31 @@ use super::{CLIENTS, PATIENCE, brief, counting, expect_unnoticed};
 
 #[test]
 fn no_request_fails_at_a_stop_a_start_a_join_or_a_leave() {
-    let mut hosts = RingBuilder::new(6).plan();
-    hosts.start(0..5);
+    // From four hosts on, each host is outside of some groups.
+    let count: usize = sweep(4, 5);
+    let (leaving, stopping, joining) = (count - 2, count - 1, count);
+    let mut hosts = RingBuilder::new(count + 1).plan();
+    hosts.start(0..count);
     hosts.wait_level();
     let clients = counting(hosts.resp(0));
     expect_unnoticed(&clients, "at rest");
 
-    hosts.end([4], Signal::TERM);
+    hosts.end([stopping], Signal::TERM);
     expect_unnoticed(&clients, "stop");
-    for (host, event) in [(4, "start"), (5, "join")] {
+    for (host, event) in [(stopping, "start"), (joining, "join")] {
         hosts.start([host]);
         hosts.wait_level();
         expect_unnoticed(&clients, event);
     }
-    hosts.command(3, &["leave"]);
-    let leaver = hosts.running.remove(&3).expect("it ran");
+    hosts.command(leaving, &["leave"]);
+    let leaver = hosts.running.remove(&leaving).expect("it ran");
     assert_eq!(leaver.process.wait(secs(60)).code, Some(0));
     hosts.wait_level();
     expect_unnoticed(&clients, "leave");
 }
 
 /// A request that was never sent to the host that has ended has no unknown outcome.
-#[test]
-fn increments_after_a_host_has_ended_in_order_all_succeed() {
-    let mut hosts = RingBuilder::new(3).start();
+fn increments_after_a_host_has_ended_in_order_all_succeed(mut hosts: Hosts) {
     let gateways = [0, 1].map(|host| hosts.resp(host));
     let increment = |gateway: SocketAddr| {
         pipe(gateway, BURST, |key| {
@@ -65,25 +68,27 @@ fn increments_after_a_host_has_ended_in_order_all_succeed() {
 }
 
 #[test]
-fn a_rolling_restart_fails_no_increment_transaction_or_script() {
-    restart_in_turn(3, 3);
+fn a_rolling_restart_and_a_stop_fail_no_increment_transaction_or_script() {
+    let mut hosts = RingBuilder::new(3).start();
+    restart_in_turn(&mut hosts, sweep(2, 3));
+    increments_after_a_host_has_ended_in_order_all_succeed(hosts);
 }
 
 #[test]
 #[ignore = "long: twenty rolling restarts"]
 fn twenty_rolling_restarts_fail_no_increment_transaction_or_script() {
-    restart_in_turn(3, 20 * 3);
+    restart_in_turn(&mut RingBuilder::new(3).start(), 20 * 3);
 }
 
 #[test]
 #[ignore = "long: four rolling restarts"]
 fn rolling_restarts_of_five_hosts_fail_no_increment_transaction_or_script() {
-    restart_in_turn(5, 4 * 5);
+    restart_in_turn(&mut RingBuilder::new(5).start(), 4 * 5);
 }
 
 /// All hosts have clients. Those of the host that restarts use the next one meanwhile.
-fn restart_in_turn(count: usize, restarts: usize) {
-    let mut hosts = RingBuilder::new(count).start();
+fn restart_in_turn(hosts: &mut Hosts, restarts: usize) {
+    let count = hosts.plans.len();
     let addresses = Vec::from_iter((0..count).map(|host| hosts.resp(host)));
     let avoided = Arc::new(AtomicUsize::new(0));
     let client = |number| client(number, addresses.clone(), Arc::clone(&avoided));
