@@ -1,14 +1,16 @@
 //! A host that is busy or far away is not given up.
 
 use std::fs;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::resp::{self, Reply};
 use harness::ring::Ring;
+use harness::writer::OverOnDrop;
 use harness::{binaries, workdir};
 use serde_json::Value;
 
@@ -32,22 +34,19 @@ fn no_host_is_given_up_under_three_times_the_sustainable_load() {
 fn no_host_is_given_up_beside_many_slow_scripts() {
     let ring = RingBuilder::new(3).alone().dev();
     let clients = counting(ring.nodes[0].resp);
-    let end = Instant::now() + STRAIN;
-    let ended: usize = thread::scope(|scope| {
-        let start = |number: usize| {
+    let (ended, is_over) = (&AtomicUsize::new(0), &AtomicBool::new(false));
+    thread::scope(|scope| {
+        let _over = OverOnDrop(is_over);
+        for number in 0..SCRIPTS {
             let client = resp::Client::new(ring.nodes[number % 3].resp, PATIENCE);
-            scope.spawn(move || run_endless_scripts(client, &format!("slow{number}"), end))
-        };
-        let threads = Vec::from_iter((0..SCRIPTS).map(start));
-        threads
-            .into_iter()
-            .map(|it| it.join().expect("it does not panic"))
-            .sum()
+            let key = format!("slow{number}");
+            scope.spawn(move || run_endless_scripts(client, &key, ended, is_over));
+        }
+        deadline::pass(STRAIN);
+        deadline::until("enough scripts have run to their limit", secs(120), || {
+            (ended.load(Ordering::Relaxed) >= SCRIPTS).then_some(())
+        });
     });
-    assert!(
-        ended >= SCRIPTS,
-        "only {ended} scripts have run to their limit"
-    );
     errors_until_served(&clients, "slow scripts");
     expect_none_given_up(&ring);
 }
@@ -91,14 +90,19 @@ fn load(ring: &Ring, pace: &[&str]) -> f64 {
     figure(&summary["counts"]["completed"]) / figure(&summary["wall_s"])
 }
 
-/// Returns the number of scripts that a node has ended at their time limit.
-fn run_endless_scripts(mut client: resp::Client, key: &str, end: Instant) -> usize {
-    let mut ended = 0;
-    while Instant::now() < end {
+/// Counts the scripts that a node has ended at their time limit.
+fn run_endless_scripts(
+    mut client: resp::Client,
+    key: &str,
+    ended: &AtomicUsize,
+    is_over: &AtomicBool,
+) {
+    while !is_over.load(Ordering::Relaxed) {
         let reply = client.ask(&[&["EVAL", "while true do end", "1", key]]);
-        ended += usize::from(matches!(reply, Ok(Reply::Error(it)) if it.starts_with("ERR")));
+        if matches!(reply, Ok(Reply::Error(it)) if it.starts_with("ERR")) {
+            ended.fetch_add(1, Ordering::Relaxed);
+        }
     }
-    ended
 }
 
 /// No node of these rings has ever been down, so the counters have to be at zero.
