@@ -15,6 +15,7 @@ mod long_replies;
 mod many_keys;
 pub(crate) mod node_clients;
 mod one_connection;
+mod one_ring;
 mod patterns;
 mod redis_cluster;
 mod redis_errors;

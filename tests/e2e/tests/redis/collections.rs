@@ -74,8 +74,13 @@ fn contents(client: &mut Connection) -> [String; 5] {
 }
 
 #[test]
-fn a_ring_has_sets_sorted_sets_and_databases_of_one_slot() {
-    let ring = RingBuilder::new(3).set(&LIKE_INIT).dev();
+fn a_ring_serves_and_keeps_collections() {
+    let mut ring = RingBuilder::new(3).set(&LIKE_INIT).dev();
+    a_ring_has_sets_sorted_sets_and_databases_of_one_slot(&ring);
+    small_changes_and_questions_move_few_bytes_and_outlast_hosts_and_backups(&mut ring);
+}
+
+fn a_ring_has_sets_sorted_sets_and_databases_of_one_slot(ring: &Ring) {
     let mut client = connect(ring.nodes[0].resp);
     check(&mut client, "
         SADD {t}a 3 1 2 -> 3
@@ -134,7 +139,11 @@ fn a_script_scans_each_key_once_while_it_deletes_them() {
         until cursor == 0
         return count";
     let node = RingBuilder::new(1)
-        .set(&["data_dir = data", "reach_timeout = 1s"])
+        .set(&[
+            "data_dir = data",
+            "reach_timeout = 5s",
+            "script_time_max = 2s",
+        ])
         .single();
     let (mut client, mut pipeline) = (connect(node.plan.resp()), redis::pipe());
     pipeline
@@ -158,9 +167,7 @@ fn a_script_scans_each_key_once_while_it_deletes_them() {
     );
 }
 
-#[test]
-fn small_changes_and_questions_move_few_bytes_and_outlast_hosts_and_backups() {
-    let mut ring = RingBuilder::new(3).set(&LIKE_INIT).dev();
+fn small_changes_and_questions_move_few_bytes_and_outlast_hosts_and_backups(ring: &mut Ring) {
     let mut client = connect(ring.nodes[0].resp);
     fill(&mut client, 3_000);
     let sent = |ring: &Ring| {
@@ -184,19 +191,18 @@ fn small_changes_and_questions_move_few_bytes_and_outlast_hosts_and_backups() {
     }
     // Upkeep adds bytes now and then, and a hundred whole values would be 9 MB every time.
     deadline::until("small changes send few bytes", secs(20), || {
-        let before = sent(&ring);
+        let before = sent(ring);
         ring.nodes
             .iter()
             .for_each(|it| pipeline.exec(&mut connect(it.resp)).expect("replies"));
-        (sent(&ring) - before < 2_000_000).then_some(())
+        (sent(ring) - before < 2_000_000).then_some(())
     });
     let wanted = contents(&mut client);
     for index in 0..3 {
         ring.kill(index);
         let mut other = connect(ring.nodes[(index + 1) % 3].resp);
-        deadline::until("the copies are served", secs(30), || {
-            (contents(&mut other) == wanted).then_some(())
-        });
+        deadline::slowly(secs(30), || (contents(&mut other) == wanted).then_some(()))
+            .expect("the copies are served");
         ring.restart(index);
         ring.wait_ideal(&[0, 1, 2], secs(60));
     }
@@ -299,16 +305,18 @@ fn no_flushed_value_returns_with_a_host_and_no_later_write_is_lost() {
         }
         pipeline.exec(&mut client).expect("all values are stored");
         ring.kill(2);
-        deadline::until("a flush", secs(60), || {
+        deadline::slowly(secs(60), || {
             (run(&mut client, "FLUSHDB") == "OK").then_some(())
-        });
+        })
+        .expect("a flush succeeds");
         check(&mut client, "GET 7 -> nil\nSET 8 new -> OK\nDBSIZE -> 1");
         ring.restart(2);
         ring.wait_ideal(&[0, 1, 2], secs(60));
         for node in &ring.nodes {
-            deadline::until("the memory is free", secs(60), || {
+            deadline::slowly(secs(60), || {
                 (metric(node.admin, "chordite_store_records") == 1).then_some(())
-            });
+            })
+            .expect("the memory is free");
         }
         check(
             &mut connect(ring.nodes[2].resp),

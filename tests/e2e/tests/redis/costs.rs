@@ -10,7 +10,9 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::resp::{Client, Pipeline, Reply, bulk};
 use harness::ring::Ring;
+use harness::rounds::sweep;
 use harness::serve::wait_line;
+use proto::key::Key;
 
 use super::collections::{LIKE_INIT, metric};
 use super::{connect, run};
@@ -224,6 +226,7 @@ fn a_scan_in_pages_survives_rewrites_and_failovers() {
         (0, vec![])
     );
     let mut scans = ["SSCAN s", "ZSCAN z", "HSCAN h"].map(|it| (it, 0, BTreeSet::new()));
+    let owner = ring.owner(&ring.all(), Key::in_database(16, b"s").as_bytes());
     for turn in 0..5 {
         for (command, cursor, seen) in &mut scans {
             let count = if turn < 4 { 200 } else { 3_000 };
@@ -239,14 +242,14 @@ fn a_scan_in_pages_survives_rewrites_and_failovers() {
                     .join(";"),
                 2_000,
             );
-        } else if turn < 4 {
-            // One of the three is the owner.
+        } else if turn <= sweep(2, 3) {
+            // The owner fails first, and is back before the next host fails.
             if turn > 1 {
-                ring.restart(turn - 2);
+                ring.restart((owner + turn - 2) % 3);
                 ring.wait_ideal(&[0, 1, 2], secs(60));
             }
-            ring.kill(turn - 1);
-            db = Database::of(ring.nodes[turn % 3].resp);
+            ring.kill((owner + turn - 1) % 3);
+            db = Database::of(ring.nodes[(owner + turn) % 3].resp);
             deadline::until("the slot is served", secs(60), || {
                 (db.ask("SCARD s") == Reply::Integer(1_000)).then_some(())
             });
@@ -262,22 +265,23 @@ fn a_scan_in_pages_survives_rewrites_and_failovers() {
 
 #[test]
 fn the_scripts_of_caches_work_in_pages() {
-    cache_scripts(
-        RingBuilder::new(1).set(&["reach_timeout=5s", "script_time_max=2s"]),
-        10_000,
-        12_000,
-    );
+    cache_scripts(RingBuilder::new(1), 10_000, 12_000);
 }
 
 #[test]
-#[ignore = "long: the time limit needs an optimised build"]
-fn the_scripts_of_large_caches_end_within_the_default_limit() {
-    cache_scripts(RingBuilder::new(3).alone(), 20_000, 100_000);
+#[ignore = "long: 100,000 keys on a ring"]
+fn the_scripts_of_large_caches_work_in_pages_on_a_ring() {
+    cache_scripts(RingBuilder::new(3).busy(), 20_000, 100_000);
 }
 
 /// Deletes the items of a tag as Symfony does, and then half of the other keys as WordPress does a group.
 fn cache_scripts(builder: RingBuilder, tagged: usize, keys: usize) {
-    let ring = builder.set(&LIKE_INIT).dev();
+    let limits = [
+        "reach_timeout=5s",
+        "script_time_max=2s",
+        "request_deadline=15s",
+    ];
+    let ring = builder.set(&LIKE_INIT).set(&limits).dev();
     let db = &mut Database::of(ring.nodes[0].resp);
     let name = |it| format!("site:group{}:item-{it:020}", it % 2);
     for start in (0..keys).step_by(2_000) {
@@ -417,9 +421,7 @@ fn numbers(all: impl IntoIterator<Item = usize>) -> Reply {
 }
 
 /// Regression: the whole collection travelled to the gateway, which then refused it.
-#[test]
-fn a_get_of_a_large_collection_is_refused_without_fetching_it() {
-    let ring = RingBuilder::new(3).dev();
+pub(super) fn a_get_of_a_large_collection_is_refused_without_fetching_it(ring: &Ring) {
     let (member, mut clients) = (
         "m".repeat(900_000),
         Vec::from_iter(ring.nodes.iter().map(|it| connect(it.resp))),

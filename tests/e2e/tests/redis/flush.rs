@@ -30,27 +30,23 @@ fn values(ring: &Ring) -> usize {
     left.expect("a number")
 }
 
-#[test]
-fn flushdb_removes_all_values_of_a_local_ring() {
-    let mut ring = RingBuilder::new(3).dev();
-    fill(&ring);
+pub(super) fn flushdb_removes_all_values_of_a_local_ring(ring: &mut Ring) {
+    fill(ring);
     let port = ring.nodes[1].resp.port().to_string();
     let Some(said) = program("redis-cli", &["-p", &port, "FLUSHDB"]) else {
         return;
     };
     assert_eq!(said.stdout, "OK\n", "{}", said.stderr);
-    assert_eq!(values(&ring), 0);
+    assert_eq!(values(ring), 0);
     ring.resize(3);
-    assert_eq!(values(&ring), 0, "values are back after a restart");
+    assert_eq!(values(ring), 0, "values are back after a restart");
 }
 
-#[test]
-fn clients_of_a_cluster_send_flushdb_to_every_node() {
-    let ring = RingBuilder::new(3).dev();
-    fill(&ring);
+pub(super) fn clients_of_a_cluster_send_flushdb_to_every_node(ring: &Ring) {
+    fill(ring);
     for (node, left) in ring.nodes.iter().zip([1..1_001, 1..1_001, 0..1]) {
         assert_eq!(run(&mut connect(node.cluster), "FLUSHALL ASYNC"), "OK");
-        assert!(left.contains(&values(&ring)), "{} are left", values(&ring));
+        assert!(left.contains(&values(ring)), "{} are left", values(ring));
     }
 }
 

@@ -5,11 +5,10 @@ use std::net::Shutdown;
 
 use harness::builder::RingBuilder;
 use harness::resp::{Client, OK, Pipeline, Reply, bulk};
+use harness::ring::Ring;
 
 /// Regression: with `minority = refuse` these commands were refused, although a release had run them.
-#[test]
-fn commands_beyond_one_step_run_key_by_key_and_in_order() {
-    let ring = RingBuilder::new(3).set(&["value_max=1MiB"]).dev();
+pub(super) fn commands_beyond_one_step_run_key_by_key_and_in_order(ring: &Ring) {
     let long = "x".repeat(100_000);
     let cases = [
         ("0", 12, &long[..]),

@@ -9,6 +9,7 @@ use std::time::Instant;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
+use harness::ring::Ring;
 use harness::skip::{has_module, program};
 use harness::{dht, http, workdir};
 use proto::slot::Slot;
@@ -34,9 +35,7 @@ fn ranges(connection: &mut Connection) -> Ranges {
         .collect()
 }
 
-#[test]
-fn all_nodes_name_the_same_owner_for_each_slot() {
-    let ring = RingBuilder::new(3).shared().dev();
+pub(super) fn all_nodes_name_the_same_owner_for_each_slot(ring: &Ring) {
     let mut connections: Vec<_> = ring.nodes.iter().map(|it| connect(it.cluster)).collect();
     let all = deadline::until("all nodes agree", secs(10), || {
         let mut all: Vec<Ranges> = connections.iter_mut().map(ranges).collect();
@@ -81,9 +80,7 @@ fn all_nodes_name_the_same_owner_for_each_slot() {
 }
 
 /// A client that ignores the hint is served all the same.
-#[test]
-fn a_client_is_sent_to_the_owner_at_most_once_a_second() {
-    let ring = RingBuilder::new(3).shared().dev();
+pub(super) fn a_client_is_sent_to_the_owner_at_most_once_a_second(ring: &Ring) {
     let all = ranges(&mut connect(ring.nodes[0].cluster));
     let mut connection = connect(ring.nodes[0].cluster);
     let own = ring.nodes[0].cluster.port();
@@ -185,7 +182,13 @@ fn work(
 
 #[test]
 fn redis_rs_follows_when_a_node_dies_and_when_one_joins() {
-    let mut ring = RingBuilder::without_init(4).dev();
+    let mut ring = RingBuilder::without_init(4).growing_to(5).dev();
+    a_blocking_connection_survives_a_kill_and_follows_a_restart(&mut ring);
+    ring.wait_whole(&ring.all());
+    one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join(&ring);
+}
+
+fn a_blocking_connection_survives_a_kill_and_follows_a_restart(ring: &mut Ring) {
     let addresses: Vec<_> = ring.nodes.iter().map(|it| it.cluster.to_string()).collect();
     let all: BTreeSet<String> = addresses.iter().cloned().collect();
     let rest: BTreeSet<String> = addresses[..3].iter().cloned().collect();
@@ -221,9 +224,7 @@ fn redis_rs_follows_when_a_node_dies_and_when_one_joins() {
 }
 
 /// Unlike the blocking connection, this one needs no `MOVED` to ask for a new map.
-#[test]
-fn one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join() {
-    let ring = RingBuilder::without_init(4).growing_to(5).dev();
+fn one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join(ring: &Ring) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().expect("a runtime");
     let start = [3, 0].map(|index| format!("redis://{}/", ring.nodes[index].cluster));

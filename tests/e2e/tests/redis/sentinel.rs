@@ -12,9 +12,7 @@ use rustix::process::Signal;
 
 use crate::redis::{connect, run};
 
-#[test]
-fn each_node_names_itself_as_the_master_and_the_others_as_sentinels() {
-    let ring = RingBuilder::new(3).shared().dev();
+pub(super) fn each_node_names_itself_as_the_master_and_the_others_as_sentinels(ring: &Ring) {
     for node in &ring.nodes {
         let own = format!("['127.0.0.1' '{}']", node.resp.port());
         for address in [node.resp, node.cluster] {
