@@ -23,6 +23,7 @@ use proto::resp::{COMMAND_BYTES_MAX, LONG_WORDS_MAX, WORDS_MAX};
 fn requests_of_all_sizes_agree_with_a_map_and_leave_nothing_behind() {
     let _permit = Permit::take(2);
     let mut dice = Dice::new(rounds::seed("budgets"));
+    let turns = rounds::count(rounds::sweep(2, 4));
     for shards in [1, 2, 16, 64] {
         let mut settings = vec!["buffers_max = 64MiB"];
         settings.extend(dice.one_in(2).then_some("requests_max = 64"));
@@ -38,7 +39,7 @@ fn requests_of_all_sizes_agree_with_a_map_and_leave_nothing_behind() {
                 native_client,
             ] {
                 let mut model = Model::new(dice.roll());
-                scope.spawn(move || (0..rounds::count(4)).for_each(|_| client(node, &mut model)));
+                scope.spawn(move || (0..turns).for_each(|_| client(node, &mut model)));
             }
         });
         await_rest(node);

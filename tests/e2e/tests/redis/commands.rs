@@ -10,6 +10,7 @@ use harness::binaries;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::resp::Client;
+use harness::rounds::sweep;
 use harness::skip::{has_module, program};
 use redis::Value;
 
@@ -222,11 +223,11 @@ fn the_document_lists_all_commands() {
 /// An increment that was answered counts exactly once, whatever happens to the nodes.
 #[test]
 fn increments_are_neither_lost_nor_doubled_while_nodes_are_killed() {
-    let mut ring = RingBuilder::without_init(5)
+    let mut ring = RingBuilder::without_init(sweep(4, 5))
         .set(&["request_deadline=2s", "stabilize_interval=200ms"])
         .dev();
     let (answered, unknown) = (AtomicU64::new(0), AtomicU64::new(0));
-    let stop = AtomicBool::new(false);
+    let (stop, is_paced) = (AtomicBool::new(false), &AtomicBool::new(false));
     let mut first = connect(ring.nodes[0].resp);
     thread::scope(|scope| {
         for _ in 0..3 {
@@ -235,6 +236,9 @@ fn increments_are_neither_lost_nor_doubled_while_nodes_are_killed() {
             scope.spawn(move || {
                 let mut connection = connect(address);
                 while !stop.load(Ordering::Relaxed) {
+                    if is_paced.load(Ordering::Relaxed) {
+                        deadline::pass(millis(sweep(30, 0)));
+                    }
                     for key in 0..10 {
                         match redis::cmd("INCR").arg(key).query::<u64>(&mut connection) {
                             Ok(_) => answered.fetch_add(1, Ordering::Relaxed),
@@ -253,11 +257,14 @@ fn increments_are_neither_lost_nor_doubled_while_nodes_are_killed() {
             });
         }
         for victim in [1, 3] {
+            // The kill has to meet increments in flight.
+            is_paced.store(false, Ordering::Relaxed);
             let before = answered.load(Ordering::Relaxed);
             let grow = || (answered.load(Ordering::Relaxed) > before + 500).then_some(());
             deadline::until("increments are answered", secs(30), grow);
             ring.kill(victim);
             deadline::pass(millis(300));
+            is_paced.store(true, Ordering::Relaxed);
             ring.restart(victim);
             ring.wait_whole(&ring.all());
         }

@@ -9,7 +9,9 @@ use std::path::Path;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
+use harness::rounds::sweep;
 use harness::{binaries, ports, skip, valkey, workdir};
+use proto::key::Key;
 use redis::{Connection, Value, cmd};
 
 use super::collections::LIKE_INIT;
@@ -166,7 +168,10 @@ fn each_port_of_each_node_gives_all_keys_of_a_ring_or_names_the_unlisted_ones() 
     fill(&mut client, 50);
     run(&mut client, "SELECT 16");
     fill(&mut client, 99);
-    for address in ring.nodes.iter().flat_map(|it| [it.resp, it.cluster]) {
+    // Two nodes are enough to have one that owns database 16, and one that does not.
+    let owner = ring.owner(&ring.all(), Key::in_database(16, b"key").as_bytes());
+    let nodes = ring.nodes.iter().cycle().skip(owner).take(sweep(2, 3));
+    for address in nodes.flat_map(|it| [it.resp, it.cluster]) {
         expect(
             &import(&format!("redis://{address}/16"), admin, &["--check"]),
             0,

@@ -20,7 +20,8 @@ fn a_ring_takes_values_of_16_mib_and_commands_as_large_as_a_pipeline() {
         .busy()
         .dev();
     let mut clients = Vec::from_iter(ring.nodes.iter().map(|it| connect(it.resp)));
-    let mut value = Vec::from_iter((0..16 << 20).map(|at: u32| (at % 251) as u8));
+    let mut value = Vec::from_iter(0..251_u8).repeat((16 << 20) / 251 + 1);
+    value.truncate(16 << 20);
     clients[0].set::<_, _, ()>("long", &value).expect("it fits");
     for client in &mut clients {
         assert!(client.get::<_, Vec<u8>>("long").expect("a value") == value);
@@ -84,7 +85,7 @@ fn a_slot_of_500_mb_fails_over_and_catches_up_under_writes() {
         thread::scope(|scope| {
             let writer = scope.spawn(|| {
                 let mut client = open(gateway);
-                while !is_over.load(Ordering::Relaxed) {
+                while !is_over.load(Ordering::Relaxed) || added <= 250 * (lost + 1) {
                     let add = format!("SADD set{} new{added}", added % 250);
                     deadline::until("a write", secs(30), || {
                         matches!(&*run(&mut client, &add), "0" | "1").then_some(())

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
+use harness::rounds::sweep;
 use harness::skip::{has_module, program};
 use harness::{binaries, http, workdir};
 use proto::id::Id;
@@ -16,11 +17,11 @@ use serde_json::json;
 use super::node_clients::fetch;
 use super::{connect, run};
 
-/// Stores names of 0 to 300 bytes and returns them sorted. A tenth share one slot, and expire.
-fn fill(address: SocketAddr, count: usize) -> Vec<String> {
+/// Stores names of 0 to 300 bytes and returns them sorted. `tagged` of them share one slot, and expire.
+fn fill(address: SocketAddr, count: usize, tagged: usize) -> Vec<String> {
     let name = |number: usize| match number {
         0 => String::new(),
-        _ if number % 10 == 1 => format!("{{tag}}{number:x<0$}", number % 200),
+        _ if number % (count / tagged) == 1 => format!("{{tag}}{number:x<0$}", number % 200),
         _ => format!("{number:x<0$}", number % 301),
     };
     let names = sorted((0..count).map(name));
@@ -63,17 +64,19 @@ fn assert_same(found: &[String], wanted: &[String]) {
     );
 }
 
-fn assert_printed(said: Option<Finished>, names: &[String]) {
+fn assert_printed(said: Option<Finished>, wanted: &[String]) {
     let Some(said) = said else { return };
     assert_eq!(said.code, Some(0), "{}", said.stderr);
-    let wanted: Vec<_> = names.iter().map(hex::encode).collect();
-    assert_same(&sorted(said.stdout.lines().map(str::to_owned)), &wanted);
+    assert_same(&sorted(said.stdout.lines().map(str::to_owned)), wanted);
 }
 
 #[test]
 fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
     let ring = RingBuilder::new(4).set(&["shards=2", "fsync=never"]).dev();
-    let names = fill(ring.nodes[0].resp, 20_000);
+    // The tagged names exceed the bytes of a page, and the others fill about two pages on each shard.
+    let count = sweep(4_000, 20_000);
+    let names = fill(ring.nodes[0].resp, count, 2_000);
+    let in_hex = Vec::from_iter(names.iter().map(hex::encode));
     let (sources, folder) = (
         binaries::workspace_dir().join("tests/e2e/tests/redis/scan"),
         workdir::create("scan"),
@@ -88,13 +91,13 @@ fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
         if has_python {
             assert_printed(
                 program("/usr/bin/python3", &[&python, "plain", &port]),
-                &names,
+                &in_hex,
             );
         }
         if has_node {
-            assert_printed(program("node", &[&script, &port]), &names);
+            assert_printed(program("node", &[&script, &port]), &in_hex);
         }
-        assert_eq!(run(&mut connect(node.resp), "DBSIZE"), "20000");
+        assert_eq!(run(&mut connect(node.resp), "DBSIZE"), count.to_string());
         assert_eq!(keys(node.resp, "{tag}*").len(), 2_000);
         let part = keys(node.cluster, "*");
         assert_eq!(
@@ -119,18 +122,21 @@ fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
                 "/usr/bin/python3",
                 &[&python, "cluster", &cluster.port().to_string()],
             ),
-            &names,
+            &in_hex,
         );
     }
     if let Some(said) = program("redis-cli", &["--cluster", "check", &cluster.to_string()]) {
-        assert!(said.stdout.contains("20000 keys in"), "{said:?}");
+        assert!(
+            said.stdout.contains(&format!("{count} keys in")),
+            "{said:?}"
+        );
     }
 }
 
 #[test]
 fn a_scan_goes_on_across_a_failover_a_join_and_a_restart() {
     let mut ring = RingBuilder::without_init(3).set(&["repair_delay=1s"]).dev();
-    let names = fill(ring.nodes[0].resp, 3_000);
+    let names = fill(ring.nodes[0].resp, 3_000, 300);
     let (mut cursor, mut found, mut steps) = (0, Vec::new(), 0);
     while cursor != 0 || steps == 0 {
         match steps {
