@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 
-use harness::builder::RingBuilder;
 use harness::dht;
 use harness::http::{self, Reply};
 use harness::native::Native;
@@ -14,10 +13,8 @@ use redis::Connection;
 
 use crate::redis::{connect, run};
 
-#[test]
-fn a_value_is_the_same_over_every_protocol_and_through_every_node() {
-    let ring = RingBuilder::new(3).dev();
-    let mut nodes = Clients::of_all(&ring);
+pub(super) fn a_value_is_the_same_over_every_protocol_and_through_every_node(ring: &Ring) {
+    let mut nodes = Clients::of_all(ring);
     for at in 0..nodes.len() {
         let next = (at + 1) % nodes.len();
         for (number, front) in FRONTS.into_iter().enumerate() {

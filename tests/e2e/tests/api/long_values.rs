@@ -5,27 +5,35 @@ use std::net::TcpStream;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
+use harness::ring::Ring;
+use harness::rounds::sweep;
 use harness::usage;
 use proto::limits::VALUE_BYTES_MAX;
 
-use crate::api::every_front::{Clients, Front};
+use crate::api::every_front::{self, Clients, Front};
 use crate::redis::connect;
 
 #[test]
-fn long_values_are_the_same_through_every_node_and_protocol() {
+fn all_nodes_and_protocols_agree_on_short_and_long_values() {
     let mut ring = RingBuilder::new(3).dev();
-    let values: Vec<(String, String)> = (0..9)
-        .map(|number| (format!("long-{number}"), text(VALUE_BYTES_MAX - number)))
-        .collect();
-    let mut nodes = Clients::of_all(&ring);
-    for (number, (name, value)) in values.iter().enumerate() {
-        nodes[number / 3].write(FRONTS[number % 3], name, value);
+    every_front::a_value_is_the_same_over_every_protocol_and_through_every_node(&ring);
+    long_values_are_the_same_through_every_node_and_protocol(&mut ring);
+}
+
+fn long_values_are_the_same_through_every_node_and_protocol(ring: &mut Ring) {
+    let mut values = Vec::new();
+    let mut nodes = Clients::of_all(ring);
+    // The short sweep still writes through each node and over each protocol.
+    for number in (0..9).step_by(sweep(4, 1)) {
+        let (name, value) = (format!("long-{number}"), text(VALUE_BYTES_MAX - number));
+        nodes[number / 3].write(FRONTS[number % 3], &name, &value);
+        values.push((name, value));
     }
     compare(&mut nodes, &values);
     ring.crash();
     ring.begin(3);
     ring.wait_ready(3);
-    compare(&mut Clients::of_all(&ring), &values);
+    compare(&mut Clients::of_all(ring), &values);
 }
 
 /// These writes fill segments faster than the log makes them. They were once refused.
@@ -99,10 +107,13 @@ fn clients_that_stop_within_long_values_take_bounded_memory() {
     );
 }
 
-/// A text of this length without a short period.
+/// A text of this length whose period divides no power of two.
 fn text(bytes: usize) -> String {
+    const PERIOD: usize = 7 * 26;
     let letter = |at: usize| char::from(b'a' + ((at * at / 7 + bytes) % 26) as u8);
-    (0..bytes).map(letter).collect()
+    let mut text = String::from_iter((0..PERIOD).map(letter)).repeat(bytes.div_ceil(PERIOD));
+    text.truncate(bytes);
+    text
 }
 
 /// The protocols that allow such values.

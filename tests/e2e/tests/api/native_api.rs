@@ -19,12 +19,17 @@ use proto::peer::NodeName;
 use proto::version::Version;
 
 #[test]
-fn values_carry_versions_and_lifetimes() {
+fn a_ring_serves_native_clients() {
     // These bounds apply to the DHT API only.
     let ring = RingBuilder::new(3)
         .set(&["ttl_min=10s", "ttl_default=20s", "ttl_max=30s"])
         .dev();
-    let mut client = client(&ring, 0);
+    many_requests_of_one_link_are_answered_each_by_its_id(&ring);
+    values_carry_versions_and_lifetimes(&ring);
+}
+
+fn values_carry_versions_and_lifetimes(ring: &Ring) {
+    let mut client = client(ring, 0);
     let mut last = Version::default();
     for ttl_s in [0, 8, 25, 1_000_000] {
         for key in keys(8) {
@@ -174,10 +179,8 @@ fn a_full_node_refuses_writes_and_keeps_what_it_has() {
     );
 }
 
-#[test]
-fn many_requests_of_one_link_are_answered_each_by_its_id() {
-    let ring = RingBuilder::new(3).dev();
-    let mut client = client(&ring, 1);
+fn many_requests_of_one_link_are_answered_each_by_its_id(ring: &Ring) {
+    let mut client = client(ring, 1);
     let value = vec![3; dht_api::VALUE_BYTES_MAX];
     let mut waiting = std::collections::BTreeSet::new();
     for key in keys(64) {
