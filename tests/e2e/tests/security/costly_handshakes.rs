@@ -10,6 +10,7 @@ use std::{fs, thread};
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::ports;
+use harness::rounds::sweep;
 use harness::serve::Plan;
 use redis::{Client, Commands as _, Connection, TlsCertificates};
 use rustls::crypto::{CryptoProvider, ring};
@@ -111,7 +112,8 @@ fn client_hello(port: SocketAddr) -> Vec<u8> {
     hello
 }
 
-const STRANGERS: usize = 200;
+/// More than the 64 waiting handshakes at which a node stops accepting.
+const STRANGERS: usize = sweep(100, 200);
 /// Enough for each host to own some.
 const KEYS: usize = 12;
 const HANDSHAKE_RECORD: u8 = 22;

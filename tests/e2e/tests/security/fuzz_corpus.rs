@@ -10,6 +10,7 @@ use harness::binaries::workspace_dir;
 use harness::builder::RingBuilder;
 use harness::ports;
 use harness::random::Dice;
+use harness::rounds::sweep;
 
 /// Gives the target all inputs that the fuzzer has kept for it.
 fn replay(name: &str, target: impl Fn(&[u8])) {
@@ -56,7 +57,24 @@ fn inputs_of_chance_are_recovered() {
 
 #[test]
 fn the_commands_in_the_corpus_are_read_in_any_pieces() {
-    replay("requests", sim::fuzz::requests);
+    replay("requests", |data| {
+        let short = with_fewer_lines(data);
+        sim::fuzz::requests(sweep(short.as_deref().unwrap_or(data), data));
+    });
+}
+
+/// The target repeats the tail of some inputs beyond the longest command. If that only adds short inline
+/// commands, this returns an input that repeats it beyond the longest line.
+fn with_fewer_lines(data: &[u8]) -> Option<Vec<u8>> {
+    let [seed, 254 | 255, repeated, bytes @ ..] = data else {
+        return None;
+    };
+    let tail = &bytes[bytes.len().saturating_sub(usize::from(*repeated))..];
+    if bytes.starts_with(b"*") || !tail.contains(&b'\n') || tail.trim_ascii().is_empty() {
+        return None;
+    }
+    let lines = tail.repeat(80 * 1024 / tail.len());
+    Some([&[*seed, 0][..], bytes, &lines[..]].concat())
 }
 
 #[test]
@@ -150,7 +168,7 @@ fn changed_frames_of_peers_make_no_core_panic() {
     let target = |data: &[u8]| stored.set(stored.get() + sim::fuzz::peers(data));
     replay("peers", target);
     assert!(stored.get() >= 30, "{} writes stored", stored.get());
-    try_seeds(300, target, |dice| {
+    try_seeds(sweep(100, 300), target, |dice| {
         let mut data = vec![dice.below(8) as u8, 0, dice.roll().to_le_bytes()[0]];
         for _ in 0..dice.index(25) {
             // A request, a command or a fault, then some frames as they are, a changed one, and all others.

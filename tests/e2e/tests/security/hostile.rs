@@ -234,14 +234,12 @@ impl Rig {
 
     /// Starts a flood and waits until it has its full strength.
     fn flood(&self, kind: &str, target: &str, more: &[&str]) -> Process {
-        let args = [
-            "flood",
-            kind,
-            "--target",
-            target,
-            "--seconds",
-            FLOOD_SECONDS,
-        ];
+        // Tests wait for the figures of two kinds. The others have to outlast the calm client's deadline.
+        let seconds = match kind {
+            "requests" | "pipelines" => "20",
+            _ => "300",
+        };
+        let args = ["flood", kind, "--target", target, "--seconds", seconds];
         let mut flood = Process::start(&binaries::bench(), &[&args, more].concat());
         deadline::until("the flood has its full strength", secs(60), || {
             assert!(
@@ -378,7 +376,6 @@ const CALM: &[&str] = &[
     "--duration",
     "2s",
 ];
-const FLOOD_SECONDS: &str = "20";
 
 /// How much a node may grow during a flood, and how much of that may be left afterwards.
 const PEAK_BYTES_MAX: u64 = 320 * 1024 * 1024;

@@ -1,5 +1,6 @@
 //! Encrypted and signed values, and encrypted backups, beside the programs of age and OpenSSL.
 
+use harness::rounds::sweep;
 use harness::{namespace, skip};
 
 use crate::hosts::shells::{Hosts, blocks, document};
@@ -15,6 +16,9 @@ fn only_recipients_read_and_every_forgery_is_noticed() {
     for heading in ["## Private values", "## Signed values"] {
         hosts.sh(&blocks(&document("docs/SECURITY.md"), heading).concat());
     }
+    // Both lengths take several of age's chunks of 64 KiB.
+    let bytes = sweep(210_000, 700_000);
+    hosts.sh(&format!("head -c {bytes} /dev/urandom > plain"));
     hosts.sh(r#"
         same "$(chordite get note | age -d -i me.key)" 'for me only'
         fails 1 '' grep -r 'for me only' ring
@@ -22,12 +26,11 @@ fn only_recipients_read_and_every_forgery_is_noticed() {
         fails 4 'not shown' chordite put k v --encrypt-to $(tail -1 me.key)
         age-keygen -o other.key
         fails 4 'wrong key' chordite get note --decrypt-with other.key
-        head -c 700000 /dev/urandom > plain
         for armor in -a ''; do
             age $armor -R me.pub plain | chordite put long
             chordite get long --decrypt-with me.key | cmp - plain
         done
-        chordite get long | head -c 500000 | chordite put long
+        chordite get long | head -c $(($(wc -c < plain) * 5 / 7)) | chordite put long
         fails 8 'cut off' chordite get long --decrypt-with me.key
         head -c 1048576 /dev/zero > plain
         fails 2 envelope chordite put long --file plain --encrypt-to me.pub
