@@ -7,14 +7,32 @@ use std::path::Path;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
+use harness::ring::Ring;
+use harness::rounds::sweep;
+use harness::test_slots::Permit;
 use harness::{binaries, workdir};
 use serde_json::Value;
 
 use crate::redis;
 
+/// Each case has its own `--data-seed`, and so its own keys.
 #[test]
-fn an_open_loop_over_the_dht_api_verifies_every_value() {
-    let ring = RingBuilder::new(3).dev();
+fn the_generator_measures_a_ring_over_each_protocol() {
+    // On a busy machine a hop times out, and counts as a dead node.
+    let alone = Permit::whole_machine();
+    let ring = RingBuilder::new(5).shared().dev();
+    ring.wait_ideal(&ring.all(), secs(30));
+    // This case counts all keys of the ring, so it comes first.
+    the_keys_of_a_run_expire_unless_they_are_kept(&ring);
+    a_closed_loop_over_the_native_api_counts_hops(&ring);
+    drop(alone);
+
+    let _permit = Permit::take(5);
+    direct_requests_go_to_the_host_that_serves_the_key(&ring);
+    an_open_loop_over_the_dht_api_verifies_every_value(&ring);
+}
+
+fn an_open_loop_over_the_dht_api_verifies_every_value(ring: &Ring) {
     let targets: Vec<String> = ring.nodes.iter().map(|node| node.api.to_string()).collect();
     let (finished, out) = run(&[
         "--target",
@@ -29,6 +47,7 @@ fn an_open_loop_over_the_dht_api_verifies_every_value() {
         "16-1024",
         "--distribution",
         "zipf",
+        "--data-seed=4",
         "--keys",
         "500",
         "--preload",
@@ -62,10 +81,7 @@ fn an_open_loop_over_the_dht_api_verifies_every_value() {
     );
 }
 
-#[test]
-fn a_closed_loop_over_the_native_api_counts_hops() {
-    // On a busy machine a hop times out, and counts as a dead node.
-    let ring = RingBuilder::new(5).alone().dev();
+fn a_closed_loop_over_the_native_api_counts_hops(ring: &Ring) {
     let targets: Vec<String> = ring.nodes.iter().map(|node| node.p2p.to_string()).collect();
     let identity = ring.dir.join("client").display().to_string();
     let (finished, out) = run(&[
@@ -78,7 +94,8 @@ fn a_closed_loop_over_the_native_api_counts_hops() {
         "--depth",
         "4",
         "--requests",
-        "3000",
+        sweep("1000", "3000"),
+        "--data-seed=5",
         "--puts",
         "0.2",
         "--lookups",
@@ -155,10 +172,7 @@ fn the_mixes_of_ycsb_run_over_every_protocol() {
     }
 }
 
-#[test]
-fn direct_requests_go_to_the_host_that_serves_the_key() {
-    let ring = RingBuilder::new(5).dev();
-    ring.wait_ideal(&ring.all(), secs(30));
+fn direct_requests_go_to_the_host_that_serves_the_key(ring: &Ring) {
     let identity = ring.dir.join("client").display().to_string();
     let node = &ring.nodes[0];
     let (p2p, cluster) = (node.p2p.to_string(), node.cluster.to_string());
@@ -166,8 +180,9 @@ fn direct_requests_go_to_the_host_that_serves_the_key() {
         &["--native", &p2p, "--identity", &identity],
         &["--target", &cluster, "--protocol", "resp"],
     ];
+    let size = sweep("--keys 200 --requests 500", "--keys 500 --requests 10000");
     let load =
-        "--direct --preload --keys 500 --connections 10 --threads 2 --warmup 0s --duration 1s";
+        format!("--direct --preload --data-seed 6 --connections 10 --threads 2 --warmup 0s {size}");
     for target in targets {
         for pace in [&["--depth", "4"], &["--rate", "2000"]] {
             let args = [target, pace, &load.split(' ').collect::<Vec<_>>()].concat();
@@ -187,9 +202,7 @@ fn direct_requests_go_to_the_host_that_serves_the_key() {
     assert!(refused.stderr.contains("at least 5"), "{}", refused.stderr);
 }
 
-#[test]
-fn the_keys_of_a_run_expire_unless_they_are_kept() {
-    let ring = RingBuilder::new(3).dev();
+fn the_keys_of_a_run_expire_unless_they_are_kept(ring: &Ring) {
     let identity = ring.dir.join("client").display().to_string();
     let node = &ring.nodes[0];
     let (p2p, cluster) = (node.p2p.to_string(), node.cluster.to_string());
@@ -282,7 +295,7 @@ fn bench_carries_out_a_scenario_and_keeps_its_result() {
     let written = run_scenario(
         &dir,
         SCENARIO,
-        &["--rounds", "2", "--seconds", "1", "--check"],
+        &["--rounds", "2", "--seconds", sweep("0.5", "1"), "--check"],
     );
     assert!(written.join("report.html").is_file());
     let text = fs::read_to_string(written.join("result.json")).expect("a file");
@@ -427,6 +440,7 @@ kind = "ring"
 [[load]]
 name = "get"
 depth = 4
+keys = 500
 
 [[goal]]
 name = "GET over the floor"
