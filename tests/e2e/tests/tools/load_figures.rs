@@ -39,7 +39,7 @@ fn a_server_that_stands_still_makes_all_requests_late_that_were_due() {
         "--warmup",
         "500ms",
         "--duration",
-        "4s",
+        "1h",
         "--deadline",
         "400ms",
         "--out",
@@ -47,16 +47,20 @@ fn a_server_that_stands_still_makes_all_requests_late_that_were_due() {
     ];
     let started = std::time::Instant::now();
     let load = Process::start(&binaries::loadgen(), &args);
-    // The measurement has begun when there were more requests than in the time before it.
-    deadline::until("the measurement has begun", secs(30), || {
+    let gets = || {
         let metrics = http::get(node.plan.admin(), "/metrics", secs(10)).ok()?;
         let mut lines = metrics.body.lines();
         let gets = lines.find_map(|line| line.strip_prefix("chordite_api_gets_total "))?;
-        (gets.parse::<f64>().ok()? > RATE as f64).then_some(())
-    });
+        gets.parse::<f64>().ok()
+    };
+    let wait_for_gets = |least: f64| deadline::slowly(secs(30), || gets().filter(|it| *it > least));
+    // The measurement has begun when there were more requests than in the time before it.
+    let before = wait_for_gets(RATE as f64).expect("the measurement begins");
     process::pause(node.process.pid());
     deadline::pass(secs(1));
     process::signal(node.process.pid(), Signal::CONT);
+    wait_for_gets(before + 2.0 * RATE as f64).expect("the node answers the requests of its pause");
+    load.signal(Signal::TERM);
     let ended = load.wait(secs(60));
     let latency = fs::read_to_string(out.join("latency.hgrm")).expect("a histogram");
     let [early, all] = [millis(50).as_micros() as f64, f64::MAX].map(|us| up_to(&latency, us));
