@@ -7,6 +7,7 @@ use harness::browser::Browser;
 use harness::certs::{Authority, Subject};
 use harness::deadline::secs;
 use harness::process::Process;
+use harness::rounds::sweep;
 use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
 use harness::{binaries, workdir};
@@ -285,9 +286,11 @@ fn without_two_owners(settings: &[&str], out: &Path) -> Option<i32> {
     fs::write(&script, kill(1) + &kill(2)).expect("the work folder is writable");
     let (script, folder) = (script.display().to_string(), out.display().to_string());
     let args = "churn --dev 3 --set replication=1 --set write_quorum=1 --set virtual_nodes=8 \
-                --set stabilize_interval=100ms --return 1h --keys 100 --warmup 0s --duration 8s \
+                --set stabilize_interval=100ms --return 1h --keys 100 --warmup 0s \
                 --judge --judge-keys 50";
-    let args: Vec<_> = args.split(' ').collect();
+    // The judge asks for each counter and lock after the run, so a short run finds every loss too.
+    let size = sweep("--duration 4s --rate 100", "--duration 8s");
+    let args = Vec::from_iter(args.split(' ').chain(size.split(' ')));
     let args = [&args, settings, &["--script", &script, "--out", &folder]].concat();
     let ended = Process::finish(&binaries::loadgen(), &args, secs(150));
     println!("{}{}", ended.stdout, ended.stderr);

@@ -9,6 +9,7 @@ use harness::binaries;
 use harness::certs::Authority;
 use harness::deadline::secs;
 use harness::process::Process;
+use harness::rounds::sweep;
 use harness::serve::Plan;
 
 #[test]
@@ -49,8 +50,8 @@ fn files_of_many_small_parts_get_an_answer() {
         format!("--- {}\n{:32}", "A".repeat(43), ""),
     );
     for (line, [head, part, tail], count, why) in [
-        (dev, ["", ",,,\n", ""], 1_000_000, "no rows"),
-        (dev, ["", "\"\", \n", ""], 200_000, "no rows"),
+        (dev, ["", ",,,\n", ""], sweep(250_000, 1_000_000), "no rows"),
+        (dev, ["", "\"\", \n", ""], sweep(50_000, 200_000), "no rows"),
         (dev, ["", "a,", ""], 2_000_000, "16384 cells"),
         (
             check,
