@@ -296,7 +296,30 @@ pub(super) fn has(attributes: &[Attribute], meta: &str) -> bool {
 }
 
 fn parse(file: &Path) -> syn::File {
-    syn::parse_file(&read(file)).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+    let text = read(file);
+    // A brace at the start of a line in a string can end a body early, and so break the outline.
+    syn::parse_file(&outline(&text))
+        .or_else(|_| syn::parse_file(&text))
+        .unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
+/// Drops comments and the bodies of functions, which offer nothing and are slow to parse. It relies
+/// on the indentation of rustfmt.
+fn outline(text: &str) -> String {
+    let heads = ["fn ", "pub fn ", "pub(crate) fn ", "pub(super) fn ", ") "];
+    let (mut lines, mut kept) = (text.lines(), Vec::new());
+    while let Some(line) = lines.next() {
+        let code = line.trim_start();
+        if code.starts_with("//") {
+            continue;
+        }
+        kept.push(line);
+        if code.ends_with('{') && heads.iter().any(|head| code.starts_with(head)) {
+            let end = [&line[..line.len() - code.len()], "}"].concat();
+            kept.extend(lines.find(|it| it.starts_with(&end)));
+        }
+    }
+    kept.join("\n")
 }
 
 fn read(file: &Path) -> String {
