@@ -72,16 +72,9 @@ impl Source {
 
     /// Whether it has to be pure.
     pub(crate) fn is_pure(&self) -> bool {
-        let crates = [
-            "proto",
-            "node/engine",
-            "node/redis",
-            "node/replication",
-            "node/storage",
-        ];
         self.path
             .split_once("/src/")
-            .is_some_and(|(package, _)| crates.contains(&package))
+            .is_some_and(|(package, _)| PURE_CRATES.contains(&package))
     }
 
     /// The lines before the tests; none in a file that is all tests.
@@ -205,3 +198,11 @@ fn read_paths<'a>(code: &'a str, mut base: Vec<String>, found: &mut Vec<Vec<Stri
 fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
+
+pub(crate) const PURE_CRATES: [&str; 5] = [
+    "proto",
+    "node/engine",
+    "node/redis",
+    "node/replication",
+    "node/storage",
+];

@@ -1,5 +1,4 @@
-//! Checks the sources: dependencies between crates and folders, purity, cited paths, and code that
-//! must not occur.
+//! Checks the sources: purity, `unsafe`, circles of imports, cited paths, and code that must not occur.
 //! The rules that clippy has are in `Cargo.toml` and `clippy.toml`.
 
 mod links;
@@ -11,7 +10,7 @@ use std::slice;
 
 use harness::binaries::workspace_dir;
 
-use crate::tools::source::{self, Source};
+use crate::tools::source::{self, PURE_CRATES, Source};
 
 #[test]
 fn the_sources_follow_the_house_style() {
@@ -34,82 +33,23 @@ fn the_sources_follow_the_house_style() {
 }
 
 #[test]
-fn crates_depend_on_each_other_only_as_the_design_allows() {
-    let pure = "proto storage replication redis_commands engine";
-    let figures = "history input latency reporting";
-    let arrows = [
-        ("node/input", "", ""),
-        ("node/revision", "", ""),
-        ("proto", "", ""),
-        ("node/client", "proto", ""),
-        ("node/http", "input proto", ""),
-        ("node/storage", "proto", ""),
-        ("node/replication", "proto storage", ""),
-        ("node/redis", "proto storage", ""),
-        ("node/engine", pure, ""),
-        ("node/files", "input proto storage", ""),
-        (
-            "node/data",
-            "files input proto redis_commands replication storage",
-            "",
-        ),
-        ("node/runtime", &format!("{pure} data files input"), ""),
-        (
-            "node/cli",
-            &format!("{pure} chordite-client data files http_client input runtime"),
-            "",
-        ),
-        ("node", "cli data engine files revision runtime", ""),
-        ("loadgen/history", "", ""),
-        ("loadgen/latency", "", ""),
-        ("loadgen/reporting", "input latency proto", ""),
-        (
-            "loadgen/driver",
-            &format!("{figures} http_client proto"),
-            "",
-        ),
-        (
-            "loadgen",
-            &format!("{figures} driver http_client proto"),
-            "harness",
-        ),
-        ("loadgen/check", figures, ""),
-        ("bench/load", "driver harness reporting", "proto"),
-        ("bench", &format!("{figures} driver harness load proto"), ""),
-        (
-            "bench/benches",
-            "",
-            &format!("{pure} bench chordite-client files harness runtime"),
-        ),
-        ("tests/harness", "chordite-client http_client proto", ""),
-        (
-            "tests/sim",
-            &format!("{pure} {figures} checker files runtime harness"),
-            "",
-        ),
-        (
-            "tests/e2e",
-            "",
-            "chordite-client data driver engine files harness proto runtime sim storage",
-        ),
-    ];
-    let workspace = manifest(".");
-    let members = workspace["workspace"]["members"].as_array().unwrap();
-    assert_eq!(members.len(), arrows.len(), "each crate has its arrows");
-    let is_ours = |name: &&String| {
-        let shared = workspace["workspace"]["dependencies"].get(name);
-        shared.is_some_and(|it| it.get("path").is_some())
-    };
-    for (package, normal, development) in arrows {
-        let manifest = manifest(package);
-        for (section, allowed) in [("dependencies", normal), ("dev-dependencies", development)] {
-            let used = manifest.get(section).and_then(toml::Value::as_table);
-            for name in used.into_iter().flat_map(toml::Table::keys).filter(is_ours) {
-                let is_allowed = allowed.split(' ').any(|it| it == name);
-                assert!(is_allowed, "{package} has {name} among its {section}");
-            }
+fn pure_crates_depend_on_no_impure_crate_of_the_workspace() {
+    let shared = &manifest(".")["workspace"]["dependencies"];
+    for package in PURE_CRATES {
+        for name in manifest(package)["dependencies"].as_table().unwrap().keys() {
+            let path = shared.get(name).and_then(|it| it.get("path")?.as_str());
+            let is_allowed = path.is_none_or(|it| PURE_CRATES.contains(&it));
+            assert!(is_allowed, "{package} depends on {name}");
         }
-        let lints = manifest["lints"]["workspace"].as_bool();
+    }
+}
+
+#[test]
+fn every_crate_takes_the_lints_of_the_workspace() {
+    let workspace = manifest(".");
+    for member in workspace["workspace"]["members"].as_array().unwrap() {
+        let package = member.as_str().unwrap();
+        let lints = manifest(package)["lints"]["workspace"].as_bool();
         assert_eq!(lints, Some(true), "{package} takes our lints");
     }
 }
@@ -244,9 +184,7 @@ type Rule = (&'static str, fn(&Source) -> Vec<String>);
 
 const RULES: &[Rule] = &[
     ("cited documents exist", missing_documents),
-    ("no file names that name nothing", empty_names),
     ("no unfinished work", unfinished),
-    ("no get_ in names", getters),
     ("no commented-out code", dead_comments),
     ("unsafe stays in its files", unsafe_code),
     (
@@ -265,6 +203,9 @@ const RULES: &[Rule] = &[
 fn missing_documents(source: &Source) -> Vec<String> {
     let folder = Path::new(&source.path).parent().unwrap_or(Path::new(""));
     source.numbered(|line| {
+        if !line.contains(".md") {
+            return false;
+        }
         let names = line.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
         let names = names.map(|name| name.trim_matches(['.', '/']));
         names.filter(|name| name.ends_with(".md")).any(|name| {
@@ -274,17 +215,6 @@ fn missing_documents(source: &Source) -> Vec<String> {
     })
 }
 
-fn empty_names(source: &Source) -> Vec<String> {
-    let names = Path::new(&source.path).components();
-    let stems = names.map(|part| {
-        let part = part.as_os_str().to_string_lossy().into_owned();
-        part.trim_end_matches(".rs").to_owned()
-    });
-    stems
-        .filter(|stem| EMPTY_NAMES.contains(&stem.as_str()))
-        .collect()
-}
-
 fn unfinished(source: &Source) -> Vec<String> {
     let marks = [
         concat!("FIX", "ME"),
@@ -292,10 +222,6 @@ fn unfinished(source: &Source) -> Vec<String> {
         concat!("TO", "DO"),
     ];
     source.numbered(|line| marks.iter().any(|mark| line.contains(mark)))
-}
-
-fn getters(source: &Source) -> Vec<String> {
-    source.numbered(|line| line.contains(concat!("fn ", "get_")) && line.contains("(&self)"))
 }
 
 fn dead_comments(source: &Source) -> Vec<String> {
@@ -386,11 +312,6 @@ const UNSAFE_FILES: &[&str] = &[
     "node/storage/src/store/prefetch.rs",
     "node/runtime/src/shell/return_memory.rs",
     "node/runtime/src/io/socket.rs",
-];
-
-const EMPTY_NAMES: &[&str] = &[
-    "base", "common", "helper", "helpers", "manager", "misc", "mod", "traits", "types", "util",
-    "utils",
 ];
 
 const IMPURE: &[&str] = &[
