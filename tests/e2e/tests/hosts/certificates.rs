@@ -28,11 +28,12 @@ fn a_revoked_node_and_that_of_a_removed_authority_are_cut_off() {
             .for_each(|host| drop(hosts.run(*host, &hosts.dir, command)));
     };
     let wait_until = |host, command: &str| {
-        deadline::until(command, secs(60), || {
+        deadline::slowly(secs(60), || {
             let command =
                 format!("export CHORDITE_PASSWORD=$(cat chordite-ring/password); {command}");
             (hosts.shell(host, &hosts.dir, &command).wait(secs(60)).code == Some(0)).then_some(())
-        });
+        })
+        .expect(command);
     };
     on_all(&[0, 1, 2], "chordite ready --level --wait 60s");
     wait_until(2, "chordite put fruit apple");

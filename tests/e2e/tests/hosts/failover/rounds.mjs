@@ -25,7 +25,7 @@ async function work(name, redis) {
     } catch (error) {
       console.log(`${name} ${error.message}`);
     }
-    await pause(100);
+    await pause(300);
   }
 }
 

@@ -51,7 +51,7 @@ def work(name):
         except Exception as error:
             said = repr(error)
         os.write(1, f"{name} {said}\n".encode())
-        time.sleep(0.1)
+        time.sleep(0.3)
 
 
 for name in sys.argv[1:]:

@@ -1,6 +1,8 @@
 """Raises and reads 100 counters through all hosts, and exits at the first
 wrong answer.
 
+Usage: python3 count.py SECONDS_BETWEEN_PASSES
+
 The file `order` has a number, the URL and the hosts. After a pass without
 any error, this program prints "served NUMBER". Without hosts it sends
 nothing.
@@ -9,6 +11,7 @@ nothing.
 import random
 import socket
 import ssl
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -76,10 +79,18 @@ def count(url, host, key):
     return None
 
 
+def pause(order):
+    """Ends early at a new order, because the test waits for its pass."""
+    end = time.monotonic() + float(sys.argv[1])
+    while time.monotonic() < end and Path("order").read_text() == order:
+        time.sleep(0.05)
+
+
 with ThreadPoolExecutor(8) as pool:
     last = None
     while True:
-        number, address, *hosts = Path("order").read_text().split()
+        order = Path("order").read_text()
+        number, address, *hosts = order.split()
         keys = range(len(values)) if hosts else []
         errors = set(
             pool.map(
@@ -100,4 +111,4 @@ with ThreadPoolExecutor(8) as pool:
                 flush=True,
             )
         last = state
-        time.sleep(0.1)
+        pause(order)

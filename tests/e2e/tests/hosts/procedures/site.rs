@@ -4,6 +4,7 @@ use std::fs;
 
 use harness::deadline::{self, secs};
 use harness::process::Process;
+use harness::rounds::sweep;
 
 use crate::hosts::shells::{Hosts, blocks, document};
 
@@ -134,8 +135,9 @@ impl Site {
             self.orders, self.url
         ));
         self.client.get_or_insert_with(|| {
-            self.hosts
-                .shell(0, &self.hosts.dir, "exec /usr/bin/python3 count.py")
+            let pause_s = sweep("0.7", "0.1");
+            let command = format!("exec /usr/bin/python3 count.py {pause_s}");
+            self.hosts.shell(0, &self.hosts.dir, &command)
         });
     }
 }
