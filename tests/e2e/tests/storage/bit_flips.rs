@@ -3,8 +3,8 @@
 //! silently. A salvage keeps every record outside of the range.
 //!
 //! The bits of a value have a common checksum and no other meaning, and those between records have
-//! to be zero. So an ordinary run flips only one of them in each byte. `CHORDITE_ROUNDS=8` flips
-//! all.
+//! to be zero. So the long tier flips only one of them in each byte, or all with `CHORDITE_ROUNDS=8`.
+//! The gate takes a sample of these flips.
 
 use std::ops::Range;
 use std::thread;
@@ -46,6 +46,8 @@ fn flip_bits(key: Option<MasterKey>) {
     assert_eq!(log.files[0].1.len() * 8, 524_288);
     let bits = log.bits(rounds::count(1));
     assert!(bits.len() > 65_536, "{} bits", bits.len());
+    // A step below eight still reaches every byte of every head.
+    let bits = Vec::from_iter(bits.into_iter().step_by(rounds::sweep(7, 1)));
     let _permit = Permit::take(UNITS_PER_CORE);
     let (started, threads) = (
         Instant::now(),

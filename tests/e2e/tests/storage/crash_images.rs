@@ -14,6 +14,7 @@ use std::thread;
 use std::time::Instant;
 
 use harness::random::Dice;
+use harness::rounds::sweep;
 use harness::test_slots::Permit;
 use proto::time::Now;
 use sim::disk::crash::{CrashChoice, CrashKind, Fate};
@@ -23,8 +24,12 @@ use sim::log_oracle::Oracle;
 use sim::log_script::{Action, POLICIES, Script, Theme};
 use sim::shard::SimShard;
 
+/// One in so many images is checked. The gate samples images, because shorter scripts would end
+/// before compaction reuses a segment.
+const SAMPLE: u64 = sweep(3, 1);
+
 /// The least number of images that an ordinary run has to check.
-const IMAGES_MIN: u64 = 16_000;
+const IMAGES_MIN: u64 = 16_000 / SAMPLE;
 
 /// Seeds for each theme and each sync policy.
 const SEEDS: u64 = 3;
@@ -190,6 +195,10 @@ impl Run {
         let mut dice = Dice::new(self.script.seed.wrapping_mul(1_000_003) + shard.steps());
         for (kind, choice) in CrashChoice::plan(shard.disk.loose_count(), 1, &mut dice) {
             let (step, inner) = (shard.steps(), dice.below(1 << 32));
+            // A lie may show in a single image.
+            if self.lie.is_none() && !inner.is_multiple_of(SAMPLE) {
+                continue;
+            }
             *self.counts.by_kind.entry(kind).or_default() += 1;
             let place = Place {
                 step,

@@ -99,7 +99,9 @@ fn kill_rounds(name: &str, choices: &[&[&str]]) -> Durable {
     let mut writers = writers(seed);
     node.start();
     let mut segments = 0;
-    for _ in 0..rounds::count(100).div_ceil(VARIANTS) {
+    // Each choice gets a round before the dice choose, so that a short run misses none.
+    let mut untried = 1..choices.len();
+    for round in 0..rounds::count(rounds::sweep(48, 100)).div_ceil(VARIANTS) {
         let acknowledged = 50 + dice.below(1500);
         let moment = Duration::from_micros(dice.below(5000));
         durable::under_load(&mut writers, &mut node, acknowledged, |node| {
@@ -107,8 +109,9 @@ fn kill_rounds(name: &str, choices: &[&[&str]]) -> Durable {
             node.kill();
         });
         segments = segments.max(node.segments().len());
-        node.configure(choices[dice.index(choices.len())]);
-        if dice.one_in(5) {
+        let choice = untried.next().unwrap_or_else(|| dice.index(choices.len()));
+        node.configure(choices[choice]);
+        if round == 1 || dice.one_in(5) {
             // Kill it once more, while it starts.
             node.launch();
             deadline::pass(Duration::from_micros(dice.below(60_000)));

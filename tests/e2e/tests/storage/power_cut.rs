@@ -46,8 +46,8 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
                 .set(SETTINGS)
                 .durable(&stack.path().join("data"));
             let mut writers = writers(seed);
-            let rounds = rounds::count(20).div_ceil(2 * variants.len() as u64);
-            for _ in 0..rounds {
+            let rounds = rounds::count(rounds::sweep(12, 20)).div_ceil(2 * variants.len() as u64);
+            for round in 0..rounds {
                 node.start();
                 durable::verify(&mut writers, &node);
                 let acknowledged = 50 + dice.below(1500);
@@ -58,7 +58,7 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
                     node.kill();
                 });
                 stack.mend();
-                if dice.one_in(5) {
+                if (round == 0 && cache == Cache::Volatile) || dice.one_in(5) {
                     // Cut the power once more, while the node starts.
                     node.launch();
                     deadline::pass(Duration::from_micros(dice.below(60_000)));

@@ -1,6 +1,7 @@
 //! Power cuts at every step of a shard that logs standings, compacts them, and starts again.
 
 use harness::random::Dice;
+use harness::rounds::sweep;
 use proto::key::Key;
 use proto::mark::Standing;
 use proto::slot::Slot;
@@ -16,7 +17,7 @@ use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 fn a_synced_standing_survives_every_power_cut_with_the_records_before_it() {
     for sync in [SyncPolicy::Always, SyncPolicy::Never] {
         let (mut dice, mut image) = (Dice::new(1), DiskImage::default());
-        for life in 0..4 {
+        for life in 0..sweep(2, 4) {
             image = live(image, sync, life * STEPS + 1, &mut dice);
         }
     }

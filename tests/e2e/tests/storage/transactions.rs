@@ -1,6 +1,7 @@
 //! Crash images of a log with transactions, and with the deletes and floors of a cache.
 
 use harness::random::Dice;
+use harness::rounds::sweep;
 use proto::key::{ALL_DATABASES, Key};
 use proto::label::Kind;
 use proto::mark::Standing;
@@ -24,7 +25,9 @@ fn key(number: u8) -> Key {
 #[test]
 fn every_power_cut_leaves_all_of_a_transaction_or_none() {
     let mut images = 0;
-    for (seed, sync) in (0..4).zip([SyncPolicy::Always, SyncPolicy::Never].into_iter().cycle()) {
+    for (seed, sync) in
+        (0..sweep(2, 4)).zip([SyncPolicy::Always, SyncPolicy::Never].into_iter().cycle())
+    {
         let (mut dice, (mut shard, mut disk)) =
             (Dice::new(seed), start(&DiskImage::default(), sync, seed));
         let (slot, mut floors) = (key(0).slot(), vec![(0, 0)]);
@@ -87,7 +90,7 @@ fn every_power_cut_leaves_all_of_a_transaction_or_none() {
         }
         assert!(last(&shard) > 30);
     }
-    assert!(images > 1_000, "{images}");
+    assert!(images > sweep(500, 1_000), "{images}");
 }
 
 /// Transaction n sets byte n of two long values by deltas, and one flush ends each series.
