@@ -13,6 +13,7 @@ use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::dht::{self, Client, KeyBytes};
 use harness::process::{Finished, Process};
+use harness::rounds::sweep;
 use harness::serve::{Plan, Serve};
 use harness::{binaries, http, ports, workdir};
 use rustix::process::Signal;
@@ -50,7 +51,9 @@ fn data_of_a_local_ring_is_found_by_the_next_one_in_the_folder() {
     let first = ports::reserve(15);
     let at = |offset: u16| (first + offset).to_string();
     let (api, p2p, admin, resp, cluster) = (at(0), at(3), at(6), at(9), at(12));
-    let args = ["dev", "--nodes", "3", "--dir", &dir, "--api-port", &api];
+    let nodes: u16 = sweep(2, 3);
+    let count = nodes.to_string();
+    let args = ["dev", "--nodes", &count, "--dir", &dir, "--api-port", &api];
     let others = [
         "--p2p-port",
         &p2p,
@@ -63,7 +66,7 @@ fn data_of_a_local_ring_is_found_by_the_next_one_in_the_folder() {
     ];
     let args = [&args[..], &others].concat();
     let clients = || {
-        let ports = (first..first + 3).map(|port| format!("127.0.0.1:{port}"));
+        let ports = (first..first + nodes).map(|port| format!("127.0.0.1:{port}"));
         ports.map(|address| Client::connect(address.parse().expect("an address")))
     };
     for round in 0..2 {
@@ -86,7 +89,7 @@ fn data_of_a_local_ring_is_found_by_the_next_one_in_the_folder() {
         let ended = ring.wait(secs(30));
         assert_eq!(ended.code, Some(0), "{}", ended.stderr);
         // All nodes end, so that it would be in vain to hand values over.
-        for node in 0..3 {
+        for node in 0..nodes {
             let log = fs::read_to_string(format!("{dir}/node-{node}/log.txt")).expect("a log");
             let has_left = log.contains("left the ring");
             assert!(log.contains("stopped") && !has_left, "{log}");

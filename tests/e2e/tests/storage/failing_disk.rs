@@ -12,6 +12,7 @@ use harness::deadline::{self, secs};
 use harness::durable::{self, Durable};
 use harness::mounts::{self, Disk, Mount};
 use harness::pass_through::{Fault, PassThrough};
+use harness::rounds::sweep;
 use harness::test_slots::Permit;
 use harness::workdir;
 use harness::writer::{Mix, Writer};
@@ -96,7 +97,7 @@ fn a_disk_that_keeps_silent_holds_up_nobody_who_reads() {
         node.start();
         let mut writers = [writer(1), writer(2)];
         for writer in &mut writers {
-            work(writer, &node, 1000);
+            work(writer, &node, WRITES);
         }
         let [waiting, reading] = &mut writers;
         shown.set(Fault::Silence);
@@ -111,7 +112,7 @@ fn a_disk_that_keeps_silent_holds_up_nobody_who_reads() {
 
         shown.set(Fault::None);
         for writer in &mut writers {
-            work(writer, &node, 1000);
+            work(writer, &node, WRITES);
         }
         durable::verify(&mut writers, &node);
         node.kill();
@@ -177,7 +178,7 @@ fn breaks(data: &Path, settings: &[&str], refusals: &[&str], spoil: impl Fn(), m
         .durable(data);
     node.start();
     let mut writers = [writer(1)];
-    durable::under_load(&mut writers, &mut node, 1000, Durable::kill);
+    durable::under_load(&mut writers, &mut node, WRITES, Durable::kill);
     node.start();
     durable::verify(&mut writers, &node);
 
@@ -207,7 +208,7 @@ fn breaks(data: &Path, settings: &[&str], refusals: &[&str], spoil: impl Fn(), m
     mend();
     node.start();
     durable::verify(&mut writers, &node);
-    durable::under_load(&mut writers, &mut node, 1000, Durable::kill);
+    durable::under_load(&mut writers, &mut node, WRITES, Durable::kill);
     node.start();
     durable::verify(&mut writers, &node);
 }
@@ -238,6 +239,8 @@ fn drivers() -> [&'static str; 2] {
     [super::on_io_uring(), "io_driver = epoll"]
 }
 
+/// The writes to a healthy disk before a fault, and again after it.
+const WRITES: u64 = sweep(300, 1000);
 const SETTINGS: &[&str] = &["segment_bytes = 1MiB", "value_max = 64KiB"];
 const ALWAYS: &str = "fsync = always";
 const UNITS: usize = 4;

@@ -14,6 +14,7 @@ use harness::http;
 use harness::mounts::{self, Disk, Mount};
 use harness::pass_through::{Fault, PassThrough};
 use harness::process::Process;
+use harness::rounds::sweep;
 use harness::skip;
 use harness::test_slots::Permit;
 use harness::workdir;
@@ -153,7 +154,7 @@ fn a_limit_on_file_sizes_does_not_kill_the_node() {
             .durable(&data);
         node.launch_under(prlimit, &["--fsize=196608"]);
         node.wait_readyz(503, &["too large"], secs(20));
-        let mut writer = [writer(1)];
+        let mut writer = [Writer::new("limited", Mix { keys: 2000, ..MIX }, 1)];
         let mut client = node.client();
         let end = deadline::Limit::new(secs(20));
         let worked = writer[0].work(&mut client, &AtomicU64::new(0), |tally| {
@@ -179,8 +180,8 @@ fn fill(disk: &Mount, driver: &str) {
         .set(&[driver])
         .durable(&data);
     node.start();
-    let ballast = disk.ballast(6 << 20);
-    let mut writers = [writer(1)];
+    let ballast = disk.ballast(ROOM_BYTES);
+    let mut writers = [Writer::new("filler", MIX, 1)];
     until_full(&mut writers[0], &node);
     assert!(
         writers[0].tally.acknowledged > 100,
@@ -252,13 +253,11 @@ fn is_full(writers: &mut [Writer], node: &Durable) {
     assert!(refused.stderr.contains("full"), "{}", refused.stderr);
 }
 
-fn writer(seed: u64) -> Writer {
-    Writer::new("filler", MIX, seed)
-}
+const ROOM_BYTES: u64 = sweep(2 << 20, 6 << 20);
 
 /// The values of all keys are several times as long as the room on a disk. Each check reads every key.
 const MIX: Mix = Mix {
-    keys: 30_000,
+    keys: sweep(10_000, 30_000),
     gets: 5,
     deletes: 1,
     value_bytes_max: 8000,

@@ -217,12 +217,12 @@ fn outlast_hang(ring: &DiskRing, look: impl FnOnce()) {
 }
 
 fn wait_aside(hosts: &Hosts) {
-    deadline::until("the other hosts serve all slots", secs(60), || {
-        deadline::pass(millis(100));
+    let aside = deadline::slowly(secs(60), || {
         let others = hosts.running.keys().filter(|it| **it != HUNG);
         let served: u64 = others.map(|it| slots_served(hosts, *it)).sum();
         (served == 16_384).then_some(())
     });
+    aside.expect("the other hosts serve all slots");
 }
 
 /// Waits until each slot has taken a write.
