@@ -8,13 +8,21 @@ use std::path::Path;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
+use harness::ring::Ring;
+use harness::rounds::sweep;
 use harness::serve::Plan;
 use harness::{binaries, workdir};
 use serde_json::Value;
 
 #[test]
-fn put_get_and_del_over_both_apis() {
+fn a_ring_of_three_serves_the_live_view_metrics_and_values() {
     let ring = RingBuilder::new(3).dev();
+    super::top::other_nodes_show_their_own_figures_and_a_signal_ends_the_view(&ring);
+    metrics_and_health_are_served(&ring);
+    put_get_and_del_over_both_apis(&ring);
+}
+
+fn put_get_and_del_over_both_apis(ring: &Ring) {
     let (api, p2p) = (ring.nodes[0].api.to_string(), ring.nodes[1].p2p.to_string());
     let client = ring.dir.join("client").display().to_string();
 
@@ -150,7 +158,8 @@ fn the_shell_runs_what_it_is_told() {
 
 #[test]
 fn status_ring_and_lookup_tell_what_they_know() {
-    let ring = RingBuilder::new(5).set(&["virtual_nodes=1"]).dev();
+    let nodes = sweep(3, 5);
+    let ring = RingBuilder::new(nodes).set(&["virtual_nodes=1"]).dev();
     let admin = ring.nodes[1].admin.to_string();
     let asked = |args: &[&str]| run(&[args, &["-a", &admin]].concat());
 
@@ -158,7 +167,7 @@ fn status_ring_and_lookup_tell_what_they_know() {
     assert_eq!(json(&asked(&["status", "--json"]))["schema"], 1);
     let names: Vec<&str> = ring.nodes.iter().map(|node| node.p2p.as_str()).collect();
     expect(&asked(&["ring"]), 0, &names);
-    deadline::until("the table shows the slots of all hosts", secs(20), || {
+    let shown = deadline::slowly(secs(20), || {
         let members = json(&asked(&["ring", "--json"]))["members"].take();
         let table = asked(&["ring"]).stdout;
         let hosts = members.as_array()?.iter().map(|member| &member["host"]);
@@ -170,6 +179,7 @@ fn status_ring_and_lookup_tell_what_they_know() {
         let are_shown = hosts.zip(table.lines().skip(1)).all(is_shown);
         (are_shown && slots.sum::<Option<u64>>() == Some(16_384)).then_some(())
     });
+    shown.expect("the table shows the slots of all hosts");
     expect(
         &asked(&["ring", "--dot"]),
         0,
@@ -180,7 +190,7 @@ fn status_ring_and_lookup_tell_what_they_know() {
         json(&asked(&["ring", "--json"]))["members"]
             .as_array()
             .map(Vec::len),
-        Some(5)
+        Some(nodes)
     );
 
     let key = harness::dht::key("where");
@@ -213,9 +223,7 @@ fn a_ring_with_a_paused_node_is_not_clean() {
     ring.signal(2, rustix::process::Signal::CONT);
 }
 
-#[test]
-fn metrics_and_health_are_served() {
-    let ring = RingBuilder::new(2).dev();
+fn metrics_and_health_are_served(ring: &Ring) {
     let admin = ring.nodes[0].admin;
     let get = |path: &str| harness::http::get(admin, path, secs(5)).expect("an answer");
     assert_eq!(get("/livez").status, 200);

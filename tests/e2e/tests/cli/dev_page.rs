@@ -42,12 +42,13 @@ fn programs_start_pause_and_end_nodes_over_http() {
 
     let added = post(&ring, "/fleet");
     assert_eq!((added.status, &added.json()["index"]), (201, &json!(3)));
-    deadline::until("the new node is a member", secs(30), || {
+    let joined = deadline::slowly(secs(30), || {
         let members = http::get(ring.page(), "/ring", secs(10)).ok()?.json();
         let members = members.as_array()?;
         let is_new = |it: &serde_json::Value| it["node"] == added.json()["p2p"];
         members.iter().any(is_new).then_some(())
     });
+    joined.expect("the new node is a member");
     assert_eq!(act("/fleet/3/leave"), is("ended"));
     assert_eq!(act("/fleet/2/stop"), is("ended"));
     assert_eq!(act("/fleet/9/start").0, 404);

@@ -25,7 +25,8 @@ fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
     for (round, order) in [[0, 1, 2], [2, 1, 0], [1, 2, 0]].into_iter().enumerate() {
         let nodes = order.map(|index| plans[index].clone().start());
         deadline::until("all three are one ring", secs(10), || {
-            nodes.iter().all(is_ready_ring).then_some(())
+            // A check of the ring is costly, so it waits until all nodes are ready.
+            (nodes.iter().all(is_ready) && nodes.iter().all(sees_ring_of_three)).then_some(())
         });
         if round == 0 {
             expect(
@@ -147,15 +148,13 @@ fn lines_for_the_journal_have_a_priority_and_no_time() {
     assert!(is_told("<4> WARN") && is_told("<6> INFO"), "{log}");
 }
 
-/// Whether `node` is ready and sees a whole ring of three.
-fn is_ready_ring(node: &Serve) -> bool {
-    let admin = node.plan.admin();
-    let is_ready = http::get(admin, "/readyz", secs(1)).is_ok_and(|reply| reply.status == 200);
-    let check = || run(&["ring", "--check", "-a", &admin.to_string()]);
-    is_ready && {
-        let check = check();
-        check.code == Some(0) && check.stdout.starts_with("96 members")
-    }
+fn is_ready(node: &Serve) -> bool {
+    http::get(node.plan.admin(), "/readyz", secs(1)).is_ok_and(|reply| reply.status == 200)
+}
+
+fn sees_ring_of_three(node: &Serve) -> bool {
+    let check = run(&["ring", "--check", "-a", &node.plan.admin().to_string()]);
+    check.code == Some(0) && check.stdout.starts_with("96 members")
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{self, Process};
+use harness::ring::Ring;
 use harness::{binaries, workdir};
 use rustix::process::Signal;
 
@@ -105,9 +106,8 @@ fn the_live_view_follows_a_node_and_gives_the_terminal_back() {
     terminal.expect_end();
 }
 
-#[test]
-fn other_nodes_show_their_own_figures_and_a_signal_ends_the_view() {
-    let ring = RingBuilder::new(3).dev();
+/// Needs a ring of three without records.
+pub(super) fn other_nodes_show_their_own_figures_and_a_signal_ends_the_view(ring: &Ring) {
     let Some(terminal) = Terminal::start(&ring.nodes[1].admin.to_string()) else {
         return;
     };
