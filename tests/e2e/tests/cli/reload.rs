@@ -45,8 +45,8 @@ fn certificates_replaced_under_load_fail_no_request() {
         &out_text,
         "--connections",
         "50",
-        "--depth",
-        "2",
+        "--rate",
+        "1000",
         "--puts",
         "0.2",
         "--keys",
@@ -55,7 +55,7 @@ fn certificates_replaced_under_load_fail_no_request() {
         "--warmup",
         "200ms",
         "--duration",
-        "8s",
+        "300s",
     ];
     let mut load = Process::start(&binaries::loadgen(), &load);
 
@@ -79,6 +79,7 @@ fn certificates_replaced_under_load_fail_no_request() {
     node.wait_log(&["the new certificates are not used"]);
     assert_eq!(serial(), now);
 
+    load.signal(Signal::INT);
     let ended = load.wait(secs(60));
     assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
     let summary = fs::read(out.join("summary.json")).expect("a summary");

@@ -531,7 +531,11 @@ fn wal_reshard_killed_at_any_moment_loses_nothing() {
     let mut chance = Dice::new(11);
     let mut shards = 2;
     let mut cut_short = 0;
-    for round in 0..16 {
+    // A fast machine often finishes the rewrite before the kill, and so needs more rounds.
+    for round in 0..200 {
+        if round >= 16 && cut_short >= 3 {
+            break;
+        }
         // If the last round has completed its rewrite, choose another number of shards.
         let verified = json(&wal(&["verify", "--json"], &plan), 0);
         let is = number(&verified["manifest"], "shards");
