@@ -36,6 +36,8 @@ use crate::io::tasks::Tasks;
 pub(crate) struct Disk {
     orders: flume::Sender<Order>,
     reports: flume::Receiver<Report>,
+    /// Weak, so that the queue closes when the thread ends.
+    own_reports: flume::WeakSender<Report>,
     /// Segments that the ring can use, the most recently used last.
     open: RefCell<Vec<(FileName, Rc<RingFile>)>>,
     /// Until then the worker leaves all writes to the ring, because a write was slow.
@@ -103,6 +105,7 @@ impl Disk {
     ) -> io::Result<Self> {
         let (orders, order_queue) = flume::bounded(DISK_QUEUE);
         let (report_queue, reports) = flume::bounded(DISK_QUEUE);
+        let own_reports = report_queue.downgrade();
         let segments = files.iter().map(|file| file.name);
         let thread = DiskThread {
             watch: FolderWatch::new(path.clone(), segments)?,
@@ -115,6 +118,7 @@ impl Disk {
         Ok(Self {
             orders,
             reports,
+            own_reports,
             open: RefCell::default(),
             slow_until: Cell::new(Instant::now()),
             cancelled_until: Cell::default(),
@@ -159,6 +163,16 @@ impl Disk {
         self.cancelled_until
             .set(Some(Instant::now() + CANCELLED_PAUSE));
         self.order(Order::Job(job));
+    }
+
+    /// Lets the result of a job on the ring wait for [`Disk::next_news`].
+    pub(crate) async fn enqueue(&self, done: DiskDone) {
+        let queue = self
+            .own_reports
+            .upgrade()
+            .expect("the thread lives as long as its disk");
+        let is_queued = queue.send_async((DiskNews::Done(done), None)).await.is_ok();
+        assert!(is_queued, "the disk has the other end of the queue");
     }
 
     pub(crate) fn end_job(&self, id: JobId) {

@@ -8,16 +8,21 @@ use data::{manifest, set_aside};
 use engine::cluster::levels::Levels;
 use engine::core::Core;
 use proto::message::level::Level;
-use storage::wal::disk::{DiskDone, DiskJob};
+use storage::wal::disk::{DiskDone, DiskJob, DiskOp};
 
 use super::Shell;
+use crate::admission::ready_queue::LoopWaker;
 use crate::disk::{ChoreResult, Disk, DiskNews, Submitted};
 use crate::io::notify::{First, race};
 
 impl Shell {
     /// Passes the results of the disk thread to the core until the worker ends.
+    ///
+    /// The reads of a recovery all come this way, one for each pass of the event loop, which submits the next
+    /// read. If the core took all results in one pass, it and the disk would wait for each other in turn.
     pub(crate) async fn run_disk(self: Rc<Self>) {
         let Some(disk) = &self.disk else { return };
+        let mut waker = Some(LoopWaker::new());
         while let First::Left(Some(news)) = race(disk.next_news(), self.ending.opened()).await {
             match news {
                 DiskNews::Done(done) => self.take_done(done),
@@ -26,6 +31,10 @@ impl Shell {
                     self.warn(kind, |_| tracing::warn!("{text}"));
                 }
                 DiskNews::Chore(Err(reason)) | DiskNews::Lost(reason) => self.lose_log(&reason),
+            }
+            waker.take_if(|_| self.look(Core::is_recovered));
+            if let Some(waker) = &mut waker {
+                waker.wake().await;
             }
         }
     }
@@ -80,8 +89,9 @@ impl Shell {
     }
 
     pub(super) fn begin_job(self: &Rc<Self>, job: DiskJob) {
-        let disk = self.disk.as_ref().expect("a core with a log has a disk");
+        let disk = self.log_disk();
         self.save_set_aside(disk);
+        let is_read = matches!(job.op, DiskOp::Read { .. });
         let has_partners = self.look(|core| core.replica().has_partners());
         // A core that blocks on a hanging disk could not hand its slots to other hosts.
         let job = match disk.submit(job, !has_partners) {
@@ -92,6 +102,7 @@ impl Shell {
         let shell = Rc::clone(self);
         drop(monoio::spawn(async move {
             match job.run().await {
+                Ok(done) if is_read => shell.log_disk().enqueue(done).await,
                 Ok(done) => shell.take_done(done),
                 Err(cancelled) => shell.repeat_job(cancelled),
             }
@@ -110,8 +121,11 @@ impl Shell {
                  limit of threads (ulimit -u, TasksMax)"
             );
         });
-        let disk = self.disk.as_ref().expect("a core with a log has a disk");
-        disk.repeat(job);
+        self.log_disk().repeat(job);
+    }
+
+    const fn log_disk(&self) -> &Disk {
+        self.disk.as_ref().expect("a core with a log has a disk")
     }
 
     fn take_done(&self, done: DiskDone) {
