@@ -18,6 +18,7 @@ pub(super) struct Readiness<'a> {
     plan: &'a Plan,
     limit: Duration,
     deadline: Instant,
+    was_ideal: bool,
     /// The nodes before this index have reported that they are ready.
     ready: usize,
 }
@@ -28,6 +29,7 @@ impl<'a> Readiness<'a> {
             plan,
             limit,
             deadline: Instant::now() + limit,
+            was_ideal: false,
             ready: 0,
         }
     }
@@ -52,13 +54,22 @@ impl<'a> Readiness<'a> {
                 .map_err(|why| format!("node {}: {why}", node.index))?;
             self.ready = node.index + 1;
         }
+        // The copies take longest, and a survey of all members would slow them down.
+        if self.was_ideal {
+            self.ask_level()?;
+        }
         // One node asks all members for their neighbours. If these form an ideal ring with all
         // members in it, there is no other ring.
         if let Some(node) = self.plan.nodes.first() {
             self.judge(&node.config)?;
         }
-        // Nodes that have just learned of each other may both serve a slot. Until one of them gives
-        // it up, its writes can end without a known outcome.
+        self.was_ideal = true;
+        self.ask_level()
+    }
+
+    /// Nodes that have just learned of each other may both serve a slot. Until one of them gives
+    /// it up, its writes can end without a known outcome.
+    fn ask_level(&self) -> Result<(), String> {
         for node in &self.plan.nodes {
             answer(&node.config, "/readyz?verbose&level")
                 .map_err(|why| format!("node {}: {why}", node.index))?;
