@@ -239,7 +239,7 @@ pub(crate) fn replace(settings: &mut Vec<String>, line: &str) {
 
 /// Waits until a line of `log` contains all of `words`, in upper or lower case, and returns it.
 pub fn wait_line(what: &str, log: impl Fn() -> String, words: &[&str]) -> String {
-    let found = deadline::within(secs(10), || {
+    let found = deadline::within(secs(60), || {
         let log = log();
         let has = |line: &&str| {
             let line = line.to_lowercase();

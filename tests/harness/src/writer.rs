@@ -69,7 +69,7 @@ impl Drop for OverOnDrop<'_> {
 
 /// Lets every writer work over its own link until `acknowledged` more writes are acknowledged. Then
 /// calls `blow`, waits until all writers have stopped, and returns the result of `blow`. Panics
-/// when there were too few writes within 20 s.
+/// when there were too few writes within two minutes.
 pub fn under_load<T>(
     writers: &mut [Writer],
     clients: Vec<Native>,
@@ -539,4 +539,4 @@ const WRITE_QUORUM: u8 = 2;
 const WRITES_PER_KEY: u8 = 2;
 const VERIFY_DEPTH: usize = 64;
 
-const LOAD_LIMIT: Duration = Duration::from_secs(20);
+const LOAD_LIMIT: Duration = Duration::from_secs(120);

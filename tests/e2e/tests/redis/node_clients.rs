@@ -21,7 +21,7 @@ const PACKAGES: [&str; 2] = ["redis@6.4.0", "ioredis@6.2.0"];
 /// Fetches the clients.
 pub(crate) fn fetch(folder: &Path, packages: &[&str]) -> bool {
     let folder = folder.to_str().expect("a folder of ours");
-    let install = ["npm", "install", "--prefix", folder];
+    let install = ["npm", "install", "--prefer-offline", "--prefix", folder];
     let quiet = ["--no-audit", "--no-fund", "--ignore-scripts"];
     // Without a network, npm has to give up before the deadline.
     let brief = ["--fetch-retries=1", "--fetch-timeout=30000"];
