@@ -88,9 +88,3 @@ fn authority() -> String {
     let certificate = endpoint::tls_settings()[0].trim_start_matches("client_cert=");
     certificate.replace("cert.pem", "ca.pem")
 }
-
-fn metric(hosts: &Hosts, host: usize, name: &str) -> usize {
-    let page = hosts.page(host, "/metrics").expect("the host answers");
-    page.metric(&format!("chordite_{name}"))
-        .expect("the metric exists") as usize
-}

@@ -175,9 +175,7 @@ impl RingBuilder {
     /// Like `single`, for a test that also issues certificates to clients.
     pub fn single_signed_by(self, authority: &Authority) -> Serve {
         let [plan] = self.bootstrappers(0).plans(authority);
-        let mut node = plan.start();
-        node.wait_ready();
-        node
+        plan.start_ready()
     }
 
     /// The node of a ring of one, with its log in `data`. It is not started yet.

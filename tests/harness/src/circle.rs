@@ -13,8 +13,10 @@ use proto::peer::{NodeName, Peer, RingParams};
 use serde_json::Value;
 
 use crate::deadline::{self, secs};
-use crate::http;
+use crate::process::{Finished, Process};
+use crate::{binaries, http};
 
+/// The handle of a node, whichever launcher has started it.
 #[derive(Clone, Debug)]
 pub struct Node {
     pub index: usize,
@@ -34,6 +36,27 @@ pub struct Node {
 }
 
 impl Node {
+    /// Gets a page of the admin API, with any status. Panics if the node does not answer.
+    #[doc(hidden)]
+    pub fn page(&self, path: &str) -> http::Reply {
+        http::get(self.admin, path, PATIENCE)
+            .unwrap_or_else(|error| panic!("{path} of {}: {error}", self.p2p))
+    }
+
+    /// The sum of a metric over its labels, rounded down. Panics if the node lacks it.
+    #[doc(hidden)]
+    pub fn metric(&self, name: &str) -> u64 {
+        self.page("/metrics").metric(name).expect(name) as u64
+    }
+
+    /// Runs a command of `chordite` against the admin API.
+    #[doc(hidden)]
+    pub fn command(&self, args: &[&str]) -> Finished {
+        let admin = self.admin.to_string();
+        let args = [args, &["-a", &admin]].concat();
+        Process::finish(&binaries::chordite(), &args, PATIENCE)
+    }
+
     /// Waits until the node calls its copies complete.
     #[doc(hidden)]
     pub fn wait_level(&self, limit: Duration) {
@@ -269,3 +292,4 @@ fn find_members(status: &Value) -> Option<&Vec<Value>> {
 pub const PLACES: u16 = 32;
 
 const SUCCESSORS: usize = 16;
+const PATIENCE: Duration = secs(60);

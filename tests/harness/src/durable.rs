@@ -93,23 +93,13 @@ impl Durable {
         if node.process.status().is_none() {
             node.process.signal(Signal::KILL);
         }
-        deadline::until("the killed node is gone", secs(10), || {
-            node.process.status()
-        });
-        // The kernel keeps an io_uring, and with it the sockets, until the disk has completed the
-        // requests in flight.
-        let is_free = |at: usize| crate::ports::is_free(self.plan.ports[at]);
-        deadline::until("its ports are free again", secs(10), || {
-            (0..3).all(is_free).then_some(())
-        });
+        node.wait_end(secs(10));
     }
 
     /// Stops the node with SIGTERM and waits until it has shut down.
     pub fn stop(&mut self) {
         let node = self.node.take().expect("the node was started");
-        node.process.signal(Signal::TERM);
-        let finished = node.process.wait(secs(20));
-        assert_eq!(finished.code, Some(0), "{}", finished.stderr);
+        node.end(Signal::TERM);
     }
 
     /// Sets lines of the configuration for the next start.
@@ -141,8 +131,7 @@ impl Durable {
 
     /// Gets `path` from the admin API.
     pub fn admin(&self, path: &str) -> Reply {
-        http::get(self.plan.admin(), path, secs(5))
-            .unwrap_or_else(|error| panic!("{path}: {error}"))
+        self.plan.handle().page(path)
     }
 
     /// Waits until `/readyz?verbose` has `status` and a body that contains all of `words`.

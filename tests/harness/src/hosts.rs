@@ -13,12 +13,12 @@ use crate::certs::{Authority, Subject};
 use crate::circle::{self, Circle};
 use crate::deadline::{self, secs};
 use crate::endpoint::Endpoint;
+use crate::http;
 use crate::namespace::Switch;
 use crate::native::{Native, Own};
 use crate::process::{self, Process};
 use crate::serve::{Plan, Serve};
 use crate::test_slots::Permit;
-use crate::{binaries, http, ports};
 
 pub struct Hosts {
     /// A change of a plan applies from the next start of its host.
@@ -95,11 +95,9 @@ impl Hosts {
             .map(|host| self.running.remove(&host).expect("it runs"));
         let nodes: Vec<_> = nodes.collect();
         nodes.iter().for_each(|node| node.process.signal(signal));
-        for Serve { process, plan } in nodes {
-            let ended = process.wait(secs(60));
+        for node in nodes {
+            let ended = node.wait_end(secs(60));
             assert!(signal == Signal::KILL || ended.code == Some(0), "{ended:?}");
-            let are_free = || plan.ports.into_iter().all(ports::is_free).then_some(());
-            deadline::until("its ports are free", secs(10), are_free);
         }
     }
 
@@ -216,12 +214,12 @@ impl Hosts {
 
     /// The same for a command that may fail.
     pub fn attempt(&self, host: usize, args: &[&str]) -> process::Finished {
-        let admin = self.plans[host].at(2);
-        Process::finish(
-            &binaries::chordite(),
-            &[args, &["-a", &admin]].concat(),
-            secs(60),
-        )
+        self.plans[host].handle().command(args)
+    }
+
+    pub fn metric(&self, host: usize, name: &str) -> u64 {
+        let node = self.plans[host].handle();
+        self.at(host, || node.metric(name))
     }
 
     pub fn page(&self, host: usize, path: &str) -> Option<http::Reply> {

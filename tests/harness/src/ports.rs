@@ -11,6 +11,8 @@ use std::sync::{Mutex, OnceLock};
 
 use rustix::net::{self, AddressFamily, Shutdown, SocketFlags, SocketType};
 
+use crate::deadline::{self, secs};
+
 /// Finds `count` successive free ports and returns the first.
 pub fn reserve(count: u16) -> u16 {
     let mut block = block()
@@ -69,6 +71,13 @@ pub fn is_free(port: u16) -> bool {
         net::bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, port))
     });
     probe.is_ok()
+}
+
+/// Waits for the ports of a node that has ended. The kernel keeps an io_uring, and with it the
+/// sockets, until the disk has completed the requests in flight.
+pub(crate) fn wait_free(ports: [u16; 5]) {
+    let are_free = || ports.into_iter().all(is_free).then_some(());
+    deadline::until("the node's ports are free", secs(20), are_free);
 }
 
 /// Frees the port of a listener at once, also if a child has a copy of its socket.

@@ -89,13 +89,9 @@ impl Ring {
         let dev = &mut self.dev;
         deadline::until("dev is gone", secs(10), || dev.status());
         for node in &self.circle.nodes {
-            // The kernel keeps the sockets until the disk has completed the requests in flight.
             let p2p: SocketAddr = node.p2p.as_str().parse().expect("an address");
             let addresses = [node.api, p2p, node.admin, node.resp, node.cluster];
-            let are_free = || addresses.iter().all(|it| ports::is_free(it.port()));
-            deadline::until("their ports are free", secs(10), || {
-                are_free().then_some(())
-            });
+            ports::wait_free(addresses.map(|it| it.port()));
         }
     }
 
@@ -175,8 +171,7 @@ impl Ring {
 
     /// Lets node `index` leave the ring for good, and waits until it has ended.
     pub fn leave(&self, index: usize) {
-        let admin = self.nodes[index].admin.to_string();
-        let left = Process::finish(&binaries::chordite(), &["leave", "-a", &admin], secs(60));
+        let left = self.nodes[index].command(&["leave"]);
         assert_eq!(left.code, Some(0), "{left:?}");
         self.wait_end(index, secs(25));
     }
@@ -239,12 +234,7 @@ impl Ring {
 
     /// Runs `chordite ring --check` against node `index`.
     pub fn check(&self, index: usize) -> Finished {
-        let admin = self.nodes[index].admin.to_string();
-        Process::finish(
-            &binaries::chordite(),
-            &["ring", "--check", "-a", &admin],
-            secs(20),
-        )
+        self.nodes[index].command(&["ring", "--check"])
     }
 
     /// Waits until exactly the nodes `live` form one ideal ring: each of them reports its true

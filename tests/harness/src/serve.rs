@@ -5,14 +5,16 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use proto::peer::NodeName;
+use rustix::process::Signal;
 
 use crate::certs::{Authority, Pems, Subject};
 use crate::circle::Node;
 use crate::deadline::{self, secs};
 use crate::dht::Client;
-use crate::process::Process;
+use crate::process::{Finished, Process};
 use crate::{binaries, http, ports, workdir};
 
 /// The configuration of a node. Tests change its fields before `write`.
@@ -142,6 +144,14 @@ impl Plan {
         self.start_with(|_| {})
     }
 
+    /// Like `start`, and waits until the node is ready.
+    #[doc(hidden)]
+    pub fn start_ready(&self) -> Serve {
+        let mut node = self.clone().start();
+        node.wait_ready();
+        node
+    }
+
     /// Like `start`; `prepare` may change the command.
     pub fn start_with(self, prepare: impl FnOnce(&mut Command)) -> Serve {
         self.launch(&binaries::chordite(), &[], prepare)
@@ -174,6 +184,20 @@ impl Plan {
         }
     }
 
+    /// A handle with only the addresses: a plan has no number and no process.
+    pub(crate) fn handle(&self) -> Node {
+        Node {
+            index: 0,
+            pid: 0,
+            api: self.api(),
+            p2p: self.name(),
+            admin: self.admin(),
+            resp: self.resp(),
+            cluster: self.cluster(),
+            dir: self.dir.clone(),
+        }
+    }
+
     /// The address with port number `port` of the four.
     #[must_use]
     pub fn at(&self, port: usize) -> String {
@@ -203,13 +227,32 @@ impl Serve {
         Node {
             index,
             pid: self.process.pid(),
-            api: self.plan.api(),
-            p2p: self.plan.name(),
-            admin: self.plan.admin(),
-            resp: self.plan.resp(),
-            cluster: self.plan.cluster(),
-            dir: self.plan.dir.clone(),
+            ..self.plan.handle()
         }
+    }
+
+    /// The handle of a node that needs no number.
+    #[doc(hidden)]
+    pub fn handle(&self) -> Node {
+        self.node(0)
+    }
+
+    /// Ends the node, and returns the plan for its next start. Only SIGKILL excuses an unclean exit.
+    #[doc(hidden)]
+    pub fn end(self, signal: Signal) -> Plan {
+        let plan = self.plan.clone();
+        self.process.signal(signal);
+        let ended = self.wait_end(secs(20));
+        let code = (signal != Signal::KILL).then_some(0);
+        assert_eq!(ended.code, code, "{ended:?}");
+        plan
+    }
+
+    /// Waits until the process has ended and its ports are free.
+    pub(crate) fn wait_end(self, limit: Duration) -> Finished {
+        let ended = self.process.wait(limit);
+        ports::wait_free(self.plan.ports);
+        ended
     }
 
     /// Connects to the DHT API of the node.

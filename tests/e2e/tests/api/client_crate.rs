@@ -12,8 +12,6 @@ use harness::{binaries, workdir};
 use proto::key::Key;
 use tokio::task::JoinSet;
 
-use crate::redis::collections::metric;
-
 const FORWARDED: &str = "chordite_gateway_requests_total";
 
 #[tokio::test]
@@ -48,7 +46,7 @@ async fn a_client_and_its_examples_go_on_when_the_owner_is_killed() {
     assert_eq!(crate::redis::run(&mut redis, "SADD set x"), "1");
     assert!(matches!(client.get("set").await, Err(Error::Failed { code: it, .. }) if it == code));
 
-    let forwarded = || Vec::from_iter(ring.nodes.iter().map(|it| metric(it.admin, FORWARDED)));
+    let forwarded = || Vec::from_iter(ring.nodes.iter().map(|it| it.metric(FORWARDED)));
     let before = forwarded();
     for number in 0..50 {
         client
@@ -123,7 +121,7 @@ async fn many_tasks_count_and_lock_over_a_shared_connection() {
     counts.sort_unstable();
     assert!(counts.into_iter().eq(1..=5_000));
     // A stalled node gets further connections as probes.
-    assert!(metric(ring.nodes[0].admin, "chordite_links_accepted_total") < 20);
+    assert!(ring.nodes[0].metric("chordite_links_accepted_total") < 20);
     assert_eq!(client.increment("count", -5_001).await, Ok(-1));
 
     let mut taken = crowd(&client, 50, async |it| {

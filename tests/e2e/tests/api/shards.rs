@@ -17,7 +17,6 @@ use proto::message::{Answer, Message, Request};
 use proto::peer::NodeName;
 
 use super::client_crate::client_of;
-use crate::redis::collections::metric;
 
 const MAILED: &str = "chordite_mailbox_hops_total";
 const VISITED: &str = "chordite_visit_reads_total";
@@ -25,7 +24,7 @@ const VISITED: &str = "chordite_visit_reads_total";
 type Finds<'a> = &'a mut dyn FnMut(&str) -> bool;
 
 fn total(ring: &Ring, name: &str) -> u64 {
-    ring.nodes.iter().map(|it| metric(it.admin, name)).sum()
+    ring.nodes.iter().map(|it| it.metric(name)).sum()
 }
 
 async fn put_keys(client: &Client, count: usize) {
@@ -100,7 +99,7 @@ async fn clients_of_a_ring_reach_the_shards_of_their_keys_without_mail() {
             }
             ring.nodes
                 .iter()
-                .all(|it| metric(it.admin, VISITED) > 0)
+                .all(|it| it.metric(VISITED) > 0)
                 .then_some(())
         },
     );
@@ -142,7 +141,7 @@ async fn connections_to_further_shards_leave_room_for_other_clients() {
     for client in &clients {
         put_keys(client, 8).await;
     }
-    let links = metric(node.plan.admin(), "chordite_links_accepted_open");
+    let links = node.handle().metric("chordite_links_accepted_open");
     assert!((CLIENTS as u64..60).contains(&links), "{links} links");
 }
 

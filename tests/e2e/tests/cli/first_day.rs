@@ -37,11 +37,9 @@ fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
         }
         expect(&run(&["get", "fruit", "-a", &admin]), 0, "apple");
         // Kill the whole ring at once.
-        for mut node in nodes {
-            node.process.signal(Signal::KILL);
-            deadline::until("the killed node is gone", secs(10), || {
-                node.process.status()
-            });
+        nodes.iter().for_each(|it| it.process.signal(Signal::KILL));
+        for node in nodes {
+            node.end(Signal::KILL);
         }
     }
     let log = fs::read_to_string(plans[0].log_path()).expect("a log");
@@ -153,7 +151,7 @@ fn is_ready(node: &Serve) -> bool {
 }
 
 fn sees_ring_of_three(node: &Serve) -> bool {
-    let check = run(&["ring", "--check", "-a", &node.plan.admin().to_string()]);
+    let check = node.handle().command(&["ring", "--check"]);
     check.code == Some(0) && check.stdout.starts_with("96 members")
 }
 
@@ -296,7 +294,7 @@ fn a_value_is_changed_over_http_only_if_it_is_the_expected_one() {
 #[test]
 fn documents_and_alarms_name_metrics_that_exist() {
     let node = RingBuilder::new(1).single();
-    let page = http::get(node.plan.admin(), "/metrics", secs(10)).expect("an answer");
+    let page = node.handle().page("/metrics");
     assert!(
         page.head.contains("text/plain; version=0.0.4"),
         "{}",

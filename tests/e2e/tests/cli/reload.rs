@@ -114,9 +114,7 @@ fn a_reload_takes_over_what_can_change_and_names_the_rest() {
     ] {
         assert!(said.contains(words), "{words:?} is not in {said}");
     }
-    let status = http::get(node.plan.admin(), "/status", secs(5))
-        .expect("an answer")
-        .json();
+    let status = node.handle().page("/status").json();
     assert_eq!(status["memory"]["store_bytes_max"], 128 << 20, "{status}");
     assert_eq!(status["cores"], 1);
     // The log continues in a new file, because the old one was moved away.

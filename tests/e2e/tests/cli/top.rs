@@ -78,7 +78,7 @@ impl Terminal {
 
 #[test]
 fn the_live_view_follows_a_node_and_gives_the_terminal_back() {
-    let mut node = RingBuilder::new(1)
+    let node = RingBuilder::new(1)
         .named("live")
         .set(&["zone = rack-7"])
         .single();
@@ -99,8 +99,7 @@ fn the_live_view_follows_a_node_and_gives_the_terminal_back() {
     }
     terminal.wait_for(&["records 12 ", "write"]);
 
-    node.process.signal(Signal::KILL);
-    deadline::until("the node is gone", secs(10), || node.process.status());
+    node.end(Signal::KILL);
     terminal.wait_for(&["no answer, figures are ", "records 12 "]);
     terminal.keys.write_all(b"q").expect("a key");
     terminal.expect_end();

@@ -42,24 +42,6 @@ fn with_shards(mut plan: Plan, shards: u8) -> Plan {
     plan
 }
 
-fn start(plan: &Plan) -> Serve {
-    let mut node = plan.clone().start();
-    node.wait_ready();
-    node
-}
-
-/// Stops a node with SIGTERM.
-fn stop(node: Serve) {
-    node.process.signal(Signal::TERM);
-    let finished = node.process.wait(secs(20));
-    assert_eq!(finished.code, Some(0), "{}", finished.stderr);
-}
-
-fn kill(node: Serve) {
-    node.process.signal(Signal::KILL);
-    node.process.wait(secs(10));
-}
-
 fn key(number: usize) -> KeyBytes {
     dht::key(&format!("key {number}"))
 }
@@ -182,7 +164,7 @@ fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
 #[test]
 fn wal_tools_tell_what_lies_in_a_folder_that_is_not_in_use() {
     let plan = plan("tools", 2);
-    let node = start(&plan);
+    let node = plan.start_ready();
     fill(&node, 0..300);
     fill(&node, 0..10);
     let pid = node.process.pid().to_string();
@@ -191,7 +173,7 @@ fn wal_tools_tell_what_lies_in_a_folder_that_is_not_in_use() {
         expect(&refused, 3, &["uses it", &pid]);
         assert_eq!(refused.stdout, "");
     }
-    stop(node);
+    node.end(Signal::TERM);
 
     let name = plan.name().to_string();
     expect(
@@ -259,9 +241,9 @@ fn wal_tools_tell_what_lies_in_a_folder_that_is_not_in_use() {
 #[test]
 fn wal_tools_mend_a_damaged_log_and_lose_only_what_was_damaged() {
     let plan = plan("damaged", 2);
-    let node = start(&plan);
+    let node = plan.start_ready();
     fill(&node, 0..400);
-    stop(node);
+    node.end(Signal::TERM);
     let file = first_segment(&plan, 1);
     overwrite(&file, 20_000, &[0xee; 700]);
     let damaged = fs::read(&file).expect("a segment");
@@ -317,7 +299,7 @@ fn wal_tools_mend_a_damaged_log_and_lose_only_what_was_damaged() {
     expect(&wal(&["salvage"], &plan), 0, &["nothing to do"]);
     expect(&wal(&["verify"], &plan), 0, &["ok: a node would start"]);
 
-    let node = start(&plan);
+    let node = plan.start_ready();
     let gone = missing(&mut node.client(), 0..400);
     assert!(
         !gone.is_empty() && gone.len() as u64 <= lost_max,
@@ -326,16 +308,16 @@ fn wal_tools_mend_a_damaged_log_and_lose_only_what_was_damaged() {
     let kept = 400 - gone.len() as u64;
     assert_eq!(number(&salvaged, "records_kept"), kept);
     fill(&node, 0..20);
-    stop(node);
+    node.end(Signal::TERM);
     assert!(data(&plan).join("quarantine-0/SALVAGED.txt").exists());
 }
 
 #[test]
 fn wal_tools_tell_a_torn_tail_from_damage() {
     let plan = plan("torn", 1);
-    let node = start(&plan);
+    let node = plan.start_ready();
     fill(&node, 0..50);
-    kill(node);
+    node.end(Signal::KILL);
     let inspected = json(&wal(&["inspect", "--json"], &plan), 0);
     let segments = list(&list(&inspected, "shards")[0], "segments");
     let last = segments
@@ -362,9 +344,9 @@ fn wal_tools_tell_a_torn_tail_from_damage() {
     );
     assert!(number(&list(&verified, "shards")[0], "torn_bytes") >= 1_000);
     expect(&wal(&["salvage"], &plan), 0, &["nothing to do"]);
-    let node = start(&plan);
+    let node = plan.start_ready();
     assert_eq!(missing(&mut node.client(), 0..50), Vec::<usize>::new());
-    stop(node);
+    node.end(Signal::TERM);
     expect(
         &wal(&["verify", "--json"], &plan),
         0,
@@ -388,9 +370,9 @@ fn commands_that_root_runs_keep_the_owner_of_the_folder() {
             assert_eq!((found.uid(), found.gid()), (7501, 7502), "{path:?}");
         }
     };
-    let node = start(&plan);
+    let node = plan.start_ready();
     fill(&node, 0..100);
-    stop(node);
+    node.end(Signal::TERM);
     assert_owner(&data);
 
     overwrite(&first_segment(&plan, 0), 4096, &[0xff; 200]);
@@ -411,16 +393,16 @@ fn commands_that_root_runs_keep_the_owner_of_the_folder() {
     assert_owner(&copy);
     expect(&wal(&["salvage"], &plan), 0, &["quarantine-0"]);
     assert_owner(&data);
-    stop(start(&with_shards(plan, 2)));
+    with_shards(plan, 2).start_ready().end(Signal::TERM);
     assert_owner(&data);
 }
 
 #[test]
 fn wal_tools_refuse_what_is_not_this_nodes() {
     let plan = plan("foreign", 2);
-    let node = start(&plan);
+    let node = plan.start_ready();
     fill(&node, 0..20);
-    stop(node);
+    node.end(Signal::TERM);
     let manifest = data(&plan).join("manifest.json");
     let text = fs::read_to_string(&manifest).expect("a manifest");
     let name = plan.name().to_string();
@@ -477,18 +459,18 @@ fn wal_tools_refuse_what_is_not_this_nodes() {
 #[test]
 fn wal_reshard_keeps_every_key_its_version_and_its_expiry() {
     let mut plan = plan("reshard", 1);
-    let node = start(&plan);
+    let node = plan.start_ready();
     fill(&node, 0..500);
     let mut client = node.client();
     let short = dht::key("gone soon");
     client.send(&dht::put_with(&short, 1, 1, 0, b"short"));
     assert!(client.read(&short).is_some());
     drop(client);
-    stop(node);
+    node.end(Signal::TERM);
     let before = records(&plan);
     for (generation, shards) in [(1, 3), (2, 2), (3, 5)] {
         plan = with_shards(plan, shards);
-        let node = start(&plan);
+        let node = plan.start_ready();
         node.wait_log(&["the log is rewritten", &format!("to={shards}")]);
         assert_eq!(missing(&mut node.client(), 0..500), Vec::<usize>::new());
         let mut client = node.client();
@@ -496,7 +478,7 @@ fn wal_reshard_keeps_every_key_its_version_and_its_expiry() {
         deadline::until("the short-lived value expires", secs(5), || {
             client.read(&short).is_none().then_some(())
         });
-        stop(node);
+        node.end(Signal::TERM);
         let mut after = records(&plan);
         let mut want = before.clone();
         after.remove(&hex(&short));
@@ -510,10 +492,10 @@ fn wal_reshard_keeps_every_key_its_version_and_its_expiry() {
             .filter(|name| name.starts_with("wal-"));
         assert_eq!(wals.collect::<Vec<_>>(), [format!("wal-{generation}")]);
     }
-    let node = start(&plan);
+    let node = plan.start_ready();
     let mut client = node.client();
     client.write(&key(3), b"a newer value");
-    stop(node);
+    node.end(Signal::TERM);
     let old = &before[&hex(&key(3))].0;
     assert!(
         records(&plan)[&hex(&key(3))].0 > *old,
@@ -525,9 +507,9 @@ fn wal_reshard_keeps_every_key_its_version_and_its_expiry() {
 #[ignore = "long: many rounds"]
 fn wal_reshard_killed_at_any_moment_loses_nothing() {
     let mut plan = plan("cut", 2);
-    let node = start(&plan);
+    let node = plan.start_ready();
     fill(&node, 0..4_000);
-    kill(node);
+    node.end(Signal::KILL);
     let mut chance = Dice::new(11);
     let mut shards = 2;
     let mut cut_short = 0;
@@ -549,15 +531,15 @@ fn wal_reshard_killed_at_any_moment_loses_nothing() {
         let what = format!("generation {next} is begun in round {round}");
         deadline::until(&what, secs(20), || fresh.exists().then_some(()));
         deadline::pass(millis(chance.below(120)));
-        kill(node);
+        node.end(Signal::KILL);
         let left = names(&data(&plan));
         let generations = left.iter().filter(|name| name.starts_with("wal-")).count();
         cut_short += u32::from(generations > 1);
     }
     assert!(cut_short >= 3, "{cut_short} rounds were cut short");
-    let node = start(&plan);
+    let node = plan.start_ready();
     assert_eq!(missing(&mut node.client(), 0..4_000), Vec::<usize>::new());
-    stop(node);
+    node.end(Signal::TERM);
 }
 
 #[test]
@@ -566,9 +548,9 @@ fn wal_reshard_without_room_leaves_all_as_it_was() {
         return;
     };
     let plan = plan("full", 1);
-    let node = start(&plan);
+    let node = plan.start_ready();
     fill(&node, 0..200);
-    stop(node);
+    node.end(Signal::TERM);
     // Segments of the default size are longer than the limit on file sizes allows.
     let mut plan = with_shards(plan, 3);
     plan.settings
@@ -589,9 +571,9 @@ fn wal_reshard_without_room_leaves_all_as_it_was() {
         ["wal-0"],
         "the unfinished generation is removed"
     );
-    let node = start(&plan);
+    let node = plan.start_ready();
     assert_eq!(missing(&mut node.client(), 0..200), Vec::<usize>::new());
-    stop(node);
+    node.end(Signal::TERM);
 }
 
 fn names(dir: &Path) -> Vec<String> {
@@ -609,14 +591,14 @@ fn hex(key: &KeyBytes) -> String {
 #[test]
 fn verify_finds_a_delta_whose_base_is_missing() {
     let plan = plan("orphan", 1);
-    let node = start(&plan);
+    let node = plan.start_ready();
     for (tail, length) in [("v".repeat(2_000), 2_000), ("x".into(), 2_001)] {
         let reply = resp::Client::dial(plan.resp()).ask(&[&["APPEND", "long", &tail]]);
         assert_eq!(reply.ok(), Some(resp::Reply::Integer(length)));
         // Several segments of live values follow, so that compaction has nothing to do.
         fill(&node, tail.len()..tail.len() + 1_000);
     }
-    stop(node);
+    node.end(Signal::TERM);
     expect(&wal(&["verify"], &plan), 0, &["a node would start"]);
     fs::remove_file(first_segment(&plan, 0)).expect("the segment is there");
     expect(&wal(&["verify"], &plan), 6, &["which no segment has"]);

@@ -14,7 +14,7 @@ use proto::key::Key;
 use proto::message::{Answer, Message, Request, Role};
 use proto::peer::NodeName;
 
-use super::{authority, client, metric};
+use super::{authority, client};
 
 /// Regression: they kept all of `buffers_max`, and were then closed.
 pub(super) fn idle_redis_clients_give_their_buffers_back(hosts: &Hosts, count: usize) {
@@ -34,7 +34,7 @@ pub(super) fn idle_redis_clients_give_their_buffers_back(hosts: &Hosts, count: u
     (0..2_000).for_each(|_| pipeline.add(&["ECHO", &value[..1_000]], &bulk(&value[..1_000])));
     client(hosts, 0).check(&pipeline);
     pool.iter_mut().for_each(|it| it.check(&short));
-    assert_eq!(metric(hosts, 0, "api_displaced_total"), 0);
+    assert_eq!(hosts.metric(0, "chordite_api_displaced_total"), 0);
 }
 
 pub(super) fn idle_native_clients_give_their_buffers_back(hosts: &Hosts, count: usize) {
@@ -109,7 +109,7 @@ fn an_idle_native_client_makes_room_for_a_peer() {
 
 fn await_buffers(hosts: &Hosts, bytes_max: usize) {
     deadline::until("the buffers are back", secs(30), || {
-        (metric(hosts, 0, "buffers_used_bytes") <= bytes_max).then_some(())
+        (hosts.metric(0, "chordite_buffers_used_bytes") <= bytes_max as u64).then_some(())
     });
 }
 

@@ -1,7 +1,6 @@
 //! Every legal request ends, with any number of shards, and a closed client frees all that it held.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::thread;
 
 use harness::builder::RingBuilder;
@@ -12,7 +11,7 @@ use harness::random::Dice;
 use harness::resp::{Client, OK, Pipeline, bulk};
 use harness::serve::Serve;
 use harness::test_slots::Permit;
-use harness::{dht, http, rounds, usage};
+use harness::{dht, rounds, usage};
 use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Answer, Message, Request};
@@ -108,7 +107,7 @@ fn unread_answers_leave_room_for_others_and_end_with_their_client() {
         .send(&b"GET k\r\n".repeat(2_000))
         .expect("it is open");
     node.wait_log(&["buffers_max", "pipelines"]);
-    assert!((24 << 20..32 << 20).contains(&gauge(node.plan.admin(), "buffers_used_bytes")));
+    assert!((24 << 20..32 << 20).contains(&node.handle().metric("chordite_buffers_used_bytes")));
     other.check(&pipeline);
     drop((other, greedy));
     await_rest(&node);
@@ -352,16 +351,10 @@ fn await_rest(node: &Serve) {
         "requests_used",
         "buffers_used_bytes",
     ] {
-        let is_zero = || (gauge(node.plan.admin(), name) == 0).then_some(());
+        let name = format!("chordite_{name}");
+        let is_zero = || (node.handle().metric(&name) == 0).then_some(());
         deadline::until(&format!("{name} is 0"), secs(20), is_zero);
     }
-}
-
-pub(super) fn gauge(admin: SocketAddr, name: &str) -> u64 {
-    let page = http::get(admin, "/metrics", secs(20)).expect("the metrics");
-    let start = format!("chordite_{name} ");
-    let value = page.body.lines().find_map(|line| line.strip_prefix(&start));
-    value.expect("a gauge").parse::<f64>().expect("a number") as u64
 }
 
 const RING: &str = "budgets";

@@ -8,8 +8,6 @@ use harness::deadline::{self, millis, secs};
 use harness::resp::{Client, Reply};
 use proto::key::Key;
 
-use super::collections::metric;
-
 /// Regression: only one of the hashes fitted into a write as a whole. The replica refused the delta
 /// of the other one, which ended each repair.
 #[test]
@@ -47,8 +45,8 @@ fn catch_up(hashes: u64) {
     };
     hosts.kill([replica]);
     change();
-    let admin = hosts.plans[owner].admin();
-    let sent = || metric(admin, "chordite_links_sent_bytes");
+    let node = hosts.running[&owner].handle();
+    let sent = || node.metric("chordite_links_sent_bytes_total");
     let (before, is_over) = (sent(), AtomicBool::new(false));
     thread::scope(|scope| {
         scope.spawn(|| {

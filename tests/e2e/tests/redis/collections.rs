@@ -1,12 +1,10 @@
 //! Sets, sorted sets, deltas, flushes and the databases of one slot, on real nodes.
 
-use std::net::SocketAddr;
-
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
-use harness::{binaries, http, workdir};
+use harness::{binaries, workdir};
 use redis::Connection;
 
 use crate::redis::{connect, run};
@@ -27,19 +25,6 @@ fn check(client: &mut Connection, transcript: &str) {
             .is_some_and(|it| reply.starts_with(it));
         assert!(reply == wanted || is_start, "{command}: {reply}");
     }
-}
-
-pub(crate) fn metric(admin: SocketAddr, name: &str) -> u64 {
-    let text = http::get(admin, "/metrics", secs(10))
-        .expect("metrics")
-        .body;
-    let lines = text
-        .lines()
-        .filter_map(|it| it.strip_prefix(name)?.rsplit(' ').next());
-    lines
-        .map(|it| it.parse::<f64>().expect("a number") as u64)
-        .reduce(|sum, it| sum + it)
-        .expect(name)
 }
 
 /// A hash, a set, a sorted set and a string that are long enough for deltas.
@@ -113,12 +98,8 @@ fn a_ring_has_sets_sorted_sets_and_databases_of_one_slot(ring: &Ring) {
         DBSIZE -> 0
         SELECT 0 -> OK
         DBSIZE -> 3");
-    let refusals = ["commands", "cross_slot"].map(|it| {
-        metric(
-            ring.nodes[0].admin,
-            &format!("chordite_api_refused_{it}_total"),
-        )
-    });
+    let refusals = ["commands", "cross_slot"]
+        .map(|it| ring.nodes[0].metric(&format!("chordite_api_refused_{it}_total")));
     assert_eq!(refusals, [1, 2]);
     run(&mut client, "LPUSH queue job");
     let told = harness::serve::wait_line(
@@ -173,7 +154,7 @@ fn small_changes_and_questions_move_few_bytes_and_outlast_hosts_and_backups(ring
     let sent = |ring: &Ring| {
         ring.nodes
             .iter()
-            .map(|it| metric(it.admin, "chordite_links_sent_bytes_total"))
+            .map(|it| it.metric("chordite_links_sent_bytes_total"))
             .sum::<u64>()
     };
     let mut pipeline = redis::pipe();
@@ -314,7 +295,7 @@ fn no_flushed_value_returns_with_a_host_and_no_later_write_is_lost() {
         ring.wait_ideal(&[0, 1, 2], secs(60));
         for node in &ring.nodes {
             deadline::slowly(secs(60), || {
-                (metric(node.admin, "chordite_store_records") == 1).then_some(())
+                (node.metric("chordite_store_records") == 1).then_some(())
             })
             .expect("the memory is free");
         }

@@ -14,7 +14,7 @@ use harness::rounds::sweep;
 use harness::serve::wait_line;
 use proto::key::Key;
 
-use super::collections::{LIKE_INIT, metric};
+use super::collections::LIKE_INIT;
 use super::{connect, run};
 
 #[test]
@@ -70,7 +70,7 @@ fn long_commands(builder: RingBuilder, members: usize) {
         &["refused", "script_time_max"],
     );
     for node in &ring.nodes {
-        assert_eq!(metric(node.admin, "chordite_peers_given_up_total"), 0);
+        assert_eq!(node.metric("chordite_peers_given_up_total"), 0);
     }
 }
 
@@ -80,7 +80,7 @@ fn small_commands_do_not_work_on_whole_values() {
     db.counts(&format!("SADD s {}", names(0..100_000)), 100_000);
     db.counts("SETRANGE b 7999999 x", 8_000_000);
     db.counts("COPY b c", 1);
-    let logged = || metric(ring.nodes[0].admin, "chordite_wal_batch_bytes");
+    let logged = || ring.nodes[0].metric("chordite_wal_batch_bytes_total");
     let before = logged();
     let commands =
         "SINTERCARD 2 s s LIMIT 1;SETBIT b 77 1;SETBIT b 77 0;SETRANGE c 9 y;STRLEN b;COPY s b";
@@ -153,7 +153,7 @@ fn a_collection_of_the_greatest_length_replaces_members_without_rewrites() {
     let member = |it| format!("{it:093}");
     db.counts(&format!("SADD s {}", list(0..10_000, member)), 10_000);
     db.fails("SADD s x", "value_max");
-    let logged = || metric(ring.nodes[0].admin, "chordite_wal_batch_bytes");
+    let logged = || ring.nodes[0].metric("chordite_wal_batch_bytes_total");
     let before = logged();
     for it in 0..20 {
         db.counts(
@@ -168,7 +168,7 @@ fn a_collection_of_the_greatest_length_replaces_members_without_rewrites() {
 #[test]
 fn indexes_stay_while_there_is_room_and_outlive_refusals() {
     let (ring, mut db) = lone(&["shards=1", "memory_max=64MiB"]);
-    let gauge = |name| metric(ring.nodes[0].admin, &format!("chordite_store_{name}_bytes"));
+    let gauge = |name| ring.nodes[0].metric(&format!("chordite_store_{name}_bytes"));
     let await_indexes =
         |what, most| deadline::until(what, secs(30), || (gauge("indexes") <= most).then_some(()));
     db.counts(
@@ -430,7 +430,7 @@ pub(super) fn a_get_of_a_large_collection_is_refused_without_fetching_it(ring: &
     let sent = || {
         ring.nodes
             .iter()
-            .map(|it| metric(it.admin, "chordite_links_sent_bytes"))
+            .map(|it| it.metric("chordite_links_sent_bytes_total"))
             .sum::<u64>()
     };
     let before = sent();

@@ -10,7 +10,7 @@ use proto::key::Key;
 use proto::message::{Answer, Message, Request};
 use redis::{Commands as _, cmd};
 
-use super::collections::{LIKE_INIT, metric};
+use super::collections::LIKE_INIT;
 use crate::redis::{connect, run};
 
 #[test]
@@ -38,10 +38,7 @@ fn a_ring_takes_values_of_16_mib_and_commands_as_large_as_a_pipeline() {
         .set::<_, _, ()>("long", &value)
         .expect_err("it is too long");
     assert!(refusal.to_string().contains("value_max"), "{refusal}");
-    assert_eq!(
-        metric(ring.nodes[0].admin, "chordite_api_refused_sizes_total"),
-        1
-    );
+    assert_eq!(ring.nodes[0].metric("chordite_api_refused_sizes_total"), 1);
 
     let pairs = Vec::from_iter((0..200).map(|number| (number, &value[number..][..100_000])));
     for (database, client) in [0, 16].into_iter().zip(&mut clients) {
@@ -98,7 +95,7 @@ fn a_slot_of_500_mb_fails_over_and_catches_up_under_writes() {
             let is_level = |admin| {
                 http::get(admin, "/readyz?level", secs(10)).is_ok_and(|it| it.status == 200)
             };
-            let has_all = || metric(ring.nodes[lost].admin, "chordite_store_records") == 250;
+            let has_all = || ring.nodes[lost].metric("chordite_store_records") == 250;
             let caught_up = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
                 deadline::until("the host has caught up", secs(240), || {
                     (ring.nodes.iter().all(|it| is_level(it.admin)) && has_all()).then_some(())

@@ -140,7 +140,10 @@ fn the_wait_for_room_outlasts_the_deadline_and_ends_with_its_client() {
         }
     }
     for node in 0..3 {
-        assert!(metric(&ring, node, "operations") > 0, "requests wait");
+        assert!(
+            ring.nodes[node].metric("chordite_operations") > 0,
+            "requests wait"
+        );
     }
     clients.pop();
     std::thread::scope(|scope| {
@@ -176,15 +179,11 @@ fn await_rest(ring: &Ring) {
     for name in ["operations", "requests_used", "buffers_used_bytes"] {
         let is_zero = || {
             (0..3)
-                .all(|node| metric(ring, node, name) == 0)
+                .all(|node| ring.nodes[node].metric(&format!("chordite_{name}")) == 0)
                 .then_some(())
         };
         deadline::until(&format!("{name} is 0"), secs(20), is_zero);
     }
-}
-
-fn metric(ring: &Ring, node: usize, name: &str) -> u64 {
-    super::budgets::gauge(ring.nodes[node].admin, name)
 }
 
 const SMALL: [&str; 4] = [

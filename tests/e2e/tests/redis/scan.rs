@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
-use harness::process::{Finished, Process};
+use harness::process::Finished;
 use harness::rounds::sweep;
 use harness::skip::{has_module, program};
 use harness::{binaries, http, workdir};
@@ -178,11 +178,7 @@ fn every_kind_of_write_keeps_the_name() {
     let (mut client, admin) = (connect(node.plan.resp()), node.plan.admin());
     assert_eq!(run(&mut client, "AUTH secret"), "OK");
     let chordite = |args: &[&str]| {
-        let said = Process::finish(
-            &binaries::chordite(),
-            &[args, &["-a", &admin.to_string()]].concat(),
-            secs(20),
-        );
+        let said = node.handle().command(args);
         assert_eq!(said.code, Some(0), "{said:?}");
         said
     };

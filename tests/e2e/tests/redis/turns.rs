@@ -4,8 +4,6 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::resp::{Client, OK, Pipeline, Reply};
 
-use super::collections::metric;
-
 fn fill(client: &mut Client, keys: usize) {
     for first in (0..keys).step_by(1_000) {
         let mut pipeline = Pipeline::default();
@@ -32,10 +30,10 @@ fn a_node_answers_while_it_frees_flushed_keys() {
     client.send(b"FLUSHDB\r\n").expect("the node reads");
     let mut answered = 0;
     deadline::poll(secs(60), secs(0), || {
-        let before = metric(node.plan.admin(), "chordite_store_records");
+        let before = node.handle().metric("chordite_store_records");
         let pong = Client::dial(node.plan.resp()).ask(&[&["PING"]]);
         assert_eq!(pong.ok(), Some(Reply::Text("PONG".into())));
-        let after = metric(node.plan.admin(), "chordite_store_records");
+        let after = node.handle().metric("chordite_store_records");
         answered += usize::from(before < KEYS && after > 0);
         (after == 0).then_some(())
     })
@@ -59,12 +57,12 @@ fn no_host_is_given_up_while_a_ring_flushes_a_million_keys() {
             let mut left = ring
                 .nodes
                 .iter()
-                .map(|it| metric(it.admin, "chordite_store_records"));
+                .map(|it| it.metric("chordite_store_records"));
             left.all(|it| it <= 2_000).then_some(())
         });
     }
     for node in &ring.nodes {
-        assert_eq!(metric(node.admin, "chordite_peers_given_up_total"), 0);
+        assert_eq!(node.metric("chordite_peers_given_up_total"), 0);
     }
 }
 
@@ -82,9 +80,7 @@ fn a_long_turn_is_counted_and_logged_with_its_cause() {
         };
         node.log().lines().any(is_it).then_some(())
     });
-    let page = harness::http::get(node.plan.admin(), "/metrics", secs(10))
-        .expect("metrics")
-        .body;
+    let page = node.handle().page("/metrics").body;
     let [short, all] = ["bucket{le=\"0.05\"} ", "count "].map(|name| {
         let name = format!("chordite_turn_duration_seconds_{name}");
         page.lines()

@@ -3,11 +3,8 @@
 use harness::builder::RingBuilder;
 use harness::certs::Pems;
 use harness::deadline::{self, secs};
-use harness::http;
+use harness::dht;
 use harness::native::{Native, Own};
-use harness::process::{Finished, Process};
-use harness::ring::Ring;
-use harness::{binaries, dht};
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Entry, Reply};
 use proto::message::{Message, RequestId, Role};
@@ -34,13 +31,13 @@ fn a_node_warns_when_tombstones_have_no_room() {
 #[test]
 fn the_number_of_copies_is_told_and_can_be_looked_up() {
     let ring = RingBuilder::without_init(3).set(SETTINGS).dev();
-    let put = command(&ring, 0, &["put", "fruit", "apple"]);
+    let put = ring.nodes[0].command(&["put", "fruit", "apple"]);
     let hosts = ["on 2 hosts", "on 3 hosts"];
     assert!(hosts.iter().any(|it| put.stdout.contains(it)), "{put:?}");
     let mut served = 0;
     for node in ring.all() {
         ring.wait_level(node, secs(30));
-        let status = http::get(ring.nodes[node].admin, "/status", secs(5)).expect("an answer");
+        let status = ring.nodes[node].page("/status");
         let copies = &status.json()["copies"];
         assert_eq!(copies["slots_unserved"], 0, "{copies}");
         assert_eq!(copies["slots_lacking"], 0, "{copies}");
@@ -48,7 +45,7 @@ fn the_number_of_copies_is_told_and_can_be_looked_up() {
     }
     // The ids of the nodes say how many each of them serves, which may be a few only.
     assert_eq!(served, u64::from(SLOTS));
-    let repair = command(&ring, 1, &["repair"]);
+    let repair = ring.nodes[1].command(&["repair"]);
     assert_eq!(repair.code, Some(0), "{repair:?}");
 }
 
@@ -94,17 +91,10 @@ fn repair_finds_a_value_that_only_a_copy_has() {
 
     let mut client = ring.client(owner.index);
     assert_eq!(client.read(&key), None, "only the copy has the value");
-    let repair = command(&ring, owner.index, &["repair"]);
+    let repair = ring.nodes[owner.index].command(&["repair"]);
     assert_eq!(repair.code, Some(0), "{repair:?}");
     let found = deadline::until("the value is found", secs(30), || client.read(&key));
     assert_eq!(found, b"apple");
-}
-
-/// Runs a command against the admin server of a node.
-pub(super) fn command(ring: &Ring, node: usize, args: &[&str]) -> Finished {
-    let admin = ring.nodes[node].admin.to_string();
-    let args = [args, &["-a", &admin]].concat();
-    Process::finish(&binaries::chordite(), &args, secs(30))
 }
 
 pub(super) const SETTINGS: &[&str] = &[

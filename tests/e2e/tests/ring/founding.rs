@@ -148,7 +148,7 @@ fn assert_waits(node: &Serve, why: &str) {
     node.wait_log(&["waiting for a ring to join"]);
     node.wait_log(&["starts no ring", why]);
     assert_eq!(phases(node)[0], "joining");
-    let reply = http::get(node.plan.admin(), "/readyz", secs(10)).expect("an answer");
+    let reply = node.handle().page("/readyz");
     assert_eq!(reply.status, 503);
 }
 

@@ -9,7 +9,6 @@ use std::thread;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
-use harness::http;
 use harness::partitions::Partitions;
 use harness::resp::{Client, Reply};
 use harness::ring::Ring;
@@ -192,7 +191,7 @@ fn a_long_pipeline_of_confirmed_reads_keeps_its_order_without_errors(hosts: &Hos
 fn reads_use_leases_and_requests_that_decide_about_locks_never_do(hosts: &Hosts) {
     let ([lock, absent], mut client) = (hosts.keys(), hosts.client(A));
     let counts = || {
-        let page = http::get(hosts.ring.nodes[A].admin, "/metrics", PATIENCE).unwrap();
+        let page = hosts.ring.nodes[A].page("/metrics");
         ["leased", "confirmed"].map(|it| {
             page.metric(&format!("chordite_store_{it}_reads_total"))
                 .unwrap() as u64

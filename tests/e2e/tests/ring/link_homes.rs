@@ -108,7 +108,5 @@ fn keys() -> impl Iterator<Item = String> {
 }
 
 fn parcels(hosts: &Hosts, host: usize) -> u64 {
-    let page = hosts.page(host, "/metrics").expect("the host answers");
-    page.metric("chordite_mailbox_parcels_total")
-        .expect("the metric exists") as u64
+    hosts.metric(host, "chordite_mailbox_parcels_total")
 }

@@ -4,11 +4,9 @@ use std::fs;
 
 use data::manifest::Manifest;
 use data::peers;
-use harness::binaries;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
-use harness::process::Process;
 use proto::message::level::Level;
 use rustix::process::Signal;
 
@@ -288,11 +286,7 @@ fn load_stores_only_live_values_of_absent_keys_and_names_a_bad_line() {
         expect(hosts.resp(0), 1, |_| command.into(), wanted);
     }
     fs::write(&file, lines + "{").expect("the folder is ours");
-    let said = Process::finish(
-        &binaries::chordite(),
-        &["load", &file, "-a", &hosts.plans[0].at(2)],
-        secs(20),
-    );
+    let said = hosts.attempt(0, &["load", &file]);
     assert!(
         said.code == Some(2) && said.stderr.contains("line 6"),
         "{said:?}"

@@ -5,11 +5,9 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
-use harness::binaries;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http::{self, Reply};
-use harness::process::Process;
 use harness::test_slots::Permit;
 
 #[test]
@@ -145,12 +143,7 @@ fn an_upload_that_stops_loses_the_time_it_has_earned() {
 fn commands_for_values_wait_for_the_rate_limit() {
     let limits = "[rate_limiter]\nrequests_per_second = 1\nburst_size = 1";
     let node = RingBuilder::new(1).set(&[limits]).single();
-    let admin = node.plan.admin().to_string();
-    let put = Process::finish(
-        &binaries::chordite(),
-        &["put", "k", "v", "-a", &admin],
-        secs(20),
-    );
+    let put = node.handle().command(&["put", "k", "v"]);
     assert_eq!(put.code, Some(0), "{}", put.stderr);
 }
 

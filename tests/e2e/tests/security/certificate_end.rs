@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use harness::binaries;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
-use harness::http::{self, Reply};
+use harness::http::Reply;
 use harness::serve::{Plan, Serve};
 
 #[test]
@@ -31,7 +31,7 @@ fn a_node_whose_certificate_ends_says_so_and_is_not_ready_from_then_on() {
         &["[-] certificate: hostcert (", "node.ini:9) has expired"],
     );
     node.wait_log(&["ERROR", "not ready: hostcert (", "node.ini:9) has expired"]);
-    let status = http::get(node.plan.admin(), "/status", secs(5)).expect("a status");
+    let status = node.handle().page("/status");
     assert_eq!(status.json()["is_ready"].as_bool(), Some(false));
     assert!(node.process.status().is_none(), "the node goes on serving");
 }
@@ -68,7 +68,7 @@ fn with_ends(own: Duration, authority: Duration) -> Serve {
 }
 
 fn readyz(node: &Serve) -> Reply {
-    http::get(node.plan.admin(), "/readyz?verbose", secs(5)).expect("an answer")
+    node.handle().page("/readyz?verbose")
 }
 
 /// Expects that a line of the answer has all of `words`.

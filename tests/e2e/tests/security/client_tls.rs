@@ -116,7 +116,7 @@ fn clients_use_tls_and_those_without_it_are_told() {
         "{without_users:?}"
     );
     // Operators on the same host go on without TLS.
-    let value = http::get(secure.node.plan.admin(), "/readyz", secs(10)).expect("an answer");
+    let value = secure.node.handle().page("/readyz");
     assert_eq!(value.status, 200);
 }
 

@@ -7,7 +7,6 @@ use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::circle;
 use harness::deadline::secs;
-use harness::http;
 use harness::native::{Native, Own};
 use harness::serve::{Plan, Serve};
 use proto::codec;
@@ -45,15 +44,13 @@ impl Rig {
     }
 
     fn expect_unmoved(&self) {
-        let ring = http::get(self.node.plan.admin(), "/ring", secs(5))
-            .expect("an answer")
-            .json();
+        let ring = self.node.handle().page("/ring").json();
         assert_eq!(
             ring.as_array().map(Vec::len),
             Some(harness::circle::PLACES.into()),
             "{ring}"
         );
-        let status = http::get(self.node.plan.admin(), "/status", secs(5)).expect("an answer");
+        let status = self.node.handle().page("/status");
         let named = status.body.contains(&self.attacker.id().to_string());
         assert!(
             !named,
@@ -131,7 +128,7 @@ fn who_speaks_for_another_member_is_refused() {
         );
         rig.node.wait_log(&["127.0.0.1:2"]);
         rig.expect_unmoved();
-        let status = http::get(rig.node.plan.admin(), "/status", secs(5)).expect("an answer");
+        let status = rig.node.handle().page("/status");
         assert!(
             !status.body.contains(&other.id().to_string()),
             "{}",
@@ -164,7 +161,7 @@ fn an_answer_with_a_chosen_id_is_refused() {
     let reason = link.expect_refused();
     assert!(reason.contains("id"), "the attacker is told why: {reason}");
     node.wait_log(&["id", attacker.name().as_str()]);
-    let ready = http::get(node.plan.admin(), "/readyz", secs(5)).expect("an answer");
+    let ready = node.handle().page("/readyz");
     assert_eq!(
         ready.status, 503,
         "it has not joined through a lie: {}",

@@ -4,8 +4,6 @@
 
 use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
-use harness::deadline::secs;
-use harness::http;
 use harness::serve::{Plan, Serve};
 
 /// A running node, and the plan of another one that wants to join it.
@@ -19,15 +17,13 @@ fn pair(ring: &str) -> (Serve, Authority, Plan) {
 
 /// Checks that the first node is still alone and that the second one is in no ring.
 fn expect_apart(first: &Serve, second: &Serve) {
-    let ring = http::get(first.plan.admin(), "/ring", secs(5))
-        .expect("an answer")
-        .json();
+    let ring = first.handle().page("/ring").json();
     assert_eq!(
         ring.as_array().map(Vec::len),
         Some(harness::circle::PLACES.into()),
         "{ring}"
     );
-    let ready = http::get(second.plan.admin(), "/readyz", secs(5)).expect("an answer");
+    let ready = second.handle().page("/readyz");
     assert_eq!(ready.status, 503, "{}", ready.body);
 }
 

@@ -7,7 +7,6 @@ use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::dht::{self, Client, End};
-use harness::http;
 use harness::native::{Native, Own};
 use harness::serve::Serve;
 use proto::key::Key;
@@ -30,7 +29,7 @@ fn a_client_of_the_dht_api_that_asks_too_fast_is_slowed_and_never_told_absent() 
     }
     judge_pace(started);
     node.wait_log(&["127.0.0.1", "slowed", "requests_per_second"]);
-    let metrics = http::get(node.plan.admin(), "/metrics", secs(5)).expect("an answer");
+    let metrics = node.handle().page("/metrics");
     let slowed = "chordite_rate_limited_requests_total 0";
     assert!(!metrics.body.contains(slowed), "{}", metrics.body);
 }

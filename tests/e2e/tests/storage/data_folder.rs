@@ -32,12 +32,12 @@ fn data_survives_kill_and_stop_with_every_driver_and_every_fsync() {
             // A value that is served has at least been written to the file, and a kill does not
             // touch the page cache.
             for (signal, round) in [(Signal::KILL, 1), (Signal::TERM, 2)] {
-                node = restart(node, signal);
+                node = node.end(signal).start_ready();
                 let mut client = node.client();
                 expect(&mut client, 0..50 * round, 600);
                 write(&mut client, 50 * round..50 * (round + 1), 600);
             }
-            let status = http::get(node.plan.admin(), "/status", secs(5)).expect("a status");
+            let status = node.handle().page("/status");
             // Compaction may have written some records a second time.
             let recovered = status.json()["recovery"]["records"].as_u64();
             assert!(recovered >= Some(100), "{driver} {fsync}: {recovered:?}");
@@ -99,7 +99,7 @@ fn data_of_a_local_ring_is_found_by_the_next_one_in_the_folder() {
 
 #[test]
 fn data_of_another_node_or_format_is_refused_and_left_alone() {
-    let plan = stopped(durable(&[]));
+    let plan = durable(&[]).end(Signal::TERM);
     let manifest = data(&plan).join("manifest.json");
     let own = fs::read_to_string(&manifest).expect("a manifest");
     let foreign = own.replace(plan.name().as_str(), "10.0.0.1:7501");
@@ -123,7 +123,7 @@ fn data_of_another_node_or_format_is_refused_and_left_alone() {
     fs::remove_file(&manifest).expect("the folder is writable");
     expect_refusal(&serve(&plan), 3, &["no manifest.json"]);
     fs::write(&manifest, own).expect("the folder is writable");
-    expect(&mut start(plan).client(), 0..10, 100);
+    expect(&mut plan.start_ready().client(), 0..10, 100);
 }
 
 #[test]
@@ -152,15 +152,15 @@ fn data_where_nothing_can_be_written_is_refused() {
 
 #[test]
 fn data_that_is_damaged_or_too_large_is_refused_with_its_place() {
-    let plan = stopped(durable(&["value_max = 4000", "memory_max = 8MiB"]));
+    let plan = durable(&["value_max = 4000", "memory_max = 8MiB"]).end(Signal::TERM);
     let mut small = plan.clone();
     for setting in &mut small.settings {
         *setting = setting.replace("8MiB", "96KiB");
     }
-    let node = start(plan);
+    let node = plan.start_ready();
     // Write far more than the new limit: recovery may take a little more memory than `memory_max`.
     write(&mut node.client(), 0..700, 3000);
-    let plan = stopped(node);
+    let plan = node.end(Signal::TERM);
     fs::write(small.ini_path(), small.ini()).expect("the folder is writable");
     let place = place_of(&small, "memory_max");
     expect_refusal(
@@ -191,24 +191,21 @@ fn data_that_is_damaged_or_too_large_is_refused_with_its_place() {
 fn data_that_is_being_read_keeps_clients_out_and_shows_how_far_it_is() {
     let node = durable(&["ttl_max = 30d"]);
     write(&mut node.client(), 10..1500, 64_000);
-    let mut node = stopped(node).start();
+    let mut node = node.end(Signal::TERM).start();
     let progress = recovering(&mut node);
     assert!(
         progress.contains(" %, ") && progress.contains("MB/s"),
         "{progress}"
     );
     // A node that is stopped while it reads its log has nothing to finish.
-    node.process.signal(Signal::TERM);
-    let Serve { process, plan } = node;
-    let ended = process.wait(secs(20));
-    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+    let plan = node.end(Signal::TERM);
 
-    let node = start(plan);
+    let node = plan.start_ready();
     expect(&mut node.client(), 10..1500, 64_000);
     node.wait_log(&["recovered", "records=", "torn_bytes="]);
-    let verbose = http::get(node.plan.admin(), "/readyz?verbose", secs(5)).expect("an answer");
+    let verbose = node.handle().page("/readyz?verbose");
     assert!(verbose.body.contains("[+] log writes"), "{}", verbose.body);
-    let page = http::get(node.plan.admin(), "/metrics", secs(5)).expect("the metrics");
+    let page = node.handle().page("/metrics");
     for name in [
         "wal_segments",
         "wal_used_bytes",
@@ -259,32 +256,9 @@ fn durable(settings: &[&str]) -> Serve {
         plan = plan.set(setting);
     }
     plan.write(&Authority::create("data"));
-    let node = start(plan);
+    let node = plan.start_ready();
     write(&mut node.client(), 0..10, 100);
     node
-}
-
-fn start(plan: Plan) -> Serve {
-    let mut node = plan.start();
-    node.wait_ready();
-    node
-}
-
-/// Ends the node with `signal` and starts it again.
-fn restart(node: Serve, signal: Signal) -> Serve {
-    start(ended(node, signal))
-}
-
-fn stopped(node: Serve) -> Plan {
-    ended(node, Signal::TERM)
-}
-
-fn ended(node: Serve, signal: Signal) -> Plan {
-    let Serve { process, plan } = node;
-    process.signal(signal);
-    let code = process.wait(secs(20)).code;
-    assert_eq!(code, (signal == Signal::TERM).then_some(0));
-    plan
 }
 
 /// Writes values of `bytes` bytes under numbered keys and reads each of them: only a value that is

@@ -33,8 +33,8 @@ fn all_hosts_serve_all_keys_while_a_disk_hangs_and_operators_see_it() {
         hosts.wait_page(HUNG, "/readyz?verbose", 503, "the disk hangs");
         hosts.wait_page(HUNG, "/readyz?serving", 200, "");
         hosts.wait_page(0, "/readyz?to-stop", 503, "disk-hangs");
-        assert!(metric(hosts, HUNG, "wal_hung") > 0.0);
-        assert!(metric(hosts, HUNG, "wal_oldest_job_seconds") >= 3.0);
+        assert!(hosts.metric(HUNG, "chordite_wal_hung") > 0);
+        assert!(hosts.metric(HUNG, "chordite_wal_oldest_job_seconds") >= 3);
         let warning = format!("the disk of {} hangs", hosts.plans[HUNG].at(1));
         for host in [0, HUNG] {
             let shown = hosts.command(host, &["ring"]);
@@ -186,7 +186,7 @@ fn a_slow_disk_moves_no_slot() {
                 deadline::pass(millis(1_500));
                 drop(frozen);
                 assert_eq!(slots_served(&ring.hosts, HUNG), before);
-                assert!(metric(&ring.hosts, HUNG, "wal_hung") < 1.0);
+                assert_eq!(ring.hosts.metric(HUNG, "chordite_wal_hung"), 0);
             }
         });
         assert_eq!(trouble.errors.first(), None);
@@ -267,13 +267,7 @@ fn write_once(hosts: &Hosts) -> Reply {
 }
 
 fn slots_served(hosts: &Hosts, host: usize) -> u64 {
-    metric(hosts, host, "slots_served") as u64
-}
-
-fn metric(hosts: &Hosts, host: usize, name: &str) -> f64 {
-    let page = hosts.page(host, "/metrics").expect("the host answers");
-    page.metric(&format!("chordite_{name}"))
-        .expect("the metric exists")
+    hosts.metric(host, "chordite_slots_served")
 }
 
 const HUNG: usize = 1;

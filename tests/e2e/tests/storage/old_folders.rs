@@ -39,17 +39,9 @@ fn folders_of_both_formats_open_whole() {
             };
             // The second start follows a kill.
             for _ in 0..2 {
-                let node = start(&plan);
+                let node = plan.start_ready();
                 assert_whole(&plan, key_of);
-                node.process.signal(Signal::KILL);
-                node.process.wait(secs(20));
-                let are_free = || {
-                    plan.ports
-                        .into_iter()
-                        .all(harness::ports::is_free)
-                        .then_some(())
-                };
-                deadline::until("the ports are free", secs(20), are_free);
+                node.end(Signal::KILL);
             }
             let manifest = manifest(&data(&plan));
             let is_rewritten = fixture == "format-1" || shards != 3;
@@ -67,7 +59,7 @@ fn long_names_of_format_1_are_reached_and_never_come_back() {
     let Some(plan) = lone("format-1", 1) else {
         return;
     };
-    let _node = start(&plan);
+    let _node = plan.start_ready();
     let admin = plan.admin().to_string();
     let ask = |args: &[&str]| chordite(&[args, &["-a", &admin]].concat());
     let [deleted, replaced, expiring] = [0, 1, 2].map(|number| format!("kept-{number}{LONG}"));
@@ -133,7 +125,7 @@ fn the_tools_read_format_1_and_salvage_it() {
     expect(&["wal", "verify"], 6, "format      1");
     expect(&["wal", "salvage"], 0, "quarantine-0");
     assert_eq!(manifest(&data(&plan)).format, 2);
-    let _node = start(&plan);
+    let _node = plan.start_ready();
     assert_whole(&plan, Key::from_text);
 }
 
@@ -180,7 +172,7 @@ fn a_migration_may_end_before_any_disk_operation() {
         formats.len() > 20 && formats.ends_with(&[1, 2]),
         "{formats:?}"
     );
-    let _node = start(&plan);
+    let _node = plan.start_ready();
     assert_whole(&plan, Key::from_text);
 }
 
@@ -379,12 +371,6 @@ fn unpack(fixture: &str, index: u16, plan: &Plan) -> Option<()> {
     )?;
     assert_eq!(done.code, Some(0), "{done:?}");
     Some(())
-}
-
-fn start(plan: &Plan) -> Serve {
-    let mut node = plan.clone().start();
-    node.wait_ready();
-    node
 }
 
 /// Migrates a folder, but stops before disk operation `limit`. Returns whether it has finished.

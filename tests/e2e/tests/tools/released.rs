@@ -6,7 +6,6 @@ use std::{env, fs};
 use files::config::keys::KEYS;
 use files::exit::Exit;
 use harness::builder::RingBuilder;
-use harness::deadline::secs;
 use harness::serve::Serve;
 use harness::{binaries, http};
 use serde_json::Value;
@@ -51,7 +50,7 @@ fn add_commands(program: &str, offered: &mut Lines) {
 
 /// Asks each documented path for its methods. A wrong method does so without running any.
 fn add_routes(node: &Serve, offered: &mut Lines) {
-    let description = get(node, "/openapi.json").json();
+    let description = node.handle().page("/openapi.json").json();
     for parameter in description["components"]["parameters"]
         .as_object()
         .unwrap()
@@ -72,13 +71,17 @@ fn add_routes(node: &Serve, offered: &mut Lines) {
 }
 
 fn add_figures(node: &Serve, offered: &mut Lines) {
-    let metrics = get(node, "/metrics").body;
+    let metrics = node.handle().page("/metrics").body;
     let types = metrics
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE "));
     offered.extend(types.map(|metric| format!("metric {metric}")));
     for path in ["/status", "/ring", "/lookup/key"] {
-        add_fields(&format!("field {path} "), &get(node, path).json(), offered);
+        add_fields(
+            &format!("field {path} "),
+            &node.handle().page(path).json(),
+            offered,
+        );
     }
 }
 
@@ -115,10 +118,6 @@ fn add_tables(offered: &mut Lines) {
         name.starts_with(char::is_lowercase)
             .then(|| format!("recipe {name}"))
     }));
-}
-
-fn get(node: &Serve, path: &str) -> http::Reply {
-    http::get(node.plan.admin(), path, secs(10)).unwrap()
 }
 
 fn read(path: &str) -> String {

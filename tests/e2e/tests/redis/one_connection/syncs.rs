@@ -1,7 +1,6 @@
 //! 500 pipelined writes take at most 50 syncs on any node, also if each depends on the one before.
 
 use harness::deadline::{self, millis, secs};
-use harness::http;
 use harness::resp::{Client, OK, Pipeline, bulk};
 use harness::ring::Ring;
 
@@ -99,14 +98,14 @@ fn integer(number: u32) -> String {
 
 /// The syncs of each node so far. With `fsync = always`, each batch of a log is a durable write.
 fn syncs(ring: &Ring) -> Vec<u64> {
-    let of_node = |admin| {
-        let status = http::get(admin, "/status", secs(20)).expect("an answer");
+    let of_nodes = ring.nodes.iter().map(|node| {
+        let status = node.page("/status");
         let log = &status.json()["wal"];
         assert_eq!(log["fsync"], "always");
         let counts = ["batches", "syncs"].map(|name| log[name].as_u64().expect(name));
         counts.iter().sum::<u64>()
-    };
-    ring.nodes.iter().map(|it| of_node(it.admin)).collect()
+    });
+    of_nodes.collect()
 }
 
 const WRITES: u32 = 500;

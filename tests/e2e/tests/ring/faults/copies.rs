@@ -3,14 +3,14 @@
 use std::fs;
 
 use harness::deadline::{self, millis, secs};
+use harness::dht;
 use harness::ring::Ring;
 use harness::rounds::sweep;
-use harness::{dht, http};
 use proto::key::Key;
 use rustix::process::Signal;
 
 use super::Mode;
-use crate::ring::copies::{SETTINGS, command};
+use crate::ring::copies::SETTINGS;
 
 pub(super) fn a_ring_that_grows_and_shrinks_keeps_its_values(mode: Mode) {
     let mut ring = mode.ring(3).set(SETTINGS).growing_to(5).dev();
@@ -55,7 +55,7 @@ pub(super) fn a_node_that_is_retired_leaves_its_values_to_others(mode: Mode) {
         .set(SETTINGS)
         .set(&["replication=1", "write_quorum=1"])
         .dev();
-    let put = |key: &str| command(&ring, 0, &["put", key, "value"]);
+    let put = |key: &str| ring.nodes[0].command(&["put", key, "value"]);
     let put = put("fruit");
     assert!(put.stdout.contains("on 1 host "), "{put:?}");
     // So many bytes take longer to move than a node takes to stop.
@@ -65,7 +65,7 @@ pub(super) fn a_node_that_is_retired_leaves_its_values_to_others(mode: Mode) {
     keys.iter().for_each(|key| client.write(key, &value(key)));
     drop(client);
     for leaver in [2, 1] {
-        let left = command(&ring, leaver, &["leave"]);
+        let left = ring.nodes[leaver].command(&["leave"]);
         assert_eq!(left.code, Some(0), "{left:?}");
         assert!(left.stdout.contains("has left the ring"), "{left:?}");
         let mut client = ring.client(0);
@@ -76,7 +76,7 @@ pub(super) fn a_node_that_is_retired_leaves_its_values_to_others(mode: Mode) {
             );
         }
     }
-    let refused = command(&ring, 0, &["leave"]);
+    let refused = ring.nodes[0].command(&["leave"]);
     assert_ne!(refused.code, Some(0), "{refused:?}");
     assert!(refused.stderr.contains("no other node"), "{refused:?}");
 }
@@ -119,7 +119,7 @@ pub(super) fn a_restart_moves_no_values(mode: Mode) {
     drop(client);
     ring.wait_whole(&ring.all());
     let sent = |ring: &Ring, node: usize| {
-        let status = http::get(ring.nodes[node].admin, "/status", secs(5)).expect("an answer");
+        let status = ring.nodes[node].page("/status");
         status.json()["copies"]["records_sent"]
             .as_u64()
             .expect("a number")
@@ -138,7 +138,7 @@ pub(super) fn a_restart_moves_no_values(mode: Mode) {
 pub(super) fn too_few_hosts_refuse_writes(mode: Mode) {
     let settings = ["replication=2", "write_quorum=2", "write_quorum_min=2"];
     let mut ring = mode.ring(2).set(SETTINGS).set(&settings).dev();
-    let put = |ring: &Ring, value: &str| command(ring, 0, &["put", "fruit", value]);
+    let put = |ring: &Ring, value: &str| ring.nodes[0].command(&["put", "fruit", value]);
     assert_eq!(put(&ring, "apple").code, Some(0));
     ring.kill(1);
     // The outcome of the writes before that may be unknown, so each has a value of its own.
@@ -150,7 +150,7 @@ pub(super) fn too_few_hosts_refuse_writes(mode: Mode) {
             .contains("too few hosts are in reach")
             .then_some(value)
     });
-    let get = command(&ring, 0, &["get", "fruit"]);
+    let get = ring.nodes[0].command(&["get", "fruit"]);
     assert_eq!(get.code, Some(0), "reads go on: {get:?}");
     assert_ne!(get.stdout, refused, "a refused value is not stored");
     ring.restart(1);
@@ -166,7 +166,7 @@ pub(super) fn a_node_that_was_paused_shows_no_old_value(mode: Mode) {
     let (key, name) = (Key::from_name("fruit"), "fruit");
     let owner = ring.owner(&ring.all(), key.as_bytes());
     let via = (owner + 1) % ring.nodes.len();
-    let put = |value: &str| command(&ring, via, &["put", name, value]);
+    let put = |value: &str| ring.nodes[via].command(&["put", name, value]);
     assert_eq!(put("apple").code, Some(0));
     let mut client = ring.client(owner);
     assert_eq!(client.read(key.as_bytes()).as_deref(), Some(&b"apple"[..]));

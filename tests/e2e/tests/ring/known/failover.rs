@@ -19,7 +19,7 @@ use harness::counting::{Clients, Outcome};
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
 use harness::rounds::sweep;
-use harness::{deployed, http, resp};
+use harness::{deployed, resp};
 
 use super::stock::{KEYS, pipe};
 
@@ -118,30 +118,15 @@ fn expect_served(hosts: &Hosts, through: &[usize], fault: &str) {
 
 /// Waits until the first two hosts serve all slots.
 fn wait_replaced(hosts: &Hosts) {
-    let served = |host: usize| metric(hosts.plans[host].admin(), "chordite_slots_served");
+    let served = |host: usize| hosts.metric(host, "chordite_slots_served");
     let all = deadline::slowly(SERVED_WITHIN, || {
-        (served(0)? + served(1)? >= 16_384.0).then_some(())
+        (served(0) + served(1) >= 16_384).then_some(())
     });
     assert!(
         all.is_some(),
         "the others serve {:?} slots",
         [0, 1].map(served)
     );
-}
-
-/// The sum of a metric over its labels; `None` if the node lacks it.
-fn metric(admin: SocketAddr, name: &str) -> Option<f64> {
-    let page = http::get(admin, "/metrics", PATIENCE).expect("the node answers");
-    let sample = |line: &str| {
-        let rest = line
-            .strip_prefix(name)
-            .filter(|it| it.starts_with([' ', '{']))?;
-        rest.rsplit_once(' ')?.1.parse::<f64>().ok()
-    };
-    page.body
-        .lines()
-        .filter_map(sample)
-        .reduce(|sum, it| sum + it)
 }
 
 fn brief(errors: &[String]) -> String {

@@ -5,9 +5,8 @@ mod commands;
 use std::{env, fs};
 
 use files::config::keys::{KEYS, Section};
+use harness::binaries;
 use harness::builder::RingBuilder;
-use harness::deadline::secs;
-use harness::{binaries, http};
 
 #[test]
 fn the_reference_agrees_with_the_program() {
@@ -95,7 +94,7 @@ fn shorten(allowed: &str) -> String {
 
 fn metrics() -> Vec<String> {
     let node = RingBuilder::new(1).single();
-    let page = http::get(node.plan.admin(), "/metrics", secs(10)).expect("an answer");
+    let page = node.handle().page("/metrics");
     let comments = |prefix: &'static str| {
         let lines = page.body.lines();
         lines.filter_map(move |line| line.strip_prefix(prefix)?.split_once(' '))

@@ -11,7 +11,7 @@ use harness::mounts::{self, Mount};
 use rustix::process::Signal;
 
 use super::super::stock::{KEYS, Stock, pipe, write};
-use super::{PATIENCE, SERVED_WITHIN, expect_served, metric};
+use super::{PATIENCE, SERVED_WITHIN, expect_served};
 
 #[test]
 fn all_hosts_serve_all_keys_while_a_disk_is_full_and_after_its_host_restarts() {
@@ -71,13 +71,12 @@ fn use_up_segments(hosts: &Hosts) {
 
 /// The copying may go on for a while before it backs off.
 fn expect_left_alone(hosts: &Hosts) {
-    let admin = hosts.plans[FULL].admin();
-    let received = || metric(admin, "chordite_links_received_bytes_total").expect("a count");
-    let mut bytes = 0.0;
+    let received = || hosts.metric(FULL, "chordite_links_received_bytes_total");
+    let mut bytes = 0;
     let is_quiet = deadline::within(SERVED_WITHIN, || {
         let before = received();
         deadline::pass(secs(3));
-        bytes = received() - before;
+        bytes = received().saturating_sub(before);
         (bytes < IDLE_BYTES_MAX).then_some(())
     });
     assert!(
@@ -90,4 +89,4 @@ const FULL: usize = 2;
 const VALUE_BYTES: usize = 10_000;
 
 /// A third of the late values, and several times the traffic of an idle ring.
-const IDLE_BYTES_MAX: f64 = 1e6;
+const IDLE_BYTES_MAX: u64 = 1_000_000;

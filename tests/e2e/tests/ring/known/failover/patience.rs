@@ -14,7 +14,7 @@ use harness::writer::OverOnDrop;
 use harness::{binaries, workdir};
 use serde_json::Value;
 
-use super::{PATIENCE, counting, errors_until_served, expect_unnoticed, metric};
+use super::{PATIENCE, counting, errors_until_served, expect_unnoticed};
 
 #[test]
 #[ignore = "long: an overload takes the whole machine"]
@@ -108,12 +108,8 @@ fn run_endless_scripts(
 /// No node of these rings has ever been down, so the counters have to be at zero.
 #[track_caller]
 fn expect_none_given_up(ring: &Ring) {
-    let count = |node: &harness::circle::Node| metric(node.admin, GIVEN_UP);
-    let counts = Vec::from_iter(ring.nodes.iter().map(count));
-    assert!(
-        counts.iter().all(|it| *it == Some(0.0)),
-        "{GIVEN_UP}: {counts:?}"
-    );
+    let counts = Vec::from_iter(ring.nodes.iter().map(|it| it.metric(GIVEN_UP)));
+    assert!(counts.iter().all(|it| *it == 0), "{GIVEN_UP}: {counts:?}");
 }
 
 const GIVEN_UP: &str = "chordite_peers_given_up_total";
