@@ -24,13 +24,7 @@ fn lifetimes_are_clamped_and_kept() {
                 let (mut client, key) = (node.client(), dht::key(&format!("ttl {ttl}")));
                 let sent = Instant::now();
                 client.send(&dht::put_with(&key, ttl, 1, 0, b"mortal"));
-                let lived = lifetime(&mut client, &key, sent);
-                let early = secs(kept) - millis(20);
-                let late = secs(kept) + EXPIRY_SLACK;
-                assert!(
-                    lived > early && lived < late,
-                    "TTL {ttl}: lived {lived:?}, not {kept} s"
-                );
+                expect_lifetime(&mut client, &key, sent, secs(kept));
             });
         }
     });
@@ -47,25 +41,23 @@ fn a_second_put_replaces_the_expiry() {
                 client.send(&dht::put_with(&key, first, 1, 0, b"first"));
                 let sent = Instant::now();
                 client.send(&dht::put_with(&key, second, 1, 0, b"second"));
-                let lived = lifetime(&mut client, &key, sent);
-                let kept = secs(u64::from(second));
-                assert!(
-                    lived > kept - millis(20) && lived < kept + EXPIRY_SLACK,
-                    "{lived:?}"
-                );
+                expect_lifetime(&mut client, &key, sent, secs(u64::from(second)));
             });
         }
     });
 }
 
-/// How long `key` has a value, counted from `sent`.
-fn lifetime(client: &mut Client, key: &KeyBytes, sent: Instant) -> Duration {
+/// The lifetime begins between `sent` and the first answer. The lower bound counts from `sent` and
+/// the upper one from that answer, so a slow request breaks neither.
+fn expect_lifetime(client: &mut Client, key: &KeyBytes, sent: Instant, kept: Duration) {
     assert!(
         client.read(key).is_some(),
         "a PUT is seen by the GET behind it"
     );
-    let gone = || client.read(key).is_none().then(|| sent.elapsed());
-    deadline::until("the value expires", secs(10), gone)
+    let gone = || client.read(key).is_none().then_some(());
+    deadline::until("the value expires", kept + EXPIRY_SLACK, gone);
+    let lived = sent.elapsed();
+    assert!(lived > kept - millis(20), "lived {lived:?}, not {kept:?}");
 }
 
 #[test]
@@ -154,6 +146,6 @@ fn the_api_listens_on_ipv6_and_on_host_names() {
     }
 }
 
-const EXPIRY_SLACK: Duration = Duration::from_millis(1500);
+const EXPIRY_SLACK: Duration = Duration::from_secs(1);
 /// The node's deadline is 10 s; a busy machine may add to it.
 const FRAME_DEADLINE_MAX: Duration = Duration::from_secs(14);

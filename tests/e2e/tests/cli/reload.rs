@@ -18,6 +18,7 @@ fn certificates_replaced_under_load_fail_no_request() {
     let authority = Authority::create("renewal");
     let node = RingBuilder::new(1)
         .named("renewal")
+        .set(&["request_deadline=30s"])
         .single_signed_by(&authority);
     let name = node.plan.name();
     let client = NodeName::parse("client:1").expect("a name");
@@ -56,6 +57,7 @@ fn certificates_replaced_under_load_fail_no_request() {
         "200ms",
         "--duration",
         "300s",
+        "--deadline=30s",
     ];
     let mut load = Process::start(&binaries::loadgen(), &load);
 

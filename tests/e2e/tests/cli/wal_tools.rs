@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use harness::binaries;
 use harness::certs::Authority;
@@ -463,11 +464,14 @@ fn wal_reshard_keeps_every_key_its_version_and_its_expiry() {
     fill(&node, 0..500);
     let mut client = node.client();
     let short = dht::key("gone soon");
+    let sent = Instant::now();
     client.send(&dht::put_with(&short, 1, 1, 0, b"short"));
-    assert!(client.read(&short).is_some());
+    // A slow sync may outlast the value, so the log has to prove the write.
+    assert!(client.read(&short).is_some() || sent.elapsed() > millis(980));
     drop(client);
     node.end(Signal::TERM);
     let before = records(&plan);
+    assert!(before.contains_key(&hex(&short)));
     for (generation, shards) in [(1, 3), (2, 2), (3, 5)] {
         plan = with_shards(plan, shards);
         let node = plan.start_ready();

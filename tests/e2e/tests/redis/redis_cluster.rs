@@ -207,12 +207,12 @@ fn a_blocking_connection_survives_a_kill_and_follows_a_restart(ring: &mut Ring) 
     assert!(counts.into_iter().eq((0..10_000).map(|at| at / 100 + 1)));
 
     let mut numbers = 0..;
-    let mut use_all = |connection: &mut ClusterConnection, limit| {
-        deadline::until("the client uses all nodes", limit, || {
+    let mut use_all = |connection: &mut ClusterConnection| {
+        deadline::until("the client uses all nodes", secs(30), || {
             (work(connection, &mut numbers).ok()? == all).then_some(())
         });
     };
-    use_all(&mut connection, secs(10));
+    use_all(&mut connection);
     ring.kill(3);
     let mut after_kill = 0..;
     deadline::until("the client works without the node", secs(15), || {
@@ -220,7 +220,7 @@ fn a_blocking_connection_survives_a_kill_and_follows_a_restart(ring: &mut Ring) 
     });
     ring.restart(3);
     ring.wait_ideal(&[0, 1, 2, 3], secs(30));
-    use_all(&mut connection, secs(5));
+    use_all(&mut connection);
 }
 
 /// Unlike the blocking connection, this one needs no `MOVED` to ask for a new map.

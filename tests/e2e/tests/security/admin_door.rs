@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::time::Instant;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
@@ -103,8 +104,14 @@ fn an_address_that_asks_the_admin_server_too_often_is_told_to_wait() {
     let limits = "[rate_limiter]\nrequests_per_second = 5\nburst_size = 10";
     let node = RingBuilder::new(1).set(&[limits]).single();
     let ask = |path| http::get(node.plan.admin(), path, secs(5)).expect("an answer");
-    let replies: Vec<Reply> = (0..30).map(|_| ask("/livez")).collect();
-    let refused = replies.iter().find(|reply| reply.status == 429);
+    let (began, mut granted) = (Instant::now(), 0);
+    let refused = deadline::poll(secs(60), secs(0), || {
+        let reply = ask("/livez");
+        granted += u64::from(reply.status != 429);
+        let allowance = 10 + 5 * (began.elapsed().as_secs() + 1);
+        assert!(granted <= allowance, "{granted} requests were granted");
+        (reply.status == 429).then_some(reply)
+    });
     let refused = refused.expect("one of them is too many");
     assert!(
         refused

@@ -32,14 +32,19 @@ fn run(loadgen: &Path, arguments: &str, file: &Path) -> (Option<i32>, String) {
 
 #[test]
 fn the_history_of_a_ring_without_faults_is_linearizable() {
-    let file = workdir::create("history-quiet").join("history.jsonl");
+    let folder = workdir::create("history-quiet");
+    let (file, out) = (folder.join("history.jsonl"), folder.join("out"));
     let churn = "churn --dev 3 --set minority=refuse --session 1000h --keys 100 --rate 50 \
-                 --warmup 0s --duration 3s --history";
-    let (code, said) = loadgen(churn, &file);
-    assert_eq!(code, Some(0), "{said}");
-    let (code, said) = loadgen("check", &file);
-    assert_eq!(code, Some(0), "{said}");
-    let history = fs::read_to_string(&file).unwrap();
+                 --warmup 0s --duration 300s";
+    let words = Vec::from_iter(churn.split_whitespace());
+    let mut load = Process::start_with(&binaries::loadgen(), &words, |command| {
+        command.arg("--history").arg(&file).arg("--out").arg(&out);
+    });
+    deadline::until("the measurement begins", secs(120), || {
+        assert!(load.status().is_none(), "{}", load.stderr());
+        out.join("latency.hlog").exists().then_some(())
+    });
+    deadline::pass(secs(3));
     for call in [
         "get",
         "get_all",
@@ -54,8 +59,16 @@ fn the_history_of_a_ring_without_faults_is_linearizable() {
     ] {
         let is_answered =
             |line: &str| line.contains(&format!("\"{call}\"")) && line.contains("\"answer\"");
-        assert!(history.lines().any(is_answered), "no {call} was answered");
+        deadline::until(&format!("an answer to {call}"), secs(60), || {
+            let history = fs::read_to_string(&file).ok()?;
+            history.lines().any(is_answered).then_some(())
+        });
     }
+    load.signal(Signal::INT);
+    let ended = load.wait(secs(120));
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let (code, said) = loadgen("check", &file);
+    assert_eq!(code, Some(0), "{said}");
 }
 
 #[test]

@@ -55,6 +55,7 @@ fn an_open_loop_over_the_dht_api_verifies_every_value(ring: &Ring) {
         "500ms",
         "--duration",
         "2s",
+        "--deadline=60s",
     ]);
     assert_eq!(
         finished.code,

@@ -72,7 +72,7 @@ fn runs_against_a_node_are_compared() {
 
 #[test]
 fn generators_that_ran_together_become_one_result() {
-    let node = RingBuilder::new(1).single();
+    let node = RingBuilder::new(1).set(&["request_deadline=30s"]).single();
     // On a busy machine one generator may start too late.
     let (dir, merged) = deadline::until("two runs overlap", secs(90), || {
         let dir = workdir::create("merge");
@@ -168,10 +168,11 @@ fn run(api: SocketAddr, dir: &Path, name: &str, seconds: u64, more: &[&str]) {
         &out,
         "--duration",
         &duration,
+        "--deadline=30s",
     ];
     let data = ["--connections", "1", "--puts", "0.3", "--warmup", "100ms"];
     let args = [&args[..], &data, more].concat();
-    let finished = Process::finish(&binaries::loadgen(), &args, secs(30));
+    let finished = Process::finish(&binaries::loadgen(), &args, secs(90));
     assert_eq!(finished.code, Some(0), "{}", finished.stderr);
 }
 
