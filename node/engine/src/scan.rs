@@ -109,6 +109,8 @@ struct Step {
     asked: Option<NodeName>,
     /// The members that were asked about the first slot, in the order of the ring.
     tried: Vec<Id>,
+    /// The mode of all lookups of this attempt. Arcs that were cached before a host joined lead past all its members.
+    mode: LookupMode,
     retry_at: Duration,
     /// The step fails if it gets no page for so long after `progress_at`.
     timeout: Duration,
@@ -154,6 +156,7 @@ impl Scans {
             keys: 0,
             asked: None,
             tried: Vec::new(),
+            mode: LookupMode::Cached,
             retry_at: now.mono,
             timeout,
             progress_at: now.mono,
@@ -188,12 +191,9 @@ impl Scans {
             };
             let next = last.just_after();
             step.asked = None;
-            return self.outputs.push_back(ScanOutput::Lookup(
-                id,
-                next,
-                LookupMode::Cached,
-                step.retry_at,
-            ));
+            return self
+                .outputs
+                .push_back(ScanOutput::Lookup(id, next, step.mode, step.retry_at));
         }
         if page.until == step.scan.from {
             (step.asked, step.progress_at, step.retry_at) = (None, now.mono, now.mono + SORT_PAUSE);
@@ -263,6 +263,7 @@ impl Scans {
         };
         step.scan.from = step.scan.from.max(Rank::first(slot));
         step.tried.clear();
+        step.mode = mode;
         step.asked = None;
         step.retry_at = (now.mono + step.timeout / 2).min(step.progress_at + step.timeout);
         let id = self.ids.issue();
@@ -317,3 +318,61 @@ const SORT_PAUSE: Duration = Duration::from_micros(200);
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// The most members that one attempt asks about a slot.
 const MEMBERS_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use proto::chord::LookupFound;
+    use proto::message::Route;
+    use proto::message::scan::Tally;
+    use proto::peer::Peer;
+
+    use super::*;
+    use crate::testnet::{name, params};
+
+    /// Regression: the scans of a host on probation failed, because only the first lookup of a retry avoided the cache.
+    #[test]
+    fn a_scan_finds_a_deputy_that_the_cached_arcs_lack() {
+        let ([owner, founder, deputy], slot) = ([0, 1, 2].map(name), Slot::new(7));
+        let (mut scans, mut now) = (Scans::new(RequestIds::new(0, 0, 0)), Now::default());
+        let (slots, timeout) = (SlotSet::from_iter([slot]), Duration::from_secs(5));
+        scans.handle_request(Ticket(1), ScanRequest::default(), slots, timeout, now);
+        let result = loop {
+            match scans.poll_output() {
+                Some(ScanOutput::Lookup(id, target, mode, _)) => {
+                    let host = match mode {
+                        _ if target == slot.position() => &owner,
+                        LookupMode::Cached => &founder,
+                        _ => &deputy,
+                    };
+                    let found = LookupFound {
+                        owner: Peer::derive(&params(), host, 0).unwrap(),
+                        predecessor: None,
+                        route: Route::default(),
+                        path: Vec::new(),
+                    };
+                    scans.handle_found(id, Ok(found), now);
+                }
+                Some(ScanOutput::Ask(id, host, scan)) => {
+                    let mut page = Page::default();
+                    if host == deputy {
+                        page.until = scan.until;
+                        page.slots.push((
+                            slot,
+                            Tally {
+                                values: 3,
+                                ..Tally::default()
+                            },
+                        ));
+                    }
+                    scans.handle_page(id, &host, page, now);
+                }
+                Some(ScanOutput::Done(_, result)) => break result,
+                None => {
+                    now.mono = scans.poll_timeout().unwrap();
+                    scans.handle_timeout(now);
+                }
+            }
+        };
+        assert_eq!(result.map(|it| it.keys), Ok(3));
+    }
+}
