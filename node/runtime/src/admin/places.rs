@@ -96,7 +96,7 @@ impl HttpPlace {
     /// handshakes before it continues any. That time cannot pass in the kernel's queue, so it is short while most
     /// clients stall. Otherwise they would keep the others there for minutes.
     pub(super) fn await_step(&self) {
-        let is_flood = self.crowd.stalled.load(Relaxed) > ADMIN_CONNECTIONS_MAX;
+        let is_flood = self.crowd.stalled.load(Relaxed) >= FLOOD_STALLS_MIN;
         self.await_client(if is_flood {
             FLOOD_STEP_MIN
         } else {
@@ -108,7 +108,7 @@ impl HttpPlace {
     pub(super) fn note_stalled(&self) {
         let stalled = &self.crowd.stalled;
         stalled.store(
-            (stalled.load(Relaxed) + 1).min(ADMIN_CONNECTIONS_MAX * 5 / 4),
+            (stalled.load(Relaxed) + 1).min(FLOOD_STALLS_MIN * 3 / 2),
             Relaxed,
         );
     }
@@ -141,11 +141,25 @@ impl HttpPlace {
     }
 }
 
+/// A flood has to show before all places have new connections. Two deadlines in a row would exceed the timeout of commands.
+const FLOOD_STALLS_MIN: usize = ADMIN_CONNECTIONS_MAX / 2;
 const FLOOD_STEP_MIN: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn half_of_the_places_have_the_short_grace_after_one_round_of_stalls() {
+        let (mut places, mut short) = (HttpPlaces::new(), 0);
+        let place = places.take().await;
+        for _ in 0..ADMIN_CONNECTIONS_MAX {
+            place.note_stalled();
+            place.await_step();
+            short += usize::from(place.due().unwrap() <= Instant::now() + FLOOD_STEP_MIN);
+        }
+        assert_eq!(short, ADMIN_CONNECTIONS_MAX / 2 + 1);
+    }
 
     #[tokio::test]
     async fn connections_in_a_row_leave_nothing_behind() {
