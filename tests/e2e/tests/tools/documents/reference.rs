@@ -78,6 +78,7 @@ fn shorten(allowed: &str) -> String {
         (", port 1 to 65535", ""),
         ("a whole number from ", ""),
         ("a duration from ", ""),
+        ("a size from 1 to", "1 byte to"),
         ("a size from ", ""),
         ("the path of a file", "a path"),
         (", or blank for none", ""),
