@@ -60,6 +60,9 @@ fn certificates_replaced_under_load_fail_no_request() {
         "--deadline=30s",
     ];
     let mut load = Process::start(&binaries::loadgen(), &load);
+    deadline::until("the measurement begins", secs(120), || {
+        out.join("latency.hlog").exists().then_some(())
+    });
 
     let new = authority.issue(&Subject::node("renewal", &name));
     new.write(&node.plan.dir);
@@ -86,6 +89,11 @@ fn certificates_replaced_under_load_fail_no_request() {
     assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
     let summary = fs::read(out.join("summary.json")).expect("a summary");
     let summary: Value = serde_json::from_slice(&summary).expect("JSON");
+    assert!(
+        summary["counts"]["completed"].as_u64() > Some(0),
+        "{}",
+        ended.stdout
+    );
     for fault in ["wrong", "lost", "late", "reconnects"] {
         assert_eq!(summary["counts"][fault], 0, "{fault}: {}", ended.stdout);
     }

@@ -227,6 +227,10 @@ fn a_join_moves_hardly_more_records_than_the_new_node_has_to_hold() {
 fn one_seed_gives_one_run() {
     let run = |seed| {
         let mut setup = Setup::new(seed, 4);
+        let used = Vec::from_iter((0..200).map(|number| key(number).slot()));
+        setup.slots = (setup.slots.iter().copied())
+            .filter(|slot| slot.number().is_multiple_of(sweep(17, 1)) || used.contains(slot))
+            .collect();
         setup.path = Path {
             slow_one_in: 20,
             duplicate_one_in: 10,
@@ -243,15 +247,15 @@ fn one_seed_gives_one_run() {
             world.set_stalls(node, 50, Duration::from_millis(20));
             world.set_mail(node, 5, Duration::from_millis(5));
         }
-        world.run_to(seconds(sweep(4, 10)));
-        for number in 0..sweep(50, 200u8) {
+        world.run_to(seconds(10));
+        for number in 0..200u8 {
             let request = Request::put(key(number), 0, vec![number; 100]);
             world.ask(usize::from(number) % 4, number % 2, Asked::Key(request));
             world.run_for(Duration::from_millis(2));
         }
         world.kill(3);
         world.cut_power(1);
-        world.run_for(seconds(sweep(2, 5)));
+        world.run_for(seconds(5));
         for kind in [
             FaultKind::SlowMessage,
             FaultKind::Duplicate,
