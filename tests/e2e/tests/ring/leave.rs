@@ -18,8 +18,8 @@ use rustix::process::Signal;
 
 #[test]
 fn a_node_told_to_stop_leaves_and_exits_with_0() {
-    // The hand-over has to end before the node's own deadline, so neither the join nor another ring may compete with it.
-    let ring = RingBuilder::without_init(3).alone().dev();
+    // The hand-over has to end before the node's own deadline, so it gets a core and begins after the join.
+    let ring = RingBuilder::without_init(3).busy().dev();
     let node = newcomer(&ring);
     for member in ring.nodes.iter().chain([&node.node(3)]) {
         member.wait_level(secs(60));

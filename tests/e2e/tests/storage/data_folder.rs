@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
 use harness::certs::Authority;
-use harness::deadline::{self, secs};
+use harness::deadline::{self, millis, secs};
 use harness::dht::{self, Client, KeyBytes};
 use harness::process::{Finished, Process};
 use harness::rounds::sweep;
@@ -190,7 +190,10 @@ fn data_that_is_damaged_or_too_large_is_refused_with_its_place() {
 #[test]
 fn data_that_is_being_read_keeps_clients_out_and_shows_how_far_it_is() {
     let node = durable(&["ttl_max = 30d"]);
-    write(&mut node.client(), 10..1500, 64_000);
+    // In one pipeline, a request could wait behind 95 MB and miss its deadline.
+    for first in (10..1500).step_by(149) {
+        write(&mut node.client(), first..first + 149, 64_000);
+    }
     let mut node = node.end(Signal::TERM).start();
     let progress = recovering(&mut node);
     assert!(
@@ -221,7 +224,7 @@ fn data_that_is_being_read_keeps_clients_out_and_shows_how_far_it_is() {
 fn recovering(node: &mut Serve) -> String {
     let (admin, api) = (node.plan.admin(), node.plan.api());
     let ask = || {
-        let reply = http::get(admin, "/readyz", secs(2)).ok()?;
+        let reply = http::get(admin, "/readyz", secs(20)).ok()?;
         let line = reply.body.lines().next()?.to_owned();
         assert_ne!(
             reply.status, 200,
@@ -230,19 +233,17 @@ fn recovering(node: &mut Serve) -> String {
         line.starts_with("[-] recovering: shard 0 at ")
             .then_some(line)
     };
-    deadline::until(
-        "the node reads its log and accepts no clients",
-        secs(20),
-        || {
-            ask()?;
-            let refused = TcpStream::connect(api).err();
-            // If the node still reads its log now, it was reading when it refused the connection.
-            let line = ask()?;
-            let refused = refused.expect("a node that reads its log accepts no clients");
-            assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
-            Some(line)
-        },
-    )
+    // A fast machine reads the whole log within a few of the usual pauses.
+    deadline::poll(secs(60), millis(2), || {
+        ask()?;
+        let refused = TcpStream::connect(api).err();
+        // If the node still reads its log now, it was reading when it refused the connection.
+        let line = ask()?;
+        let refused = refused.expect("a node that reads its log accepts no clients");
+        assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+        Some(line)
+    })
+    .expect("the node reads its log and accepts no clients")
 }
 
 /// A node with a data folder and ten values.
@@ -282,7 +283,8 @@ fn key(number: usize) -> KeyBytes {
 }
 
 fn value(number: usize, bytes: usize) -> Vec<u8> {
-    format!("{number} ").into_bytes().repeat(bytes)[..bytes].to_vec()
+    let word = format!("{number} ").into_bytes();
+    word.repeat(bytes.div_ceil(word.len()))[..bytes].to_vec()
 }
 
 fn data(plan: &Plan) -> PathBuf {

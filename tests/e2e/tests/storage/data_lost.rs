@@ -18,14 +18,17 @@ const NOTICED_WITHIN: Duration = secs(2);
 
 #[test]
 fn a_data_folder_that_is_moved_away_ends_the_writes_until_a_restart() {
-    for driver in ["io_driver = auto", "io_driver = epoll"] {
+    let nodes = ["io_driver = auto", "io_driver = epoll"].map(|driver| {
         let (mut node, data) = node_with_data(driver);
         let away = data.with_extension("away");
         fs::rename(&data, &away).expect("the folder is writable");
         expect_refusal(&mut node, "shard-000 is gone");
         // Moving the folder back does not help: writes made meanwhile may be missing.
         fs::rename(&away, &data).expect("the folder is writable");
-        deadline::pass(NOTICED_WITHIN);
+        node
+    });
+    deadline::pass(NOTICED_WITHIN);
+    for mut node in nodes {
         expect_refusal(&mut node, "shard-000 is gone");
         node.kill();
         node.start();

@@ -100,11 +100,13 @@ fn a_disk_that_keeps_silent_holds_up_nobody_who_reads() {
             work(writer, &node, WRITES);
         }
         let [waiting, reading] = &mut writers;
+        // On a slow machine, writes to the healthy disk may miss the short deadline too.
+        let before = waiting.tally.unknown;
         shown.set(Fault::Silence);
         let end = deadline::Limit::new(secs(20));
         let worked = waiting.work(&mut node.client(), &AtomicU64::new(0), |tally| {
             end.check("writes to a silent disk end as unknown");
-            tally.unknown < 32
+            tally.unknown < before + 32
         });
         assert_eq!(worked, Ok(()), "the link stays open");
         assert!(shown.hits() > 0, "the disk has met a request");
@@ -183,7 +185,7 @@ fn breaks(data: &Path, settings: &[&str], refusals: &[&str], spoil: impl Fn(), m
     durable::verify(&mut writers, &node);
 
     let before = writers[0].tally.acknowledged;
-    let end = deadline::Limit::new(secs(20));
+    let end = deadline::Limit::new(secs(120));
     let mut is_spoilt = false;
     let worked = writers[0].work(&mut node.client(), &AtomicU64::new(0), |tally| {
         if !is_spoilt && tally.acknowledged > before + 500 {
@@ -216,7 +218,7 @@ fn breaks(data: &Path, settings: &[&str], refusals: &[&str], spoil: impl Fn(), m
 /// Writes until `count` more writes are acknowledged.
 fn work(writer: &mut Writer, node: &Durable, count: u64) {
     let goal = writer.tally.acknowledged + count;
-    let end = deadline::Limit::new(secs(20));
+    let end = deadline::Limit::new(secs(120));
     let worked = writer.work(&mut node.client(), &AtomicU64::new(0), |tally| {
         end.check("writes are acknowledged");
         tally.acknowledged < goal

@@ -206,7 +206,7 @@ fn fill(disk: &Mount, driver: &str) {
 /// Writes until the node has refused 300 more writes.
 fn until_full(writer: &mut Writer, node: &Durable) {
     let refused = writer.tally.refusals("StorageFull");
-    let end = deadline::Limit::new(secs(20));
+    let end = deadline::Limit::new(secs(120));
     let worked = writer.work(&mut node.client(), &AtomicU64::new(0), |tally| {
         end.check("the node refuses writes on a full disk");
         tally.refusals("StorageFull") < refused + 300

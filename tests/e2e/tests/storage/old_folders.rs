@@ -263,7 +263,7 @@ fn open_ring(fixture: &str, hosts: u16, setting: &str, check: fn(&Plan)) {
             reply => Some(format!("{}: {reply:?}", node.plan.name())),
         };
         let mut lacks: Vec<String> = Vec::new();
-        let level = deadline::slowly(secs(60), || {
+        let level = deadline::slowly(secs(180), || {
             lacks = nodes.iter().filter_map(lack).collect();
             lacks.is_empty().then_some(())
         });

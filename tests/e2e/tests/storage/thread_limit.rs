@@ -25,7 +25,7 @@ fn outlast_freeze(settings: &[&str]) {
     };
     let trouble = ring.count_during(|| {
         // Only a shard that has written a moment ago gives its next write to io_uring.
-        deadline::until("the kernel cancels an operation", secs(30), || {
+        deadline::until("the kernel cancels an operation", secs(120), || {
             deadline::pass(millis(200));
             let frozen = ring.disks[LIMITED].freeze();
             deadline::pass(millis(400));

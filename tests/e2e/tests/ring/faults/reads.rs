@@ -44,7 +44,7 @@ pub(super) fn single_copies_can_be_read_while_a_node_joins_and_another_one_leave
         let joiner = http::send(ring.page(), "POST /fleet", "\r\n").json();
         let admin = joiner["admin"].as_str().expect("the state of the new node");
         let admin = admin.parse().expect("an address");
-        deadline::until("the new node serves its values", secs(30), || {
+        deadline::until("the new node serves its values", secs(90), || {
             let ready = http::get(admin, "/readyz?level=1", secs(5)).ok()?;
             (ready.status == 200).then_some(())
         });

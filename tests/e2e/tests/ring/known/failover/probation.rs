@@ -1,5 +1,7 @@
 //! A host stalls twice, and then leaves its slots to others. `sim changes` judges the waits.
 
+use std::time::Duration;
+
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
@@ -28,7 +30,8 @@ fn cluster_clients_avoid_a_host_on_probation_and_still_reach_all_keys() {
     for path in ["/readyz?level", "/readyz?to-stop"] {
         hosts.wait_page(VICTIM, path, 503, "twice in a minute");
     }
-    wait_mapped(&hosts, 1);
+    // The maps show a single slot only during the probation, so its end is the deadline.
+    wait_mapped(&hosts, 1, PROBATION);
     assert_eq!(write(), ["OK"; KEYS]);
     let at_all = |command: &str| {
         [0, 1, 2].map(|host| pipe(hosts.plans[host].cluster(), 1, |_| command.into()).concat())
@@ -49,14 +52,15 @@ fn cluster_clients_avoid_a_host_on_probation_and_still_reach_all_keys() {
     hosts.kill([VICTIM]);
     hosts.start([VICTIM]);
     hosts.wait_level();
-    wait_mapped(&hosts, slots);
+    // The maps must not wait for the end of the old process's probation.
+    wait_mapped(&hosts, slots, PROBATION / 3);
 }
 
-/// Waits until the maps of all hosts give the victim so many slots. The deadline is well within a probation.
+/// Waits until the maps of all hosts give the victim so many slots.
 #[track_caller]
-fn wait_mapped(hosts: &Hosts, slots: i64) {
+fn wait_mapped(hosts: &Hosts, slots: i64, limit: Duration) {
     let all = || [0, 1, 2].map(|host| mapped_slots(hosts, host));
-    let agreed = deadline::slowly(secs(10), || (all() == [slots; 3]).then_some(()));
+    let agreed = deadline::slowly(limit, || (all() == [slots; 3]).then_some(()));
     assert!(agreed.is_some(), "the maps give it {:?} slots", all());
 }
 
@@ -82,3 +86,4 @@ fn mapped_slots(hosts: &Hosts, host: usize) -> i64 {
 }
 
 const VICTIM: usize = 2;
+const PROBATION: Duration = secs(30);
