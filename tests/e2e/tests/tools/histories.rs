@@ -1,6 +1,6 @@
 //! `loadgen churn --history` and `loadgen check`, on real rings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -67,7 +67,7 @@ fn the_history_of_a_ring_without_faults_is_linearizable() {
     load.signal(Signal::INT);
     let ended = load.wait(secs(120));
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    let (code, said) = loadgen("check", &file);
+    let (code, said) = loadgen(CHECK, &file);
     assert_eq!(code, Some(0), "{said}");
 }
 
@@ -76,13 +76,31 @@ fn a_partition_of_a_ring_that_serves_minorities_is_rejected() {
     let _permit = Permit::take(UNITS_PER_CORE);
     let file = workdir::create("history-serve").join("history.jsonl");
     let churn = "churn --dev 3 --set minority=serve --session 1000h --keys 100 --rate 50 --puts 0 \
-                 --warmup 0s --duration 6s --partition host --partition-pause 500ms --return 1h \
+                 --warmup 0s --duration 300s --partition host --partition-pause 500ms --return 1h \
                  --history";
-    let (code, said) = loadgen(churn, &file);
-    assert_eq!(code, Some(0), "{said}");
+    let words = Vec::from_iter(churn.split_whitespace().chain(file.to_str()));
+    let mut load = Process::start(&binaries::loadgen(), &words);
+    let is_split = deadline::slowly(secs(180), || {
+        assert!(load.status().is_none(), "{}", load.stderr());
+        repeats_a_count(&fs::read_to_string(&file).ok()?).then_some(())
+    });
+    is_split.expect("both sides increment a counter");
+    load.signal(Signal::INT);
+    let ended = load.wait(secs(300));
+    assert_eq!(ended.code, Some(0), "{ended:?}");
     let (code, said) = loadgen("check", &file);
     assert_eq!(code, Some(1), "{said}");
     assert!(said.contains("is not linearizable"), "{said}");
+}
+
+/// Whether two increments of a counter got the same answer. The last line may be incomplete.
+fn repeats_a_count(history: &str) -> bool {
+    let mut seen = BTreeSet::new();
+    history
+        .lines()
+        .filter(|line| line.contains("\"increment\"") && line.contains("\"answer\""))
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok())
+        .any(|entry| !seen.insert(format!("{} {}", entry["object"], entry["outcome"])))
 }
 
 #[test]
@@ -238,7 +256,7 @@ impl Tally {
             deployed::lines(nodes).join(" --set "),
             script.display(),
         );
-        for arguments in [&churn, "check"] {
+        for arguments in [&churn, CHECK] {
             let (code, said) = run(loadgen, arguments, &file);
             // A ring that has lost a node to a bug may still give a legal history.
             if code != Some(0) || said.contains("a bug in Chordite") {
@@ -343,7 +361,7 @@ impl Tally {
         if promise == Promise::Linearizable {
             remove_order(&file);
         }
-        let (code, said) = loadgen("check", &file);
+        let (code, said) = loadgen(CHECK, &file);
         self.faults.extend((code != Some(0)).then_some(said));
         self.count(&fs::read_to_string(&file).unwrap(), length_s);
     }
@@ -391,3 +409,6 @@ impl fmt::Display for Tally {
 }
 
 const ANSWERS_MIN: usize = 50;
+
+/// On a slow machine, the default limit may leave an object undecided.
+const CHECK: &str = "check --timeout 60s";

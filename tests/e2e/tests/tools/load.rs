@@ -20,7 +20,10 @@ use crate::redis;
 fn the_generator_measures_a_ring_over_each_protocol() {
     // On a busy machine a hop times out, and counts as a dead node.
     let alone = Permit::whole_machine();
-    let ring = RingBuilder::new(5).shared().dev();
+    let ring = RingBuilder::new(5)
+        .set(&["request_deadline=30s"])
+        .shared()
+        .dev();
     ring.wait_ideal(&ring.all(), secs(30));
     // This case counts all keys of the ring, so it comes first.
     the_keys_of_a_run_expire_unless_they_are_kept(&ring);
@@ -55,7 +58,6 @@ fn an_open_loop_over_the_dht_api_verifies_every_value(ring: &Ring) {
         "500ms",
         "--duration",
         "2s",
-        "--deadline=60s",
     ]);
     assert_eq!(
         finished.code,
@@ -133,7 +135,9 @@ fn a_closed_loop_over_the_native_api_counts_hops(ring: &Ring) {
 #[test]
 #[ignore = "long: many runs"]
 fn the_mixes_of_ycsb_run_over_every_protocol() {
-    let ring = RingBuilder::without_init(3).dev();
+    let ring = RingBuilder::without_init(3)
+        .set(&["request_deadline=30s"])
+        .dev();
     let identity = ring.dir.join("client").display().to_string();
     let node = &ring.nodes[0];
     let [api, resp] = [node.api, node.resp].map(|address| address.to_string());
@@ -357,7 +361,7 @@ fn bench_keeps_values_of_different_lengths_apart() {
 fn run(args: &[&str]) -> (Finished, std::path::PathBuf) {
     let out = workdir::create("load");
     let folder = out.display().to_string();
-    let args = [&["run", "--out", &folder][..], args].concat();
+    let args = [&["run", "--deadline=60s", "--out", &folder][..], args].concat();
     (Process::finish(&binaries::loadgen(), &args, secs(90)), out)
 }
 

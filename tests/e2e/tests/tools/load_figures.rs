@@ -167,9 +167,10 @@ fn another_library_reads_the_same_percentiles() {
         "--target",
         &target,
         "--warmup",
-        "200ms",
+        "0s",
+        // The log gets two intervals.
         "--duration",
-        "2s",
+        "1200ms",
         "--out",
         &out,
     ];

@@ -12,20 +12,16 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::{skip, workdir};
+use rustix::process::Signal;
 use serde_json::Value;
 
 #[test]
 fn runs_against_a_node_are_compared() {
     let node = RingBuilder::new(1).single();
     let dir = workdir::create("compare");
-    run(node.plan.api(), &dir, "alone", 2, &[]);
-    run(
-        delayed(node.plan.api()),
-        &dir,
-        "crowded",
-        2,
-        &["--depth", "64"],
-    );
+    run(node.plan.api(), &dir, "alone", "--duration 2s");
+    let distant = delayed(node.plan.api());
+    run(distant, &dir, "crowded", "--duration 2s --depth 64");
 
     let same = results(&dir, &["compare", "alone", "alone"]);
     assert_eq!(same.code, Some(0), "{}{}", same.stdout, same.stderr);
@@ -73,18 +69,17 @@ fn runs_against_a_node_are_compared() {
 #[test]
 fn generators_that_ran_together_become_one_result() {
     let node = RingBuilder::new(1).set(&["request_deadline=30s"]).single();
-    // On a busy machine one generator may start too late.
-    let (dir, merged) = deadline::until("two runs overlap", secs(90), || {
-        let dir = workdir::create("merge");
-        thread::scope(|threads| {
-            for name in ["one", "two"] {
-                let (node, dir) = (&node, &dir);
-                threads.spawn(move || run(node.plan.api(), dir, name, 2, &["--rate", "300"]));
-            }
-        });
-        let merged = results(&dir, &["merge", "both", "one", "two"]);
-        (!merged.stderr.contains("at the same time")).then_some((dir, merged))
+    let dir = workdir::create("merge");
+    // The second run encloses the first one, so they overlap however slowly a generator starts.
+    let mut outer = start(node.plan.api(), &dir, "two", "--rate 300 --duration 300s");
+    deadline::until("the second run begins", secs(60), || {
+        assert!(outer.status().is_none(), "{}", outer.stderr());
+        dir.join("two/latency.hlog").exists().then_some(())
     });
+    run(node.plan.api(), &dir, "one", "--rate 300 --requests 550");
+    outer.signal(Signal::INT);
+    finish(outer);
+    let merged = results(&dir, &["merge", "both", "one", "two"]);
     assert_eq!(merged.code, Some(0), "{}{}", merged.stdout, merged.stderr);
     let [one, two, both] = ["one", "two", "both"].map(|name| summary(&dir.join(name)));
     for field in ["/counts/completed", "/latency/count", "/service/count"] {
@@ -110,7 +105,7 @@ fn generators_that_ran_together_become_one_result() {
     assert_eq!(again.code, Some(0), "{}", again.stderr);
     assert!(fs::read(&page).expect("a page") == written, "the same page");
 
-    run(node.plan.api(), &dir, "later", 1, &["--rate", "300"]);
+    run(node.plan.api(), &dir, "later", "--rate 300 --requests 30");
     let refused = results(&dir, &["merge", "all", "one", "later"]);
     assert_eq!(refused.code, Some(2), "{}", refused.stdout);
     assert!(
@@ -156,23 +151,20 @@ fn summary(run: &Path) -> Value {
     serde_json::from_slice(&text).expect("JSON")
 }
 
-/// Measures a target for some seconds. The result is the folder `name` in `dir`.
-fn run(api: SocketAddr, dir: &Path, name: &str, seconds: u64, more: &[&str]) {
-    let (api, out) = (api.to_string(), dir.join(name));
-    let (out, duration) = (out.display().to_string(), format!("{seconds}s"));
-    let args = [
-        "run",
-        "--target",
-        &api,
-        "--out",
-        &out,
-        "--duration",
-        &duration,
-        "--deadline=30s",
-    ];
-    let data = ["--connections", "1", "--puts", "0.3", "--warmup", "100ms"];
-    let args = [&args[..], &data, more].concat();
-    let finished = Process::finish(&binaries::loadgen(), &args, secs(90));
+/// Measures a target. The result is the folder `name` in `dir`.
+fn run(api: SocketAddr, dir: &Path, name: &str, pace: &str) {
+    finish(start(api, dir, name, pace));
+}
+
+fn start(api: SocketAddr, dir: &Path, name: &str, pace: &str) -> Process {
+    let load = "--connections 1 --puts 0.3 --warmup 100ms --deadline 30s";
+    let (line, out) = (format!("run -t {api} {load} {pace} --out"), dir.join(name));
+    let args = Vec::from_iter(line.split(' ').chain(out.to_str()));
+    Process::start(&binaries::loadgen(), &args)
+}
+
+fn finish(load: Process) {
+    let finished = load.wait(secs(90));
     assert_eq!(finished.code, Some(0), "{}", finished.stderr);
 }
 
