@@ -38,6 +38,8 @@ fn serve(each: impl Fn(TcpStream) + Send + Clone + 'static) -> String {
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
+            // Otherwise the answers to a pipeline wait for a delayed ACK.
+            let _ = stream.set_nodelay(true);
             let each = each.clone();
             std::thread::spawn(move || each(stream));
         }
@@ -115,6 +117,16 @@ fn plan(arguments: &str) -> Plan {
 
 fn summary(arguments: &str) -> Summary {
     run_with_arguments(arguments).unwrap().summary
+}
+
+/// Checks all cases at once: for runs that mostly wait.
+fn side_by_side<T: Send>(cases: impl IntoIterator<Item = T>, check: impl Fn(T) + Sync) {
+    let check = &check;
+    std::thread::scope(|scope| {
+        for case in cases {
+            scope.spawn(move || check(case));
+        }
+    });
 }
 
 #[test]
@@ -288,7 +300,7 @@ fn an_open_loop_tells_what_it_could_not_send() {
     let target = serve(|mut stream| while let Ok(1..) = stream.read(&mut [0; 1_000]) {});
     let summary = summary(&format!(
         "-t {target} -c 1 --depth 4 --rate 1k --arrivals constant -w 0 --duration 300ms \
-         --deadline 5s"
+         --deadline 2s"
     ));
     assert_eq!(summary.counts.intended, 300);
     assert_eq!((summary.counts.sent, summary.counts.unsent), (4, 296));

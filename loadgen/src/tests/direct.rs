@@ -75,12 +75,12 @@ fn even_shares(hosts: &[String]) -> String {
 
 #[test]
 fn the_map_of_a_host_that_is_cut_off_is_dropped_for_good() {
-    for size in [2, 3] {
+    side_by_side([2, 3], |size| {
         let target = splitting_ring(size);
         let summary = summary(&format!(
             "-t {target} {DIRECT} --puts 1 -r 200 --duration 2s"
         ));
         let failing = summary.intervals.iter().map(|second| second.errors > 0);
         assert_eq!(failing.collect::<Vec<_>>(), [true, false], "{size} hosts");
-    }
+    });
 }

@@ -313,12 +313,13 @@ fn the_requests_that_a_stopping_node_refuses_go_to_another_one() {
 
 #[test]
 fn repeats_back_off_and_hide_neither_an_outage_nor_a_wrong_owner() {
-    let authority = Authority::new();
-    let identity = authority.client_dir();
-    for (refusals, finding) in [
+    let cases = [
         (Some((1, FailureCode::NoRoute)), "errors: 50"),
         (None, "lookups that named a wrong owner: 50"),
-    ] {
+    ];
+    side_by_side(cases, |(refusals, finding)| {
+        let authority = Authority::new();
+        let identity = authority.client_dir();
         let target = gateway(&authority, refusals);
         let mut plan = plan(&format!(
             "--native {target} --identity {} -c 1 -w 0 -n 50 --rate 1k --lookups 1",
@@ -334,5 +335,5 @@ fn repeats_back_off_and_hide_neither_an_outage_nor_a_wrong_owner() {
             "{counts:?}"
         );
         assert!(summary.latency.count == 50 && summary.latency.min_us > 0.99e6);
-    }
+    });
 }

@@ -51,14 +51,14 @@ fn dials_to_a_node_that_churn_has_ended_are_counted_apart() {
 
 #[test]
 fn a_counted_run_ends_with_the_reason_when_its_only_target_dies() {
-    for pace in ["", "--rate 1k"] {
+    side_by_side(["", "--rate 1k"], |pace| {
         let target = failing_server(10..u64::MAX);
         let plan = writes(&format!(
             "-t {target} -c 1 -n 1000000 --deadline 500ms {pace}"
         ));
         let why = carry_out(plan).failure.unwrap();
         assert!(why.contains("gave up") && why.contains(&target), "{why}");
-    }
+    });
 }
 
 #[test]

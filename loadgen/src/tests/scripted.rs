@@ -41,7 +41,6 @@ fn scripted(
     let steps = record.clone();
     let target = serve(move |stream| {
         let mut rest = stream.try_clone().unwrap();
-        stream.set_nodelay(true).unwrap();
         converse(stream, |words| {
             if words[0] != b"GET" {
                 return Some("-ERR unknown command".to_owned());
@@ -183,11 +182,8 @@ fn counts_and_percentiles_agree_with_the_script() {
             );
         }
     };
-    std::thread::scope(|scope| {
-        for (seed, pace) in (0..6).flat_map(|seed| [(seed, ""), (seed, "--rate 300")]) {
-            scope.spawn(move || check(seed, pace));
-        }
-    });
+    let cases = (0..6).flat_map(|seed| [(seed, ""), (seed, "--rate 300")]);
+    side_by_side(cases, |(seed, pace)| check(seed, pace));
 }
 
 /// The machine decides which answers are late, but not how many requests the server has refused,
@@ -224,17 +220,14 @@ fn every_outcome_is_counted_once_with_several_threads_and_short_deadlines() {
             "{case}"
         );
     };
-    std::thread::scope(|scope| {
-        for (seed, pace) in [(1, ""), (2, ""), (4, "--rate 3k --arrivals constant")] {
-            scope.spawn(move || check(seed, pace));
-        }
-    });
+    let cases = [(1, ""), (2, ""), (4, "--rate 3k --arrivals constant")];
+    side_by_side(cases, |(seed, pace)| check(seed, pace));
 }
 
 /// Late answers had no time, so the maximum of a run with a stall was its deadline.
 #[test]
 fn a_stall_beyond_the_deadline_has_its_true_length() {
-    for pace in ["", "--rate 200 --arrivals constant"] {
+    side_by_side(["", "--rate 200 --arrivals constant"], |pace| {
         let dir = tempfile::tempdir().unwrap();
         let is_answered = Arc::new(AtomicBool::new(false));
         let stalled = is_answered.clone();
@@ -261,7 +254,7 @@ fn a_stall_beyond_the_deadline_has_its_true_length() {
             let answers = outcome.latencies().answers().clone();
             assert!(answers.count_between(250_000_000, slowest) >= 50, "{found}");
         }
-    }
+    });
 }
 
 /// Runs until `interrupt` is set, so that the test does not depend on the speed of the machine.
@@ -272,7 +265,7 @@ fn until(arguments: &str, interrupt: &Arc<AtomicBool>) -> Outcome {
 /// The maximum of such a run was that of the answers before the stall.
 #[test]
 fn a_target_that_stays_silent_gives_lower_bounds() {
-    for pace in ["", "--rate 200"] {
+    side_by_side(["", "--rate 200"], |pace| {
         let dir = tempfile::tempdir().unwrap();
         let (target, _) = scripted(|number| {
             if number < 3 {
@@ -297,7 +290,7 @@ fn a_target_that_stays_silent_gives_lower_bounds() {
             "{pace}: {p99:?} {max:?}"
         );
         assert!(table::render(&outcome.summary, &outcome.latency).contains("no answer"));
-    }
+    });
 }
 
 #[test]
@@ -431,7 +424,6 @@ fn register(change: fn(&[Vec<u8>], &mut Vec<u8>) -> &'static str) -> String {
     ));
     serve(move |stream| {
         let mut out = stream.try_clone().unwrap();
-        out.set_nodelay(true).unwrap();
         converse(stream, |words| {
             let mut state = state.lock().unwrap();
             let (written, stored) = state.entry(words[1].clone()).or_default();
@@ -498,7 +490,6 @@ fn a_write_that_timed_out_may_overwrite_later_ones() {
     let (is_applied, was_read) = (Arc::new(AtomicBool::new(false)), is_read.clone());
     let target = serve(move |stream| {
         let mut out = stream.try_clone().unwrap();
-        out.set_nodelay(true).unwrap();
         converse(stream, |words| {
             let mut stored = state.lock().unwrap();
             match &words[0][..] {
