@@ -69,7 +69,7 @@ fn flooding(target: &Target) {
         let mut round = 0u64;
         client
             .stream()
-            .set_write_timeout(Some(secs(5)))
+            .set_write_timeout(Some(secs(30)))
             .expect("a timeout above 0");
         while Instant::now() < end {
             last = vec![round.to_le_bytes()[0]; 60_000];

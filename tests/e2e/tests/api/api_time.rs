@@ -11,8 +11,20 @@ use harness::dht::{self, Client, End, KeyBytes};
 use harness::serve::Plan;
 
 use crate::api::targets::Target;
+use crate::api::{bad_inputs, http_semantics};
 
+/// Each case waits for seconds beside its own node, so they run at the same time.
 #[test]
+fn lifetimes_and_the_deadlines_for_slow_and_bad_clients_hold() {
+    thread::scope(|scope| {
+        scope.spawn(lifetimes_are_clamped_and_kept);
+        scope.spawn(a_second_put_replaces_the_expiry);
+        scope.spawn(a_stalled_message_is_closed_after_one_deadline);
+        scope.spawn(bad_inputs::bad_input_disturbs_no_other_client);
+        scope.spawn(http_semantics::a_megabyte_may_arrive_at_150_kilobytes_a_second);
+    });
+}
+
 fn lifetimes_are_clamped_and_kept() {
     let bounds = ["ttl_min = 2s", "ttl_default = 3s", "ttl_max = 4s"];
     let node = RingBuilder::new(1).set(&bounds).single();
@@ -30,7 +42,6 @@ fn lifetimes_are_clamped_and_kept() {
     });
 }
 
-#[test]
 fn a_second_put_replaces_the_expiry() {
     let node = RingBuilder::new(1).set(&["ttl_min = 1s"]).single();
     thread::scope(|scope| {
@@ -60,7 +71,6 @@ fn expect_lifetime(client: &mut Client, key: &KeyBytes, sent: Instant, kept: Dur
     assert!(lived > kept - millis(20), "lived {lived:?}, not {kept:?}");
 }
 
-#[test]
 fn a_stalled_message_is_closed_after_one_deadline() {
     let target = Target::single();
     let put = dht::put(&target.key("stalled"), &[1; 1000]);

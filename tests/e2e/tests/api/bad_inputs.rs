@@ -14,8 +14,7 @@ use redis::Connection;
 
 use crate::redis::{connect, run};
 
-#[test]
-fn bad_input_disturbs_no_other_client() {
+pub(super) fn bad_input_disturbs_no_other_client() {
     let node = RingBuilder::new(1).single();
     let (resp, http) = (node.plan.resp(), node.plan.admin());
     let before = usage::resident_bytes(node.process.pid()).expect("it runs");

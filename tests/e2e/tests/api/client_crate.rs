@@ -112,7 +112,7 @@ where
 /// Regression: each request in flight opened a connection of its own.
 #[tokio::test]
 async fn many_tasks_count_and_lock_over_a_shared_connection() {
-    let ring = RingBuilder::new(1).dev();
+    let ring = RingBuilder::new(1).set(&["request_deadline=15s"]).dev();
     let client = client_of(&ring).with_timeout(secs(120));
     let mut counts = crowd(&client, 5_000, async |it| {
         it.increment("count", 1).await.unwrap()

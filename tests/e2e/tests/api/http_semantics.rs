@@ -111,8 +111,7 @@ fn a_client_that_closes_its_sending_side_gets_the_answer() {
     }
 }
 
-#[test]
-fn a_megabyte_may_arrive_at_150_kilobytes_a_second() {
+pub(super) fn a_megabyte_may_arrive_at_150_kilobytes_a_second() {
     let node = RingBuilder::new(1).single();
     let mut stream = begin(
         &node,

@@ -26,6 +26,7 @@ fn a_ring_serves_native_clients() {
         .dev();
     many_requests_of_one_link_are_answered_each_by_its_id(&ring);
     values_carry_versions_and_lifetimes(&ring);
+    deletes_take_values_away(&ring);
 }
 
 fn values_carry_versions_and_lifetimes(ring: &Ring) {
@@ -79,10 +80,8 @@ fn a_link_that_fails_while_flooded_is_given_back() {
     });
 }
 
-#[test]
-fn deletes_take_values_away() {
-    let ring = RingBuilder::new(2).dev();
-    let (mut one, mut two) = (client(&ring, 0), client(&ring, 1));
+fn deletes_take_values_away(ring: &Ring) {
+    let (mut one, mut two) = (client(ring, 0), client(ring, 1));
     for key in keys(8) {
         put(&mut one, key, 60, b"mortal").expect("stored");
         let delete = Message::Request(Request::delete(key));

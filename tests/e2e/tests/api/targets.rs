@@ -19,12 +19,14 @@ pub(crate) enum Target {
 impl Target {
     pub(crate) fn single() -> Self {
         static NODE: Mutex<Weak<Serve>> = Mutex::new(Weak::new());
-        Self::Single(share(&NODE, || RingBuilder::new(1).single()))
+        Self::Single(share(&NODE, || RingBuilder::new(1).set(SETTINGS).single()))
     }
 
     pub(crate) fn gateway() -> Self {
         static RING: Mutex<Weak<Ring>> = Mutex::new(Weak::new());
-        Self::Gateway(share(&RING, || RingBuilder::new(3).shared().dev()))
+        Self::Gateway(share(&RING, || {
+            RingBuilder::new(3).set(SETTINGS).shared().dev()
+        }))
     }
 
     pub(crate) fn api(&self) -> SocketAddr {
@@ -69,3 +71,6 @@ fn share<T>(shared: &Mutex<Weak<T>>, start: impl FnOnce() -> T) -> Arc<T> {
     *shared = Arc::downgrade(&started);
     started
 }
+
+/// A value with the shortest lifetime has to outlast a slow read.
+const SETTINGS: &[&str] = &["ttl_min=30s"];

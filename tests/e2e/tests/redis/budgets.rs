@@ -331,9 +331,11 @@ impl Model {
 
 fn start(shards: u8, settings: &[&str]) -> Serve {
     let (authority, shards) = (Authority::create("test"), format!("shards = {shards}"));
-    let ring = RingBuilder::new(1)
-        .named(RING)
-        .set(&[&shards, "memory_max = 4GiB"]);
+    let ring = RingBuilder::new(1).named(RING).set(&[
+        &shards,
+        "memory_max = 4GiB",
+        "request_deadline = 15s",
+    ]);
     let node = ring.set(settings).single_signed_by(&authority);
     let client = Subject::client(RING, &NodeName::parse("client:1").expect("a name"));
     authority

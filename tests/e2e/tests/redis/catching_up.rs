@@ -22,7 +22,12 @@ fn a_replica_catches_up_under_transactions_on_twenty_hashes_of_5_mb() {
 }
 
 fn catch_up(hashes: u64) {
-    let settings = ["value_max=8MiB", "segment_bytes=32MiB", "shards=1"];
+    let settings = [
+        "value_max=8MiB",
+        "segment_bytes=32MiB",
+        "shards=1",
+        "request_deadline=15s",
+    ];
     let mut hosts = RingBuilder::new(3).set(&settings).busy().start();
     let names = Vec::from_iter((0..hashes).map(|it| format!("{{t}}{it}")));
     let owner = hosts

@@ -5,6 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
+use std::time::Instant;
 
 use harness::binaries;
 use harness::builder::RingBuilder;
@@ -127,8 +128,22 @@ fn commands_answer_as_those_of_redis() {
     for settings in [&["data_dir = data"][..], &[]] {
         let node = RingBuilder::new(1).set(settings).single();
         let mut connection = connect(node.plan.resp());
+        let mut last_sent = Instant::now();
         for (line, want) in COMMANDS {
-            assert_eq!(run(&mut connection, line), *want, "{line} ({settings:?})");
+            let sent = Instant::now();
+            let said = run(&mut connection, line);
+            if (*line, *want) == ("TTL s", "100") {
+                // The command before has set the lifetime, and TTL rounds to seconds.
+                let passed = (last_sent.elapsed() + millis(500)).as_secs();
+                let left: u64 = said.parse().expect(&said);
+                assert!(
+                    (100 - passed..=100).contains(&left),
+                    "{line}: {left} ({settings:?})"
+                );
+            } else {
+                assert_eq!(said, *want, "{line} ({settings:?})");
+            }
+            last_sent = sent;
         }
         let info = run(&mut connection, "INFO server");
         assert!(

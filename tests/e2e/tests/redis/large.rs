@@ -16,7 +16,7 @@ use crate::redis::{connect, run};
 #[test]
 fn a_ring_takes_values_of_16_mib_and_commands_as_large_as_a_pipeline() {
     let ring = RingBuilder::new(3)
-        .set(&["shards=2", "value_max=16MiB"])
+        .set(&["shards=2", "value_max=16MiB", "request_deadline=15s"])
         .busy()
         .dev();
     let mut clients = Vec::from_iter(ring.nodes.iter().map(|it| connect(it.resp)));

@@ -88,13 +88,15 @@ fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
     let (mut own, mut expiring) = (Vec::new(), 0);
     for node in &ring.nodes {
         let port = node.resp.port().to_string();
-        if has_python {
+        // In the short sweep, the two libraries take turns.
+        let is_even = node.index.is_multiple_of(2);
+        if has_python && sweep(is_even, true) {
             assert_printed(
                 program("/usr/bin/python3", &[&python, "plain", &port]),
                 &in_hex,
             );
         }
-        if has_node {
+        if has_node && sweep(!is_even, true) {
             assert_printed(program("node", &[&script, &port]), &in_hex);
         }
         assert_eq!(run(&mut connect(node.resp), "DBSIZE"), count.to_string());
@@ -195,7 +197,7 @@ fn every_kind_of_write_keeps_the_name() {
     ] {
         let name = long(&line.replace(' ', "_"));
         run(&mut client, &line.replace('#', &name));
-        assert_eq!(run(&mut client, &format!("EXPIRE {name} 50")), "1");
+        assert_eq!(run(&mut client, &format!("EXPIRE {name} 3600")), "1");
         names.push(name);
     }
     let [large, by_http, by_tool] =

@@ -1,6 +1,8 @@
 //! The time limit of scripts inside Lua's C code, JSON, and the first line of a script.
 
 use harness::builder::RingBuilder;
+use harness::deadline::millis;
+use harness::usage::Cpu;
 use redis::Connection;
 
 use super::{connect, run, show};
@@ -47,9 +49,11 @@ fn work_inside_lua_ends_at_the_time_limit_on_one_host() {
 
 #[test]
 fn scripts_take_large_and_unusual_input() {
-    let node = RingBuilder::new(1).set(&["reach_timeout = 5s"]).single();
+    let node = RingBuilder::new(1)
+        .set(&["reach_timeout = 5s", "script_time_max = 2s"])
+        .single();
     let client = &mut connect(node.plan.resp());
-    similar_keys_do_not_collide(client);
+    similar_keys_do_not_collide(client, node.process.pid());
     the_compiler_has_a_limit(client);
     json_is_read_as_in_valkey(client);
     the_first_line_is_checked(client);
@@ -62,15 +66,30 @@ fn scripts_take_large_and_unusual_input() {
     }
 }
 
-fn similar_keys_do_not_collide(client: &mut Connection) {
+/// Similar keys fit into the default `script_time_max`. On a machine that is too slow for that, they
+/// cost about as much as a control whose keys collide in no hash.
+fn similar_keys_do_not_collide(client: &mut Connection, pid: u32) {
+    let mut compare = |script: &str, arguments: [Vec<String>; 2], expected: &str| {
+        let [control, similar] = arguments.map(|arguments| {
+            let before = Cpu::of(pid).expect("it runs");
+            assert_eq!(eval(client, script, &arguments), expected);
+            Cpu::of(pid).expect("it runs").since(&before)
+        });
+        assert!(
+            similar <= millis(200).max(3 * control),
+            "{script}: {similar:?}, and {control:?} for the control"
+        );
+    };
     // Of 160 bytes, Lua's own hash reads every sixth, and none of these digits.
     let url = |number| format!("https://example.org/{}/{number:05}/", "x".repeat(133));
     let urls = Vec::from_iter((0..6_000).map(url));
-    assert_eq!(eval(client, "return #ARGV", &urls), "6000");
-    // In Lua's own hash, all these numbers collide when the table grows to 32,768 slots.
-    let numbers = "local t = {} for i = 1, 20000 do t[2^52 + i * 32767] = i end
-                   return t[2^52 + 7 * 32767]";
-    assert_eq!(eval(client, numbers, &[]), "7");
+    let digits = Vec::from_iter((0..6_000).map(|it| format!("{it:05}").repeat(32)));
+    compare("return #ARGV", [digits, urls], "6000");
+    // In Lua's own hash, all numbers that are 32,767 apart collide when the table grows to 32,768 slots.
+    let numbers = "local t, step = {}, tonumber(ARGV[1])
+                   for i = 1, 20000 do t[2^52 + i * step] = i end
+                   return t[2^52 + 7 * step]";
+    compare(numbers, ["1", "32767"].map(|it| vec![it.to_owned()]), "7");
 }
 
 fn the_compiler_has_a_limit(client: &mut Connection) {

@@ -4,14 +4,25 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::thread;
 use std::time::Instant;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http::{self, Reply};
-use harness::test_slots::Permit;
 
+use super::links_refused;
+
+/// Each case waits for a deadline of its own node, so they run at the same time.
 #[test]
+fn silent_clients_keep_no_others_out_and_are_closed_at_their_deadlines() {
+    thread::scope(|scope| {
+        scope.spawn(silent_admin_connections_make_room_for_an_operator);
+        scope.spawn(an_upload_that_stops_loses_the_time_it_has_earned);
+        scope.spawn(links_refused::a_refused_peer_does_not_hold_up_others);
+    });
+}
+
 fn silent_admin_connections_make_room_for_an_operator() {
     let node = RingBuilder::new(1).single();
     let admin = node.plan.admin();
@@ -39,7 +50,6 @@ fn silent_admin_connections_make_room_for_an_operator() {
 
 #[test]
 fn a_connection_takes_many_requests_until_another_client_needs_its_place() {
-    let _permit = Permit::whole_machine();
     let node = RingBuilder::new(1).single();
     let admin = node.plan.admin();
     let ask = |stream: &mut TcpStream| {
@@ -50,9 +60,12 @@ fn a_connection_takes_many_requests_until_another_client_needs_its_place() {
         let read = harness::socket::read(stream, &mut answer)?;
         Ok::<_, std::io::Error>(answer[..read].ends_with(b"\r\n\r\nok\n"))
     };
-    let mut kept: Vec<TcpStream> = (0..CONNECTIONS_MAX)
-        .map(|_| TcpStream::connect(admin).expect("a place"))
-        .collect();
+    // The first requests let the server close the probe for readiness before all places are taken.
+    let mut kept = [(); CONNECTIONS_MAX].map(|()| {
+        let mut stream = TcpStream::connect(admin).expect("a place");
+        assert!(ask(&mut stream).expect("the connection is open"));
+        stream
+    });
     for _ in 0..3 {
         for stream in &mut kept {
             assert!(ask(stream).expect("the connection is open"));
@@ -133,7 +146,6 @@ fn an_address_that_asks_the_admin_server_too_often_is_told_to_wait() {
     assert_eq!(node.log().matches(line).count(), 1, "once a minute");
 }
 
-#[test]
 fn an_upload_that_stops_loses_the_time_it_has_earned() {
     let node = RingBuilder::new(1).single();
     let mut stream = TcpStream::connect(node.plan.admin()).expect("a connection");

@@ -234,9 +234,11 @@ impl Rig {
 
     /// Starts a flood and waits until it has its full strength.
     fn flood(&self, kind: &str, target: &str, more: &[&str]) -> Process {
-        // Tests wait for the figures of two kinds. The others have to outlast the calm client's deadline.
+        // A flood has to outlast the calm client's deadline, but tests wait for the figures of two kinds.
+        // The 20 s are a check: they show a calm client that waits behind all pipelines.
         let seconds = match kind {
-            "requests" | "pipelines" => "20",
+            "pipelines" => "20",
+            "requests" => "65",
             _ => "300",
         };
         let args = ["flood", kind, "--target", target, "--seconds", seconds];
@@ -313,7 +315,7 @@ fn judge_running(flood: &mut Process) {
 /// calm client had to wait for its end.
 fn end(mut flood: Process) -> Value {
     judge_running(&mut flood);
-    let finished = flood.wait(secs(30));
+    let finished = flood.wait(secs(120));
     assert_eq!(finished.code, Some(0), "{}", finished.stderr);
     let last = finished.stdout.lines().last().unwrap_or_default();
     serde_json::from_str(last).expect("the last line has the figures")

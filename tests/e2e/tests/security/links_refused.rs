@@ -337,8 +337,7 @@ fn a_client_that_sends_ring_messages_is_refused() {
     }
 }
 
-#[test]
-fn a_refused_peer_does_not_hold_up_others() {
+pub(super) fn a_refused_peer_does_not_hold_up_others() {
     let rig = Rig::start();
     // Connections that send nothing, and connections that send a part of a handshake.
     let mut silent: Vec<_> = (0..50)
