@@ -30,7 +30,7 @@ pub enum MergeError {
     Taken(PathBuf),
     #[error("the runs had different loads:\n  {}", .0.join("\n  "))]
     Loads(Vec<String>),
-    #[error("{} and {} did not run at the same time for at least 90 % of their length",
+    #[error("{} and {} did not run at the same time for at least 90 % of the shorter run",
         .0.display(), .1.display())]
     Apart(PathBuf, PathBuf),
     #[error("{} is given twice", .0.display())]
@@ -152,7 +152,8 @@ fn check(folders: &[Folder]) -> Result<(), MergeError> {
         if one == other {
             return Err(MergeError::Twice(b.path.clone()));
         }
-        if shared_ms(&a.summary, &b.summary) < a.summary.wall_s * 1e3 * SHARED_MIN {
+        let shorter_ms = a.summary.wall_s.min(b.summary.wall_s) * 1e3;
+        if shared_ms(&a.summary, &b.summary) < shorter_ms * SHARED_MIN {
             return Err(MergeError::Apart(a.path.clone(), b.path.clone()));
         }
     }
@@ -303,7 +304,7 @@ fn bottleneck(parts: &[Part]) -> Bottleneck {
     }
 }
 
-/// The share of each run during which each other one has to take place.
+/// The share of the shorter of two runs during which the other one has to take place.
 const SHARED_MIN: f64 = 0.9;
 
 #[cfg(test)]

@@ -77,6 +77,7 @@ fn generators_that_ran_together_become_one_result() {
         dir.join("two/latency.hlog").exists().then_some(())
     });
     run(node.plan.api(), &dir, "one", "--rate 300 --requests 550");
+    run(node.plan.api(), &dir, "later", "--rate 300 --requests 30");
     outer.signal(Signal::INT);
     finish(outer);
     let merged = results(&dir, &["merge", "both", "one", "two"]);
@@ -105,7 +106,11 @@ fn generators_that_ran_together_become_one_result() {
     assert_eq!(again.code, Some(0), "{}", again.stderr);
     assert!(fs::read(&page).expect("a page") == written, "the same page");
 
-    run(node.plan.api(), &dir, "later", "--rate 300 --requests 30");
+    // Regression: the overlap was measured against the run that is named first.
+    for runs in [["long", "two", "later"], ["short", "later", "two"]] {
+        let merged = results(&dir, &[&["merge"][..], &runs].concat());
+        assert_eq!(merged.code, Some(0), "{}", merged.stderr);
+    }
     let refused = results(&dir, &["merge", "all", "one", "later"]);
     assert_eq!(refused.code, Some(2), "{}", refused.stdout);
     assert!(
