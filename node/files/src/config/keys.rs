@@ -1,6 +1,7 @@
 //! The properties of a configuration key. Parsing, validation, error texts and the reference
 //! (`--help-config`, the man page) all follow from the table in `table`.
 
+mod allowed;
 mod table;
 
 use std::fmt::Write as _;
@@ -214,62 +215,6 @@ impl Key {
         }
     }
 
-    /// The allowed values, with range and unit.
-    #[must_use]
-    pub fn allowed(&self) -> String {
-        match self.kind {
-            Kind::Count {
-                min, max, words, ..
-            } => {
-                let or = if words.is_empty() { "" } else { " or " };
-                let words = Vec::from_iter(words.iter().map(|(word, _)| format!("`{word}`")));
-                format!("{}{or}a whole number from {min} to {max}", words.join(", "))
-            }
-            Kind::Limit { max, .. } => {
-                format!("a whole number up to {max}; 0 or blank is no limit")
-            }
-            Kind::Duration { min, max, .. } => {
-                let (min, max) = (value::show_duration(min), value::show_duration(max));
-                format!(
-                    "a duration from {min} to {max} (units ms, s, m, h, d; plain numbers are \
-                     seconds)"
-                )
-            }
-            Kind::Wait { max, auto, .. } => format!(
-                "{}`never` or a duration up to {} (units ms, s, m, h, d; plain numbers are seconds)",
-                auto.map_or("", |_| "`auto`, "),
-                value::show_duration(max)
-            ),
-            Kind::Size { min, max, step, .. } => size_allowed(min, max, step),
-            Kind::Sync { .. } => value::sync_allowed(),
-            Kind::Word { words, .. } => words.join(" | "),
-            Kind::Address { .. } => {
-                "ADDRESS:PORT, [IPv6]:PORT or HOST:PORT, port 1 to 65535".into()
-            }
-            Kind::OptionalAddress { .. } => {
-                "ADDRESS:PORT, [IPv6]:PORT or HOST:PORT, port 1 to 65535, or blank".into()
-            }
-            Kind::Name { .. } => "HOST:PORT, port 1 to 65535, or blank".into(),
-            Kind::Names { .. } => "HOST:PORT, several separated by commas, or blank".into(),
-            Kind::Hosts { .. } => {
-                "names of hosts without a port, several separated by commas, or blank".into()
-            }
-            Kind::Secret { .. } => "32 bytes or 64 hexadecimal digits, or blank".into(),
-            Kind::RoundTrips { .. } => {
-                "HOST:PORT=TIME up to 1s, several separated by commas, or blank".into()
-            }
-            Kind::Path { .. } => "the path of a file".into(),
-            Kind::OptionalPath { .. } => "a path, or blank for none".into(),
-            Kind::Paths { .. } => "the path of a file, several separated by commas".into(),
-            Kind::RingName { .. } => "1 to 64 letters, digits, `-`, `_` and `.`".into(),
-            Kind::Zone { .. } => "up to 32 letters, digits, `-`, `_` and `.`".into(),
-            Kind::Users { .. } => "HASH or NAME:ROLE:HASH, several separated by commas, or blank; \
-                                   HASH is the SHA-256 of a password and ROLE is read, write or \
-                                   admin"
-                .into(),
-        }
-    }
-
     /// Parses `setting`, checks its range and stores it in its field of `config`.
     pub(super) fn apply(&self, config: &mut Config, setting: &Setting) -> Result<(), ConfigError> {
         let stored = match &setting.fault {
@@ -391,17 +336,6 @@ impl Key {
         }
         Ok(())
     }
-}
-
-fn size_allowed(min: u64, max: u64, step: u64) -> String {
-    let (min, max) = (value::show_size(min), value::show_size(max));
-    let multiple = match step {
-        1 => String::new(),
-        _ => format!(", a multiple of {}", value::show_size(step)),
-    };
-    format!(
-        "a size from {min} to {max}{multiple} (units KiB, MiB, GiB, TiB; plain numbers are bytes)"
-    )
 }
 
 fn within<T: PartialOrd + Copy>(value: T, min: T, max: T) -> Result<T, String> {

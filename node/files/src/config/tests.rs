@@ -204,7 +204,7 @@ const WRONG_LINES: &[(&str, &str)] = &[
     (
         "admin_hosts = a, b:1",
         "admin_hosts = a, b:1: the host is no IPv4 address, [IPv6] address or DNS name; \
-         allowed: names of hosts without a port, several separated by commas, or blank",
+         allowed: a host name without a port, or several separated by commas, or blank",
     ),
     (
         "replicaton = 3",
@@ -254,7 +254,7 @@ const WRONG_LINES: &[(&str, &str)] = &[
     ),
     (
         "bootstrapper = a:1, b",
-        "bootstrapper = a:1, b: there is no port; allowed: HOST:PORT, several separated by \
+        "bootstrapper = a:1, b: there is no port; allowed: HOST:PORT, or several separated by \
          commas, or blank",
     ),
     (
@@ -344,7 +344,7 @@ const WRONG_LINES: &[(&str, &str)] = &[
     ),
     (
         "round_trips = a:1",
-        "round_trips = a:1: a name has no time; allowed: HOST:PORT=TIME up to 1s, several separated by commas, or blank",
+        "round_trips = a:1: a name has no time; allowed: HOST:PORT=TIME up to 1s, or several separated by commas, or blank",
     ),
     (
         "local_clients = maybe",
@@ -367,7 +367,7 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "requirepass = secret",
         "requirepass = (not shown): not the hash of a password; \
          `printf %s 'PASSWORD' | sha256sum` makes one; \
-         allowed: HASH or NAME:ROLE:HASH, several separated by commas, or blank; HASH is the \
+         allowed: HASH or NAME:ROLE:HASH, or several separated by commas, or blank; HASH is the \
          SHA-256 of a password and ROLE is read, write or admin",
     ),
     (
@@ -455,7 +455,7 @@ const WRONG_LINES: &[(&str, &str)] = &[
     ),
     (
         "value_max = 17MiB",
-        "value_max = 17MiB: too large; allowed: a size from 1 to 16MiB (units KiB, MiB, GiB, \
+        "value_max = 17MiB: too large; allowed: a size from 1 byte to 16MiB (units KiB, MiB, GiB, \
          TiB; plain numbers are bytes)",
     ),
     (

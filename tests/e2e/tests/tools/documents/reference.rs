@@ -57,7 +57,7 @@ fn settings() -> Vec<String> {
         let title = format!("key {}", section.place());
         lines.extend(head(&[&title, "default", "meaning", "allowed"]));
         for key in KEYS.iter().filter(|key| key.section == section) {
-            let allowed = shorten(&key.allowed());
+            let allowed = key.allowed_in_brief();
             let name = format!("`{}`", key.name);
             lines.push(row(&[&name, key.default_shown(), key.doc, &allowed]));
             if key.is_live {
@@ -69,28 +69,6 @@ fn settings() -> Vec<String> {
     let changes = format!("A reload applies {live}. All other settings need a restart.");
     lines.extend([String::new(), changes]);
     lines
-}
-
-/// Leaves out the syntax that the page explains once, or that the default and the range show.
-fn shorten(allowed: &str) -> String {
-    let phrases = [
-        ("ADDRESS:PORT, [IPv6]:PORT or HOST:PORT", "an address"),
-        (", port 1 to 65535", ""),
-        ("a whole number from ", ""),
-        ("a duration from ", ""),
-        ("a size from 1 to", "1 byte to"),
-        ("a size from ", ""),
-        ("the path of a file", "a path"),
-        (", or blank for none", ""),
-        (", or blank", ""),
-        ("several separated by commas", "or several"),
-    ];
-    let allowed = allowed.split(" (units ").next().unwrap_or_default();
-    let mut text = allowed.to_owned();
-    for (long, short) in phrases {
-        text = text.replace(long, short);
-    }
-    text
 }
 
 fn metrics() -> Vec<String> {
