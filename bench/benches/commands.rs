@@ -1,6 +1,6 @@
 //! Runs every Redis command on small values and on values of 8 MB, and fails if its CPU time grows
-//! faster than it should. It also compares long commands with Valkey, and 80 large collections with a
-//! small one. `commands/cases.txt` has the commands.
+//! faster than it should. It also compares long commands and scripts with Valkey, and 80 large collections
+//! with a small one. `commands/cases.txt` has the commands.
 //!
 //! An argument chooses the cases whose section or text contains it. With `-- --test` the values are
 //! short, and only the replies are checked.
@@ -74,7 +74,7 @@ impl Run {
     }
 
     fn lone_node(&mut self) {
-        let ring = RingBuilder::new(1).set(&SETTINGS).dev();
+        let ring = RingBuilder::new(1).set(&SETTINGS).set(&LONG_SCRIPTS).dev();
         let (node, members) = (
             [(ring.nodes[0].resp, ring.nodes[0].pid)],
             self.scaled(100_000),
@@ -87,6 +87,11 @@ impl Run {
             let mut theirs = Subject::new(&[(address, server.pid())], 17, members);
             for case in cases("collections") {
                 self.compare("valkey", [(&mut theirs, case), (&mut large, case)], 1, 2.0);
+            }
+            let [mut theirs, mut ours] = [(address, server.pid()), node[0]]
+                .map(|server| Subject::new(&[server], 18, self.scaled(40_000)));
+            for case in cases("scripts") {
+                self.compare("scripts", [(&mut theirs, case), (&mut ours, case)], 1, 2.0);
             }
         }
         for key in 0..80 {
@@ -287,6 +292,7 @@ fn expect_all_commands(address: SocketAddr) {
 
 const CASES: &str = include_str!("commands/cases.txt");
 const SETTINGS: [&str; 2] = ["shards=1", "value_max=8MiB"];
+const LONG_SCRIPTS: [&str; 2] = ["reach_timeout=5s", "script_time_max=2s"];
 const FILL: [&str; 9] = [
     "DEL h s z few list",
     "HSET h @H",
