@@ -13,8 +13,8 @@ use proto::peer::{NodeName, Peer, RingParams};
 use serde_json::Value;
 
 use crate::deadline::{self, secs};
-use crate::process::{Finished, Process};
-use crate::{binaries, http};
+use crate::process::Finished;
+use crate::{admin, http};
 
 /// The handle of a node, whichever launcher has started it.
 #[derive(Clone, Debug)]
@@ -39,22 +39,19 @@ impl Node {
     /// Gets a page of the admin API, with any status. Panics if the node does not answer.
     #[doc(hidden)]
     pub fn page(&self, path: &str) -> http::Reply {
-        http::get(self.admin, path, PATIENCE)
-            .unwrap_or_else(|error| panic!("{path} of {}: {error}", self.p2p))
+        admin::page(self.admin, path)
     }
 
     /// The sum of a metric over its labels, rounded down. Panics if the node lacks it.
     #[doc(hidden)]
     pub fn metric(&self, name: &str) -> u64 {
-        self.page("/metrics").metric(name).expect(name) as u64
+        admin::metric(self.admin, name)
     }
 
     /// Runs a command of `chordite` against the admin API.
     #[doc(hidden)]
     pub fn command(&self, args: &[&str]) -> Finished {
-        let admin = self.admin.to_string();
-        let args = [args, &["-a", &admin]].concat();
-        Process::finish(&binaries::chordite(), &args, PATIENCE)
+        admin::command(self.admin, args)
     }
 
     /// Waits until the node calls its copies complete.
@@ -292,4 +289,3 @@ fn find_members(status: &Value) -> Option<&Vec<Value>> {
 pub const PLACES: u16 = 32;
 
 const SUCCESSORS: usize = 16;
-const PATIENCE: Duration = secs(60);

@@ -12,6 +12,7 @@ use proto::message::Role;
 use proto::peer::NodeName;
 use rustix::process::Signal;
 
+use crate::admin;
 use crate::certs::{Authority, Pems, Subject};
 use crate::deadline::{self, secs};
 use crate::http::{self, Reply};
@@ -131,7 +132,7 @@ impl Durable {
 
     /// Gets `path` from the admin API.
     pub fn admin(&self, path: &str) -> Reply {
-        self.plan.handle().page(path)
+        admin::page(self.plan.admin(), path)
     }
 
     /// Waits until `/readyz?verbose` has `status` and a body that contains all of `words`.

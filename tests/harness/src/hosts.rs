@@ -9,6 +9,7 @@ use proto::message::Role;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::admin;
 use crate::certs::{Authority, Subject};
 use crate::circle::{self, Circle};
 use crate::deadline::{self, secs};
@@ -16,7 +17,7 @@ use crate::endpoint::Endpoint;
 use crate::http;
 use crate::namespace::Switch;
 use crate::native::{Native, Own};
-use crate::process::{self, Process};
+use crate::process;
 use crate::serve::{Plan, Serve};
 use crate::test_slots::Permit;
 
@@ -51,7 +52,6 @@ impl Hosts {
                     fs::write(plan.ini_path(), ini).expect("the folder is ours");
                     plan.start_in(&namespace)
                 }
-                None if plan.dir.join("clock").exists() => start_faked(plan),
                 None => plan.start(),
             });
         }
@@ -75,10 +75,7 @@ impl Hosts {
     /// Shifts the wall clock of a host, as in `+3h`. The first call has to come before its start,
     /// which then needs the program `faketime`.
     pub fn set_clock(&self, host: usize, shift: &str) {
-        let [new, path] = ["clock.new", "clock"].map(|name| self.plans[host].dir.join(name));
-        fs::write(&new, shift)
-            .and_then(|()| fs::rename(new, path))
-            .expect("the folder is ours");
+        self.plans[host].set_clock(shift);
     }
 
     /// Kills hosts so that none of them sees the end of another.
@@ -214,33 +211,16 @@ impl Hosts {
 
     /// The same for a command that may fail.
     pub fn attempt(&self, host: usize, args: &[&str]) -> process::Finished {
-        self.plans[host].handle().command(args)
+        admin::command(self.plans[host].admin(), args)
     }
 
     pub fn metric(&self, host: usize, name: &str) -> u64 {
-        let node = self.plans[host].handle();
-        self.at(host, || node.metric(name))
+        let address = self.plans[host].admin();
+        self.at(host, || admin::metric(address, name))
     }
 
     pub fn page(&self, host: usize, path: &str) -> Option<http::Reply> {
         let admin = self.plans[host].admin();
         self.at(host, || http::get(admin, path, secs(20)).ok())
     }
-}
-
-/// Starts a node with the library of `faketime`. The program itself would hide the node's pid.
-fn start_faked(plan: Plan) -> Serve {
-    let clock = plan.dir.join("clock");
-    let library = Process::finish(
-        Path::new("faketime"),
-        &["-m", "-f", "+0", "printenv", "LD_PRELOAD"],
-        secs(20),
-    );
-    plan.start_with(|command| {
-        command
-            .env("LD_PRELOAD", library.stdout.trim())
-            .env("FAKETIME_TIMESTAMP_FILE", clock)
-            .env("FAKETIME_NO_CACHE", "1")
-            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-    })
 }

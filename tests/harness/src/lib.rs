@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acknowledged;
+mod admin;
 pub mod binaries;
 pub mod browser;
 #[doc(hidden)]

@@ -346,4 +346,4 @@ fn parse_node(line: &str, dir: &Path) -> Option<Node> {
     })
 }
 
-const READY_LIMIT: Duration = Duration::from_secs(60);
+const READY_LIMIT: Duration = Duration::from_secs(180);

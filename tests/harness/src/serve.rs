@@ -141,7 +141,30 @@ impl Plan {
 
     /// Starts the node. The files must have been written.
     pub fn start(self) -> Serve {
-        self.start_with(|_| {})
+        let clock = self.dir.join("clock");
+        if !clock.exists() {
+            return self.start_with(|_| {});
+        }
+        // The node gets only the library of `faketime`, because that program would hide its pid.
+        let ask_library = ["-m", "-f", "+0", "printenv", "LD_PRELOAD"];
+        let library = Process::finish(Path::new("faketime"), &ask_library, secs(20));
+        self.start_with(|command| {
+            command
+                .env("LD_PRELOAD", library.stdout.trim())
+                .env("FAKETIME_TIMESTAMP_FILE", clock)
+                .env("FAKETIME_NO_CACHE", "1")
+                .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        })
+    }
+
+    /// Shifts the node's wall clock, as in `+3h`. The first call has to come before [`Self::start`],
+    /// which then needs the program `faketime`.
+    #[doc(hidden)]
+    pub fn set_clock(&self, shift: &str) {
+        let [new, path] = ["clock.new", "clock"].map(|name| self.dir.join(name));
+        fs::write(&new, shift)
+            .and_then(|()| fs::rename(new, path))
+            .expect("the folder is ours");
     }
 
     /// Like `start`, and waits until the node is ready.
@@ -184,20 +207,6 @@ impl Plan {
         }
     }
 
-    /// A handle with only the addresses: a plan has no number and no process.
-    pub(crate) fn handle(&self) -> Node {
-        Node {
-            index: 0,
-            pid: 0,
-            api: self.api(),
-            p2p: self.name(),
-            admin: self.admin(),
-            resp: self.resp(),
-            cluster: self.cluster(),
-            dir: self.dir.clone(),
-        }
-    }
-
     /// The address with port number `port` of the four.
     #[must_use]
     pub fn at(&self, port: usize) -> String {
@@ -227,7 +236,12 @@ impl Serve {
         Node {
             index,
             pid: self.process.pid(),
-            ..self.plan.handle()
+            api: self.plan.api(),
+            p2p: self.plan.name(),
+            admin: self.plan.admin(),
+            resp: self.plan.resp(),
+            cluster: self.plan.cluster(),
+            dir: self.plan.dir.clone(),
         }
     }
 

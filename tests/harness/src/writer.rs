@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread;
 use std::time::Duration;
 
@@ -76,17 +76,33 @@ pub fn under_load<T>(
     acknowledged: u64,
     blow: impl FnOnce() -> T,
 ) -> T {
-    let (progress, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
+    under_paced_load(writers, clients, acknowledged, |_| blow())
+}
+
+/// Like [`under_load`], but `blow` can set a pause that each writer makes after each answer.
+#[doc(hidden)]
+pub fn under_paced_load<T>(
+    writers: &mut [Writer],
+    clients: Vec<Native>,
+    acknowledged: u64,
+    blow: impl FnOnce(&OnceLock<Duration>) -> T,
+) -> T {
+    let (progress, is_over) = (&AtomicU64::new(0), &AtomicBool::new(false));
+    let pause = &OnceLock::new();
+    let goes_on = move |_: &Tally| {
+        if let Some(&pause) = pause.get() {
+            deadline::pass(pause);
+        }
+        !is_over.load(Ordering::Relaxed)
+    };
     thread::scope(|scope| {
-        let _over = OverOnDrop(&is_over);
+        let _over = OverOnDrop(is_over);
         for (writer, mut client) in writers.iter_mut().zip(clients) {
-            let (progress, is_over) = (&progress, &is_over);
-            let goes_on = |_: &_| !is_over.load(Ordering::Relaxed);
             scope.spawn(move || writer.work(&mut client, progress, goes_on));
         }
         let reached = || (progress.load(Ordering::Relaxed) >= acknowledged).then_some(());
         let found = deadline::within(LOAD_LIMIT, reached);
-        let blown = blow();
+        let blown = blow(pause);
         let done = progress.load(Ordering::Relaxed);
         assert!(
             found.is_some(),

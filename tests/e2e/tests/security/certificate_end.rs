@@ -1,34 +1,22 @@
 //! Certificates that expire: the node warns the operator in time. Once one has expired, the node is
 //! not ready and says why.
 
-use std::fs;
-use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::http::Reply;
 use harness::serve::{Plan, Serve};
-use harness::{skip, workdir};
+use harness::skip;
 
 #[test]
 fn a_node_whose_certificate_ends_says_so_and_is_not_ready_from_then_on() {
-    let ask_library = ["-m", "-f", "+0", "printenv", "LD_PRELOAD"];
-    let Some(library) = skip::program("faketime", &ask_library) else {
+    if skip::find("faketime").is_none() {
         return;
-    };
-    let folder = workdir::create("clock");
-    let [clock, later] = ["+0", "+2h"].map(|shift| {
-        fs::write(folder.join(shift), shift).expect("the folder is ours");
-        folder.join(shift)
-    });
-    let mut node = with_ends(secs(3_600), days(100), |command| {
-        command
-            .env("LD_PRELOAD", library.stdout.trim())
-            .env("FAKETIME_TIMESTAMP_FILE", &clock)
-            .env("FAKETIME_NO_CACHE", "1")
-            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-    });
+    }
+    let plan = with_ends(secs(3_600), days(100));
+    plan.set_clock("+0");
+    let mut node = plan.start_ready();
     let early = readyz(&node);
     assert_eq!(early.status, 200, "{}", early.body);
     expect_line(
@@ -40,7 +28,7 @@ fn a_node_whose_certificate_ends_says_so_and_is_not_ready_from_then_on() {
     );
     node.wait_log(&["WARN", "hostcert (", "node.ini:9) expires within a day"]);
 
-    fs::rename(later, clock).expect("the folder is ours");
+    node.plan.set_clock("+2h");
     let late = deadline::until("the node is not ready", secs(10), || {
         Some(readyz(&node)).filter(|reply| reply.status != 200)
     });
@@ -56,7 +44,7 @@ fn a_node_whose_certificate_ends_says_so_and_is_not_ready_from_then_on() {
 
 #[test]
 fn the_end_of_the_authority_counts_and_a_far_one_is_not_told() {
-    let node = with_ends(days(100), days(29), |_| {});
+    let node = with_ends(days(100), days(29)).start_ready();
     expect_line(
         &readyz(&node),
         &[
@@ -65,22 +53,20 @@ fn the_end_of_the_authority_counts_and_a_far_one_is_not_told() {
         ],
     );
 
-    let node = with_ends(days(100), days(31), |_| {});
+    let node = with_ends(days(100), days(31)).start_ready();
     expect_line(&readyz(&node), &["[+] certificate"]);
     assert!(!node.log().contains("expires"), "{}", node.log());
 }
 
-/// Starts a node whose own certificate and whose authority's certificate have so much time left.
-fn with_ends(own: Duration, authority: Duration, prepare: impl FnOnce(&mut Command)) -> Serve {
+/// Writes the files of a node whose own certificate and whose authority's certificate have so much time left.
+fn with_ends(own: Duration, authority: Duration) -> Plan {
     let plan = Plan::local("ends");
     let authority = Authority::create_until("ends", SystemTime::now() + authority);
     plan.write_with(&authority.issue(&Subject {
         expires: SystemTime::now() + own,
         ..Subject::node("ends", &plan.name())
     }));
-    let mut node = plan.start_with(prepare);
-    node.wait_ready();
-    node
+    plan
 }
 
 fn readyz(node: &Serve) -> Reply {

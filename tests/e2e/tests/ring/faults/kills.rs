@@ -9,9 +9,7 @@
 //! `CHORDITE_ROUNDS` sets the number of rounds of `kill_rounds`. A ring takes longer to come back, so
 //! this test runs a tenth of them.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use harness::builder::RingBuilder;
@@ -19,7 +17,7 @@ use harness::deadline::{self, millis, secs};
 use harness::random::Dice;
 use harness::ring::Ring;
 use harness::rounds;
-use harness::writer::{self, Doubt, OverOnDrop, Writer};
+use harness::writer::{self, Doubt, Writer};
 
 use super::Mode;
 
@@ -76,7 +74,11 @@ fn check(mode: Mode, mut ring: Ring, fates: impl IntoIterator<Item = Fate>) {
         writers.iter_mut().for_each(Writer::judge_all_answers);
     }
     for fate in fates {
-        strike_under_load(&mut ring, fate, &mut writers, &doubt, &mut dice);
+        let acknowledged = 500 + dice.below(3000);
+        writer::under_paced_load(&mut writers, ring.links(), acknowledged, |pause| {
+            strike(&mut ring, fate, &doubt, &mut dice, pause);
+        });
+        doubt.set(Vec::new());
         for writer in &mut writers {
             let via = dice.index(nodes);
             writer.verify(&mut ring.native(via));
@@ -93,38 +95,8 @@ fn check(mode: Mode, mut ring: Ring, fates: impl IntoIterator<Item = Fate>) {
     println!("{acknowledged} acknowledged ({thin} by one host), {unknown} unknown, 0 lost");
 }
 
-/// Lets a fate strike while all writers are at work, and waits until the ring is ideal again.
-fn strike_under_load(
-    ring: &mut Ring,
-    fate: Fate,
-    writers: &mut [Writer],
-    doubt: &Doubt,
-    dice: &mut Dice,
-) {
-    let links = ring.links();
-    let acknowledged = 500 + dice.below(3000);
-    let progress = &AtomicU64::new(0);
-    let (is_paced, is_over) = (&AtomicBool::new(false), &AtomicBool::new(false));
-    let goes_on = move || {
-        if is_paced.load(Ordering::Relaxed) {
-            deadline::pass(PACE);
-        }
-        !is_over.load(Ordering::Relaxed)
-    };
-    thread::scope(|scope| {
-        let _over = OverOnDrop(is_over);
-        for (writer, mut link) in writers.iter_mut().zip(links) {
-            scope.spawn(move || writer.work(&mut link, progress, |_| goes_on()));
-        }
-        deadline::until("enough writes are acknowledged", secs(120), || {
-            (progress.load(Ordering::Relaxed) >= acknowledged).then_some(())
-        });
-        strike(ring, fate, doubt, dice, is_paced);
-    });
-    doubt.set(Vec::new());
-}
-
-fn strike(ring: &mut Ring, fate: Fate, doubt: &Doubt, dice: &mut Dice, is_paced: &AtomicBool) {
+/// Lets a fate strike, and waits until the ring is ideal again.
+fn strike(ring: &mut Ring, fate: Fate, doubt: &Doubt, dice: &mut Dice, pause: &OnceLock<Duration>) {
     let order = ring.order(&ring.all());
     let nodes = order.len();
     let at = dice.index(nodes);
@@ -166,7 +138,7 @@ fn strike(ring: &mut Ring, fate: Fate, doubt: &Doubt, dice: &mut Dice, is_paced:
         }
     }
     // The load slows down only now, so that the victims end with many writes in flight.
-    is_paced.store(true, Ordering::Relaxed);
+    pause.set(PACE).expect("a round has one strike");
     deadline::pass(millis(dice.below(1000)));
     victims.iter().for_each(|victim| ring.restart(*victim));
     ring.wait_whole(&ring.all());
