@@ -45,7 +45,7 @@ pub(super) fn no_lock_is_granted_on_both_sides(mode: Mode) {
     if !namespace::are_available() {
         return;
     }
-    let (hosts, mut stock) = ring(mode, 5, &["minority = refuse"]);
+    let (hosts, mut stock) = ring(mode, 5, &["minority = refuse", "bootstrap_expect = all"]);
     across(&hosts, 3, Switch::mute);
     let mut granted = Vec::new();
     // Once while the hosts notice the cut, and once afterwards.
