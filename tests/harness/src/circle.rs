@@ -2,81 +2,18 @@
 //! with the pointers that the nodes report.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use proto::id::{Id, IdArc};
 use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
-use proto::peer::{NodeName, Peer, RingParams};
+use proto::peer::{Peer, RingParams};
 use serde_json::Value;
 
 use crate::deadline::{self, secs};
-use crate::process::Finished;
-use crate::{admin, http};
+use crate::http;
 
-/// The handle of a node, whichever launcher has started it.
-#[derive(Clone, Debug)]
-pub struct Node {
-    pub index: usize,
-    pub pid: u32,
-    /// Address of the DHT API.
-    pub api: SocketAddr,
-    /// The name that it advertises to its peers.
-    pub p2p: NodeName,
-    /// Address of the admin API.
-    pub admin: SocketAddr,
-    /// The address of the Redis protocol.
-    pub resp: SocketAddr,
-    /// The address for clients of Redis Cluster.
-    pub cluster: SocketAddr,
-    /// Folder with `node.ini`, certificate and log.
-    pub dir: PathBuf,
-}
-
-impl Node {
-    /// Gets a page of the admin API, with any status. Panics if the node does not answer.
-    #[doc(hidden)]
-    pub fn page(&self, path: &str) -> http::Reply {
-        admin::page(self.admin, path)
-    }
-
-    /// The sum of a metric over its labels, rounded down. Panics if the node lacks it.
-    #[doc(hidden)]
-    pub fn metric(&self, name: &str) -> u64 {
-        admin::metric(self.admin, name)
-    }
-
-    /// Runs a command of `chordite` against the admin API.
-    #[doc(hidden)]
-    pub fn command(&self, args: &[&str]) -> Finished {
-        admin::command(self.admin, args)
-    }
-
-    /// Waits until the node calls its copies complete.
-    #[doc(hidden)]
-    pub fn wait_level(&self, limit: Duration) {
-        let ask = || http::get(self.admin, "/readyz?level=1&verbose=1", secs(5));
-        let level = deadline::slowly(limit, || ask().ok().filter(|it| it.status == 200));
-        assert!(
-            level.is_some(),
-            "node {} lacks copies after {limit:?}: {:?}",
-            self.index,
-            ask()
-        );
-    }
-
-    /// The number of virtual nodes that the node lists, if it answers.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn member_count(&self) -> Option<usize> {
-        let reply = http::get(self.admin, "/ring", secs(5))
-            .ok()
-            .filter(|it| it.status == 200)?;
-        reply.json().as_array().map(Vec::len)
-    }
-}
+pub use crate::handle::Node;
 
 /// All nodes of a ring, dead ones included.
 #[derive(Clone, Default, Debug)]

@@ -92,7 +92,7 @@ impl Durable {
     pub fn end(&mut self) {
         let mut node = self.node.take().expect("the node was started");
         if node.process.status().is_none() {
-            node.process.signal(Signal::KILL);
+            node.handle().kill();
         }
         node.wait_end(secs(10));
     }

@@ -29,6 +29,7 @@ pub mod durable;
 #[doc(hidden)]
 pub mod endpoint;
 pub mod fuse;
+mod handle;
 #[doc(hidden)]
 pub mod hosts;
 pub mod http;

@@ -88,11 +88,7 @@ impl Ring {
         self.dev.signal(Signal::KILL);
         let dev = &mut self.dev;
         deadline::until("dev is gone", secs(10), || dev.status());
-        for node in &self.circle.nodes {
-            let p2p: SocketAddr = node.p2p.as_str().parse().expect("an address");
-            let addresses = [node.api, p2p, node.admin, node.resp, node.cluster];
-            ports::wait_free(addresses.map(|it| it.port()));
-        }
+        self.nodes.iter().for_each(Node::wait_ports);
     }
 
     /// Starts `dev` again in the same folder, without waiting for the ring.
@@ -159,8 +155,7 @@ impl Ring {
 
     /// Kills node `index` with SIGKILL and waits until it is gone.
     pub fn kill(&self, index: usize) {
-        self.signal(index, Signal::KILL);
-        self.wait_end(index, secs(5));
+        self.nodes[index].kill();
     }
 
     /// Stops node `index` with SIGTERM and waits until it has ended.
@@ -178,10 +173,7 @@ impl Ring {
 
     /// Waits until node `index` has ended.
     pub fn wait_end(&self, index: usize, limit: Duration) {
-        let pid = self.nodes[index].pid;
-        deadline::until(&format!("the end of node {index}"), limit, || {
-            (!process::runs(pid)).then_some(())
-        });
+        self.nodes[index].wait_end(limit);
     }
 
     /// Adds a line to the section `[dht]` of node `index`. It applies from the next start on.
@@ -194,10 +186,7 @@ impl Ring {
 
     /// Starts a node that has ended again with its own configuration, as an operator would.
     pub fn restart(&mut self, index: usize) {
-        let ini = self.nodes[index].dir.join("node.ini").display().to_string();
-        let node = Process::start(&binaries::chordite(), &["serve", "-c", &ini]);
-        self.circle.nodes[index].pid = node.pid();
-        self.restarted.push(node);
+        self.restarted.push(self.circle.nodes[index].restart());
     }
 
     /// Starts a new node instead of node `index`, which has ended. It has no data and another name,
