@@ -39,7 +39,11 @@ fn remove_ended(all: &Path) {
         if !Path::new("/proc").join(&pid).exists() {
             mounts::release(&entry.path());
             // The logs of all end-to-end tests take many seconds. The next program removes any rest.
-            thread::spawn(move || fs::remove_dir_all(entry.path()));
+            let removal = thread::spawn(move || fs::remove_dir_all(entry.path()));
+            // Benchmarks need an idle disk.
+            if !cfg!(debug_assertions) {
+                let _ = removal.join();
+            }
         }
     }
 }
