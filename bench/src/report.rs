@@ -12,6 +12,7 @@ pub mod result;
 pub mod story;
 pub mod table;
 pub mod terminal;
+mod unit;
 
 use std::fmt::Write;
 use std::fs;
@@ -20,10 +21,10 @@ use std::path::Path;
 use anyhow::Result;
 use reporting::HTML_FILE;
 use reporting::html::figure_rows;
-use reporting::stats::Spread;
 use reporting::table::Page;
 
 use self::records::Records;
+use self::unit::Unit;
 use crate::measure::Measure;
 use crate::report::costs::Costs;
 use crate::report::histograms::Latency;
@@ -159,15 +160,16 @@ fn page_with(result: &ResultFile, costs: &Costs) -> String {
 pub fn goals(goals: &[GoalOutcome]) -> Table {
     let mut table = Table::new(&["goal", "measured", "range", "wanted", "verdict"]);
     for goal in goals {
-        let median = goal
-            .value
-            .map(|value| format!("{} {}", figure(value.median), shown(&goal.unit)));
+        let median = goal.value.map(|value| value.median);
+        let unit = Unit::readable(&goal.unit, median.unwrap_or_default());
         table.row([
             goal.name.clone(),
-            median.unwrap_or_default(),
-            goal.value.map(range).unwrap_or_default(),
+            median.map(|median| unit.amount(median)).unwrap_or_default(),
+            goal.value
+                .map(|value| unit.range(value))
+                .unwrap_or_default(),
             goal.bound
-                .map(|bound| bound.to_string())
+                .map(|bound| unit.bound(bound))
                 .unwrap_or_default(),
             goal.verdict
                 .map(|verdict| verdict.to_string())
@@ -189,12 +191,13 @@ pub fn comparison(a: &ResultFile, b: &ResultFile) -> String {
         let Some(other) = b.measurements.iter().find(same) else {
             continue;
         };
+        let unit = Unit::readable(&one.unit, one.value.median);
         table.row([
             String::from(one.cell.clone()),
             shown(one.name.name()),
-            shown(&one.unit),
-            figure(one.value.median),
-            figure(other.value.median),
+            unit.name.clone(),
+            unit.figure(one.value.median),
+            unit.figure(other.value.median),
             figure(other.value.median / one.value.median),
         ]);
     }
@@ -281,20 +284,17 @@ fn figures(result: &ResultFile) -> Table {
             .iter()
             .any(|note| note.cell == measurement.cell);
         let note = if has_note { "see notes" } else { "" };
+        let unit = Unit::readable(&measurement.unit, measurement.value.median);
         table.row([
             String::from(measurement.cell.clone()),
             shown(measurement.name.name()),
-            figure(measurement.value.median),
-            range(measurement.value),
-            shown(&measurement.unit),
+            unit.figure(measurement.value.median),
+            unit.range(measurement.value),
+            unit.name,
             note.to_owned(),
         ]);
     }
     table
-}
-
-fn range(value: Spread) -> String {
-    format!("{} – {}", figure(value.low), figure(value.high))
 }
 
 #[cfg(test)]
@@ -348,6 +348,17 @@ mod tests {
             "see notes",
             "- node/get, round 2: the generator was late",
             "- node: fsync = always, data on ext4 (/dev/vda)\n- left out: redis: redis-server is",
+        ] {
+            assert!(page.contains(part), "{part} in\n{page}");
+        }
+    }
+
+    #[test]
+    fn a_page_shows_long_waits_in_milliseconds() {
+        let page = page(&result(899_755.0));
+        for part in [
+            "| 900 ms   | 900 – 900 | ≤ 0.002 ms |",
+            "| 900   | 900 – 900 | ms ",
         ] {
             assert!(page.contains(part), "{part} in\n{page}");
         }

@@ -10,7 +10,8 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::report::goal_bars;
 use crate::report::result::{GoalOutcome, ResultFile};
-use crate::report::table::{Table, figure, shown};
+use crate::report::table::{Table, figure};
+use crate::report::unit::Unit;
 use crate::run;
 use crate::scenario::Goal;
 use crate::verdict::{Bound, Verdict};
@@ -146,17 +147,9 @@ impl Tale {
         self.bound.distance(self.latest.value)
     }
 
-    /// The bound and the latest figure as text. Results store even long waits in microseconds.
     fn wanted_and_latest(&self) -> (String, String) {
-        let (value, unit) = (self.latest.value, shown(&self.latest.unit));
-        if unit != "µs" || value < 1e3 {
-            return (self.bound.to_string(), format!("{} {unit}", figure(value)));
-        }
-        let bound = match self.bound {
-            Bound::AtMost(limit) => Bound::AtMost(limit / 1e3),
-            Bound::AtLeast(limit) => Bound::AtLeast(limit / 1e3),
-        };
-        (format!("{bound} ms"), format!("{} ms", figure(value / 1e3)))
+        let unit = Unit::readable(&self.latest.unit, self.latest.value);
+        (unit.bound(self.bound), unit.amount(self.latest.value))
     }
 }
 

@@ -13,7 +13,8 @@ use super::histograms::{self, Latency};
 use super::opening;
 use super::records::{Records, ring_size};
 use super::result::ResultFile;
-use super::table::{Table, figure, shown};
+use super::table::Table;
+use super::unit::Unit;
 use crate::verdict::Verdict;
 
 /// Renders the result in `folder`. Hops appear only for rings that route as in the Chord paper.
@@ -108,14 +109,15 @@ fn verdict(result: &ResultFile) -> String {
             .zip(goal.verdict)
             .filter(|it| it.1 != Verdict::Met)
         {
-            let value = goal
-                .value
-                .map(|it| format!("{} {}, ", figure(it.median), shown(&goal.unit)));
+            let median = goal.value.map(|value| value.median);
+            let unit = Unit::readable(&goal.unit, median.unwrap_or_default());
+            let value = median.map(|median| format!("{}, ", unit.amount(median)));
             let _ = writeln!(
                 text,
-                "  {}: {}wanted {bound}, {verdict}",
+                "  {}: {}wanted {}, {verdict}",
                 goal.name,
-                value.unwrap_or_default()
+                value.unwrap_or_default(),
+                unit.bound(bound)
             );
         }
     }
