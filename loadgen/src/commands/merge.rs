@@ -62,6 +62,7 @@ pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outco
     let ends = folders.iter().map(|folder| end_ms(&folder.summary));
     let wall_ms = ends.fold(0.0, f64::max) - started_ms as f64;
     let wall = Duration::from_secs_f64(wall_ms / 1e3);
+    warn_of_short_runs(&folders, wall.as_secs_f64());
     let place = |folder: Folder| Part {
         delay_s: (folder.summary.started_unix_ms - started_ms + 500) / 1_000,
         folder,
@@ -158,6 +159,19 @@ fn check(folders: &[Folder]) -> Result<(), MergeError> {
         }
     }
     Ok(())
+}
+
+/// The merged workload is the sum of all runs, which overstates it while one of them is missing.
+fn warn_of_short_runs(folders: &[Folder], wall_s: f64) {
+    for Folder { path, summary, .. } in folders {
+        if summary.wall_s < wall_s * SHARED_MIN {
+            eprintln!(
+                "warning: {} ran for only {:.1} s of {wall_s:.1} s. For the rest, the load was lower than the result states",
+                path.display(),
+                summary.wall_s
+            );
+        }
+    }
 }
 
 /// How long both runs took place. Negative if there was a break between them.

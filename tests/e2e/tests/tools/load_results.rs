@@ -110,6 +110,8 @@ fn generators_that_ran_together_become_one_result() {
     for runs in [["long", "two", "later"], ["short", "later", "two"]] {
         let merged = results(&dir, &[&["merge"][..], &runs].concat());
         assert_eq!(merged.code, Some(0), "{}", merged.stderr);
+        let warns = |run| merged.stderr.contains(&format!("{run} ran for only"));
+        assert!(warns("later") && !warns("two"), "{}", merged.stderr);
     }
     let refused = results(&dir, &["merge", "all", "one", "later"]);
     assert_eq!(refused.code, Some(2), "{}", refused.stdout);
