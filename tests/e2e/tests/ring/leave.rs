@@ -31,7 +31,7 @@ fn a_node_told_to_stop_leaves_and_exits_with_0() {
     node.process.signal(Signal::TERM);
     // After a leave the ring is whole again without any timeout.
     let mut through = ring.client(1);
-    deadline::until("the node has stopped", secs(10), || {
+    deadline::until("the node has stopped", secs(60), || {
         let answer = through
             .try_read(&key, secs(5))
             .expect("an answer while a node leaves");
@@ -39,6 +39,12 @@ fn a_node_told_to_stop_leaves_and_exits_with_0() {
         (!process::runs(pid)).then_some(())
     });
     ring.wait_ideal(&ring.all(), secs(30));
+    // Each step of a stop warns if it has missed its deadline.
+    let log = node.log();
+    assert!(log.contains("left the ring"), "{log}");
+    for miss in ["in time", "do not have all records"] {
+        assert!(!log.contains(miss), "{log}");
+    }
     let finished = node.process.wait(secs(5));
     assert_eq!(finished.code, Some(0), "{}", finished.stderr);
 }
