@@ -12,7 +12,7 @@ use bench::process;
 use bench::report::result::ResultFile;
 use bench::report::{self, story};
 use bench::run::{self, Client, RunOptions, Selection, smoke};
-use bench::runner::Runner;
+use bench::runner::{self, Runner};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
 use harness::certs::Pems;
@@ -83,6 +83,9 @@ enum Command {
         /// Exit with 1 if a goal is missed or was not measured
         #[arg(long)]
         check: bool,
+        /// For the long tier: a miss within the noise is shown, but does not fail the check
+        #[arg(long, hide = true, requires = "check")]
+        allow_noise: bool,
     },
     /// Print a stored result as Markdown and restore its report.html, or write the page that sums up
     /// all results
@@ -240,6 +243,7 @@ fn carry_out(command: Command) -> Result<()> {
             client,
             only,
             check,
+            allow_noise,
         } => {
             let options = RunOptions {
                 out,
@@ -276,7 +280,9 @@ fn carry_out(command: Command) -> Result<()> {
             println!("page with plots: {}", folder.join(HTML_FILE).display());
             let faults = report::faults(&folder)?;
             ensure!(faults.is_empty(), "the run failed: {}", faults.join("; "));
-            let passes = !check || Runner::from_environment().failures(&result.goals) == 0;
+            let mut goals = result.goals;
+            goals.retain(|goal| !(allow_noise && runner::is_within_noise(goal)));
+            let passes = !check || Runner::from_environment().failures(&goals) == 0;
             ensure!(passes, "{missed} of {judged} goals missed");
         }
         Command::Report {

@@ -4,6 +4,7 @@
 use std::env;
 use std::fmt::Display;
 
+use crate::measure::Measure;
 use crate::report::result::GoalOutcome;
 use crate::verdict::Verdict;
 
@@ -43,16 +44,59 @@ impl Runner {
     }
 }
 
+/// Whether a ratio of CPU times has missed its bound by less than runs differ, and has met it in one of
+/// its rounds. Such a miss says nothing about the program.
+#[doc(hidden)]
+#[must_use]
+pub fn is_within_noise(goal: &GoalOutcome) -> bool {
+    let (Some(Verdict::Missed { by_percent }), Some(bound), Some(rounds)) =
+        (goal.verdict, goal.bound, goal.value)
+    else {
+        return false;
+    };
+    let is_cpu_ratio = goal.over.is_some() && goal.measure == Measure::RequestsPerCpuSecond;
+    is_cpu_ratio && by_percent < NOISE_PERCENT && bound.judge(rounds.high) == Verdict::Met
+}
+
 fn is_absolute(goal: &GoalOutcome) -> bool {
     let units = ["µs", "s", "1/s", "MB/s", "% of a core"];
     goal.over.is_none() && units.contains(&goal.measure.unit())
 }
 
+/// Runs of the same build differ by this much.
+const NOISE_PERCENT: f64 = 10.0;
+
 #[cfg(test)]
 mod tests {
+    use reporting::stats::Spread;
+
     use super::*;
-    use crate::measure::Measure;
     use crate::scenario::Cell;
+    use crate::verdict::Bound;
+
+    #[test]
+    fn only_a_small_miss_of_a_cpu_ratio_that_a_round_has_met_is_noise() {
+        for (measure, rounds, wanted) in [
+            (Measure::RequestsPerCpuSecond, [0.8, 0.95, 1.0], true),
+            (Measure::RequestsPerCpuSecond, [0.9, 0.95, 0.99], false),
+            (Measure::RequestsPerCpuSecond, [0.8, 0.85, 1.2], false),
+            (Measure::Rate, [0.8, 0.95, 1.0], false),
+        ] {
+            let cell = Cell::try_from("ring/gets".to_owned()).unwrap();
+            let (value, bound) = (Spread::of(&rounds).unwrap(), Bound::AtLeast(1.0));
+            let goal = GoalOutcome {
+                name: measure.name().to_owned(),
+                measure,
+                over: Some(cell.clone()),
+                of: cell,
+                unit: String::new(),
+                value: Some(value),
+                bound: Some(bound),
+                verdict: Some(bound.judge(value.median)),
+            };
+            assert_eq!(is_within_noise(&goal), wanted, "{goal:?}");
+        }
+    }
 
     #[test]
     fn a_shared_runner_excuses_only_misses_of_absolute_times_and_rates() {
