@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use files::config::{Config, Minority};
 use files::disk::{inherit_owner, make_folder, make_shard_folder, private_file};
 use files::exit::Exit;
+use files::killed;
 use proto::message::level::Level;
 use thiserror::Error;
 
@@ -357,7 +358,11 @@ fn try_lock(
     mut file: File,
     attempt: fn(&File) -> Result<(), TryLockError>,
 ) -> Result<File, DataFolderError> {
-    match attempt(&file) {
+    let locked = attempt(&file).or_else(|_| {
+        killed::wait_until_ended();
+        attempt(&file)
+    });
+    match locked {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
             let mut pid = String::new();

@@ -12,6 +12,7 @@ pub mod ca;
 pub mod config;
 pub mod disk;
 pub mod exit;
+pub mod killed;
 pub mod random;
 pub mod signed;
 pub mod trust;

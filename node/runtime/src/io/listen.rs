@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::thread;
 use std::time::Duration;
 
+use files::killed;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
 use super::descriptors::accepts_per_turn;
@@ -24,10 +25,12 @@ pub(crate) fn bind(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListe
 /// The kernel removes an io_uring ring some time after its process has ended, and until then the
 /// sockets polled on that ring still listen: a node that is restarted at once has to wait for them.
 pub fn retry_while_in_use<T>(bind: impl Fn() -> io::Result<T>) -> io::Result<T> {
-    for _ in 0..IN_USE_RETRIES {
+    for attempt in 0..IN_USE_RETRIES {
         match bind() {
-            Err(error) if error.kind() == ErrorKind::AddrInUse => thread::sleep(IN_USE_PAUSE),
-            result => return result,
+            Err(error) if error.kind() != ErrorKind::AddrInUse => return Err(error),
+            Err(_) if attempt == 0 => killed::wait_until_ended(),
+            Err(_) => thread::sleep(IN_USE_PAUSE),
+            bound => return bound,
         }
     }
     bind()

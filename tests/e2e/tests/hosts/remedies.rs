@@ -99,6 +99,37 @@ fn a_local_ring_starts_right_after_its_node_was_killed() {
     );
 }
 
+/// Regression: on a busy disk a killed node ends slowly, and the next start found its data folder
+/// and its ports taken. Here a tracer holds the node at its exit, for longer than a bind is retried.
+#[test]
+fn a_start_waits_for_a_killed_node_that_is_slow_to_end() {
+    check(
+        r#"
+        kill_slowly() {
+          rm -f killed; mkfifo killed
+          /usr/bin/python3 -c 'if True:
+            import ctypes, os, sys, time
+            pid, seize, trace_exit = int(sys.argv[1]), 0x4206, 0x40
+            assert ctypes.CDLL(None).ptrace(*map(ctypes.c_long, (seize, pid, 0, trace_exit))) == 0
+            os.kill(pid, 9)
+            print("killed", flush=True)
+            time.sleep(3)' "$1" > killed &
+          read said < killed
+        }
+        start() { chordite "$@" & started=$!; chordite ready --wait 60s; }
+        start dev --nodes 1 --dir ring
+        kill_slowly $(cat ring/node-0/data/lock)
+        kill -9 $started
+        start dev --nodes 1 --dir ring
+        kill $started; wait $started
+        lone
+        start serve -c chordite/node.ini
+        kill_slowly $started
+        start serve -c chordite/node.ini
+    "#,
+    );
+}
+
 #[test]
 fn the_hook_of_a_pod_waits_only_while_its_node_is_in_the_ring() {
     let manifest = document("deploy/container/kubernetes.yaml");
