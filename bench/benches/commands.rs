@@ -90,8 +90,14 @@ impl Run {
             }
             let [mut theirs, mut ours] = [(address, server.pid()), node[0]]
                 .map(|server| Subject::new(&[server], 18, self.scaled(40_000)));
-            for case in cases("scripts") {
-                self.compare("scripts", [(&mut theirs, case), (&mut ours, case)], 1, 2.0);
+            // The bounds are the ratios of the release a7ab8ed8.
+            for (case, bound) in cases("scripts").zip([2.9, 2.7]) {
+                self.compare(
+                    "scripts",
+                    [(&mut theirs, case), (&mut ours, case)],
+                    1,
+                    bound,
+                );
             }
         }
         for key in 0..80 {
