@@ -2,6 +2,7 @@
 //!
 //! [`config`] merges the file, the environment and the flags, and checks the result. [`ca`] issues
 //! certificates, and [`trust`] loads them. Every error names the file and has an [`exit`] code.
+//! [`killed`] lets a start wait for an earlier process that still has its files open.
 //!
 //! This code runs at a start, at a reload and in commands. It is built without optimisation, so a
 //! loop over records belongs into `chordite-data`.

@@ -103,17 +103,20 @@ fn a_local_ring_starts_right_after_its_node_was_killed() {
 /// and its ports taken. Here a tracer holds the node at its exit, for longer than a bind is retried.
 #[test]
 fn a_start_waits_for_a_killed_node_that_is_slow_to_end() {
+    if !skip::has_module("ctypes") {
+        return;
+    }
     check(
         r#"
         kill_slowly() {
           rm -f killed; mkfifo killed
           /usr/bin/python3 -c 'if True:
-            import ctypes, os, sys, time
+            import ctypes, os, sys
             pid, seize, trace_exit = int(sys.argv[1]), 0x4206, 0x40
             assert ctypes.CDLL(None).ptrace(*map(ctypes.c_long, (seize, pid, 0, trace_exit))) == 0
             os.kill(pid, 9)
             print("killed", flush=True)
-            time.sleep(3)' "$1" > killed &
+            os.execlp("sleep", "sleep", "3")' "$1" > killed &
           read said < killed
         }
         start() { chordite "$@" & started=$!; chordite ready --wait 60s; }
