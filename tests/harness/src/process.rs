@@ -211,11 +211,15 @@ pub fn pause(pid: u32) {
     });
 }
 
-/// Whether `pid` runs: it exists and is not a zombie.
+/// Whether `pid` has a thread that is no zombie. The first thread may end before the others, which
+/// then still use the files of the process.
 #[must_use]
 pub fn runs(pid: u32) -> bool {
-    let state = state(Path::new(&format!("/proc/{pid}")));
-    !matches!(state, None | Some('Z' | 'X'))
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))
+        .into_iter()
+        .flatten();
+    let mut states = threads.flatten().map(|thread| state(&thread.path()));
+    states.any(|state| !matches!(state, None | Some('Z' | 'X')))
 }
 
 /// The state of the process or thread with this folder in `/proc`.
