@@ -91,7 +91,9 @@ impl Run {
             let [mut theirs, mut ours] = [(address, server.pid()), node[0]]
                 .map(|server| Subject::new(&[server], 18, self.scaled(40_000)));
             // The bounds are the ratios of the release a7ab8ed8.
-            for (case, bound) in cases("scripts").zip([2.9, 2.7]) {
+            let bounds = [2.9, 2.7];
+            assert_eq!(cases("scripts").count(), bounds.len());
+            for (case, bound) in cases("scripts").zip(bounds) {
                 self.compare(
                     "scripts",
                     [(&mut theirs, case), (&mut ours, case)],
