@@ -6,7 +6,7 @@ use harness::dht;
 use harness::hosts::Hosts;
 use harness::namespace;
 use proto::key::Key;
-use proto::message::{Answer, Message, Request};
+use proto::message::{Answer, FailureCode, Message, Request};
 
 use super::Mode;
 
@@ -34,24 +34,33 @@ fn serve_each_other(mode: Mode, settings: &[&str]) {
     for round in 0..ROUNDS {
         let nodes = circle.all().into_iter();
         let keys: Vec<_> = nodes.map(|by| keys(&circle, round, by)).collect();
-        switch.everywhere(|via| {
+        let stored = switch.everywhere(|via| {
             let puts = keys[via].iter().map(|key| {
                 let value = &key.as_bytes()[..];
                 Message::Request(Request::put(*key, 60, value))
             });
-            let is_stored = |_: &Key, answer: &Message<'_>| {
-                matches!(answer, Message::Answer(Answer::Stored(_)))
-            };
-            ask(&ring, via, &keys[via], puts, is_stored);
+            // The two nodes send writes to each other until they notice the cut. A ring of `init`
+            // never sends a write twice, so it cannot know the outcome of those.
+            let may_be_lost = mode == Mode::Init && round == 0 && via < 2;
+            let mut stored = Vec::new();
+            ask(&ring, via, &keys[via], puts, |key, answer| match answer {
+                Answer::Stored(_) => {
+                    stored.push(*key);
+                    true
+                }
+                Answer::Failed(failed) => may_be_lost && failed.code == FailureCode::Unknown,
+                _ => false,
+            });
+            stored
         });
-        let keys = keys.concat();
+        let (keys, stored) = (keys.concat(), stored.concat());
         switch.everywhere(|via| {
             let gets = keys.iter().map(|key| Message::Request(Request::get(*key)));
-            let is_read = |key: &Key, answer: &Message<'_>| match answer {
-                Message::Answer(Answer::Value(found)) => found.value == key.as_bytes(),
+            ask(&ring, via, &keys, gets, |key, answer| match answer {
+                Answer::Value(found) => found.value == key.as_bytes(),
+                Answer::Absent(_) => !stored.contains(key),
                 _ => false,
-            };
-            ask(&ring, via, &keys, gets, is_read);
+            });
         });
     }
 }
@@ -62,7 +71,7 @@ fn ask<'a>(
     via: usize,
     keys: &[Key],
     questions: impl Iterator<Item = Message<'a>>,
-    is_good: impl Fn(&Key, &Message<'_>) -> bool,
+    mut is_good: impl FnMut(&Key, &Answer<&[u8]>) -> bool,
 ) {
     let (mut client, circle) = (ring.native(via), ring.circle());
     let asked: Vec<_> = questions.map(|question| client.send(&question)).collect();
@@ -70,7 +79,7 @@ fn ask<'a>(
         let answered = client.receive(|request, answer| {
             let at = asked.iter().position(|asked| *asked == request)?;
             assert!(
-                is_good(&keys[at], answer),
+                matches!(answer, Message::Answer(it) if is_good(&keys[at], it)),
                 "node {via} says of a key of node {}: {answer:?}",
                 circle.owner(&circle.all(), keys[at].as_bytes())
             );
