@@ -257,7 +257,8 @@ impl Deref for Ring {
 
 fn start_dev(nodes: usize, args: &[String], core: Option<usize>) -> Process {
     let nodes = nodes.to_string();
-    let mut all = vec!["dev", "--nodes", &nodes];
+    let timeout = format!("--timeout={}s", READY_LIMIT.as_secs());
+    let mut all = vec!["dev", "--nodes", &nodes, &timeout];
     // Other nodes inherit this variable, with which the long tier repeats tests.
     let routing = std::env::var("CHORDITE_ROUTING").map(|it| format!("--set=routing={it}"));
     all.extend(routing.as_deref().ok());

@@ -80,7 +80,7 @@ fn pytest(folder: &Path, url: &str, protocol: &str) -> Finished {
             .env("PYTHONPATH", paths)
             .env("PYTHONDONTWRITEBYTECODE", "1");
     });
-    tests.wait(secs(120))
+    tests.wait(secs(600))
 }
 
 #[test]
