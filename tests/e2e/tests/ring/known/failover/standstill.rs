@@ -126,11 +126,21 @@ fn stop_thread(node: &Serve, shard: u8) -> Option<Process> {
     Some(tracer)
 }
 
-/// The numbers are `PTRACE_SEIZE`, `PTRACE_INTERRUPT` and `__WALL`.
+/// Stops the thread in a system call, as a disk would. Elsewhere it may hold a lock of another shard,
+/// which then stands still too, and is rightly named.
 const TRACER: &str = r#"
     my ($ptrace, $thread) = map { $_ + 0 } @ARGV;
-    syscall($ptrace, $_, $thread, 0, 0) == 0 or die "ptrace: $!\n" for 0x4206, 0x4207;
-    waitpid($thread, 0x40000000);
+    my ($seize, $interrupt, $continue, $all_threads) = (0x4206, 0x4207, 7, 0x40000000);
+    sub trace { syscall($ptrace, $_[0], $thread, 0, 0) == 0 or die "ptrace: $!\n" }
+    trace($seize);
+    while (1) {
+        trace($interrupt);
+        waitpid($thread, $all_threads);
+        open(my $call, "<", "/proc/$thread/syscall") or die "/proc/$thread/syscall: $!\n";
+        last if <$call> =~ /^\d/;
+        trace($continue);
+        select(undef, undef, undef, 0.001);
+    }
     syswrite(STDOUT, "stopped");
     sleep;
 "#;
