@@ -257,7 +257,8 @@ impl Deref for Ring {
 
 fn start_dev(nodes: usize, args: &[String], core: Option<usize>) -> Process {
     let nodes = nodes.to_string();
-    let timeout = format!("--timeout={}s", READY_LIMIT.as_secs());
+    // `dev` gives up before the harness does, because it can say what is missing.
+    let timeout = format!("--timeout={}s", READY_LIMIT.as_secs() - 20);
     let mut all = vec!["dev", "--nodes", &nodes, &timeout];
     // Other nodes inherit this variable, with which the long tier repeats tests.
     let routing = std::env::var("CHORDITE_ROUTING").map(|it| format!("--set=routing={it}"));
