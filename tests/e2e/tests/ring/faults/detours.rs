@@ -39,16 +39,20 @@ fn serve_each_other(mode: Mode, settings: &[&str]) {
                 let value = &key.as_bytes()[..];
                 Message::Request(Request::put(*key, 60, value))
             });
-            // The two nodes send writes to each other until they notice the cut. A ring of `init`
-            // never sends a write twice, so it cannot know the outcome of those.
-            let may_be_lost = mode == Mode::Init && round == 0 && via < 2;
+            // The two nodes send writes to each other until they notice the cut, and with an old
+            // cached arc also those for a third node. A ring of `init` never resends a write that
+            // may have arrived, so it cannot know their outcomes.
+            let may_be_lost = |key: &Key| {
+                let is_own = circle.owner(&circle.all(), key.as_bytes()) == via;
+                mode == Mode::Init && round == 0 && via < 2 && !is_own
+            };
             let mut stored = Vec::new();
             ask(&ring, via, &keys[via], puts, |key, answer| match answer {
                 Answer::Stored(_) => {
                     stored.push(*key);
                     true
                 }
-                Answer::Failed(failed) => may_be_lost && failed.code == FailureCode::Unknown,
+                Answer::Failed(failed) => may_be_lost(key) && failed.code == FailureCode::Unknown,
                 _ => false,
             });
             stored
