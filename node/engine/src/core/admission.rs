@@ -171,6 +171,8 @@ impl Core {
                 let follows =
                     entry.flags & batch::FOLLOWS != 0 && !planted::takes(Shortcut::FollowerRuns);
                 if follows && refused.contains(&entry.slot) {
+                    // A pipeline that is passed on travels one request at a time, so a claim is quicker.
+                    self.owner.hasten(entry.slot, self.now);
                     self.refuse_entry(terms.asker.with_id(entry.id));
                 } else if !(entry.kind == kind::GET
                     && may_read

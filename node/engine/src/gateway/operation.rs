@@ -114,6 +114,8 @@ pub(super) struct Operation {
     pub(super) lost_write: Option<LostWrite>,
     /// Whether its present attempt is in one run with others of its line.
     pub(super) is_chained: bool,
+    /// Whether it goes without followers, because the one before it has needed a third node.
+    pub(super) is_behind_detour: bool,
     /// Whether a later request of its line may have taken effect, so that it must not be sent again.
     pub(super) is_overtaken: bool,
     /// The id with which it was sent, if it began as the member of a run.
@@ -148,6 +150,7 @@ impl Operation {
             is_sent_once: false,
             lost_write: None,
             is_chained: false,
+            is_behind_detour: false,
             is_overtaken: false,
             former_id: None,
         }

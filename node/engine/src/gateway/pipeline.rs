@@ -165,15 +165,17 @@ impl Gateway {
     }
 
     /// The first operation of a line has reached its owner only through a third node. So the next one tries
-    /// alone, because its followers would be refused. After a relay, a read does not wait for the owner again.
+    /// alone, because its followers would be refused. One such refusal is wanted, because it makes a new host
+    /// claim the slot. After a relay, a read does not wait for the owner again.
     #[cold]
     pub(super) fn note_detour(&mut self, index: u16) {
         let it = self.operations.at(index);
         let is_relayed = matches!(it.stage, Stage::Relay(_));
+        let goes_alone = is_relayed || it.is_chained || it.is_behind_detour;
         let next = it.line.and_then(|line| self.order.all(line).nth(1));
         let next = next.map(|it| self.operations.at(it));
-        if let Some(next) = next.filter(|it| it.stage == Stage::Queue) {
-            next.failures = next.failures.max(1);
+        if let Some(next) = next.filter(|it| goes_alone && it.stage == Stage::Queue) {
+            (next.failures, next.is_behind_detour) = (next.failures.max(1), true);
             if is_relayed && !next.is_write() && next.length == Length::Unknown {
                 next.relay_at = next.terms.since;
             }
