@@ -25,7 +25,7 @@ use crate::claim::group::Group;
 use crate::copies::Copies;
 use crate::host::Host;
 use crate::host::context::Context;
-use crate::host::reach::RETRY;
+use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
 use crate::host::scheduler::Work;
 use crate::message::Request;
 use crate::repair::Repair;
@@ -313,7 +313,10 @@ impl SlotState {
         let is_over = cx.is_due(self.gate.yields_until);
         if !self.learners.has_ready(has_records) {
             if is_over {
-                self.gate.yields_until = None;
+                // A busy host is still at the claims before this one. It would spoil the next writes.
+                let is_busy = |it| cx.host.reach.is_claiming(it, cx.now.mono);
+                let is_coming = self.learners.released().any(is_busy);
+                self.gate.yields_until = is_coming.then(|| cx.now.mono + HAND_OVER_PAUSE);
             }
             return;
         }

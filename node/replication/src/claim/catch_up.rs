@@ -189,6 +189,12 @@ impl Learners {
         self.0.iter().map(|it| &it.host)
     }
 
+    /// The hosts that were told to claim.
+    pub(crate) fn released(&self) -> impl Iterator<Item = &NodeName> {
+        let released = self.0.iter().filter(|it| it.to.is_none());
+        released.map(|it| &it.host)
+    }
+
     pub(crate) fn contains(&self, host: &NodeName) -> bool {
         self.hosts().any(|it| it == host)
     }
@@ -246,7 +252,7 @@ impl Learners {
     ) {
         for learner in self.0.iter_mut().filter(|it| it.is_ready(&has_records)) {
             if let Some(Unhashed(to)) = learner.to.take() {
-                (learner.until, learner.is_full) = (now + RETRY, false);
+                (learner.until, learner.is_full) = (now + RETRY.max(host.urgent_timeout()), false);
                 host.outbox
                     .reply(to, Response::Progress(term, Progress::Ready));
             }

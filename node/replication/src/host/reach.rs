@@ -166,8 +166,8 @@ impl Reach {
 /// The askers of hosts that never return are kept for at most so many hosts.
 const ASKED_HOSTS_MAX: usize = 1_024;
 
-/// The time until a host reminds another one that has to serve now, and between two questions of a
-/// leaving host whether another one has its records.
+/// The time until a host reminds another one that has to serve now, or looks again whether its claim is
+/// still to come. It is also that between two questions of a leaving host whether another one has its records.
 pub(crate) const HAND_OVER_PAUSE: Duration = Duration::from_millis(100);
 
 /// The time between attempts to reach a host, and between reminders.

@@ -13,7 +13,7 @@ use crate::ids::{TAG_BATCHED, TAG_MEMBER};
 use crate::request::Ticket;
 use crate::testnet::{name, params};
 
-fn append(key: Key, text: &[u8]) -> Request<&[u8]> {
+pub(super) fn append(key: Key, text: &[u8]) -> Request<&[u8]> {
     let change = Change {
         edit: Edit::Append,
         ..Change::put(Condition::Always, Expiry::Keep, text)

@@ -1,0 +1,128 @@
+//! Tests of requests on slots that a host is about to take over.
+
+use std::time::Duration;
+
+use proto::codec::{self, kind};
+use proto::key::Key;
+use proto::message::copies::Reply;
+use proto::message::group::{GroupReply, Progress};
+use proto::message::{Answer, Message, Request};
+use proto::slot::Slot;
+use storage::wal::disk::DiskErrorKind;
+
+use super::pipelines::append;
+use super::{GATEWAY, outcome, value};
+use crate::testnet::{Hold, Plan, Sent, TestNet, params};
+
+/// Regression: the reads were passed on one at a time until the slot had its turn, and missed their deadline.
+#[test]
+fn a_pipeline_makes_a_joiner_claim_its_slot_and_a_lone_read_does_not() {
+    let mut plan = Plan::new(3, 1);
+    plan.slots = Slot::all().step_by(4).chain(plan.slots.iter()).collect();
+    let mut net = plan.found();
+    let keys = net.keys_of(JOINER);
+    net.kill(JOINER);
+    net.run(5_000);
+    assert_eq!(value(&mut net, keys[0]), None);
+    net.start(JOINER);
+    let has_begun = (0..5_000).any(|_| {
+        net.run(1);
+        !net.keys_of(JOINER).is_empty()
+    });
+    assert!(has_begun);
+    // The gateway still takes the old owner for the right one, so the first read is repeated alone.
+    let last = *keys.iter().max_by_key(|it| it.slot()).unwrap();
+    net.begin_all(GATEWAY, &[Request::get(last); 10]);
+    net.run(10);
+    assert!(net.keys_of(JOINER).contains(&last));
+    // No time passes from here on, so the joiner takes only the steps that a request hastens.
+    let mut hastened = 0;
+    for key in keys {
+        let is_served = |net: &TestNet| net.keys_of(JOINER).contains(&key);
+        if is_served(&net) {
+            continue;
+        }
+        let lone = net.begin(GATEWAY, Request::get(key));
+        net.deliver();
+        assert!(matches!(net.answer(lone), Some(Answer::Absent(_))));
+        assert!(!is_served(&net));
+        net.begin_all(GATEWAY, &[Request::get(key); 3]);
+        net.deliver();
+        assert!(is_served(&net));
+        hastened += 1;
+    }
+    assert!(hastened > 10, "{hastened}");
+}
+
+/// Regression: the old owner took writes again after `reach_timeout`, and the late claim left their outcomes unknown.
+#[test]
+fn an_owner_waits_for_the_claim_of_a_busy_joiner() {
+    for late_ms in [600, 1_500] {
+        let mut net = TestNet::new(3, 1);
+        let keys = net.keys_of(JOINER);
+        // Writes reach the old owner until the joiner reads its answer, because that owner is its deputy.
+        net.disk((JOINER, 0)).write_error = Some(DiskErrorKind::Full);
+        net.begin(GATEWAY, Request::put(keys[0], 0, b"v"));
+        net.run(5_000);
+        assert_eq!(net.keys_of(JOINER).len(), 0);
+        net.disk((JOINER, 0)).write_error = None;
+        let mut unread = Vec::new();
+        let has_begun = (0..10_000).any(|_| {
+            pass_a_millisecond(&mut net, &mut unread);
+            !unread.is_empty()
+        });
+        assert!(has_begun);
+        // The joiner goes on with its claims, but slowly.
+        for ms in 0..late_ms {
+            if ms % 400 == 0 {
+                net.deliver_frame(unread.remove(0));
+            }
+            pass_a_millisecond(&mut net, &mut unread);
+        }
+        assert!(unread.len() > 10, "{}", unread.len());
+        let disks = [0, 2].map(Hold::Disk);
+        disks.into_iter().for_each(|it| net.hold(it));
+        // A read of the key would tell the outcome of its last write.
+        let append_twice =
+            |key: &Key| [GATEWAY, (2, 0)].map(|it| net.begin(it, append(*key, b"a")));
+        let writes = Vec::from_iter(keys.iter().flat_map(append_twice));
+        net.run(5);
+        unread.into_iter().for_each(|it| net.deliver_frame(it));
+        net.run(5);
+        disks.into_iter().for_each(|it| net.release(it));
+        for write in writes {
+            let answer = outcome(&mut net, write);
+            assert!(matches!(answer, Answer::Changed(_)), "{answer:?}");
+        }
+    }
+}
+
+/// Lets all messages arrive, apart from those that tell a host to claim.
+fn pass_a_millisecond(net: &mut TestNet, unread: &mut Vec<Sent>) {
+    net.skip(Duration::from_millis(1));
+    net.run_timers();
+    while let Some(sent) = net.take_frame() {
+        let frame = codec::frames(&sent.frames).flatten().next().unwrap();
+        let messages = match frame.header.kind {
+            kind::SLOTS => codec::split_slots(frame.body).unwrap(),
+            _ => vec![(frame.header, frame.body)],
+        };
+        for (header, body) in messages {
+            let mut part = sent.clone();
+            part.frames.clear();
+            header.write(&mut part.frames);
+            part.frames.extend(body);
+            match codec::decode(&params(), header.kind, body) {
+                Ok(Message::CopiesReply(Reply::Group(GroupReply::Progress(
+                    _,
+                    Progress::Ready,
+                )))) => {
+                    unread.push(part);
+                }
+                _ => net.deliver_frame(part),
+            }
+        }
+    }
+}
+
+const JOINER: usize = 1;
