@@ -14,14 +14,18 @@ use std::time::{Duration, Instant};
 /// for ever, so the wait is limited, and later calls do not repeat a wait that was in vain.
 pub fn wait_until_ended() {
     static HAS_GIVEN_UP: AtomicBool = AtomicBool::new(false);
-    let Some(own) = Process::read(Path::new("/proc/self")) else {
+    let name = |folder: &Path| fs::read(folder.join("comm")).ok();
+    let Some(own) = name(Path::new("/proc/self")) else {
         return;
     };
     let deadline = Instant::now() + WAIT_MAX;
     while !HAS_GIVEN_UP.load(Ordering::Relaxed) {
         let folders = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let mut processes = folders.filter_map(|it| Process::read(&it.path()));
-        let Some(ending) = processes.find(|it| it.name == own.name && it.is_ending) else {
+        let mut namesakes = folders
+            .map(|it| it.path())
+            .filter(|it| name(it).as_ref() == Some(&own))
+            .filter_map(|it| Process::read(&it));
+        let Some(ending) = namesakes.find(|it| it.is_ending) else {
             return;
         };
         if Instant::now() >= deadline {
@@ -35,7 +39,6 @@ pub fn wait_until_ended() {
 
 struct Process {
     pid: String,
-    name: String,
     /// Whether it is killed or exits, and has a thread left.
     is_ending: bool,
 }
@@ -60,7 +63,6 @@ impl Process {
         let has_ended = field("State")?.starts_with('Z') && field("Threads")? == "1";
         Some(Self {
             pid: field("Pid")?.to_owned(),
-            name: field("Name")?.to_owned(),
             is_ending: is_doomed && !has_ended,
         })
     }
