@@ -54,6 +54,8 @@ pub mod serve;
 pub mod skip;
 pub mod socket;
 pub mod test_slots;
+#[doc(hidden)]
+pub mod tracer;
 pub mod usage;
 pub mod valkey;
 pub mod workdir;

@@ -205,9 +205,8 @@ pub fn signal(pid: u32, signal: Signal) {
 pub fn pause(pid: u32) {
     signal(pid, Signal::STOP);
     deadline::until("all threads have stopped", secs(5), || {
-        let threads = fs::read_dir(format!("/proc/{pid}/task")).ok()?;
-        let mut states = threads.flatten().map(|thread| state(&thread.path()));
-        states.all(|state| state == Some('T')).then_some(())
+        let states = thread_states(pid);
+        (!states.is_empty() && states.iter().all(|state| *state == 'T')).then_some(())
     });
 }
 
@@ -215,17 +214,18 @@ pub fn pause(pid: u32) {
 /// then still use the files of the process.
 #[must_use]
 pub fn runs(pid: u32) -> bool {
-    let threads = fs::read_dir(format!("/proc/{pid}/task"))
-        .into_iter()
-        .flatten();
-    let mut states = threads.flatten().map(|thread| state(&thread.path()));
-    states.any(|state| !matches!(state, None | Some('Z' | 'X')))
+    let states = thread_states(pid);
+    states.iter().any(|state| !matches!(state, 'Z' | 'X'))
 }
 
-/// The state of the process or thread with this folder in `/proc`.
-fn state(folder: &Path) -> Option<char> {
-    let stat = fs::read_to_string(folder.join("stat")).ok()?;
-    stat.rsplit_once(") ")?.1.chars().next()
+/// The letters with which the kernel describes the threads of a process.
+fn thread_states(pid: u32) -> Vec<char> {
+    let state = |thread: fs::DirEntry| {
+        let stat = fs::read_to_string(thread.path().join("stat")).ok()?;
+        stat.rsplit_once(") ")?.1.chars().next()
+    };
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter();
+    threads.flatten().flatten().filter_map(state).collect()
 }
 
 fn read(path: &Path) -> String {

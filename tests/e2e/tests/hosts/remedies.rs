@@ -1,6 +1,6 @@
 //! The usual slips of a new operator end well, or in an error that names the next step.
 
-use harness::{namespace, skip};
+use harness::{namespace, skip, tracer};
 
 use super::shells::{Hosts, blocks, document};
 
@@ -103,20 +103,18 @@ fn a_local_ring_starts_right_after_its_node_was_killed() {
 /// and its ports taken. Here a tracer holds the node at its exit, for longer than a bind is retried.
 #[test]
 fn a_start_waits_for_a_killed_node_that_is_slow_to_end() {
-    if !skip::has_module("ctypes") {
+    if !tracer::is_allowed() {
         return;
     }
-    check(
-        r#"
+    let hold = format!(
+        "hold() {{ {} '{}' \"$@\"; }}",
+        tracer::PYTHON,
+        tracer::SCRIPT
+    );
+    let steps = r#"
         kill_slowly() {
           rm -f killed; mkfifo killed
-          /usr/bin/python3 -c 'if True:
-            import ctypes, os, sys
-            pid, seize, trace_exit = int(sys.argv[1]), 0x4206, 0x40
-            assert ctypes.CDLL(None).ptrace(*map(ctypes.c_long, (seize, pid, 0, trace_exit))) == 0
-            os.kill(pid, 9)
-            print("killed", flush=True)
-            os.execlp("sleep", "sleep", "3")' "$1" > killed &
+          hold kill "$1" 3 > killed &
           read said < killed
         }
         start() { chordite "$@" & started=$!; chordite ready --wait 60s; }
@@ -129,8 +127,8 @@ fn a_start_waits_for_a_killed_node_that_is_slow_to_end() {
         start serve -c chordite/node.ini
         kill_slowly $started
         start serve -c chordite/node.ini
-    "#,
-    );
+    "#;
+    check(&(hold + steps));
 }
 
 #[test]

@@ -1,15 +1,13 @@
 //! The thread of one shard stands still. The other shards kept their host in the ring, so that no
 //! slot moved. `sim failover` judges the time that the move takes.
 
-use std::env::consts::ARCH;
 use std::fs;
 
 use harness::builder::RingBuilder;
-use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
 use harness::process::Process;
 use harness::serve::Serve;
-use harness::{http, skip};
+use harness::{http, tracer};
 use rustix::process::Signal;
 
 use super::{PATIENCE, counting, errors_until_served, expect_unnoticed, wait_replaced};
@@ -95,54 +93,15 @@ fn expect_named(node: &Serve, shard: u8) {
     node.wait_log(&[&words]);
 }
 
-/// Stops the thread of a shard until the result is dropped; `None` if this machine cannot. Perl calls
-/// ptrace, because in Rust that is unsafe code.
+/// Stops the thread of a shard until the result is dropped; `None` if this machine cannot.
 fn stop_thread(node: &Serve, shard: u8) -> Option<Process> {
-    let ptrace = match ARCH {
-        "x86_64" => "101",
-        "aarch64" | "riscv64" => "117",
-        _ => {
-            skip::because("the number of ptrace is not known for this processor");
-            return None;
-        }
-    };
     let name = format!("chordite-core-{shard}\n");
     let threads = fs::read_dir(format!("/proc/{}/task", node.process.pid())).expect("it runs");
     let thread = threads
         .flatten()
         .find(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|it| it == name));
     let id = thread.expect("the shard has a thread").file_name();
-    let mut tracer = Process::start(
-        &skip::find("perl")?,
-        &["-e", TRACER, ptrace, &id.to_string_lossy()],
-    );
-    deadline::until("the thread has stopped", secs(10), || {
-        (tracer.stdout() == "stopped" || tracer.status().is_some()).then_some(())
-    });
-    if tracer.status().is_some() {
-        skip::because(tracer.stderr());
-        return None;
-    }
-    Some(tracer)
+    tracer::is_allowed().then(|| tracer::stop_thread(&id.to_string_lossy()))
 }
-
-/// Stops the thread in a system call, as a disk would. Elsewhere it may hold a lock of another shard,
-/// which then stands still too, and is rightly named.
-const TRACER: &str = r#"
-    my ($ptrace, $thread) = map { $_ + 0 } @ARGV;
-    my ($seize, $interrupt, $continue, $all_threads) = (0x4206, 0x4207, 7, 0x40000000);
-    sub trace { syscall($ptrace, $_[0], $thread, 0, 0) == 0 or die "ptrace: $!\n" }
-    trace($seize);
-    while (1) {
-        trace($interrupt);
-        waitpid($thread, $all_threads);
-        open(my $call, "<", "/proc/$thread/syscall") or die "/proc/$thread/syscall: $!\n";
-        last if <$call> =~ /^\d/;
-        trace($continue);
-        select(undef, undef, undef, 0.001);
-    }
-    syswrite(STDOUT, "stopped");
-    sleep;
-"#;
 
 const VICTIM: usize = 2;
