@@ -114,7 +114,7 @@ pub(super) struct Operation {
     pub(super) lost_write: Option<LostWrite>,
     /// Whether its present attempt is in one run with others of its line.
     pub(super) is_chained: bool,
-    /// Whether it goes without followers, because the one before it has needed a third node.
+    /// Whether its line has had its followers refused on the way through a third node, or would have.
     pub(super) is_behind_detour: bool,
     /// Whether a later request of its line may have taken effect, so that it must not be sent again.
     pub(super) is_overtaken: bool,

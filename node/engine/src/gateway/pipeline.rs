@@ -165,13 +165,13 @@ impl Gateway {
     }
 
     /// The first operation of a line has reached its owner only through a third node. So the next one tries
-    /// alone, because its followers would be refused. One such refusal is wanted, because it makes a new host
-    /// claim the slot. After a relay, a read does not wait for the owner again.
+    /// alone, because its followers would be refused. Reads that a host passes on first risk one such
+    /// refusal, which makes a new host claim the slot. After a relay, a read does not wait for the owner again.
     #[cold]
     pub(super) fn note_detour(&mut self, index: u16) {
         let it = self.operations.at(index);
         let is_relayed = matches!(it.stage, Stage::Relay(_));
-        let goes_alone = is_relayed || it.is_chained || it.is_behind_detour;
+        let goes_alone = is_relayed || it.began_as_write() || it.is_chained || it.is_behind_detour;
         let next = it.line.and_then(|line| self.order.all(line).nth(1));
         let next = next.map(|it| self.operations.at(it));
         if let Some(next) = next.filter(|it| goes_alone && it.stage == Stage::Queue) {
