@@ -313,7 +313,8 @@ impl SlotState {
         let is_over = cx.is_due(self.gate.yields_until);
         if !self.learners.has_ready(has_records) {
             if is_over {
-                // A busy host is still at the claims before this one. It would spoil the next writes.
+                // The late claim of a successor that still claims other slots would leave the outcomes of
+                // new writes unknown.
                 let is_busy = |it| cx.host.reach.is_claiming(it, cx.now.mono);
                 let is_coming = self.learners.released().any(is_busy);
                 self.gate.yields_until = is_coming.then(|| cx.now.mono + HAND_OVER_PAUSE);

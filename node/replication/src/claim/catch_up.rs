@@ -13,7 +13,6 @@ use proto::peer::NodeName;
 
 use crate::host::Host;
 use crate::host::context::Context;
-use crate::host::reach::RETRY;
 use crate::message::{Request, Response};
 use crate::unhashed::Unhashed;
 
@@ -252,7 +251,7 @@ impl Learners {
     ) {
         for learner in self.0.iter_mut().filter(|it| it.is_ready(&has_records)) {
             if let Some(Unhashed(to)) = learner.to.take() {
-                (learner.until, learner.is_full) = (now + RETRY.max(host.urgent_timeout()), false);
+                (learner.until, learner.is_full) = (now + CLAIM_WAIT_MAX, false);
                 host.outbox
                     .reply(to, Response::Progress(term, Progress::Ready));
             }
@@ -272,3 +271,5 @@ impl Learner {
 }
 
 const REPEAT_PAUSE: Duration = Duration::from_secs(2);
+/// How long an owner expects the claim of a learner that it has released. Requests may wait for so long.
+const CLAIM_WAIT_MAX: Duration = Duration::from_secs(2);
