@@ -14,7 +14,7 @@ pub fn is_allowed() -> bool {
         return false;
     }
     let other = Process::start(Path::new("/bin/sleep"), &["60"]);
-    let arguments = [SCRIPT, "kill", &other.pid().to_string(), "0"];
+    let arguments = ["-I", SCRIPT, "stop", &other.pid().to_string(), "0"];
     let tried = Process::finish(Path::new(PYTHON), &arguments, secs(60));
     if tried.code != Some(0) {
         skip::because(&tried.stderr);
@@ -25,7 +25,7 @@ pub fn is_allowed() -> bool {
 /// Stops a thread in a system call, until the result is dropped.
 #[must_use]
 pub fn stop_thread(id: &str) -> Process {
-    let tracer = Process::start(Path::new(PYTHON), &[SCRIPT, "stop", id, "3600"]);
+    let tracer = Process::start(Path::new(PYTHON), &["-I", SCRIPT, "stop", id, "3600"]);
     deadline::until("the thread has stopped", secs(30), || {
         (tracer.stdout().trim() == "done").then_some(())
     });
