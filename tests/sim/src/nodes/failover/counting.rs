@@ -88,7 +88,11 @@ impl Clients {
     pub(super) fn run(&mut self, world: &mut World, time: Duration) -> Result<(), String> {
         let end = world.now() + time;
         while world.now() < end {
-            self.ask(world);
+            // The load grows with the ring. Otherwise a host could return before its first request,
+            // and would rightly work at the pace of an idle ring.
+            for _ in 0..(self.gateways.len() / GATEWAYS_PER_REQUEST).max(1) {
+                self.ask(world);
+            }
             self.pass_time(world)?;
         }
         Ok(())
@@ -241,6 +245,8 @@ fn key(number: usize) -> Key {
 }
 
 const COUNTERS: usize = 1_000;
+/// So many gateways together get one request after each pause.
+const GATEWAYS_PER_REQUEST: usize = 5;
 const LONG_KEYS: usize = 200;
 /// A request whose owner answers takes less time.
 const LONG_WAIT: Duration = Duration::from_millis(300);
