@@ -42,11 +42,15 @@ pub fn program(name: &str, args: &[&str]) -> Option<Finished> {
 #[must_use]
 pub fn has_module(name: &str) -> bool {
     let import = ["-c", &format!("import {name}")];
-    let Some(tried) = program("/usr/bin/python3", &import) else {
+    let Some(tried) = program(SYSTEM_PYTHON, &import) else {
         return false;
     };
     if tried.code != Some(0) {
-        because(format_args!("/usr/bin/python3 has no module {name}"));
+        because(format_args!("{SYSTEM_PYTHON} has no module {name}"));
     }
     tried.code == Some(0)
 }
+
+/// The first Python on `PATH` may be another one, which lacks the modules of Debian's packages.
+#[doc(hidden)]
+pub const SYSTEM_PYTHON: &str = "/usr/bin/python3";

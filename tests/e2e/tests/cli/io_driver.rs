@@ -8,7 +8,7 @@ use harness::certs::Authority;
 use harness::deadline::secs;
 use harness::process::Process;
 use harness::serve::{Plan, Serve};
-use harness::skip::has_module;
+use harness::skip::{SYSTEM_PYTHON, has_module};
 use harness::{binaries, dht, workdir};
 use serde_json::{Value, json};
 
@@ -55,7 +55,7 @@ fn a_generator_that_is_refused_io_uring_runs_on_epoll() {
         let run = format!("run -t {target} --protocol echo -w 0 -n 200 {pace} --out");
         let mut args = vec!["-c", WITHOUT_IO_URING, loadgen.to_str().unwrap()];
         args.extend(run.split(' ').chain(out.to_str()));
-        let finished = Process::finish("/usr/bin/python3".as_ref(), &args, secs(60));
+        let finished = Process::finish(SYSTEM_PYTHON.as_ref(), &args, secs(60));
         assert_eq!(finished.code, Some(0), "{}", finished.stderr);
         let summary = fs::read(out.join("summary.json")).unwrap();
         let summary: Value = serde_json::from_slice(&summary).unwrap();
@@ -85,7 +85,7 @@ fn start_without_io_uring(driver: &str) -> Option<Serve> {
     plan.has_log_file = false;
     plan.write(&Authority::create("driver"));
     let args = ["-c", WITHOUT_IO_URING];
-    Some(plan.start_under("/usr/bin/python3".as_ref(), &args))
+    Some(plan.start_under(SYSTEM_PYTHON.as_ref(), &args))
 }
 
 /// Becomes another program, to which a filter refuses the system call `io_uring_setup`.

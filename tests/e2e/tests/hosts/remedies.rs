@@ -108,7 +108,7 @@ fn a_start_waits_for_a_killed_node_that_is_slow_to_end() {
     }
     let hold = format!(
         "hold() {{ {} '{}' \"$@\"; }}",
-        tracer::PYTHON,
+        harness::skip::SYSTEM_PYTHON,
         tracer::SCRIPT
     );
     let steps = r#"

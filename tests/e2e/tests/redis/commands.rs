@@ -12,7 +12,7 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::resp::Client;
 use harness::rounds::sweep;
-use harness::skip::{has_module, program};
+use harness::skip::{SYSTEM_PYTHON, has_module, program};
 use redis::Value;
 
 use crate::redis::{connect, run};
@@ -471,6 +471,6 @@ fn redis_py_works() {
     }
     let node = RingBuilder::new(1).set(&["data_dir = data"]).single();
     let port = node.plan.resp().port().to_string();
-    let said = program("/usr/bin/python3", &["-c", PYTHON, &port]).expect("it is there");
+    let said = program(SYSTEM_PYTHON, &["-c", PYTHON, &port]).expect("it is there");
     assert_eq!(said.stdout, "ok\n", "{}", said.stderr);
 }

@@ -14,8 +14,6 @@ use harness::{binaries, http, ports, skip, workdir};
 
 use crate::redis::{connect, node_clients, run};
 
-const PYTHON: &str = "/usr/bin/python3";
-
 const PYTHON_PACKAGES: [&str; 8] = [
     "cachelib==0.17.2",
     "cashews==7.6.0",
@@ -50,7 +48,7 @@ pub(crate) fn fetch_python_packages(folder: &Path, packages: &[&str]) -> bool {
     let install = ["-m", "pip", "install", "--target", folder];
     let quiet = ["--quiet", "--disable-pip-version-check", "--no-compile"];
     let args = [&install[..], &quiet, packages].concat();
-    let fetched = Process::finish(Path::new(PYTHON), &args, secs(180));
+    let fetched = Process::finish(Path::new(skip::SYSTEM_PYTHON), &args, secs(180));
     let is_fetched = fetched.code == Some(0);
     let error = fetched.stderr;
     if !is_fetched {
@@ -81,7 +79,7 @@ fn assert_passes(interpreter: &str, name: &str, folder: &Path) {
 fn caches_and_locks_of_python_work_unchanged() {
     let folder = workdir::create("python-libraries");
     if fetch_python_packages(&folder, &PYTHON_PACKAGES) {
-        assert_passes(PYTHON, "caches.py", &folder);
+        assert_passes(skip::SYSTEM_PYTHON, "caches.py", &folder);
     }
 }
 

@@ -10,7 +10,7 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
-use harness::skip::{has_module, program};
+use harness::skip::{SYSTEM_PYTHON, has_module, program};
 use harness::{dht, http, workdir};
 use proto::slot::Slot;
 use redis::cluster::{ClusterClient, ClusterConnection, cluster_pipe};
@@ -335,7 +335,7 @@ fn follow_with_python(folder: &Path, kills_first: bool) {
     let [first, seed, last] = &ports;
     let start = |port: &str, what: &str| {
         let args = ["-c", PYTHON, port, last, what];
-        let client = Process::start_with("/usr/bin/python3".as_ref(), &args, |command| {
+        let client = Process::start_with(SYSTEM_PYTHON.as_ref(), &args, |command| {
             command.env("PYTHONPATH", folder);
         });
         expect(&client, "works");

@@ -8,7 +8,7 @@ use std::path::Path;
 use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::process::{Finished, Process};
-use harness::skip::{self, has_module, program};
+use harness::skip::{self, SYSTEM_PYTHON, has_module, program};
 use harness::{binaries, workdir};
 
 use crate::redis::{connect, run};
@@ -25,7 +25,7 @@ pub(crate) fn fetch(folder: &Path) -> bool {
     let site = format!("{folder}/site");
     let pip = |args: &[&str]| {
         let pip = ["-m", "pip", "--quiet", "--disable-pip-version-check"];
-        program("/usr/bin/python3", &[&pip[..], args].concat())
+        program(SYSTEM_PYTHON, &[&pip[..], args].concat())
     };
     let source = pip(&[
         "download",
@@ -74,7 +74,7 @@ fn pytest(folder: &Path, url: &str, protocol: &str) -> Finished {
     let rules = binaries::workspace_dir().join("tests/e2e/tests/redis/redis_py");
     let paths = [folder, &folder.join("site"), &rules];
     let paths = env::join_paths(paths).expect("folders without colons");
-    let tests = Process::start_with(Path::new("/usr/bin/python3"), &args, |command| {
+    let tests = Process::start_with(Path::new(SYSTEM_PYTHON), &args, |command| {
         command.current_dir(folder);
         command
             .env("PYTHONPATH", paths)

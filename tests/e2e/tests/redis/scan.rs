@@ -7,7 +7,7 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Finished;
 use harness::rounds::sweep;
-use harness::skip::{has_module, program};
+use harness::skip::{SYSTEM_PYTHON, has_module, program};
 use harness::{binaries, http, workdir};
 use proto::id::Id;
 use proto::key::Key;
@@ -91,10 +91,7 @@ fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
         // In the short sweep, the two libraries take turns.
         let is_even = node.index.is_multiple_of(2);
         if has_python && sweep(is_even, true) {
-            assert_printed(
-                program("/usr/bin/python3", &[&python, "plain", &port]),
-                &in_hex,
-            );
+            assert_printed(program(SYSTEM_PYTHON, &[&python, "plain", &port]), &in_hex);
         }
         if has_node && sweep(!is_even, true) {
             assert_printed(program("node", &[&script, &port]), &in_hex);
@@ -121,7 +118,7 @@ fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
     if has_python {
         assert_printed(
             program(
-                "/usr/bin/python3",
+                SYSTEM_PYTHON,
                 &[&python, "cluster", &cluster.port().to_string()],
             ),
             &in_hex,

@@ -14,7 +14,7 @@ use harness::ports;
 use harness::process::{Finished, Process};
 use harness::resp::Client;
 use harness::serve::{Plan, Serve};
-use harness::skip::{has_module, program};
+use harness::skip::{SYSTEM_PYTHON, has_module, program};
 
 /// A node whose clients have to use TLS.
 struct Secure {
@@ -97,7 +97,7 @@ fn clients_use_tls_and_those_without_it_are_told() {
         let port = secure.node.plan.resp().port().to_string();
         let cluster = secure.node.plan.cluster().port().to_string();
         let args = ["-c", PYTHON, &port, &secure.file("ca.pem"), &cluster];
-        let said = program("/usr/bin/python3", &args).expect("it was there");
+        let said = program(SYSTEM_PYTHON, &args).expect("it was there");
         assert_eq!(said.stdout, "ok\n", "{}", said.stderr);
     }
     let mut plain = Client::dial(secure.node.plan.resp());

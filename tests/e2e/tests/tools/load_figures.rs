@@ -7,7 +7,7 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::http;
 use harness::process::{self, Process};
-use harness::skip::{has_module, program};
+use harness::skip::{SYSTEM_PYTHON, has_module, program};
 use harness::{binaries, workdir};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -176,6 +176,6 @@ fn another_library_reads_the_same_percentiles() {
     ];
     let ended = Process::finish(&binaries::loadgen(), &args, secs(60));
     assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
-    let said = program("/usr/bin/python3", &["-c", PYTHON, &out]).expect("it was there");
+    let said = program(SYSTEM_PYTHON, &["-c", PYTHON, &out]).expect("it was there");
     assert_eq!(said.stdout, "ok\n", "{}", said.stderr);
 }
