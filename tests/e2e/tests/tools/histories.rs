@@ -124,13 +124,13 @@ fn connections_keep_their_order_while_a_clock_is_behind_and_links_are_late() {
 }
 
 #[test]
-#[ignore = "long: rings under faults for six minutes"]
+#[ignore = "long: rings under faults for about ten minutes"]
 fn two_thousand_histories_with_leased_reads_are_linearizable() {
     check_two_thousand_histories("leased", "confirmed");
 }
 
 #[test]
-#[ignore = "long: rings under faults for six minutes"]
+#[ignore = "long: rings under faults for about ten minutes"]
 fn two_thousand_histories_with_confirmed_reads_are_linearizable() {
     check_two_thousand_histories("confirmed", "leased");
 }
