@@ -133,8 +133,7 @@ const IDLE_FACTOR: usize = 4;
 const IDLE_STEP_PAUSE: Duration = Duration::from_micros(4);
 const STEP_PAUSE: Duration = Duration::from_micros(25);
 const EXCHANGE_PAUSE: Duration = Duration::from_micros(100);
-/// After a failure, each host also answers the claims of the others, which take over at the same time.
-const TAKEOVER_PAUSE: Duration = Duration::from_micros(700);
+const TAKEOVER_PAUSE: Duration = Duration::from_micros(350);
 /// A core has clients for so long after a request.
 const BUSY_TIME: Duration = Duration::from_millis(500);
 /// After an absence, the ring sends requests to a host again within this time.
