@@ -98,9 +98,9 @@ impl Leadership {
         matches!(self.role, Role::Claiming(_))
     }
 
-    /// Whether this host claims the slot, or is about to. One that has left it to a deputy is not.
+    /// Whether this host claims the slot, or is about to. One that leaves it to a deputy is not.
     pub(crate) fn is_taking_over(&self) -> bool {
-        self.is_claiming() || self.catch_up().is_some_and(|it| !it.is_delegated())
+        self.is_claiming() || self.catch_up().is_some_and(|it| !it.is_full)
     }
 
     /// Whether this host is more than a replica, or was until the last change of the ring.

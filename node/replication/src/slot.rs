@@ -709,6 +709,10 @@ impl SlotState {
 
     /// Other hosts have taken this one for down. If they were wrong, the writes in progress still end.
     pub(crate) fn handle_given_up(&mut self, cx: &mut Context<'_>) {
+        if cx.host.is_unreliable() && self.leadership.has_duty() {
+            // An interrupted claim would begin again at once. The catch-up asks another host to serve instead.
+            self.leadership.catch_up_first();
+        }
         if cx.stream.is_empty() {
             return self.handle_pause(cx);
         }

@@ -29,7 +29,7 @@ pub(crate) struct CatchUp {
     /// Whether the source has said that it serves.
     pub(crate) is_served: bool,
     /// Whether this host could not store the records, and whether a hanging disk or a probation was the reason.
-    is_full: bool,
+    pub(crate) is_full: bool,
     has_hung: bool,
 }
 
@@ -81,6 +81,17 @@ impl CatchUp {
     pub(crate) fn wait(&mut self, cx: &Context<'_>) {
         (self.is_asked, self.is_served) = (false, true);
         self.due = cx.now.mono + REPEAT_PAUSE;
+    }
+
+    /// The source has told this host to claim. Returns whether it declines, because it has become unreliable
+    /// since it asked: a host hears of its probation only some time after its stall.
+    pub(crate) fn decline(&mut self, cx: &mut Context<'_>) -> bool {
+        let declines = !self.is_full && cx.host.is_unreliable();
+        if declines {
+            (self.is_asked, self.due) = (false, cx.now.mono);
+            self.advance(cx);
+        }
+        declines
     }
 
     /// Asks another host. Returns false if none is left.

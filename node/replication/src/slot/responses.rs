@@ -149,7 +149,8 @@ impl SlotState {
         }
         self.leadership
             .hear_source(from, |catch_up| match response {
-                Response::Progress(_, Progress::Ready) | Response::Failed => false,
+                Response::Progress(_, Progress::Ready) => catch_up.decline(cx),
+                Response::Failed => false,
                 Response::Progress(_, Progress::Wait) => {
                     catch_up.wait(cx);
                     true

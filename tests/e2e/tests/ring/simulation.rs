@@ -119,6 +119,13 @@ fn a_host_that_keeps_stalling_holds_up_its_clients_only_twice() {
     assert!(ratio <= 2.5, "{ratio}");
 }
 
+/// Regression: a host with many slots was still taking them back at its second stall, and then claimed those
+/// that it had asked for.
+#[test]
+fn a_host_on_probation_declines_the_slots_that_it_has_asked_for_before() {
+    outlast_stalls(3);
+}
+
 /// Regression: each gateway counted the stalls itself, and in a large ring it missed some.
 #[test]
 #[ignore = "long: a large ring"]

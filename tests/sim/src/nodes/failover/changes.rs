@@ -91,16 +91,25 @@ impl Failover {
         for (event, victim, stalls) in [("silent", 1, 1), ("stalls", 2, 7)] {
             self.clients.gateways = (0..self.hosts).filter(|it| *it != victim).collect();
             self.observe(event, Promise::Stalls, |it| {
-                (0..stalls).try_for_each(|_| {
-                    it.world.pause(victim);
-                    it.run_for(STALL)?;
-                    it.world.resume(victim);
-                    it.run_for(STALL)
-                })
+                (1..=stalls).try_for_each(|count| it.stall(victim, count))
             });
             self.observe("back", Promise::Unnoticed, Self::settle);
         }
         self.clients.gateways.clear();
+    }
+
+    /// Lets a host stand still and then run, for the `count`-th time.
+    fn stall(&mut self, victim: usize, count: u32) -> Result<(), String> {
+        self.world.pause(victim);
+        self.run_for(STALL)?;
+        self.world.resume(victim);
+        self.run_for(STALL)?;
+        // The clients would meet a few such slots only by chance.
+        let core = self.world.core(victim, 0).expect("it runs");
+        match core.copies_report().served {
+            served @ 1.. if count >= 2 => Err(format!("a host on probation serves {served} slots")),
+            _ => Ok(()),
+        }
     }
 
     fn restart_all(&mut self, pause: Duration) -> Result<(), String> {
