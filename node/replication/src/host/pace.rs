@@ -29,6 +29,9 @@ struct Portion {
 pub(crate) enum Exchange {
     /// A claim, or the catch-up before it. It takes several round trips and syncs on each host of the group.
     Takeover,
+    /// A takeover from a host that is down. The other hosts take over their shares at the same time, so
+    /// each one also answers their claims.
+    Failover,
     Other,
 }
 
@@ -49,6 +52,14 @@ impl Pace {
     pub(crate) fn note_absence(&mut self, until: Duration) {
         if self.busy_until > Duration::ZERO {
             self.note_clients(until + RETURN_TIME);
+        }
+    }
+
+    /// A portion that was `due` begins. If it is very late, the core has stood still, and has yet to look for
+    /// requests.
+    pub(crate) fn note_delay(&mut self, due: Duration, now: Duration) {
+        if self.has_clients(due) && now > due + BUSY_TIME {
+            self.note_absence(now);
         }
     }
 
@@ -89,6 +100,7 @@ impl Pace {
         if self.has_clients(now) && self.allows_exchange(now) {
             let pause = match exchange {
                 Exchange::Takeover => TAKEOVER_PAUSE,
+                Exchange::Failover => FAILOVER_PAUSE,
                 Exchange::Other => EXCHANGE_PAUSE,
             };
             self.prolong(pause, now).exchanges += 1;
@@ -134,6 +146,7 @@ const IDLE_STEP_PAUSE: Duration = Duration::from_micros(4);
 const STEP_PAUSE: Duration = Duration::from_micros(25);
 const EXCHANGE_PAUSE: Duration = Duration::from_micros(100);
 const TAKEOVER_PAUSE: Duration = Duration::from_micros(350);
+const FAILOVER_PAUSE: Duration = Duration::from_micros(800);
 /// A core has clients for so long after a request.
 const BUSY_TIME: Duration = Duration::from_millis(500);
 /// After an absence, the ring sends requests to a host again within this time.
@@ -188,6 +201,18 @@ mod tests {
         pace.note_clients(woken);
         pace.note_absence(woken * 2);
         assert_eq!(portion(pace, Some(Exchange::Other), woken * 2).0, 16);
+    }
+
+    /// Regression: the timers ran before the notice of the stall had arrived, at the pace of an idle host.
+    #[test]
+    fn work_that_a_stall_has_interrupted_goes_on_slowly() {
+        let other = Some(Exchange::Other);
+        for (due, steps) in [(Duration::ZERO, 16), (BUSY_TIME, 256)] {
+            let (pace, woken) = (&mut Pace::new(16_384), BUSY_TIME * 3);
+            pace.note_clients(Duration::ZERO);
+            pace.note_delay(due, woken);
+            assert_eq!(portion(pace, other, woken).0, steps);
+        }
     }
 
     #[test]

@@ -128,6 +128,13 @@ impl Placement {
         self.view.owner_of(&slot.position()).is_some()
     }
 
+    /// Whether a virtual node that the ring has lost was nearer to a slot than this host.
+    pub(crate) fn follows_lost(&self, slot: Slot) -> bool {
+        let (position, own) = (slot.position(), self.own_distance(slot));
+        self.lost()
+            .any(|peer| Some(position.distance_to(&peer.id())) < own)
+    }
+
     /// The nearest virtual node of another host for which `is_meant` returns true.
     pub(crate) fn other(&self, slot: Slot, is_meant: impl Fn(&Peer) -> bool) -> Option<&Peer> {
         self.view.closest_following(&slot.position(), is_meant)
@@ -561,6 +568,7 @@ mod tests {
         let slot = Slot::all().find(is_inherited).expect("its arc has a slot");
         assert_eq!(world.numbers(&places.replicas(slot)), [1, 2]);
         assert_eq!(world.substitutes(&places, slot), [2]);
+        assert!(places.follows_lost(slot) && !places.follows_lost(world.slot()));
     }
 
     #[test]

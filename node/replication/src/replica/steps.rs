@@ -127,6 +127,9 @@ impl Replica {
 
     /// Works off as much of the backlog as the pace allows, and plans the next portion.
     pub(super) fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
+        if let Some(due) = self.host.scheduler.due {
+            self.host.scheduler.pace.0.note_delay(due, now.mono);
+        }
         self.host.scheduler.due = loop {
             let scheduler = &mut self.host.scheduler;
             let is_checking = !self.partner_check.slots.is_empty();
@@ -199,13 +202,15 @@ impl Replica {
         input(state, &mut cx);
         state.advance(&mut cx);
         // A host that is alone asks only hosts that are away, which costs the ring nothing.
-        let exchange = match state.leadership.is_taking_over() && cx.host.placement.has_others() {
-            true => Exchange::Takeover,
-            false => Exchange::Other,
-        };
+        let is_takeover = state.leadership.is_taking_over() && cx.host.placement.has_others();
         self.host.scheduler.end_step();
         self.reindex(slot, copies, now);
         if privilege == Privilege::None && self.slots.is_in_progress(slot) {
+            let exchange = match is_takeover {
+                true if self.places().follows_lost(slot) => Exchange::Failover,
+                true => Exchange::Takeover,
+                false => Exchange::Other,
+            };
             self.host.work.0.exchanges += 1;
             self.host.scheduler.pace.0.note_exchange(exchange, now.mono);
         }
