@@ -86,9 +86,11 @@ impl CatchUp {
     /// The source has told this host to claim. Returns whether it declines, because it has become unreliable
     /// since it asked: a host hears of its probation only some time after its stall.
     pub(crate) fn decline(&mut self, cx: &mut Context<'_>) -> bool {
-        let declines = !self.is_full && cx.host.is_unreliable();
+        // A source that was asked to serve and has never done so is not able to.
+        let may_serve = self.is_served || !self.is_full;
+        let declines = may_serve && cx.host.is_unreliable();
         if declines {
-            (self.is_asked, self.due) = (false, cx.now.mono);
+            (self.is_asked, self.is_served, self.due) = (false, false, cx.now.mono);
             self.advance(cx);
         }
         declines

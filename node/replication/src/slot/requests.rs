@@ -403,10 +403,6 @@ impl SlotState {
         let is_nearer =
             || placement.distance(cx.slot, from, vnode) < placement.own_distance(cx.slot);
         let progress = if let Some(lacks) = lacks.filter(|_| is_nearer()) {
-            if lacks == Lack::Room && self.learners.released().any(|it| it == from) {
-                // The claim for which the requests wait will not come.
-                self.gate.yields_until = self.gate.yields_until.min(Some(cx.now.mono));
-            }
             self.learners.add((from, to), lacks, is_full, cx.now.mono);
             if lacks == Lack::Nothing && cx.stream.is_empty() {
                 // This step already tells the learner to claim.
