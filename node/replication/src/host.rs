@@ -62,6 +62,8 @@ pub(crate) struct Host {
     /// Whether this host leaves the ring or has left it, and whether it will not come back.
     pub(crate) is_leaving: bool,
     pub(crate) is_gone: bool,
+    /// Whether it leaves on purpose. It finishes its writes before it counts as leaving.
+    pub(crate) is_retired: bool,
     /// The ticket of the last standing that was set.
     pub(crate) ticket: u64,
     /// See [`crate::DoubtReport`].
@@ -92,6 +94,7 @@ impl Host {
             is_merging: false,
             is_leaving: false,
             is_gone: false,
+            is_retired: false,
             ticket: 0,
             presumed: 0,
             given_up: 0,

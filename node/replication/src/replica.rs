@@ -48,8 +48,7 @@ pub struct Replica {
     host: Host,
     slots: Slots,
     receipts: Receipts,
-    /// Whether this host has left the ring on purpose, and whether it had no records then.
-    is_retired: bool,
+    /// Whether this host had no records when it left the ring.
     was_empty: bool,
     /// This host leaves when its writes are answered, and at this time at the latest.
     leaves_by: Option<Duration>,
@@ -79,7 +78,6 @@ impl Replica {
             host: Host::new(config, placement, Scheduler::new(&slots)),
             slots: Slots::new(slots),
             receipts: Receipts::default(),
-            is_retired: false,
             was_empty: false,
             leaves_by: None,
             told: BTreeSet::new(),
@@ -174,10 +172,10 @@ impl Replica {
         let host = &mut self.host;
         host.is_new |= !host.placement.is_member();
         // A host that has left remembers its neighbours, because they take over its records.
-        if host.is_leaving && (view.own.is_empty() || self.is_retired && view.hops.is_empty()) {
+        if host.is_leaving && (view.own.is_empty() || host.is_retired && view.hops.is_empty()) {
             return;
         }
-        let is_back = is_member && host.is_leaving && !self.is_retired;
+        let is_back = is_member && host.is_leaving && !host.is_retired;
         if !host
             .placement
             .set_view(view, now.mono + host.config.repair_delay)

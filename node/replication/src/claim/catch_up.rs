@@ -83,12 +83,12 @@ impl CatchUp {
         self.due = cx.now.mono + REPEAT_PAUSE;
     }
 
-    /// The source has told this host to claim. Returns whether it declines, because it has become unreliable
+    /// The source has told this host to claim. Returns whether it declines, because it has begun to stay away
     /// since it asked: a host hears of its probation only some time after its stall.
     pub(crate) fn decline(&mut self, cx: &mut Context<'_>) -> bool {
         // A source that was asked to serve and has never done so is not able to.
         let may_serve = self.is_served || !self.is_full;
-        let declines = may_serve && cx.host.is_unreliable();
+        let declines = may_serve && cx.host.stays_away();
         if declines {
             (self.is_asked, self.is_served, self.due) = (false, false, cx.now.mono);
             self.advance(cx);

@@ -403,6 +403,11 @@ impl SlotState {
         let is_nearer =
             || placement.distance(cx.slot, from, vnode) < placement.own_distance(cx.slot);
         let progress = if let Some(lacks) = lacks.filter(|_| is_nearer()) {
+            let declines = lacks == Lack::Room && self.learners.released().any(|it| it == from);
+            // Requests need not wait for its claim, unless the gate is closed for another reason too.
+            if declines && self.learners.hosts().count() == 1 && !cx.host.is_retired {
+                self.gate.yields_until = self.gate.yields_until.min(Some(cx.now.mono));
+            }
             self.learners.add((from, to), lacks, is_full, cx.now.mono);
             if lacks == Lack::Nothing && cx.stream.is_empty() {
                 // This step already tells the learner to claim.
