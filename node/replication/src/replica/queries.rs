@@ -103,13 +103,6 @@ impl Replica {
         self.host.work.0
     }
 
-    /// Whether background work waits for its portion.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn has_backlog(&self) -> bool {
-        self.host.scheduler.due.is_some()
-    }
-
     /// The ticket of the last standing that was set.
     #[doc(hidden)]
     pub const fn ticket(&self) -> u64 {

@@ -281,11 +281,6 @@ impl Failover {
         for (event, spared) in [("hang all", None), ("hang most", Some(spared))] {
             let victims = Vec::from_iter((0..self.hosts).filter(|it| Some(*it) != spared));
             self.observe(event, Promise::Outage, |it| {
-                // A ring is in sync while a host that was cut off still offers its empty slots. Their owners
-                // then claim them again, which would look like a slot that was given up.
-                it.run_until("no host has a backlog", |it| {
-                    it.world.cores().all(|core| !core.replica().has_backlog())
-                })?;
                 it.set_stuck(&victims, true);
                 it.run_for(HANG)?;
                 it.last()?;
