@@ -15,6 +15,7 @@ use proto::chord::invariant::is_ideal;
 use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
 use proto::peer::RingParams;
+use proto::slot::Slot;
 use storage::wal::settings::SyncPolicy;
 
 use self::counting::{Clients, Results};
@@ -281,13 +282,16 @@ impl Failover {
         for (event, spared) in [("hang all", None), ("hang most", Some(spared))] {
             let victims = Vec::from_iter((0..self.hosts).filter(|it| Some(*it) != spared));
             self.observe(event, Promise::Outage, |it| {
+                let served = Vec::from_iter(it.world.cores().map(|core| it.undisputed_slots(core)));
                 it.set_stuck(&victims, true);
                 it.run_for(HANG)?;
                 it.last()?;
                 let may_move = spared.is_some() && !it.world.setup.doubt.needs_majority;
-                let is_kept =
-                    |core: &Core| !core.replica().is_disk_hung() || core.replica().is_whole();
-                let has_moved = !it.world.cores().all(is_kept);
+                let is_kept = |(core, slots): (&Core, Vec<Slot>)| {
+                    let replica = core.replica();
+                    !replica.is_disk_hung() || slots.into_iter().all(|it| replica.is_serving(it))
+                };
+                let has_moved = !it.world.cores().zip(served).all(is_kept);
                 it.set_stuck(&victims, false);
                 match has_moved && !may_move {
                     true => Err("a host has given up slots without a majority".into()),
@@ -296,6 +300,18 @@ impl Failover {
             });
             self.observe("thaw all", Promise::DiskFailover, Self::settle);
         }
+    }
+
+    /// The slots that a core serves, except those in which another host has a later term. A host that has
+    /// served as a minority goes on offering such copies after the ring is in sync, if they are empty. The
+    /// owner then claims the slot again, and that claim waits for the disks.
+    fn undisputed_slots(&self, core: &Core) -> Vec<Slot> {
+        let is_undisputed = |slot: &Slot| {
+            let term = |it: &Core| it.shard().standing(*slot).term;
+            self.world.cores().all(|other| term(other) <= term(core))
+        };
+        let served = Slot::all().filter(|it| core.replica().is_serving(*it));
+        served.filter(is_undisputed).collect()
     }
 
     fn set_stuck(&mut self, nodes: &[usize], is_stuck: bool) {
