@@ -404,7 +404,7 @@ impl SlotState {
             || placement.distance(cx.slot, from, vnode) < placement.own_distance(cx.slot);
         let progress = if let Some(lacks) = lacks.filter(|_| is_nearer()) {
             let declines = lacks == Lack::Room && self.learners.released().any(|it| it == from);
-            // Requests need not wait for its claim, unless the gate is closed for another reason too.
+            // Requests need not wait for the learner's claim, unless the gate has another reason to be closed.
             if declines && self.learners.hosts().count() == 1 && !cx.host.is_retired {
                 self.gate.yields_until = self.gate.yields_until.min(Some(cx.now.mono));
             }

@@ -184,6 +184,18 @@ fn a_refused_probe_is_not_sent_again() {
     assert!(!story.serves(0) && !is_probing(&story));
 }
 
+/// Regression: host 1 held its requests for a `reach_timeout`, although host 0 had said that it would not claim.
+#[test]
+fn an_owner_serves_again_at_once_when_its_successor_declines() {
+    let mut story = Story::reading(plan::Reads::BySlot, &[0]);
+    story.take(&[Start(0)]).unwrap();
+    story.run_until(|it| !it.serves(1)).unwrap();
+    // Host 0 finds its disk full before it hears that it may claim.
+    story.take(&[Step::Stall(0), Sync(0)]).unwrap();
+    story.run(|_, _| true).unwrap();
+    assert!(story.serves(1) && !story.serves(0));
+}
+
 /// Takes given steps, and checks each state.
 struct Script {
     cast: Cast,
