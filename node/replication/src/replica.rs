@@ -540,10 +540,27 @@ impl Replica {
     /// Compares all copies now.
     pub fn compare_all(&mut self, now: Now) {
         for slot in self.slots.select(|it| it.leadership.is_leading()) {
-            self.slots.get_mut(slot).compare_at = Some(now.mono);
-            self.slots.plan(slot, now.mono);
-            self.wake_by(Some(now.mono));
+            self.compare_at(slot, now.mono);
         }
+    }
+
+    /// This host has refused a claim without reading it. The other copies may have accepted it, so an owner
+    /// asks them when the claim has had its time. Otherwise only its next write would find that out, and fail.
+    #[doc(hidden)]
+    pub fn handle_refused_claim(&mut self, slot: Slot, now: Now) {
+        if self
+            .slots
+            .get(slot)
+            .is_some_and(|it| it.leadership.is_complete())
+        {
+            self.compare_at(slot, now.mono + self.host.config.reach_timeout);
+        }
+    }
+
+    fn compare_at(&mut self, slot: Slot, at: Duration) {
+        self.slots.get_mut(slot).compare_at = Some(at);
+        self.slots.plan(slot, at);
+        self.wake_by(Some(at));
     }
 
     /// When the timers are due, in monotonic time.

@@ -51,6 +51,7 @@ impl Core {
         // host, a ring that serves minorities would have two owners of the slot.
         let is_apart =
             self.shuts_out(sender.name) && !self.peers.is_returning(sender.name, self.now.mono);
+        let is_claim = matches!(request, Request::Claim { .. });
         let refusal = if is_apart {
             // These answers let the sender go on without this host, whereas `Follows` would stop it.
             match request {
@@ -64,7 +65,7 @@ impl Core {
         } else if matches!(&request, Request::Store { records, .. } if !are_in_slot(records, slot))
         {
             Response::Failed
-        } else if matches!(request, Request::Claim { .. }) && self.shields_owner(sender) {
+        } else if is_claim && self.shields_owner(sender) {
             let host = self.config.name.clone();
             Response::Follows { host }
         } else if self.clock.state() != ClockState::Comparing {
@@ -74,6 +75,9 @@ impl Core {
         } else {
             Response::Failed
         };
+        if is_claim {
+            self.owner.replica.handle_refused_claim(slot, self.now);
+        }
         let refusal = Message::CopiesReply(refusal.into_wire().0);
         self.outbox.reply(sender.reply, &refusal);
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::codec::{self, kind};
+use proto::frame::Frame;
 use proto::key::Key;
 use proto::mark::Term;
 use proto::message::copies::{Ask, Reply};
@@ -357,10 +358,13 @@ fn message(frames: &[u8]) -> Message<'_> {
     let mut frames = codec::frames(frames);
     let (first, next) = (frames.next(), frames.next());
     assert!(next.is_none(), "one frame is expected");
-    let frame = first.expect("a frame").expect("the frame is whole");
+    decode(&first.expect("a frame").expect("the frame is whole"))
+}
+
+fn decode<'a>(frame: &Frame<'a>) -> Message<'a> {
     let decoded = match frame.header.kind {
-        kind::RANKED_REPLY => {
-            codec::decode_ranked(&params(), kind::RANKED_REPLY, frame.body).map(|(_, it)| it)
+        kind @ (kind::RANKED_ASK | kind::RANKED_REPLY) => {
+            codec::decode_ranked(&params(), kind, frame.body).map(|(_, it)| it)
         }
         kind => codec::decode(&params(), kind, frame.body),
     };
@@ -387,46 +391,74 @@ fn a_notify_in_the_name_of_another_node_closes_the_link() {
 fn a_host_that_is_down_deposes_no_owner() {
     for mut net in rings(3, 1) {
         let key = (0..).map(key).find(|it| owns(&net, 1, it)).expect("a key");
-        let is_held = |net: &mut TestNet, node, counter| {
-            let at_ms = net.now().wall_ms;
-            let claim = Ask::Claim {
-                member: 0,
-                clock: 0,
-                at_ms,
-            };
-            let id = RequestId::of(0, TAG_COPIES, key.slot().number(), 1);
-            let mut frame = Vec::new();
-            let term = Term { counter, tie: 0 };
-            let mandate = Mandate {
-                term,
-                clock: 0,
-                origin: None,
-            };
-            let claim = Message::CopiesAsk(Ask::InTerm(mandate, Box::new(claim)));
-            if net.plan().needs_majority {
-                frame = codec::encode_ranked(id, Default::default(), &claim);
-            } else {
-                codec::encode(&mut frame, id, &claim);
-            }
-            net.inject((node, 0), &name(1), Role::Node, &frame);
-            match message(&net.take_replies()) {
-                Message::CopiesReply(
-                    Reply::Held { .. } | Reply::Group(GroupReply::Held { .. }),
-                ) => true,
-                Message::CopiesReply(Reply::Follows { .. }) => false,
-                other => panic!("{other:?}"),
-            }
-        };
         assert_eq!(
-            [0, 2].map(|node| is_held(&mut net, node, 1 << 60)),
+            [0, 2].map(|node| is_held(&mut net, node, key, 1 << 60)),
             [true; 2]
         );
         net.kill(1);
         net.ask((0, 0), Request::get(key), 5_100);
         assert_eq!(
-            [0, 2].map(|node| is_held(&mut net, node, 1 << 61)),
+            [0, 2].map(|node| is_held(&mut net, node, key, 1 << 61)),
             [false; 2]
         );
+    }
+}
+
+/// Regression: the owner did not notice that a host which it counted as down had won the slot with another
+/// one. Its next write had an unknown outcome, long after that host had failed.
+#[test]
+fn an_owner_that_has_refused_a_claim_checks_its_term_with_the_other_copies() {
+    for mut net in [Plan::new(3, 1), Plan::without_init(3, 1)].map(Plan::found) {
+        let key = (0..).map(key).find(|it| owns(&net, 1, it)).expect("a key");
+        net.kill(1);
+        net.ask((0, 0), Request::get(key), 5_100);
+        net.run(5_000);
+        let owner = if owns(&net, 0, &key) { 0 } else { 2 };
+        assert!(!is_held(&mut net, owner, key, 1 << 60));
+        net.skip(config(0, 0, 1, &[]).copies.reach_timeout);
+        net.run_timers();
+        let mut compared = Vec::new();
+        while let Some(sent) = net.take_frame() {
+            for frame in codec::frames(&sent.frames).map(Result::unwrap) {
+                if let Message::CopiesAsk(Ask::InTerm(_, ask)) = decode(&frame)
+                    && matches!(*ask, Ask::Compare { .. })
+                {
+                    compared.push((sent.from, frame.header.request.instance()));
+                }
+            }
+        }
+        assert!(
+            compared.contains(&(owner, key.slot().number())),
+            "{compared:?}"
+        );
+    }
+}
+
+/// Whether a node follows host 1 when that claims the slot of a key.
+fn is_held(net: &mut TestNet, node: usize, key: Key, counter: u64) -> bool {
+    let id = RequestId::of(0, TAG_COPIES, key.slot().number(), 1);
+    let mandate = Mandate {
+        term: Term { counter, tie: 0 },
+        clock: 0,
+        origin: None,
+    };
+    let claim = Ask::Claim {
+        member: 0,
+        clock: 0,
+        at_ms: net.now().wall_ms,
+    };
+    let claim = Message::CopiesAsk(Ask::InTerm(mandate, Box::new(claim)));
+    let mut frame = Vec::new();
+    if net.plan().needs_majority {
+        frame = codec::encode_ranked(id, Default::default(), &claim);
+    } else {
+        codec::encode(&mut frame, id, &claim);
+    }
+    net.inject((node, 0), &name(1), Role::Node, &frame);
+    match message(&net.take_replies()) {
+        Message::CopiesReply(Reply::Held { .. } | Reply::Group(GroupReply::Held { .. })) => true,
+        Message::CopiesReply(Reply::Follows { .. }) => false,
+        other => panic!("{other:?}"),
     }
 }
 
