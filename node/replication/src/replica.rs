@@ -545,7 +545,8 @@ impl Replica {
     }
 
     /// This host has refused a claim without reading it. The other copies may have accepted it, so an owner
-    /// asks them when the claim has had its time. Otherwise only its next write would find that out, and fail.
+    /// compares with them `reach_timeout` after the last attempt. Otherwise only its next write would find out
+    /// that it is deposed, and would have an unknown outcome.
     #[doc(hidden)]
     pub fn handle_refused_claim(&mut self, slot: Slot, now: Now) {
         if self
