@@ -287,9 +287,11 @@ impl Failover {
                 it.run_for(HANG)?;
                 it.last()?;
                 let may_move = spared.is_some() && !it.world.setup.doubt.needs_majority;
-                let is_kept = |(core, slots): (&Core, Vec<Slot>)| {
+                let is_kept = |(core, slots): (&Core, Option<Vec<Slot>>)| {
                     let replica = core.replica();
-                    !replica.is_disk_hung() || slots.into_iter().all(|it| replica.is_serving(it))
+                    !replica.is_disk_hung()
+                        || replica.is_whole()
+                        || slots.is_some_and(|it| it.into_iter().all(|it| replica.is_serving(it)))
                 };
                 let has_moved = !it.world.cores().zip(served).all(is_kept);
                 it.set_stuck(&victims, false);
@@ -302,16 +304,17 @@ impl Failover {
         }
     }
 
-    /// The slots that a core serves, except those in which another host has a later term. A host that has
-    /// served as a minority goes on offering such copies after the ring is in sync, if they are empty. The
-    /// owner then claims the slot again, and that claim waits for the disks.
-    fn undisputed_slots(&self, core: &Core) -> Vec<Slot> {
+    /// If another host has a later term in some slots that a core serves, this returns the core's other slots.
+    /// A host that has served as a minority goes on offering such copies after the ring is in sync, if they
+    /// are empty. The owner then claims the slot again, and that claim waits for the disks.
+    fn undisputed_slots(&self, core: &Core) -> Option<Vec<Slot>> {
         let is_undisputed = |slot: &Slot| {
             let term = |it: &Core| it.shard().standing(*slot).term;
             self.world.cores().all(|other| term(other) <= term(core))
         };
         let served = Slot::all().filter(|it| core.replica().is_serving(*it));
-        served.filter(is_undisputed).collect()
+        let (undisputed, disputed): (Vec<_>, Vec<_>) = served.partition(is_undisputed);
+        (!disputed.is_empty() && !self.world.setup.doubt.needs_majority).then_some(undisputed)
     }
 
     fn set_stuck(&mut self, nodes: &[usize], is_stuck: bool) {
