@@ -10,6 +10,7 @@ use storage::shard::{Shard, WriteError};
 use storage::slice::Slice;
 use storage::store::record::{Record, is_expired};
 use storage::store::{KeyRange, Probe, digest_of};
+use storage::wal::log::AppendError;
 use storage::wal::names::Lsn;
 
 /// The records of a core, as the copies see them. The provided methods walk the whole slot, and
@@ -208,6 +209,12 @@ pub trait Copies {
         false
     }
 
+    /// The reason why the log is sure to refuse a delete or a value now, if it is.
+    #[doc(hidden)]
+    fn refusal_of(&self, _is_delete: bool) -> Option<AppendError> {
+        None
+    }
+
     /// Whether the log takes no standings, for a reason that lasts.
     fn is_stuck(&self) -> bool {
         false
@@ -345,6 +352,10 @@ impl Copies for Shard {
 
     fn is_full(&self) -> bool {
         self.is_full()
+    }
+
+    fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
+        self.refusal_of(is_delete)
     }
 
     fn is_stuck(&self) -> bool {

@@ -408,6 +408,7 @@ impl Repair {
             return Ok(());
         }
         if self.protocol.ranks_copies() {
+            mirror::check_room(records, cx)?;
             mirror::begin_change(0, cx)?;
         }
         if way != Way::Merge {

@@ -490,6 +490,16 @@ impl Shard {
         }
     }
 
+    /// Like [`Shard::refusal`], for a delete that fits into the log's reserve or for a value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
+        match &self.backing {
+            Backing::Open(log) => log.refusal_of(is_delete),
+            _ => None,
+        }
+    }
+
     /// Whether the disk has no more work, and every appended record is durable or was dropped.
     #[must_use]
     pub fn is_log_at_rest(&self) -> bool {

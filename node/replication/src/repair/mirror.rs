@@ -15,6 +15,16 @@ use crate::host::context::Context;
 use crate::output::Output;
 use crate::rules::ranked;
 
+/// Fails if the log would take none of these records. The copy then has to stay whole: it has not changed,
+/// and a claim may need it when the host that has the records fails.
+pub(crate) fn check_room(records: &[&Copied], cx: &Context<'_>) -> Result<(), WriteError> {
+    let has_delete = records.iter().any(|it| it.value.is_none());
+    match cx.copies.refusal_of(has_delete) {
+        Some(error) if !records.is_empty() => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
 /// Call this before any change other than the slot's next write. The copy has acknowledged no write
 /// above `position`, which may still be on its way to the disk.
 pub(crate) fn begin_change(position: u64, cx: &mut Context<'_>) -> Result<(), WriteError> {

@@ -672,7 +672,8 @@ pub(super) fn take_repair(records: &[Copied], expected: Rank, cx: &mut Context<'
     };
     let records = Vec::from_iter(records.iter().filter(is_new));
     let stays_whole = is_in_sync && !records.iter().any(|it| mirror::changes_value(it, cx));
-    (stays_whole || admit_repair(expected, cx)) && mirror::replace(records, false, cx).is_ok()
+    (stays_whole || mirror::check_room(&records, cx).is_ok() && admit_repair(expected, cx))
+        && mirror::replace(records, false, cx).is_ok()
 }
 
 /// Makes the copy partial, unless the owner relies on it and so has to hear of the change first.

@@ -316,7 +316,7 @@ impl Log {
 
     /// Like [`Log::refusal`], but a delete needs no room for another segment.
     #[cold]
-    fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
+    pub(crate) fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
         let has_room = is_delete && self.is_full() && self.stall.is_none();
         self.refusal().filter(|_| !has_room)
     }

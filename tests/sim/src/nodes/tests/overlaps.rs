@@ -19,6 +19,14 @@ fn a_majority_serves_all_slots_soon_after_the_first_of_two_hangs() {
     Trial::new(0, 1, 1_200).play(&[(0, A), (7, B), (11, A)], [Fault::Hang; 2]);
 }
 
+/// Regression: an owner whose disk had dropped a write marked its copy as partial, in order to fetch that write
+/// from a replica. It could store nothing, but the slot was in doubt for as long as that replica's disk hung.
+#[test]
+fn a_copy_on_a_full_disk_stays_whole_until_it_can_be_repaired() {
+    let order = &[(0, A), (8, B), (10, C), (14, A), (16, B)];
+    Trial::new(17, 2, 2_400).play(order, [Fault::Hang, Fault::FullDisk]);
+}
+
 #[test]
 #[ignore = "long: every order of every two faults"]
 fn a_majority_serves_all_slots_soon_after_any_overlap() {
