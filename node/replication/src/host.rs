@@ -13,7 +13,7 @@ pub(crate) mod room;
 pub(crate) mod scheduler;
 pub(crate) mod window;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
 use crate::message::{Request, Round};
 use crate::output::Output;
+use crate::repair::mirror::FirstChange;
 use crate::report::WorkCounts;
 use crate::rounds::Rounds;
 use crate::rounds::promises::Promises;
@@ -47,6 +48,8 @@ pub(crate) struct Host {
     pub(crate) floors: Unhashed<Floors>,
     /// Large slots with stale records that are still to be set aside.
     pub(crate) setting_aside: BTreeSet<Slot>,
+    /// The copies that have lately become partial, in the order of the log.
+    pub(crate) first_changes: Unhashed<VecDeque<FirstChange>>,
     pub(crate) scheduler: Scheduler,
     pub(crate) outbox: Outbox,
     pub(crate) rounds: Rounds,
@@ -83,6 +86,7 @@ impl Host {
             reach: Reach::default(),
             floors: Unhashed::default(),
             setting_aside: BTreeSet::new(),
+            first_changes: Unhashed::default(),
             scheduler,
             outbox: Outbox::default(),
             rounds: Rounds::default(),

@@ -487,10 +487,17 @@ impl Replica {
     /// The log has dropped all records from this lsn on.
     pub fn handle_dropped(&mut self, from: Lsn, copies: &mut impl Copies, now: Now) {
         let kept = Lsn(from.0.saturating_sub(1));
+        // This comes before any step, which could append records with the lsns of the dropped ones.
+        let changes = std::mem::take(&mut self.host.first_changes.0);
+        for change in &changes {
+            let (_, mut cx) = self.slots.open(change.slot, &mut self.host, copies, now);
+            change.handle_dropped(kept, &mut cx);
+        }
         self.refuse_receipts(kept, copies);
         let has_lost = |slot: &Slot| self.last_unconfirmed(*slot) > Some(kept);
         let mut slots = BTreeSet::from_iter(self.slots.writing.iter().filter(has_lost));
         slots.extend(self.slots.select(|it| it.disk_wait(kept).is_some()));
+        slots.extend(changes.iter().map(|it| it.slot));
         self.step_each(slots.into_iter().collect(), copies, now, |state, cx| {
             state.handle_dropped(kept, cx);
         });

@@ -5,11 +5,14 @@
 
 use proto::key::Key;
 use proto::message::copies::Copied;
+use proto::rank::Rank;
+use proto::slot::Slot;
 use storage::shard::WriteError;
 use storage::store::Eviction;
 use storage::store::copied::{copy_of, record_of};
 use storage::store::record::{Record, is_expired};
 use storage::wal::log::AppendError;
+use storage::wal::names::Lsn;
 
 use crate::host::context::Context;
 use crate::output::Output;
@@ -32,9 +35,42 @@ pub(crate) fn begin_change(position: u64, cx: &mut Context<'_>) -> Result<(), Wr
         return Ok(());
     };
     cx.log_rank(Some(ranked::partial(rank, position)));
-    match cx.copies.flush_standings() {
-        true => Ok(()),
-        false => Err(AppendError::Busy.into()),
+    if !cx.copies.flush_standings() {
+        return Err(AppendError::Busy.into());
+    }
+    // A write that is still on its way would leave it open which position the records have.
+    if rank.is_whole() && position <= rank.position && !cx.copies.is_storing(cx.slot) {
+        let changes = &mut cx.host.first_changes.0;
+        // Only records that still wait for the disk can be dropped.
+        while changes
+            .front()
+            .is_some_and(|it| !cx.copies.is_storing(it.slot))
+        {
+            changes.pop_front();
+        }
+        changes.push_back(FirstChange {
+            slot: cx.slot,
+            rank,
+            after: cx.copies.appended(),
+        });
+    }
+    Ok(())
+}
+
+/// A whole copy that has become partial. All of its changes follow the lsn `after`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct FirstChange {
+    pub(crate) slot: Slot,
+    rank: Rank,
+    after: Lsn,
+}
+
+impl FirstChange {
+    /// The log has dropped the records after `kept`. If that covers all changes, the copy is whole again.
+    pub(crate) fn handle_dropped(self, kept: Lsn, cx: &mut Context<'_>) {
+        if kept <= self.after && cx.rank() == Some(ranked::partial(self.rank, 0)) {
+            cx.log_rank(Some(self.rank));
+        }
     }
 }
 

@@ -23,8 +23,14 @@ fn a_majority_serves_all_slots_soon_after_the_first_of_two_hangs() {
 /// from a replica. It could store nothing, but the slot was in doubt for as long as that replica's disk hung.
 #[test]
 fn a_copy_on_a_full_disk_stays_whole_until_it_can_be_repaired() {
-    let order = &[(0, A), (8, B), (10, C), (14, A), (16, B)];
-    Trial::new(17, 2, 2_400).play(order, [Fault::Hang, Fault::FullDisk]);
+    Trial::new(17, 2, 2_400).play(ALL_IN_TURN, [Fault::Hang, Fault::FullDisk]);
+}
+
+/// Regression: a replica stayed partial after its log had dropped the only record of a repair. The slot was
+/// in doubt for as long as the owner's disk was full too.
+#[test]
+fn a_copy_is_whole_again_when_its_log_drops_all_changes() {
+    Trial::new(44, 1, 1_200).play(ALL_IN_TURN, [Fault::FullDisk; 2]);
 }
 
 #[test]
@@ -64,8 +70,9 @@ const ORDERS: [Order; 9] = [
     &[(0, A), (10, A), (11, B)],
     // The two take turns, and all three do.
     &[(0, A), (8, B), (12, A), (22, A), (26, B)],
-    &[(0, A), (8, B), (10, C), (14, A), (16, B)],
+    ALL_IN_TURN,
 ];
+const ALL_IN_TURN: Order = &[(0, A), (8, B), (10, C), (14, A), (16, B)];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fault {
