@@ -18,7 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::peer::NodeName;
+use proto::rank::Rank;
 use proto::slot::Slot;
+use storage::wal::names::Lsn;
 
 use self::floor_table::Floors;
 use self::hang::{DiskState, Hang};
@@ -30,7 +32,6 @@ use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
 use crate::message::{Request, Round};
 use crate::output::Output;
-use crate::repair::mirror::FirstChange;
 use crate::report::WorkCounts;
 use crate::rounds::Rounds;
 use crate::rounds::promises::Promises;
@@ -75,6 +76,14 @@ pub(crate) struct Host {
     pub(crate) work: Unhashed<WorkCounts>,
     /// The groups of recent marks. Most slots have the same group as many others.
     groups: Unhashed<BTreeSet<Arc<[NodeName]>>>,
+}
+
+/// A whole copy of this rank has become partial. All of its changes follow the lsn `after`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct FirstChange {
+    pub(crate) slot: Slot,
+    pub(crate) rank: Rank,
+    pub(crate) after: Lsn,
 }
 
 impl Host {

@@ -34,6 +34,7 @@ use crate::host::placement::Placement;
 use crate::host::scheduler::Scheduler;
 use crate::message::{Request, Response, Round};
 use crate::output::Output;
+use crate::repair::mirror;
 use crate::slot::table::Slots;
 use crate::slot::{Loss, SlotState};
 use crate::stream::queue::Mark;
@@ -491,7 +492,7 @@ impl Replica {
         let changes = std::mem::take(&mut self.host.first_changes.0);
         for change in &changes {
             let (_, mut cx) = self.slots.open(change.slot, &mut self.host, copies, now);
-            change.handle_dropped(kept, &mut cx);
+            mirror::undo_change(change, kept, &mut cx);
         }
         self.refuse_receipts(kept, copies);
         let has_lost = |slot: &Slot| self.last_unconfirmed(*slot) > Some(kept);

@@ -5,8 +5,6 @@
 
 use proto::key::Key;
 use proto::message::copies::Copied;
-use proto::rank::Rank;
-use proto::slot::Slot;
 use storage::shard::WriteError;
 use storage::store::Eviction;
 use storage::store::copied::{copy_of, record_of};
@@ -14,6 +12,7 @@ use storage::store::record::{Record, is_expired};
 use storage::wal::log::AppendError;
 use storage::wal::names::Lsn;
 
+use crate::host::FirstChange;
 use crate::host::context::Context;
 use crate::output::Output;
 use crate::rules::ranked;
@@ -57,20 +56,10 @@ pub(crate) fn begin_change(position: u64, cx: &mut Context<'_>) -> Result<(), Wr
     Ok(())
 }
 
-/// A whole copy that has become partial. All of its changes follow the lsn `after`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct FirstChange {
-    pub(crate) slot: Slot,
-    rank: Rank,
-    after: Lsn,
-}
-
-impl FirstChange {
-    /// The log has dropped the records after `kept`. If that covers all changes, the copy is whole again.
-    pub(crate) fn handle_dropped(self, kept: Lsn, cx: &mut Context<'_>) {
-        if kept <= self.after && cx.rank() == Some(ranked::partial(self.rank, 0)) {
-            cx.log_rank(Some(self.rank));
-        }
+/// The log has dropped the records after `kept`. If that covers all changes, the copy is whole again.
+pub(crate) fn undo_change(change: &FirstChange, kept: Lsn, cx: &mut Context<'_>) {
+    if kept <= change.after && cx.rank() == Some(ranked::partial(change.rank, 0)) {
+        cx.log_rank(Some(change.rank));
     }
 }
 
