@@ -50,7 +50,7 @@ pub(crate) struct Host {
     /// Large slots with stale records that are still to be set aside.
     pub(crate) setting_aside: BTreeSet<Slot>,
     /// The copies that have lately become partial, in the order of the log.
-    pub(crate) first_changes: Unhashed<VecDeque<FirstChange>>,
+    pub(crate) first_changes: VecDeque<FirstChange>,
     pub(crate) scheduler: Scheduler,
     pub(crate) outbox: Outbox,
     pub(crate) rounds: Rounds,
@@ -79,11 +79,11 @@ pub(crate) struct Host {
 }
 
 /// A whole copy of this rank has become partial. All of its changes follow the lsn `after`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct FirstChange {
     pub(crate) slot: Slot,
     pub(crate) rank: Rank,
-    pub(crate) after: Lsn,
+    pub(crate) after: Unhashed<Lsn>,
 }
 
 impl Host {
@@ -95,7 +95,7 @@ impl Host {
             reach: Reach::default(),
             floors: Unhashed::default(),
             setting_aside: BTreeSet::new(),
-            first_changes: Unhashed::default(),
+            first_changes: VecDeque::new(),
             scheduler,
             outbox: Outbox::default(),
             rounds: Rounds::default(),

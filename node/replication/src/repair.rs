@@ -408,8 +408,7 @@ impl Repair {
             return Ok(());
         }
         if self.protocol.ranks_copies() {
-            mirror::check_room(records, cx)?;
-            mirror::begin_change(0, cx)?;
+            mirror::begin_change(0, mirror::has_delete(records.iter().copied()), cx)?;
         }
         if way != Way::Merge {
             let replaced = mirror::replace(records.iter().copied(), is_beyond_cap, cx);

@@ -489,7 +489,7 @@ impl Replica {
     pub fn handle_dropped(&mut self, from: Lsn, copies: &mut impl Copies, now: Now) {
         let kept = Lsn(from.0.saturating_sub(1));
         // This comes before any step, which could append records with the lsns of the dropped ones.
-        let changes = std::mem::take(&mut self.host.first_changes.0);
+        let changes = std::mem::take(&mut self.host.first_changes);
         for change in &changes {
             let (_, mut cx) = self.slots.open(change.slot, &mut self.host, copies, now);
             mirror::undo_change(change, kept, &mut cx);

@@ -484,10 +484,7 @@ impl Shard {
     /// The reason why the log refuses writes now, if it does.
     #[must_use]
     pub fn refusal(&self) -> Option<AppendError> {
-        match &self.backing {
-            Backing::Open(log) if log.is_settled() => log.refusal(),
-            _ => None,
-        }
+        self.refusal_of(false)
     }
 
     /// Like [`Shard::refusal`], for a delete that fits into the log's reserve or for a value.
@@ -495,7 +492,7 @@ impl Shard {
     #[must_use]
     pub fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
         match &self.backing {
-            Backing::Open(log) => log.refusal_of(is_delete),
+            Backing::Open(log) if log.is_settled() => log.refusal_of(is_delete),
             _ => None,
         }
     }

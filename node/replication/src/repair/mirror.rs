@@ -16,20 +16,25 @@ use crate::host::FirstChange;
 use crate::host::context::Context;
 use crate::output::Output;
 use crate::rules::ranked;
+use crate::unhashed::Unhashed;
 
-/// Fails if the log would take none of these records. The copy then has to stay whole: it has not changed,
-/// and a claim may need it when the host that has the records fails.
-pub(crate) fn check_room(records: &[&Copied], cx: &Context<'_>) -> Result<(), WriteError> {
-    let has_delete = records.iter().any(|it| it.value.is_none());
-    match cx.copies.refusal_of(has_delete) {
-        Some(error) if !records.is_empty() => Err(error.into()),
-        _ => Ok(()),
-    }
+/// Whether one of the records is a delete.
+pub(crate) fn has_delete<'a>(records: impl IntoIterator<Item = &'a Copied>) -> bool {
+    records.into_iter().any(|it| it.value.is_none())
 }
 
 /// Call this before any change other than the slot's next write. The copy has acknowledged no write
-/// above `position`, which may still be on its way to the disk.
-pub(crate) fn begin_change(position: u64, cx: &mut Context<'_>) -> Result<(), WriteError> {
+/// above `position`, which may still be on its way to the disk. `frees_room` says that the change deletes,
+/// which a full log may still allow.
+pub(crate) fn begin_change(
+    position: u64,
+    frees_room: bool,
+    cx: &mut Context<'_>,
+) -> Result<(), WriteError> {
+    // A copy that cannot change has to stay whole: a claim may need it if the sender fails.
+    if let Some(error) = cx.copies.refusal_of(frees_room) {
+        return Err(error.into());
+    }
     let Some(rank) = cx.rank() else {
         return Ok(());
     };
@@ -39,7 +44,7 @@ pub(crate) fn begin_change(position: u64, cx: &mut Context<'_>) -> Result<(), Wr
     }
     // A write that is still on its way would leave it open which position the records have.
     if rank.is_whole() && position <= rank.position && !cx.copies.is_storing(cx.slot) {
-        let changes = &mut cx.host.first_changes.0;
+        let changes = &mut cx.host.first_changes;
         // Only records that still wait for the disk can be dropped.
         while changes
             .front()
@@ -50,7 +55,7 @@ pub(crate) fn begin_change(position: u64, cx: &mut Context<'_>) -> Result<(), Wr
         changes.push_back(FirstChange {
             slot: cx.slot,
             rank,
-            after: cx.copies.appended(),
+            after: Unhashed(cx.copies.appended()),
         });
     }
     Ok(())
@@ -58,7 +63,7 @@ pub(crate) fn begin_change(position: u64, cx: &mut Context<'_>) -> Result<(), Wr
 
 /// The log has dropped the records after `kept`. If that covers all changes, the copy is whole again.
 pub(crate) fn undo_change(change: &FirstChange, kept: Lsn, cx: &mut Context<'_>) {
-    if kept <= change.after && cx.rank() == Some(ranked::partial(change.rank, 0)) {
+    if kept <= change.after.0 && cx.rank() == Some(ranked::partial(change.rank, 0)) {
         cx.log_rank(Some(change.rank));
     }
 }

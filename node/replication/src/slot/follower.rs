@@ -648,11 +648,11 @@ impl Follower {
 }
 
 /// Whether the copy may take a write of an owner that expects this rank.
-pub(super) fn admit_write(expected: Rank, cx: &mut Context<'_>) -> bool {
+pub(super) fn admit_write(expected: Rank, frees_room: bool, cx: &mut Context<'_>) -> bool {
     if cx.tip.is_at(expected) {
         return true;
     }
-    let is_admitted = admit_repair(expected, cx);
+    let is_admitted = admit_repair(expected, frees_room, cx);
     if is_admitted {
         cx.tip.note_partial_write(expected);
     }
@@ -672,14 +672,15 @@ pub(super) fn take_repair(records: &[Copied], expected: Rank, cx: &mut Context<'
     };
     let records = Vec::from_iter(records.iter().filter(is_new));
     let stays_whole = is_in_sync && !records.iter().any(|it| mirror::changes_value(it, cx));
-    (stays_whole || mirror::check_room(&records, cx).is_ok() && admit_repair(expected, cx))
+    let frees_room = mirror::has_delete(records.iter().copied());
+    (stays_whole || admit_repair(expected, frees_room, cx))
         && mirror::replace(records, false, cx).is_ok()
 }
 
 /// Makes the copy partial, unless the owner relies on it and so has to hear of the change first.
-fn admit_repair(expected: Rank, cx: &mut Context<'_>) -> bool {
-    let is_admitted =
-        ranked::may_change(expected) && mirror::begin_change(cx.tip.position(), cx).is_ok();
+fn admit_repair(expected: Rank, frees_room: bool, cx: &mut Context<'_>) -> bool {
+    let is_admitted = ranked::may_change(expected)
+        && mirror::begin_change(cx.tip.position(), frees_room, cx).is_ok();
     if is_admitted {
         cx.tip.begin_repair();
     }

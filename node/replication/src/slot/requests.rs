@@ -17,7 +17,7 @@ use crate::host::context::Context;
 use crate::host::hang::DiskState;
 use crate::host::reach::RETRY;
 use crate::message::{Authority, CopyInfo, Request, Response};
-use crate::repair::{floors, records};
+use crate::repair::{floors, mirror, records};
 
 impl SlotState {
     pub(crate) fn handle_request(
@@ -308,7 +308,10 @@ impl SlotState {
     ) {
         let is_stored = match authority.expected {
             Some(expected) if write.is_none() => follower::take_repair(records, expected, cx),
-            _ => is_willing(requester.0, authority, cx) && self.follower.store(records, cx),
+            _ => {
+                is_willing(requester.0, authority, mirror::has_delete(records), cx)
+                    && self.follower.store(records, cx)
+            }
         };
         if let Some(last) = records.last().filter(|_| is_stored && write.is_some()) {
             cx.tip.note_write(last.entry.version.stamp);
@@ -330,12 +333,13 @@ impl SlotState {
         &mut self,
         requester: Requester<'_>,
         authority: Authority,
+        frees_room: bool,
         cx: &mut Context<'_>,
     ) -> bool {
         if !self.admit(requester, authority, cx) {
             return false;
         }
-        let is_willing = is_willing(requester.0, authority, cx);
+        let is_willing = is_willing(requester.0, authority, frees_room, cx);
         if !is_willing {
             self.refuse_record(requester, cx);
         }
@@ -554,10 +558,17 @@ impl SlotState {
 }
 
 /// Whether this host stores a write now.
-fn is_willing(from: &NodeName, authority: Authority, cx: &mut Context<'_>) -> bool {
+fn is_willing(
+    from: &NodeName,
+    authority: Authority,
+    frees_room: bool,
+    cx: &mut Context<'_>,
+) -> bool {
     match authority.expected {
         _ if cx.host.hang.is_aside() => false,
-        Some(expected) => cx.protocol().checks_gaps() && follower::admit_write(expected, cx),
+        Some(expected) => {
+            cx.protocol().checks_gaps() && follower::admit_write(expected, frees_room, cx)
+        }
         None => {
             (!cx.host.is_leaving || cx.protocol().stores_while_leaving())
                 && !has_rank(cx)
