@@ -308,13 +308,16 @@ impl Failover {
     /// A host that has served as a minority goes on offering such copies after the ring is in sync, if they
     /// are empty. The owner then claims the slot again, and that claim waits for the disks.
     fn undisputed_slots(&self, core: &Core) -> Option<Vec<Slot>> {
+        if self.world.setup.doubt.needs_majority {
+            return None;
+        }
         let is_undisputed = |slot: &Slot| {
             let term = |it: &Core| it.shard().standing(*slot).term;
             self.world.cores().all(|other| term(other) <= term(core))
         };
         let served = Slot::all().filter(|it| core.replica().is_serving(*it));
         let (undisputed, disputed): (Vec<_>, Vec<_>) = served.partition(is_undisputed);
-        (!disputed.is_empty() && !self.world.setup.doubt.needs_majority).then_some(undisputed)
+        (!disputed.is_empty()).then_some(undisputed)
     }
 
     fn set_stuck(&mut self, nodes: &[usize], is_stuck: bool) {
