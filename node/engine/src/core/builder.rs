@@ -28,6 +28,8 @@ pub struct Builder {
     pub eviction: Eviction,
     /// Limits scripts by their processor time instead of by their steps.
     pub stopwatch: Option<Stopwatch>,
+    /// Reads monotonic time, so that the pause after a long program grows if the host is crowded.
+    pub clock: Option<fn() -> Duration>,
     /// The time limit of a script, instead of a fifth of `reach_timeout`.
     pub script_time_max: Option<Duration>,
     /// Tells the tickets of servers whose GET needs only the type of a collection.
@@ -86,6 +88,7 @@ impl Builder {
             has_proximity: false,
             eviction: Eviction::default(),
             stopwatch: None,
+            clock: None,
             script_time_max: None,
             reads_strings: None,
             short_answer_bytes: SHORT_ANSWER_BYTES,
@@ -115,6 +118,7 @@ impl Builder {
         core.choose_doubt_rules(self.doubt_rules);
         core.owner.set_eviction(self.eviction);
         core.owner.programs.stopwatch = self.stopwatch;
+        core.owner.programs.clock = self.clock;
         core.owner.programs.script_time_max = self.script_time_max;
         core.owner.room.string_readers = StringReaders(self.reads_strings);
         core.gateway.runs.string_readers = StringReaders(self.reads_strings);

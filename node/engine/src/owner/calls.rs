@@ -25,6 +25,8 @@ pub(crate) struct Programs {
     runner: Runner,
     pub(super) indexes: Indexes,
     pub(crate) stopwatch: Option<Stopwatch>,
+    /// Reads monotonic time, which also passes while the thread waits for a processor.
+    pub(crate) clock: Option<fn() -> Duration>,
     /// No further program starts when others have run for so long without a pause.
     pub(crate) time_max: Duration,
     /// The time limit of a script, if it is not `time_max`.
@@ -51,13 +53,19 @@ impl Programs {
     }
 
     /// A short program delays other work no more than a command does, so it leaves no pause.
-    fn charge(&mut self, program: &[u8], used: Duration, now: Duration) {
+    fn charge(&mut self, program: &[u8], mut used: Duration, start: Duration, now: Duration) {
         if used >= SLOW_PROGRAM_TIME
             && self
                 .slowest
                 .is_none_or(|(_, at, most)| at < now || most < used)
         {
             self.slowest = Some((first_command(program), now, used));
+        }
+        // On a crowded host a program holds the shard for longer than its processor time.
+        if let Some(read) = self.clock.filter(|_| used > SHORT_PROGRAM_TIME) {
+            used = read()
+                .saturating_sub(start)
+                .clamp(used, used * SLOWDOWN_MAX);
         }
         let pause = used.saturating_sub(SHORT_PROGRAM_TIME) / 2;
         self.busy_until = self.busy_until.max(now) + used + pause;
@@ -153,6 +161,7 @@ impl Owner {
         let slot = request.slot();
         let programs = &mut self.programs;
         let script_time_max = programs.script_time_max.unwrap_or(programs.time_max);
+        let start = programs.clock.map(|read| read()).unwrap_or_default();
         let mut budget = Budget::new(programs.stopwatch, script_time_max);
         budget.allow(3 * programs.time_max);
         programs.indexes.recent.shrink(self.shard.store());
@@ -190,7 +199,8 @@ impl Owner {
         if done.is_err() {
             self.programs.take_back(&mut used);
         }
-        self.programs.charge(program, budget.used(), now.mono);
+        self.programs
+            .charge(program, budget.used(), start, now.mono);
         done
     }
 
@@ -288,4 +298,6 @@ fn answer(bytes: Vec<u8>) -> Answer<ShortValue> {
 }
 
 const SHORT_PROGRAM_TIME: Duration = Duration::from_micros(25);
+/// Bounds the pause after a program during which the whole process stood still.
+const SLOWDOWN_MAX: u32 = 4;
 const SLOW_PROGRAM_TIME: Duration = Duration::from_millis(10);

@@ -204,6 +204,7 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
         has_proximity: config.has_proximity(),
         eviction: config.eviction,
         stopwatch: Some(crate::io::clock::thread_time),
+        clock: Some(crate::io::clock::monotonic),
         script_time_max: config.script_time_max(),
         is_open: config.work().is_some(),
         doubt_rules: config.doubt_rules(),

@@ -91,13 +91,40 @@ fn programs_on_the_same_keys_share_a_batch() {
     assert_eq!(rig.replies(read), "$5 -1000 $4 1000 ");
 }
 
+/// Each program takes `MICROS` of processor time.
+fn stopwatch<const MICROS: u64>() -> Duration {
+    thread_local!(static TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) });
+    TIME.replace(TIME.get() + Duration::from_micros(MICROS))
+}
+
+#[test]
+fn programs_pause_on_a_crowded_host_too() {
+    /// Each program holds the shard for `MILLIS`.
+    fn clock<const MILLIS: u64>() -> Duration {
+        thread_local!(static TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) });
+        TIME.replace(TIME.get() + Duration::from_millis(MILLIS))
+    }
+    // Returns the number of programs in a row, and the pause after them in milliseconds.
+    let burst = |clock: fn() -> Duration, each_ms| {
+        let (mut rig, add) = (Rig::in_memory(), program("incr {t}a", true));
+        rig.owner.programs.stopwatch = Some(stopwatch::<10_000>);
+        rig.owner.programs.clock = Some(clock);
+        let mut call = |then_ms| {
+            let has_run = rig.call(&add).is_some();
+            rig.pass_ms(if has_run { each_ms } else { then_ms });
+            has_run
+        };
+        let count = (0..100).take_while(|_| call(1)).count();
+        (count, 1 + (0..100).take_while(|_| !call(1)).count())
+    };
+    assert_eq!(burst(clock::<10>, 10), (21, 5));
+    assert_eq!(burst(clock::<30>, 30), (7, 5));
+    // A standstill of the process is not followed by one of its programs.
+    assert_eq!(burst(clock::<10_000>, 10_000).0, 100);
+}
+
 #[test]
 fn only_long_programs_have_to_pause() {
-    /// Each program takes `MICROS`.
-    fn stopwatch<const MICROS: u64>() -> Duration {
-        thread_local!(static TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) });
-        TIME.replace(TIME.get() + Duration::from_micros(MICROS))
-    }
     let (mut rig, add) = (Rig::in_memory(), program("incr {t}a", true));
     let mut turn = |stopwatch: fn() -> Duration, then_ms| {
         rig.owner.programs.stopwatch = Some(stopwatch);
