@@ -119,7 +119,7 @@ fn programs_pause_on_a_crowded_host_too() {
     };
     assert_eq!(burst(clock::<10>, 10), (21, 5));
     assert_eq!(burst(clock::<30>, 30), (7, 5));
-    // A standstill of the process is not followed by one of its programs.
+    // No pause follows if the whole process has stood still.
     assert_eq!(burst(clock::<10_000>, 10_000).0, 100);
 }
 
