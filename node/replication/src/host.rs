@@ -30,6 +30,7 @@ use self::reach::Reach;
 use self::room::Room;
 use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
+use crate::copies::Copies;
 use crate::message::{Request, Round};
 use crate::output::Output;
 use crate::report::WorkCounts;
@@ -113,6 +114,17 @@ impl Host {
             given_up: 0,
             work: Unhashed::default(),
             groups: Unhashed::default(),
+        }
+    }
+
+    /// Only records that still wait for the disk can be dropped.
+    pub(crate) fn forget_stored_changes(&mut self, copies: &(impl Copies + ?Sized)) {
+        let changes = &mut self.first_changes;
+        while changes
+            .front()
+            .is_some_and(|it| !copies.is_storing(it.slot))
+        {
+            changes.pop_front();
         }
     }
 

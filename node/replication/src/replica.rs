@@ -509,6 +509,7 @@ impl Replica {
         self.receipts
             .flush(copies.committed(), &mut self.host.outbox.outputs);
         self.release_writes(copies.committed());
+        self.host.forget_stored_changes(copies);
         if !self.slots.waiting.is_empty() {
             // If the disk will not get there, the slots have to refuse the requests that wait for it.
             let is_hopeless = copies.is_stuck() || self.host.hang.is_aside();

@@ -31,7 +31,7 @@ pub(crate) fn begin_change(
     frees_room: bool,
     cx: &mut Context<'_>,
 ) -> Result<(), WriteError> {
-    // A copy that cannot change has to stay whole: a claim may need it if the sender fails.
+    // If the log is sure to refuse the change, the copy stays whole: a claim may need it if the sender fails.
     if let Some(error) = cx.copies.refusal_of(frees_room) {
         return Err(error.into());
     }
@@ -44,15 +44,8 @@ pub(crate) fn begin_change(
     }
     // A write that is still on its way would leave it open which position the records have.
     if rank.is_whole() && position <= rank.position && !cx.copies.is_storing(cx.slot) {
-        let changes = &mut cx.host.first_changes;
-        // Only records that still wait for the disk can be dropped.
-        while changes
-            .front()
-            .is_some_and(|it| !cx.copies.is_storing(it.slot))
-        {
-            changes.pop_front();
-        }
-        changes.push_back(FirstChange {
+        cx.host.forget_stored_changes(cx.copies);
+        cx.host.first_changes.push_back(FirstChange {
             slot: cx.slot,
             rank,
             after: Unhashed(cx.copies.appended()),

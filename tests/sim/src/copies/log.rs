@@ -261,9 +261,8 @@ impl Log {
     }
 
     fn check_room(&self, records: &[Record<'_>], is_bound: bool) -> Result<(), WriteError> {
-        if self.is_stalled {
-            let reason = String::new();
-            return Err(AppendError::Full { reason }.into());
+        if let Some(error) = self.refusal_of(false) {
+            return Err(error.into());
         }
         if self.is_full && !is_bound && records.iter().any(|it| it.value.is_some()) {
             return Err(PutError::Full {
@@ -434,6 +433,11 @@ impl Copies for Log {
 
     fn is_full(&self) -> bool {
         self.is_stuck()
+    }
+
+    fn refusal_of(&self, _: bool) -> Option<AppendError> {
+        let reason = String::new();
+        self.is_stalled.then_some(AppendError::Full { reason })
     }
 
     fn is_stuck(&self) -> bool {

@@ -291,7 +291,7 @@ fn write_alone(story: &mut Story, change: Change) -> Outcome {
 }
 
 /// Whether a digest is on its way from host 0 to host 1.
-fn is_comparing(story: &Story) -> bool {
+pub(super) fn is_comparing(story: &Story) -> bool {
     let mut packets = story.world.links.get(&(0, 1)).into_iter().flatten();
     packets.any(|it| matches!(&it.content, Content::Ask(ask, _) if matches!(ask.bare(), Ask::Compare { .. })))
 }

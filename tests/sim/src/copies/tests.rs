@@ -9,6 +9,7 @@ use super::judge::holds;
 use super::plan::Step::{Crash, Deliver, Learn, Notice, Start, Sync, Tick};
 use super::plan::{self, Budget, Plan, Step};
 use super::search::{trial, trial_with_marks, trial_with_ranks};
+use super::shortcuts::is_comparing;
 use super::story::Story;
 use super::triples::{Event, Triple};
 use super::world::{Content, Number, World};
@@ -194,6 +195,26 @@ fn an_owner_serves_again_at_once_when_its_successor_declines() {
     story.take(&[Step::Stall(0), Sync(0)]).unwrap();
     story.run(|_, _| true).unwrap();
     assert!(story.serves(1) && !story.serves(0));
+}
+
+/// Regression: a copy that was out of sync became partial for a write that its log then refused.
+#[test]
+fn a_copy_stays_whole_if_its_log_refuses_a_write() {
+    let is_whole_after = |faults: &[Step]| {
+        let mut story = Story::ranked();
+        let write = Step::Change(0, plan::Change::SetFirst);
+        story.take(&[Crash(1), write]).unwrap();
+        story.run(|_, _| true).unwrap();
+        story.take(&[Start(1)]).unwrap();
+        story.wait(&[], is_comparing).unwrap();
+        story.run(|_, step| step == Deliver(0, 1)).unwrap();
+        story.take(&[faults, &[write]].concat()).unwrap();
+        story.run(|_, step| step == Deliver(0, 1)).unwrap();
+        let rank = story.world.hosts[1].log.rank(story.cast.slot);
+        rank.unwrap().is_whole()
+    };
+    assert!(!is_whole_after(&[]));
+    assert!(is_whole_after(&[Step::Stall(1)]));
 }
 
 /// Takes given steps, and checks each state.
