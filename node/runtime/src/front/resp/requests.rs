@@ -20,7 +20,9 @@ impl Turn<'_> {
         let (now, reply) = (self.now, self.reply(shape));
         let slot = match self.core.read_located(&located, &key, now) {
             LocalRead::Value(found) => {
-                *self.work += found.value.len() / BYTES_PER_WORK;
+                if reply.has_value() {
+                    *self.work += found.value.len() / BYTES_PER_WORK;
+                }
                 let write = |out: &mut Vec<u8>| {
                     reply.write_found(found.value, found.expiry_ms, now.wall_ms, out);
                 };
