@@ -1,6 +1,7 @@
 //! Programs take the commit path of single commands, and share batches like them.
 
-use std::cell::Cell;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use redis_commands::bulks::Bulks;
 use redis_commands::program::{Mode, Outcome, Program};
@@ -91,36 +92,38 @@ fn programs_on_the_same_keys_share_a_batch() {
     assert_eq!(rig.replies(read), "$5 -1000 $4 1000 ");
 }
 
-/// Each program takes `MICROS` of processor time.
+/// A clock by which each program takes `MICROS`.
 fn stopwatch<const MICROS: u64>() -> Duration {
-    thread_local!(static TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) });
-    TIME.replace(TIME.get() + Duration::from_micros(MICROS))
+    // All instances of a generic function share its statics, so each has an entry.
+    thread_local!(static TIMES: RefCell<BTreeMap<u64, Duration>> = RefCell::default());
+    TIMES.with_borrow_mut(|times| {
+        let time = times.entry(MICROS).or_default();
+        *time += Duration::from_micros(MICROS);
+        *time
+    })
 }
 
 #[test]
 fn programs_pause_on_a_crowded_host_too() {
-    /// Each program holds the shard for `MILLIS`.
-    fn clock<const MILLIS: u64>() -> Duration {
-        thread_local!(static TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) });
-        TIME.replace(TIME.get() + Duration::from_millis(MILLIS))
-    }
-    // Returns the number of programs in a row, and the pause after them in milliseconds.
-    let burst = |clock: fn() -> Duration, each_ms| {
+    // The milliseconds from the start of a program with 200 ms of processor time to that of the next.
+    let next_start_ms = |clock: fn() -> Duration| {
         let (mut rig, add) = (Rig::in_memory(), program("incr {t}a", true));
-        rig.owner.programs.stopwatch = Some(stopwatch::<10_000>);
+        rig.owner.programs.stopwatch = Some(stopwatch::<200_000>);
         rig.owner.programs.clock = Some(clock);
-        let mut call = |then_ms| {
-            let has_run = rig.call(&add).is_some();
-            rig.pass_ms(if has_run { each_ms } else { then_ms });
-            has_run
-        };
-        let count = (0..100).take_while(|_| call(1)).count();
-        (count, 1 + (0..100).take_while(|_| !call(1)).count())
+        assert!(rig.call(&add).is_some());
+        (1..10_000).find(|_| {
+            rig.pass_ms(1);
+            rig.call(&add).is_some()
+        })
     };
-    assert_eq!(burst(clock::<10>, 10), (21, 5));
-    assert_eq!(burst(clock::<30>, 30), (7, 5));
-    // No pause follows if the whole process has stood still.
-    assert_eq!(burst(clock::<10_000>, 10_000).0, 100);
+    // The pause is half of the program's time. The first 100 ms are within `time_max`.
+    assert_eq!(next_start_ms(stopwatch::<0>), Some(200 + 100 - 100));
+    assert_eq!(next_start_ms(stopwatch::<600_000>), Some(600 + 300 - 100));
+    // If the whole process has stood still, four times the processor time counts.
+    assert_eq!(
+        next_start_ms(stopwatch::<60_000_000>),
+        Some(800 + 400 - 100)
+    );
 }
 
 #[test]
