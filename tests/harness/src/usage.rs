@@ -1,4 +1,4 @@
-//! Reads the processor time, memory and descriptors of a process from `/proc`.
+//! Reads the processor time, memory and descriptors of a process, and the machine's load, from `/proc`.
 //!
 //! `schedstat` counts nanoseconds for each thread, but loses threads that have ended.
 //! `/proc/PID/stat` loses nothing, but counts in ticks. [`Cpu::since`] takes the former and falls
@@ -6,7 +6,7 @@
 
 use std::fs;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Processor time of one process, user and system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -93,6 +93,54 @@ fn threads_time(pid: u32) -> io::Result<Duration> {
     Ok(sum)
 }
 
+/// A moving average of the load that all processes put on the machine.
+#[derive(Debug)]
+pub(crate) struct MachineLoad {
+    /// When the busy time of all cores was last read, and what it was.
+    last: Option<(Instant, Duration)>,
+    busy_cores: Option<f64>,
+}
+
+impl MachineLoad {
+    pub(crate) const UNKNOWN: Self = Self {
+        last: None,
+        busy_cores: None,
+    };
+
+    /// The mean number of busy cores over the last few seconds. It is infinite while it is unknown.
+    pub(crate) fn busy_cores(&mut self) -> f64 {
+        let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+        if let Some(busy) = busy_time(&stat) {
+            self.add(Instant::now(), busy);
+        }
+        self.busy_cores.unwrap_or(f64::INFINITY)
+    }
+
+    fn add(&mut self, now: Instant, busy: Duration) {
+        let (then, before) = *self.last.get_or_insert((now, busy));
+        let elapsed = now - then;
+        // Over a shorter time, the rounding to ticks would decide.
+        if elapsed >= 10 * ROUNDING {
+            let latest = busy.saturating_sub(before).div_duration_f64(elapsed);
+            let weight = elapsed.div_duration_f64(LOAD_WINDOW).min(1.0);
+            let mean = self.busy_cores.get_or_insert(latest);
+            *mean += weight * (latest - *mean);
+            self.last = Some((now, busy));
+        }
+    }
+}
+
+/// Sums the times of all cores in the first line of `/proc/stat`, up to `steal`, but for `idle` and
+/// `iowait`.
+fn busy_time(stat: &str) -> Option<Duration> {
+    let fields = stat.lines().next()?.split_whitespace().skip(1).take(8);
+    let busy = fields.enumerate().filter(|(at, _)| !matches!(at, 3 | 4));
+    time_of_ticks(
+        busy.map(|(_, it)| it.parse::<u64>().ok())
+            .sum::<Option<_>>()?,
+    )
+}
+
 /// The first field is the time on a processor in nanoseconds
 /// (Documentation/scheduler/sched-stats.rst).
 fn schedstat_time(line: &str) -> Option<Duration> {
@@ -107,8 +155,12 @@ fn stat_time(stat: &str) -> Option<Duration> {
     let mut fields = after_name.split_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;
     let system: u64 = fields.next()?.parse().ok()?;
+    time_of_ticks(user + system)
+}
+
+fn time_of_ticks(ticks: u64) -> Option<Duration> {
     let ticks_per_second = rustix::param::clock_ticks_per_second().max(1);
-    Some(Duration::from_secs(user + system) / u32::try_from(ticks_per_second).ok()?)
+    Some(Duration::from_secs(ticks) / u32::try_from(ticks_per_second).ok()?)
 }
 
 fn status_kib(status: &str, name: &str) -> Option<u64> {
@@ -125,6 +177,8 @@ fn odd(file: &str) -> io::Error {
 
 /// `utime` and `stime` are rounded to ticks of 10 ms, both at the start and at the end.
 const ROUNDING: Duration = Duration::from_millis(20);
+/// Longer than the pauses of a ring that starts, so that they do not look like spare time.
+const LOAD_WINDOW: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
@@ -138,6 +192,24 @@ mod tests {
         assert_eq!(schedstat_time("1500 2 3\n").unwrap().as_nanos(), 1500);
         assert_eq!(status_kib("Name: x\nVmRSS:\t 12 kB\n", "VmRSS:"), Some(12));
         assert_eq!(stat_time("7 (a"), None);
+        let cores = "cpu  100 200 300 7000 8000 10 20 70 90 0\ncpu0 1 2 3\n";
+        assert_eq!(busy_time(cores).unwrap().as_secs(), 700 / ticks);
+        assert_eq!(busy_time(""), None);
+    }
+
+    #[test]
+    fn the_load_follows_the_last_seconds() {
+        let (mut load, start) = (MachineLoad::UNKNOWN, Instant::now());
+        let mut at = |millis, busy_millis| {
+            let [elapsed, busy] = [millis, busy_millis].map(Duration::from_millis);
+            load.add(start + elapsed, busy);
+            load.busy_cores
+        };
+        assert_eq!(at(0, 500), None);
+        assert_eq!(at(10, 500), None);
+        assert_eq!(at(1_000, 2_500), Some(2.0));
+        assert_eq!(at(2_250, 2_500), Some(1.5));
+        assert_eq!(at(12_250, 7_500), Some(0.5));
     }
 
     #[test]
