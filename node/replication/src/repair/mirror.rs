@@ -32,6 +32,7 @@ pub(crate) fn begin_change(
     cx: &mut Context<'_>,
 ) -> Result<(), WriteError> {
     // If the log is sure to refuse the change, the copy stays whole: a claim may need it if the sender fails.
+    // Undoing the change instead would take two standings from the reserve of a full log at each refusal.
     if let Some(error) = cx.copies.refusal_of(frees_room) {
         return Err(error.into());
     }
