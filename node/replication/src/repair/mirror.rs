@@ -32,7 +32,7 @@ pub(crate) fn begin_change(
     cx: &mut Context<'_>,
 ) -> Result<(), WriteError> {
     // If the log is sure to refuse the change, the copy stays whole: a claim may need it if the sender fails.
-    // Undoing the change instead would take two standings from the reserve of a full log at each refusal.
+    // To try and then undo would log two standings at each refusal, and use up the reserve of a full log.
     if let Some(error) = cx.copies.refusal_of(frees_room) {
         return Err(error.into());
     }
