@@ -109,28 +109,29 @@ impl MachineLoad {
 
     /// The mean number of busy cores over the last few seconds. It is infinite while it is unknown.
     pub(crate) fn busy_cores(&mut self) -> f64 {
-        let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
-        if let Some(busy) = busy_time(&stat) {
-            self.add(Instant::now(), busy);
-        }
+        let read = || busy_time(&fs::read_to_string("/proc/stat").ok()?);
+        self.update(Instant::now(), read);
         self.busy_cores.unwrap_or(f64::INFINITY)
     }
 
-    fn add(&mut self, now: Instant, busy: Duration) {
-        let (then, before) = *self.last.get_or_insert((now, busy));
-        let elapsed = now - then;
+    fn update(&mut self, now: Instant, read: impl FnOnce() -> Option<Duration>) {
         // Over a shorter time, the rounding to ticks would decide.
-        if elapsed >= 10 * ROUNDING {
-            let latest = busy.saturating_sub(before).div_duration_f64(elapsed);
-            let weight = elapsed.div_duration_f64(LOAD_WINDOW).min(1.0);
+        let is_due = self
+            .last
+            .is_none_or(|(then, _)| now - then >= 10 * ROUNDING);
+        if is_due
+            && let Some(busy) = read()
+            && let Some((then, before)) = self.last.replace((now, busy))
+        {
+            let latest = busy.saturating_sub(before).div_duration_f64(now - then);
+            let weight = (now - then).div_duration_f64(LOAD_WINDOW).min(1.0);
             let mean = self.busy_cores.get_or_insert(latest);
             *mean += weight * (latest - *mean);
-            self.last = Some((now, busy));
         }
     }
 }
 
-/// Sums the times of all cores in the first line of `/proc/stat`, up to `steal`, but for `idle` and
+/// Sums the times of all cores in the first line of `/proc/stat`, up to `steal`, except `idle` and
 /// `iowait`.
 fn busy_time(stat: &str) -> Option<Duration> {
     let fields = stat.lines().next()?.split_whitespace().skip(1).take(8);
@@ -202,7 +203,7 @@ mod tests {
         let (mut load, start) = (MachineLoad::UNKNOWN, Instant::now());
         let mut at = |millis, busy_millis| {
             let [elapsed, busy] = [millis, busy_millis].map(Duration::from_millis);
-            load.add(start + elapsed, busy);
+            load.update(start + elapsed, || Some(busy));
             load.busy_cores
         };
         assert_eq!(at(0, 500), None);
