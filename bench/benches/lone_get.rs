@@ -70,5 +70,5 @@ fn main() {
 
 const REQUESTS: u64 = 10_000;
 
-/// It is about 2 % above the count.
+/// It is about 3 % above the highest count that was measured.
 const BOUND: u64 = 10_520;
