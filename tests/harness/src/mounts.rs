@@ -262,8 +262,8 @@ impl Drop for Frozen<'_> {
     }
 }
 
-/// Unmounts everything below `dir`, newest first: mounts that a killed test program has left
-/// behind.
+/// Detaches everything below `dir`, newest first: mounts that a killed test program has left
+/// behind. Each ends with its last user.
 pub fn release(dir: &Path) {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
@@ -271,7 +271,7 @@ pub fn release(dir: &Path) {
         .filter(|point| Path::new(point).starts_with(dir))
         .collect();
     for point in below.into_iter().rev() {
-        unmount(Path::new(point));
+        let _ = run("umount", &["-l", point]);
     }
 }
 
