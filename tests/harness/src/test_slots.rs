@@ -6,8 +6,7 @@
 //! the tests before it end.
 //!
 //! The number of units suits a slow machine. On a fast one, rings mostly wait for their timers, so
-//! half as many units again are lent while the cores have time to spare. A test that takes the units
-//! of a whole core has reserved processor time, and never runs beside such a loan.
+//! half as many units again are lent while the cores have time to spare, unless a test has all units.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -63,7 +62,7 @@ impl Drop for Permit {
 /// Whether a test may have `units`, of `all` that the machine has, beside the permits that are `taken`.
 fn has_room(taken: &[usize], units: usize, all: usize, is_quiet: bool) -> bool {
     let wanted = || taken.iter().chain([&units]);
-    let may_borrow = is_quiet && wanted().all(|it| *it < UNITS_PER_CORE);
+    let may_borrow = is_quiet && wanted().all(|it| *it < all);
     let loan = if may_borrow { all / 2 } else { 0 };
     units == 0 || wanted().sum::<usize>() <= all + loan
 }
@@ -101,16 +100,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_small_permits_on_a_quiet_machine_exceed_its_units() {
+    fn a_quiet_machine_lends_units_unless_a_test_has_all() {
         let most = |taken: &[usize], is_quiet| {
             (0..=16).rfind(|units| has_room(taken, *units, 16, is_quiet))
         };
         assert_eq!(most(&[], false), Some(16));
         assert_eq!(most(&[5, 5, 5], false), Some(1));
-        assert_eq!(most(&[5, 5, 5], true), Some(7));
+        assert_eq!(most(&[5, 5, 5], true), Some(9));
         assert_eq!(most(&[5, 5, 5, 5], true), Some(4));
         assert_eq!(most(&[5, 5, 5, 5], false), Some(0));
-        assert_eq!(most(&[8, 5], true), Some(3));
+        assert_eq!(most(&[1], true), Some(15));
         assert_eq!(most(&[16], true), Some(0));
     }
 }
