@@ -10,7 +10,6 @@ use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
 use harness::resp::{Client, OK, Pipeline};
 use harness::{endpoint, usage};
-use rustix::process::{Resource, getrlimit, setrlimit};
 
 fn main() {
     let (flags, names): (Vec<_>, Vec<_>) = env::args().skip(1).partition(|it| it.starts_with("--"));
@@ -43,9 +42,6 @@ fn main() {
 }
 
 fn idle_connections(count: u64) -> bool {
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    setrlimit(Resource::Nofile, files).expect("the hard limit allows it");
     let hosts = ring().start();
     let resident = || usage::resident_bytes(pid(&hosts)).expect("it runs");
     let (before, mut set) = (resident(), Pipeline::default());

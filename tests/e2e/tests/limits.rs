@@ -12,8 +12,7 @@ use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::hosts::Hosts;
 use harness::resp::Client;
-use harness::{endpoint, ports};
-use rustix::process::{Resource, getrlimit, setrlimit};
+use harness::{endpoint, open_files, ports};
 
 #[test]
 fn pools_and_bursts_are_served() {
@@ -29,7 +28,9 @@ fn pools_and_bursts_are_served() {
 #[test]
 #[ignore = "long: thousands of connections"]
 fn pools_and_bursts_of_ten_times_the_size_are_served() {
-    allow_all_files();
+    if !open_files::are_available(12_000) {
+        return;
+    }
     let (hosts, _) = start(&["buffers_max = 32MiB"]);
     pools::idle_redis_clients_give_their_buffers_back(&hosts, 2_000);
     pools::idle_native_clients_give_their_buffers_back(&hosts, 200);
@@ -46,7 +47,9 @@ fn pools_and_bursts_of_ten_times_the_size_are_served() {
 #[test]
 #[ignore = "long: thousands of connections"]
 fn an_https_pool_of_ten_times_the_size_is_served() {
-    allow_all_files();
+    if !open_files::are_available(8_000) {
+        return;
+    }
     let (_hosts, https) = start(&["buffers_max = 32MiB"]);
     pools::all_https_requests_are_answered(https, 2_000);
 }
@@ -55,12 +58,6 @@ fn an_https_pool_of_ten_times_the_size_is_served() {
 fn idle_clients_give_their_buffers_back_with_epoll_and_without_tls() {
     let hosts = RingBuilder::new(1).set(&["io_driver = epoll"]).start();
     pools::idle_redis_clients_give_their_buffers_back(&hosts, 20);
-}
-
-fn allow_all_files() {
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.maximum;
-    setrlimit(Resource::Nofile, files).expect("the hard limit allows it");
 }
 
 /// The ring of `init`, and the HTTPS port of its first host.

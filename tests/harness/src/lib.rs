@@ -38,6 +38,8 @@ pub mod mounts;
 pub mod namespace;
 pub mod native;
 #[doc(hidden)]
+pub mod open_files;
+#[doc(hidden)]
 pub mod partitions;
 pub mod pass_through;
 pub mod payload;

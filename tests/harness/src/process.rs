@@ -18,7 +18,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 use crate::deadline::{self, secs};
-use crate::{binaries, rounds, workdir};
+use crate::{binaries, open_files, rounds, workdir};
 
 #[derive(Debug)]
 pub struct Process {
@@ -258,6 +258,7 @@ type Order = (Option<usize>, Command, Sender<io::Result<Child>>);
 fn start_on(core: Option<usize>, command: Command) -> io::Result<Child> {
     static ORDERS: OnceLock<Sender<Order>> = OnceLock::new();
     let orders = ORDERS.get_or_init(|| {
+        open_files::raise_limit();
         let (sender, orders) = mpsc::channel::<Order>();
         thread::spawn(move || {
             for (core, mut command, answer) in orders {

@@ -209,6 +209,9 @@ fn a_replaced_certificate_is_shown_to_new_clients() {
 /// Silent clients take no place from others, and neither do those that never finish TLS.
 #[test]
 fn thousands_of_clients_that_never_finish_tls_keep_nobody_out() {
+    if !harness::open_files::are_available(4_000) {
+        return;
+    }
     let secure = start(OWN_CERTIFICATE);
     let address = secure.node.plan.resp();
     let strangers: Vec<_> = (0..3_000)

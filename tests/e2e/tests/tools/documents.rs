@@ -98,11 +98,12 @@ fn the_tour_of_the_readme_works() {
         .lines()
         .filter(|line| !line.contains("cargo build"))
         .collect();
-    let ring = hosts.start(0, &ring.join("\n"));
+    let as_user = |script: &str| format!("ulimit -n 1024\n{script}");
+    let ring = hosts.start(0, &as_user(&ring.join("\n")));
     deadline::until("the ring is ready", secs(60), || {
         ring.stdout().contains("ready").then_some(())
     });
-    let said = hosts.run(0, &hosts.home(0), tour);
+    let said = hosts.run(0, &hosts.home(0), &as_user(tour));
     for words in [
         "stored 5 bytes",
         "apple",
