@@ -236,6 +236,12 @@ fn a_ring_of_a7ab8ed8_is_updated_node_by_node_with_exact_counts() {
     update_node_by_node("a7ab8ed8", RingBuilder::new(3));
 }
 
+#[test]
+#[ignore = "long: builds an earlier release"]
+fn a_ring_of_2bee55f5_is_updated_node_by_node_with_exact_counts() {
+    update_node_by_node("2bee55f5", RingBuilder::new(3));
+}
+
 /// Each mix of the two programs also gets a kill, after which they have to agree on new owners. In the
 /// end, all hosts go back to the release.
 fn update_node_by_node(release: &str, ring: RingBuilder) {

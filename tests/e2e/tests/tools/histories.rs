@@ -142,6 +142,7 @@ fn check_two_thousand_histories(reads: &str, other_reads: &str) {
     let mut tally = Tally::default();
     tally.add_update("98e18177", "auto", [reads, other_reads, reads]);
     tally.add_update("a7ab8ed8", reads, [reads, other_reads, reads]);
+    tally.add_update("2bee55f5", reads, [reads, other_reads, reads]);
     tally.add_lags(reads, &[500, 450, 500, 300, 400, 100]);
     println!("after the updates and the clocks: {}", tally.figures());
     // These rings do not count towards the two thousand, which meet kills and partitions too.
