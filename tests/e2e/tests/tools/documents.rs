@@ -99,7 +99,8 @@ fn the_tour_of_the_readme_works() {
         .filter(|line| !line.contains("cargo build"))
         .collect();
     let as_user = |script: &str| format!("ulimit -n 1024\n{script}");
-    let ring = hosts.start(0, &as_user(&ring.join("\n")));
+    let ring = as_user(&format!("exec {}", ring.join("\n").trim()));
+    let ring = hosts.shell(0, &hosts.home(0), &ring);
     deadline::until("the ring is ready", secs(60), || {
         ring.stdout().contains("ready").then_some(())
     });
