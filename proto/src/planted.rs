@@ -250,6 +250,15 @@ pub enum Shortcut {
     /// A read visits a core that has not noticed its pause.
     #[doc(hidden)]
     VisitSkipsPause,
+    /// The founder of a ring that was voted for serves before its slots have a second host.
+    #[doc(hidden)]
+    FounderServesAlone,
+    /// A replica judges a copy by all memory in use, which depends on the history of its store.
+    #[doc(hidden)]
+    CopiesCountPages,
+    /// A copy becomes partial although it refuses the change.
+    #[doc(hidden)]
+    RefusalLeavesPartial,
 }
 
 /// Whether this thread takes this shortcut.

@@ -9,8 +9,8 @@
 mod apply;
 mod drafts;
 mod dropping;
-mod freeing;
 mod in_flight;
+mod limit;
 mod mirror;
 mod pending;
 mod replay;
@@ -27,6 +27,9 @@ use proto::time::{Now, earliest};
 use thiserror::Error;
 
 use self::in_flight::InFlight;
+use self::limit::Cause;
+#[doc(hidden)]
+pub use self::limit::Intake;
 #[doc(hidden)]
 pub use self::pending::Found;
 use self::pending::Pending;
@@ -39,7 +42,7 @@ pub use super::store::replay::second_pass;
 use super::store::{Eviction, Probe, PutError, Segments, Store, StoreLimits, Swept, flushes};
 use super::wal::cipher::Encryption;
 use super::wal::disk::{DiskDone, DiskJob};
-use super::wal::log::{AppendError, Dropped, Log, LogReport, LogStart};
+use super::wal::log::{AppendError, Dropped, Log, LogReport, LogStart, Urgency};
 use super::wal::names::Lsn;
 use super::wal::recovery::{FoundFile, Recovery, RecoveryError, RecoveryReport};
 use super::wal::settings::LogConfig;
@@ -71,8 +74,8 @@ pub struct Shard {
     /// Whether the log was compacted in this turn.
     has_compacted: bool,
     keeps_expired: bool,
-    /// See [`Shard::set_moving`].
-    is_moving: bool,
+    /// Why the records come that are being applied.
+    cause: Cause,
 }
 
 /// The log of a shard, and its state.
@@ -194,7 +197,7 @@ impl Shard {
             counters: ShardCounters::default(),
             has_compacted: false,
             keeps_expired: false,
-            is_moving: false,
+            cause: Cause::Write,
         }
     }
 
@@ -474,6 +477,13 @@ impl Shard {
         matches!(&self.backing, Backing::Open(log) if log.is_backed_up(value_bytes))
     }
 
+    /// Whether a client's write has to wait until the log has more room.
+    #[inline]
+    #[doc(hidden)]
+    pub fn holds_up(&self, may_delete: bool) -> bool {
+        matches!(&self.backing, Backing::Open(log) if log.holds_up(may_delete))
+    }
+
     /// Whether the log refuses writes because its disk is full.
     #[inline]
     #[doc(hidden)]
@@ -491,8 +501,12 @@ impl Shard {
     #[doc(hidden)]
     #[must_use]
     pub fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
+        self.refusal_of_log(0, Urgency::of(is_delete))
+    }
+
+    fn refusal_of_log(&self, bytes: usize, urgency: Urgency) -> Option<AppendError> {
         match &self.backing {
-            Backing::Open(log) if log.is_settled() => log.refusal_of(is_delete),
+            Backing::Open(log) if log.is_settled() => log.refusal_for(bytes, urgency),
             _ => None,
         }
     }
@@ -561,9 +575,8 @@ impl Shard {
     }
 }
 
-/// The memory cap for records that were accepted before: those in the log, and those of other
-/// hosts. It is above the configured one, because the same records may take a little more memory
-/// when they arrive in another order.
+/// The memory that a full store may need when its log is read, because the same records may take a little
+/// more when they arrive in another order.
 #[doc(hidden)]
 #[must_use]
 pub const fn extended(memory_max: u64) -> u64 {

@@ -8,6 +8,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::in_flight::Write;
+use super::limit::{Cause, Intake};
 use super::replay::{end_replay, restore, restore_keeping};
 use super::standings::Standings;
 use super::{
@@ -22,7 +23,7 @@ use crate::store::{
 use crate::store::{flushes, replay};
 use crate::wal::disk::DiskDone;
 use crate::wal::entry::Entry;
-use crate::wal::log::{AppendError, Fate, Log};
+use crate::wal::log::{AppendError, Fate, Log, Urgency};
 use crate::wal::names::Lsn;
 use crate::wal::recovery::RecoveryError;
 
@@ -97,7 +98,7 @@ impl Shard {
         applied
     }
 
-    /// Applies a copy of another host's record. It may take a little more memory than a client's
+    /// Applies a copy of another host's record. It may take more memory than a client's
     /// write: refusing it would leave its slot without a copy, or without a host that serves it.
     pub fn apply_copy(
         &mut self,
@@ -118,20 +119,20 @@ impl Shard {
         now: Now,
     ) -> Result<Applied, WriteError> {
         let found = self.pending().find(probe, &record.key);
-        self.with_copies_cap(false, |it| {
+        self.with_cause(self.cause_of(slot, Intake::Stream), |it| {
             it.apply_found(&found, record, Some(slot), now, (&mut 0, &mut 0))
         })
     }
 
-    /// Like [`Shard::apply_copy`], up to about twice the memory cap. The next start reads that much from a
-    /// log with marks.
+    /// Like [`Shard::apply_copy`], up to about twice the memory cap also for a slot that is new here. The next
+    /// start reads that much from a log with marks.
     pub fn apply_beyond_cap(
         &mut self,
         record: &Record<'_>,
         slot: Slot,
         now: Now,
     ) -> Result<Applied, WriteError> {
-        self.with_copies_cap(true, |it| it.apply(record, Some(slot), now))
+        self.with_cause(Cause::Repair, |it| it.apply(record, Some(slot), now))
     }
 
     /// Applies records of different keys as one entry of the log: all of them, or none. Returns the
@@ -155,7 +156,9 @@ impl Shard {
         });
         let promises = self
             .reserve_group(records)
-            .or_else(|error| self.retry_if_freeing(error, records, |it| it.reserve_group(records)))
+            .or_else(|error| {
+                self.retry_beyond_limit(error, records, |it| it.reserve_group(records))
+            })
             .inspect_err(|error| self.counters.count_refusal(error))?;
         let lsns = records.iter().zip(promises).map(|(record, promise)| {
             let (probe, origin) = (self.store.probe(&record.key), Origin::new(Some(slot), 0));
@@ -184,12 +187,8 @@ impl Shard {
         slot: Slot,
         now: Now,
     ) -> Result<(), WriteError> {
-        self.with_copies_cap(false, |it| {
-            // Only the owner knows the command.
-            it.set_moving(true);
-            let applied = it.apply_group(&mut records, slot, now);
-            it.set_moving(false);
-            applied.map(drop)
+        self.with_cause(self.cause_of(slot, Intake::Stream), |it| {
+            it.apply_group(&mut records, slot, now).map(drop)
         })
     }
 
@@ -217,6 +216,7 @@ impl Shard {
         if !self.is_serving() {
             return Err(WriteError::NotOpen);
         }
+        self.check_growth(records)?;
         for record in records {
             if self
                 .pending()
@@ -232,7 +232,7 @@ impl Shard {
                     .iter()
                     .map(|it| Entry::Record(*it).padded_bytes())
                     .sum(),
-                records.iter().all(|it| it.value.is_none()),
+                Urgency::of(records.iter().all(|it| it.value.is_none())),
             )?),
             _ => Ok(()),
         }
@@ -256,27 +256,6 @@ impl Shard {
         record.value.map(promise).transpose()
     }
 
-    /// Runs `write` with the memory cap of [`Shard::apply_copy`], or of [`Shard::apply_beyond_cap`].
-    #[inline(always)]
-    pub(super) fn with_copies_cap<T>(
-        &mut self,
-        is_beyond: bool,
-        write: impl FnOnce(&mut Self) -> T,
-    ) -> T {
-        let memory_max = self.store.memory_max();
-        let cap = extended(memory_max).saturating_add(if is_beyond { memory_max } else { 0 });
-        self.with_cap(cap, write)
-    }
-
-    #[inline(always)]
-    pub(super) fn with_cap<T>(&mut self, cap: u64, write: impl FnOnce(&mut Self) -> T) -> T {
-        let memory_max = self.store.memory_max();
-        self.store.set_memory_max(cap);
-        let written = write(self);
-        self.store.set_memory_max(memory_max);
-        written
-    }
-
     /// Whether the newest record of a key is a value that has expired and waits for the sweep.
     #[doc(hidden)]
     pub fn has_expired(&self, key: &Key, now: Now) -> bool {
@@ -285,7 +264,7 @@ impl Shard {
             && !self.in_flight.contains(probe.hash(), key)
     }
 
-    /// Applies any record, beyond the cap if it frees memory. Inlined, the retry would slow down all writes.
+    /// Applies any record, beyond the cap if the rule of `limit` allows it. Inlined, the retry would slow down all writes.
     #[inline(never)]
     fn take_or_pass_cap(
         &mut self,
@@ -298,12 +277,7 @@ impl Shard {
         let before = *expired;
         self.take(found, record, slot, now, (expired, end_ms))
             .or_else(|error| {
-                // A shortened lifetime has given the record an end, which takes memory too.
-                let ended = Record {
-                    end_ms: record.end_ms.max(*end_ms),
-                    ..*record
-                };
-                self.retry_if_freeing(error, &[ended], |shard| {
+                self.retry_beyond_limit(error, &[*record], |shard| {
                     // The search for room may have moved records.
                     let found = shard.pending().find(found.probe, &record.key);
                     shard.take(&found, record, slot, now, (&mut 0, end_ms))
@@ -353,6 +327,7 @@ impl Shard {
         if self.pending().lacks_base(probe, record) {
             return Err(WriteError::NotOpen);
         }
+        self.check_growth(std::slice::from_ref(record))?;
         if !self.has_log() {
             self.stamp = self.stamp.max(record.version.stamp);
             let origin = Origin::new(slot, 0);
@@ -571,7 +546,7 @@ impl Shard {
                     put = restore(store, stamp, segment, entries, now);
                 }
                 if let (Err(error), None) = (&put, &reading.excess) {
-                    // A claim may have taken records beyond the cap, and its marks may still follow.
+                    // A replica may have taken records beyond the cap, and its marks may still follow.
                     reading.excess = Some(show_full(error, memory_max));
                     store.set_memory_max(highest_cap(memory_max));
                     put = restore(store, stamp, segment, entries, now);
@@ -608,7 +583,7 @@ impl Shard {
         };
         self.recovered = Some(report);
         self.store.set_memory_max(reading.memory_max);
-        // Moves may fill the cap for copies, and values may then still grow within their slots.
+        // Released versions let moves fill the extended cap, and values then grow within their slots.
         let values_max = extended(reading.memory_max).saturating_add(reading.memory_max / 16);
         let excess = reading
             .excess
@@ -634,11 +609,11 @@ impl Shard {
     }
 }
 
-/// The most memory that the records of a log can need. Writes that free memory pass even the cap of claims, and may
-/// begin a page of each size class.
+/// The most memory that the records of a log can need. The values of a replica may take twice the limit, short ones
+/// need half as much again for their ends and the index, and each size class may have begun a page.
 const fn highest_cap(memory_max: u64) -> u64 {
     extended(memory_max)
-        .saturating_mul(2)
+        .saturating_mul(3)
         .saturating_add(WASTED_BYTES_MAX)
 }
 

@@ -88,6 +88,11 @@ impl Batch {
         self.buffer.len() + bytes <= self.room_bytes
     }
 
+    /// Whether it has records that compaction has moved, and nothing else.
+    pub(super) fn has_only_moves(&self) -> bool {
+        self.moved_bytes > 0 && self.buffer.len() == self.commit_bytes + self.moved_bytes as usize
+    }
+
     /// Adds a record and returns its lsn. The caller has checked that there is room.
     #[inline(always)]
     pub(super) fn push(&mut self, entry: &Entry<'_>) -> Lsn {

@@ -41,6 +41,8 @@ struct Pass {
     relocated: Vec<Key>,
     /// Whether a live record could not be appended yet, so that compaction has to wait.
     is_blocked: bool,
+    /// The bytes that all earlier passes have moved.
+    moved_before: u64,
     /// At the end of the pass: the lsn that has to become durable before the segments can go.
     upto: Option<Lsn>,
 }
@@ -77,6 +79,22 @@ impl Compaction {
         self.pass.is_some()
     }
 
+    /// Whether a pass is on its way to freeing segments.
+    pub(super) fn is_moving(&self) -> bool {
+        self.pass.as_ref().is_some_and(|pass| !pass.is_blocked)
+    }
+
+    /// Whether such a pass has more steps to take.
+    pub(super) fn is_stepping(&self) -> bool {
+        self.is_moving() && self.wanted().is_none()
+    }
+
+    /// The bytes that the current pass has moved.
+    pub(super) fn moved_in_pass(&self) -> u64 {
+        let pass = self.pass.as_ref();
+        pass.map_or(0, |pass| self.moved_bytes - pass.moved_before)
+    }
+
     pub(super) fn segments(&self) -> usize {
         self.pass.as_ref().map_or(0, |pass| pass.segments)
     }
@@ -97,6 +115,7 @@ impl Compaction {
             cursor: SlabCursor::default(),
             relocated: Vec::new(),
             is_blocked: false,
+            moved_before: self.moved_bytes,
             upto: None,
         });
     }

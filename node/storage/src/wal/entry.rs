@@ -428,7 +428,7 @@ pub(super) const DROPPED_SLOT_BYTES: usize = COMMIT_BYTES;
 /// The length tells it from a dropped slot.
 pub(super) const FORMAT_1_DELETE_BYTES: usize = RECORD_BYTES;
 
-pub(super) const HEAD_BYTES: usize = 24;
+pub(crate) const HEAD_BYTES: usize = 24;
 
 /// XXH3 derives a secret from its seed for each input that is longer than this.
 const SEEDED_BYTES_MAX: usize = 240;

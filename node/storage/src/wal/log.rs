@@ -1,6 +1,7 @@
 //! The log of one shard, open for writing: group commit, the change to a new segment, refusal of
 //! writes, and the next job for the disk. `recovery` reads a log at the start.
 
+mod reserve;
 mod results;
 
 #[cfg(test)]
@@ -14,6 +15,7 @@ use proto::key::{KEY_BYTES, Key};
 use proto::slot::Slot;
 use proto::time::{Now, earliest};
 
+pub(crate) use self::reserve::Urgency;
 use self::results::Round;
 pub(crate) use self::write::Demands;
 use super::batch::{BATCH_BYTES_MAX, Batch, Memory, Place};
@@ -47,6 +49,8 @@ pub struct Log {
     tail: Tail,
     /// The segments after the tail.
     spares: VecDeque<Tail>,
+    /// How many of them are kept for the time when the disk is full.
+    reserve: usize,
     next_segment: SegmentNumber,
     salts: u64,
     sealed: VecDeque<SealedSegment>,
@@ -70,6 +74,9 @@ pub struct Log {
     appended: Lsn,
     written: Lsn,
     durable: Lsn,
+    /// The lsn of the last record that a stall has made void. Until it is durable, a power cut may bring the
+    /// dropped records back, so the standings that count on their absence wait.
+    voided: Lsn,
     /// The greatest version stamp given or seen.
     stamp: u64,
     live_bytes: u64,
@@ -215,6 +222,7 @@ impl Log {
                 salt: 0,
             }),
             spares: VecDeque::new(),
+            reserve: 0,
             next_segment: start.next_segment,
             salts: config.seed,
             sealed_bytes: start.sealed.iter().map(|segment| segment.file_bytes).sum(),
@@ -234,6 +242,7 @@ impl Log {
             appended,
             written: appended,
             durable: appended.min(start.attested),
+            voided: Lsn(0),
             stamp: start.stamp,
             live_bytes: 0,
             demands: Demands::default(),
@@ -293,7 +302,7 @@ impl Log {
     }
 
     /// Appends an entry to the open batch. `stamp` is the greatest version stamp given or seen so
-    /// far. On a full disk a delete is accepted as long as a segment has room for it, because
+    /// far. On a full disk a delete is accepted as long as the reserve has room for it, because
     /// deletes are what frees space.
     #[inline(always)]
     pub fn append(&mut self, entry: &Entry<'_>, stamp: u64) -> Result<Lsn, AppendError> {
@@ -304,8 +313,7 @@ impl Log {
                 bytes,
                 segment_bytes,
             };
-            let is_admitted = entry.is_delete() && self.admit_delete(bytes);
-            let refusal = self.refusal_of(is_admitted);
+            let refusal = self.admit(bytes, Urgency::of(entry.is_delete()));
             if let Some(error) = refusal.or(is_too_long.then_some(too_long)) {
                 return Err(error);
             }
@@ -314,11 +322,12 @@ impl Log {
         self.push(entry, true)
     }
 
-    /// Like [`Log::refusal`], but a delete needs no room for another segment.
+    /// Returns the reason why an entry is refused. A group was judged as a whole, and must not end halfway.
     #[cold]
-    pub(crate) fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
-        let has_room = is_delete && self.is_full() && self.stall.is_none();
-        self.refusal().filter(|_| !has_room)
+    fn admit(&mut self, bytes: usize, urgency: Urgency) -> Option<AppendError> {
+        let left = self.admitted_bytes.checked_sub(bytes);
+        self.admitted_bytes = left.unwrap_or(0);
+        self.refusal_for(bytes, urgency).filter(|_| left.is_none())
     }
 
     /// The reason why an append would be refused now; `None` if it would be accepted.
@@ -447,6 +456,7 @@ impl Log {
         self.live_bytes =
             store.payload_bytes() + records * RECORD_BYTES_ABOVE_PAYLOAD + self.demands.live_bytes;
         self.now = now.mono;
+        self.plan_reserve();
         if !self.may_compact() {
             return repeated;
         }

@@ -39,6 +39,8 @@ pub(super) struct Maker {
     free: VecDeque<(FileName, bool)>,
     /// Files without records that count, which are removed.
     rubbish: VecDeque<FileName>,
+    /// Whether the segment that is being prepared is an old one.
+    is_reusing: bool,
 }
 
 /// The job in progress or the next one. Preparing a segment ends with `NamingSync`, a removal with
@@ -97,6 +99,7 @@ impl Maker {
             attempts: 0,
             free: VecDeque::new(),
             rubbish: rubbish.into(),
+            is_reusing: false,
         }
     }
 
@@ -138,6 +141,22 @@ impl Maker {
             Some((file, false)) => Step::Removing(file),
             None => Step::Creating(plan),
         };
+        self.is_reusing = matches!(self.step, Step::Renaming(..));
+    }
+
+    /// The number of old segments that will be ready for reuse, which needs no room on the disk.
+    pub(super) fn coming(&self) -> u64 {
+        let is_preparing = matches!(
+            self.step,
+            Step::Renaming(..)
+                | Step::RenamingSync(_)
+                | Step::Heading(..)
+                | Step::Syncing(_)
+                | Step::Naming(_)
+                | Step::NamingSync(_)
+        );
+        let waiting = self.free.iter().filter(|(_, is_of_use)| *is_of_use).count();
+        waiting as u64 + u64::from(self.is_reusing && is_preparing)
     }
 
     /// Whether there is an old segment that can be reused or removed.

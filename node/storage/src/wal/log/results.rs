@@ -20,6 +20,7 @@ pub(super) struct Round {
     segments_left: usize,
     freed_bytes: u64,
     moved_before: u64,
+    appended_before: u64,
     /// Bytes of sealed segments and of live records at the end of a round that gained nothing.
     futile_at: Option<(u64, u64)>,
 }
@@ -35,7 +36,9 @@ impl Log {
         let percent = u64::from(self.config.space_percent.max(SPACE_PERCENT_MIN));
         let begin_percent = 100 + (percent - 100) / 2;
         let warranted = self.live_bytes.saturating_mul(begin_percent) / 100;
-        if self.sealed_bytes <= warranted || self.may_wait(percent) || self.is_futile() {
+        let is_warranted =
+            self.sealed_bytes > warranted && !self.may_wait(percent) && !self.is_futile();
+        if !is_warranted && !self.is_needed_for_deletes() {
             return;
         }
         let oldest = self.sealed.iter().skip(self.oldest());
@@ -53,9 +56,24 @@ impl Log {
             self.round = Round {
                 segments_left: self.sealed.len(),
                 moved_before: self.compaction.moved_bytes,
+                appended_before: self.callers_bytes(),
                 ..Round::default()
             };
         }
+    }
+
+    /// Whether a full log runs out of room, and compaction may regain some: its round is not over, or callers
+    /// have appended since it began.
+    fn is_needed_for_deletes(&self) -> bool {
+        self.runs_out()
+            && (self.round.segments_left > 0
+                || self.callers_bytes() >= self.round.appended_before + self.floor() / 4)
+    }
+
+    /// The bytes of all batches so far, without the records that compaction has moved.
+    fn callers_bytes(&self) -> u64 {
+        let moved_bytes = self.compaction.moved_bytes;
+        self.figures.batch_bytes.saturating_sub(moved_bytes)
     }
 
     /// Whether all live records still fit into the segments that the bound allows, apart from a spare.
@@ -189,6 +207,7 @@ impl Log {
             self.close_batch();
             self.flight.void();
             self.closed.iter_mut().for_each(Batch::void);
+            self.voided = self.appended;
             self.drop_from(from, true);
         }
     }
@@ -221,7 +240,7 @@ impl Log {
                 for spare in &mut self.spares {
                     spare.is_made |= spare.plan.number == number;
                 }
-                if self.is_full() {
+                if self.is_full() && self.has_reserve() {
                     self.state = State::Open;
                 }
             }
@@ -257,6 +276,7 @@ impl Log {
         self.open = None;
         self.tail = Tail::new(self.tail.plan);
         self.appended = Lsn(from.0.saturating_sub(1));
+        self.voided = self.voided.min(self.appended);
         // Compaction has skipped the records that the dropped writes would have replaced.
         self.compaction.cancel();
         self.drop_from(from, false);

@@ -410,7 +410,7 @@ fn a_full_disk_takes_all_deletes_of_a_group_or_none() {
     let tombstone = Record::tombstone(Key::from_bytes([1; 32]), version(2), 1 << 40);
     let bytes = 2 * Entry::Record(tombstone).padded_bytes();
     let refused = (2..1_000).find(|&stamp| {
-        if rig.log.begin_group(bytes, true).is_err() {
+        if rig.log.begin_group(bytes, Urgency::Delete).is_err() {
             return true;
         }
         for key in [1, 2] {

@@ -5,7 +5,7 @@
 use crate::wal::entry::{HEAD_BYTES, LONG_ENTRY_BYTES_MAX, group_head};
 use proto::planted::{self, Bug};
 
-use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Stall, Tail};
+use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Stall, Tail, Urgency};
 use crate::wal::batch::{BATCH_BYTES_MAX, Batch, Memory};
 use crate::wal::buffer::BLOCK_BYTES;
 use crate::wal::disk::{DiskOp, JobId};
@@ -51,15 +51,15 @@ impl Log {
     }
 
     /// Begins a group. The caller then appends entries of exactly `inner_bytes`, which cannot fail.
-    /// A full disk takes a group that `is_delete` as it takes a single delete.
     pub(crate) fn begin_group(
         &mut self,
         inner_bytes: usize,
-        is_delete: bool,
+        urgency: Urgency,
     ) -> Result<(), AppendError> {
         let (bytes, segment_bytes) = (HEAD_BYTES + inner_bytes, self.config.segment_bytes);
-        self.refusal_of(is_delete && self.leaves_reserve(bytes))
-            .map_or(Ok(()), Err)?;
+        if !self.is_healthy() {
+            self.refusal_for(bytes, urgency).map_or(Ok(()), Err)?;
+        }
         if bytes > LONG_ENTRY_BYTES_MAX
             || self.batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes)
         {
@@ -124,10 +124,10 @@ impl Log {
         self.spares.front().is_some_and(|spare| spare.is_made)
     }
 
-    /// Whether all segments are ready that may be prepared ahead of their use.
+    /// Whether all segments are ready that a large pass of compaction has to leave.
     pub(super) fn has_all_spares(&self) -> bool {
         self.spares
-            .get(SPARES_MAX - 1)
+            .get(self.reserve.max(SPARES_MAX - 1))
             .is_some_and(|spare| spare.is_made)
     }
 
@@ -234,7 +234,7 @@ impl Log {
         stamp: u64,
     ) -> Option<(Lsn, SegmentNumber)> {
         let bytes = entry.padded_bytes();
-        if !self.takes_standing(bytes) {
+        if !self.takes_standing(bytes) || self.durable < self.voided || self.holds_up_standings() {
             return None;
         }
         if !self.open.as_ref().is_some_and(|open| open.has_room(bytes)) {
@@ -253,26 +253,11 @@ impl Log {
             self.end_after(bytes) <= segment_bytes
                 || self.open.as_ref().is_some_and(|open| open.has_room(bytes))
         };
-        let has_room = !self.is_full() || self.tail.is_made && (fits_tail() || self.has_spare());
+        let has_room = !self.is_full()
+            || self.tail.is_made && (fits_tail() || self.has_spare())
+            || self.awaits_segment();
         let fits_any = self.batch_bytes(bytes) + BLOCK_BYTES as u64 <= segment_bytes;
         has_room && fits_any && !self.is_poisoned() && self.stall.is_none()
-    }
-
-    /// Whether a full disk takes a delete of `bytes`. A group was judged as a whole, and must not end halfway.
-    #[cold]
-    pub(super) fn admit_delete(&mut self, bytes: usize) -> bool {
-        let left = self.admitted_bytes.checked_sub(bytes);
-        self.admitted_bytes = left.unwrap_or(0);
-        left.is_some() || self.leaves_reserve(bytes)
-    }
-
-    /// Whether a delete of `bytes` on a full disk leaves the room that is reserved for standings.
-    fn leaves_reserve(&self, bytes: usize) -> bool {
-        let segment_bytes = u64::from(self.config.segment_bytes);
-        let reserve = RESERVE_BYTES_MIN.max(segment_bytes / RESERVE_PART);
-        self.demands.live_bytes == 0
-            || self.has_spare()
-            || self.end_after(bytes) + reserve <= segment_bytes
     }
 
     /// Whether compaction cannot free its segments before standings are appended again. Returns the
@@ -312,7 +297,7 @@ const fn mixed(seed: u64) -> u64 {
 
 const SALT_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Most segments that are prepared ahead of their use.
+/// Most segments that are prepared ahead of their use, beside the reserve.
 const SPARES_MAX: usize = 2;
 
 /// Most full batches that wait for a place in flight: as many bytes as the requests in progress may
@@ -341,7 +326,8 @@ impl Log {
             self.seal = Seal::Done;
         }
         // Writes into the page cache do not overlap, so the open batch may as well grow meanwhile.
-        if self.closed.is_empty() && (is_durable || self.flight.len() == 0) {
+        if self.closed.is_empty() && (is_durable || self.flight.len() == 0) && !self.gathers_moves()
+        {
             self.close_batch();
         }
         let batch = self.closed.front()?;
@@ -352,10 +338,20 @@ impl Log {
         self.flight.poll_write(id, is_durable)
     }
 
+    /// Whether the open batch waits for more moved records. On a full disk, the padding of one batch for each step
+    /// could take more room than the pass frees.
+    fn gathers_moves(&self) -> bool {
+        self.is_full()
+            && !self.is_closing
+            && self.compaction.is_stepping()
+            && self.open.as_ref().is_some_and(Batch::has_only_moves)
+    }
+
     pub(super) fn poll_sync(&mut self, id: JobId) -> Option<DiskOp> {
         let is_unsynced = |lsn| lsn > self.durable && lsn <= self.written;
         let is_wanted = self.compaction.wanted().is_some_and(is_unsynced)
-            || self.demands.awaited.is_some_and(is_unsynced);
+            || self.demands.awaited.is_some_and(is_unsynced)
+            || is_unsynced(self.voided);
         let is_last = self.is_closing && !self.owes_batches() && self.written > self.durable;
         self.syncs
             .poll_op(id, self.written, is_wanted || is_last, self.now)
@@ -366,6 +362,7 @@ impl Log {
     pub(super) fn poll_maker(&mut self, id: JobId) -> Option<DiskOp> {
         let is_stocked = self.tail.is_made
             && self.spares.back().is_some_and(|it| it.is_made)
+            && self.has_reserve()
             && !self.compaction.is_large();
         if is_stocked && self.maker.is_idle() {
             return None;
@@ -414,13 +411,13 @@ impl Log {
         // Compaction will soon free a segment, and to reuse that costs less than to create a new
         // one.
         let may_wait = self.compaction.is_active() && self.tail.offset < half && !self.is_full();
-        let wants_all = self.maker.has_free() || self.compaction.is_large();
-        let needs_spare = match self.spares.front() {
-            None => wants_all || !may_wait,
+        let wanted = match self.maker.has_free() {
             // Compaction often frees two segments soon after each other, and then none for a while.
-            Some(spare) => wants_all && spare.is_made && self.spares.len() < SPARES_MAX,
+            true => self.reserve + SPARES_MAX,
+            false if self.compaction.is_large() => SPARES_MAX.max(self.reserve + 1),
+            false => self.reserve + usize::from(!may_wait),
         };
-        if needs_spare {
+        if self.spares.len() < wanted && self.spares.iter().all(|it| it.is_made) {
             let plan = self.plan();
             self.spares.push_back(Tail::new(plan));
         }
@@ -431,9 +428,3 @@ impl Log {
         }
     }
 }
-
-/// Deletes leave one part in this many of the last segment.
-const RESERVE_PART: u64 = 16;
-
-/// A block for standings, and one for the empty batch that attests the last delete.
-const RESERVE_BYTES_MIN: u64 = 2 * BLOCK_BYTES as u64;

@@ -1,0 +1,169 @@
+//! The room that a log keeps for the time when its disk is full.
+//!
+//! Deletes and standings take room too, a block for each batch, and compaction needs up to a segment to free
+//! one. So a log prepares a *reserve* of further segments, and counts as full as soon as it cannot renew it.
+//! Half of the room that is left then is the *floor*, which only compaction uses:
+//!
+//! | room, in floors | effect on a full log |
+//! |---|---|
+//! | below 3/2 | compaction runs, however little it gains |
+//! | below 5/4 | the deletes of clients wait for it |
+//! | below 9/8 | the log refuses repairs, and deletes while compaction runs |
+//! | below 1 | standings wait for it |
+
+use super::{Log, State};
+use crate::wal::buffer::BLOCK_BYTES;
+use crate::wal::report::AppendError;
+
+/// The kinds of entries that a full log tells apart.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Urgency {
+    /// It is refused.
+    Value,
+    /// A value without which its slot may have no majority, and so no reads and deletes.
+    Repair,
+    Delete,
+}
+
+impl Urgency {
+    pub(crate) const fn of(is_delete: bool) -> Self {
+        if is_delete { Self::Delete } else { Self::Value }
+    }
+}
+
+impl Log {
+    /// Sets the number of segments in the reserve.
+    pub(super) fn plan_reserve(&mut self) {
+        let segment_bytes = self.segment_bytes();
+        // A small store fits into the last segment, or uses its bound otherwise. A start prepares no more than it needs.
+        let live_min = match self.has_disk_room {
+            true => segment_bytes * 2,
+            false => segment_bytes / 2,
+        };
+        self.reserve =
+            match self.live_bytes >= live_min && self.figures.batch_bytes >= segment_bytes / 2 {
+                // A quarter of the room that `wal_space_percent` leaves beside the live records.
+                true => {
+                    let percent = u64::from(self.config.space_percent.saturating_sub(100));
+                    let bytes = (self.live_bytes / 400 * percent).min(RESERVE_BYTES);
+                    (bytes / segment_bytes).max(1) as usize
+                }
+                false => 0,
+            };
+        // A reserve that has shrunk may be complete without another segment.
+        if self.is_full()
+            && self.maker.is_at_rest()
+            && self.spares.back().is_some_and(|it| it.is_made)
+            && self.has_reserve()
+        {
+            self.state = State::Open;
+        }
+    }
+
+    /// Whether the reserve is ready, and the segment that values use next.
+    #[inline]
+    pub(super) fn has_reserve(&self) -> bool {
+        self.reserve == 0 || self.spares.get(self.reserve).is_some_and(|it| it.is_made)
+    }
+
+    /// Whether a client's write has to wait: for the reserve, or on a full disk for compaction.
+    #[inline]
+    pub(crate) fn holds_up(&self, may_delete: bool) -> bool {
+        (self.is_full() || !self.has_reserve()) && self.is_short(may_delete)
+    }
+
+    #[cold]
+    fn is_short(&self, may_delete: bool) -> bool {
+        if self.is_full() {
+            let lacks_room =
+                self.room() < self.floor() / 4 * 5 || self.ready_room() < 2 * self.standings_room();
+            return may_delete && lacks_room && self.is_freeing();
+        }
+        // Values that are faster than the disk prepares segments would use up the reserve.
+        let reserve_bytes = self.reserve as u64 * self.segment_bytes();
+        self.is_healthy() && self.ready_room() < reserve_bytes + self.segment_bytes() / 8
+    }
+
+    /// The reason why entries of so many bytes would be refused now, if there is one.
+    #[cold]
+    pub(crate) fn refusal_for(&self, bytes: usize, urgency: Urgency) -> Option<AppendError> {
+        let bytes = self.batch_bytes(bytes);
+        let leaves_floor = || self.room() >= bytes + self.floor() / 8 * 9;
+        let is_admitted = || match urgency {
+            Urgency::Value => false,
+            Urgency::Repair => leaves_floor(),
+            // Without compaction, the floor is of no use.
+            Urgency::Delete => leaves_floor() || !self.is_freeing(),
+        };
+        let has_room = self.is_full()
+            && self.stall.is_none()
+            && self.ready_room() >= bytes + self.standings_room()
+            && is_admitted();
+        self.refusal().filter(|_| !has_room)
+    }
+
+    /// Whether standings wait for compaction. They must not if it waits for them.
+    pub(super) fn holds_up_standings(&self) -> bool {
+        self.is_full()
+            && self.room() < self.floor()
+            && self.is_freeing()
+            && self.held_up().is_none()
+    }
+
+    /// Whether a full log needs compaction, so that deletes can go on.
+    pub(super) fn runs_out(&self) -> bool {
+        self.is_full() && self.room() < self.floor() / 2 * 3
+    }
+
+    pub(super) fn floor(&self) -> u64 {
+        (self.reserve as u64 + 1) * self.segment_bytes() / 2
+    }
+
+    /// Whether more room is on its way.
+    fn is_freeing(&self) -> bool {
+        self.may_compact() && self.compaction.is_moving() || self.awaits_segment()
+    }
+
+    /// Whether a segment that compaction has freed will be ready soon.
+    pub(super) fn awaits_segment(&self) -> bool {
+        !self.is_closing && self.maker.coming() > 0
+    }
+
+    /// The room as it will be if the segments that are being compacted have no dead records.
+    fn room(&self) -> u64 {
+        let coming = self.maker.coming() * self.segment_bytes();
+        self.ready_room() + coming + self.compaction.moved_in_pass()
+    }
+
+    /// The room in the segments that are ready.
+    fn ready_room(&self) -> u64 {
+        if !self.tail.is_made {
+            return 0;
+        }
+        let spares = self.spares.iter().filter(|it| it.is_made).count() as u64;
+        let open = self.open.as_ref().map_or(0, super::Batch::padded_bytes);
+        spares * (self.segment_bytes() - BLOCK_BYTES as u64)
+            + self.segment_bytes().saturating_sub(self.tail.offset + open)
+    }
+
+    /// The last room, which records leave to standings.
+    fn standings_room(&self) -> u64 {
+        match self.demands.live_bytes {
+            0 => 0,
+            _ => STANDINGS_BYTES_MIN.max(self.segment_bytes() / STANDINGS_PART),
+        }
+    }
+
+    fn segment_bytes(&self) -> u64 {
+        self.config.segment_bytes.into()
+    }
+}
+
+/// Short segments get a reserve of up to this size, because a hand-over logs the standings of thousands of slots.
+const RESERVE_BYTES: u64 = 2 << 20;
+
+/// Records leave one part in this many of the last segment.
+const STANDINGS_PART: u64 = 16;
+
+/// A block for standings, and one for the empty batch that attests the last delete.
+const STANDINGS_BYTES_MIN: u64 = 2 * BLOCK_BYTES as u64;
