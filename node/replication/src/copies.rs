@@ -6,7 +6,7 @@ use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
 use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
-use storage::shard::{Shard, WriteError};
+use storage::shard::{Intake, Shard, WriteError};
 use storage::slice::Slice;
 use storage::store::record::{Record, is_expired};
 use storage::store::{KeyRange, Probe, digest_of};
@@ -215,6 +215,19 @@ pub trait Copies {
         None
     }
 
+    /// The reason why the memory or the log would not take all of these records, if that is known in advance.
+    #[doc(hidden)]
+    fn refusal_for(&self, _: Slot, records: &[Record<'_>], _: Intake) -> Option<WriteError> {
+        let has_delete = records.iter().any(|it| it.value.is_none());
+        self.refusal_of(has_delete).map(Into::into)
+    }
+
+    /// Whether the memory will soon take no more values of other hosts.
+    #[doc(hidden)]
+    fn lacks_memory(&self) -> bool {
+        false
+    }
+
     /// Whether the log takes no standings, for a reason that lasts.
     fn is_stuck(&self) -> bool {
         false
@@ -356,6 +369,19 @@ impl Copies for Shard {
 
     fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
         self.refusal_of(is_delete)
+    }
+
+    fn refusal_for(
+        &self,
+        slot: Slot,
+        records: &[Record<'_>],
+        intake: Intake,
+    ) -> Option<WriteError> {
+        self.refusal_for(slot, records, intake)
+    }
+
+    fn lacks_memory(&self) -> bool {
+        self.lacks_memory()
     }
 
     fn is_stuck(&self) -> bool {

@@ -80,7 +80,8 @@ pub enum Request {
     Floor(u64),
     /// Answer, because a slot in doubt waits for the receiver.
     Ping,
-    /// Say whether the disk works and has room, because that of the sender is full or late.
+    /// Say whether the disk works and there is room, because the sender's disk is full or late, or its records
+    /// were refused.
     HasRoom,
 }
 

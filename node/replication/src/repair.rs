@@ -13,7 +13,7 @@ use proto::message::group::Mandate;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 use proto::rank::Rank;
-use storage::shard::WriteError;
+use storage::shard::{Intake, WriteError};
 use storage::store::copied::record_of;
 use storage::wal::names::Lsn;
 
@@ -407,23 +407,28 @@ impl Repair {
         if records.is_empty() {
             return Ok(());
         }
+        let change = Vec::from_iter(records.iter().copied().map(record_of));
         if self.protocol.ranks_copies() {
-            mirror::begin_change(0, mirror::has_delete(records.iter().copied()), cx)?;
+            let intake = match way {
+                _ if is_beyond_cap => Intake::Claim,
+                Way::Merge => Intake::Stream,
+                _ => Intake::Repair,
+            };
+            mirror::begin_change(0, (&change, intake), cx)?;
         }
         if way != Way::Merge {
-            let replaced = mirror::replace(records.iter().copied(), is_beyond_cap, cx);
+            let replaced = mirror::replace(&change, is_beyond_cap, cx);
             self.taken = Some(cx.copies.appended());
             return replaced;
         }
         let is_repeated = self.were_dropped(from, records, cx);
-        for copied in records {
-            cx.copies.observe(copied.entry.version.stamp);
-            match is_beyond_cap {
-                true => cx
-                    .copies
-                    .apply_beyond_cap(&record_of(copied), cx.slot, cx.now)?,
-                false => cx.copies.apply(&record_of(copied), cx.slot, cx.now)?,
-            }
+        for record in &change {
+            cx.copies.observe(record.version.stamp);
+            let applied = match is_beyond_cap {
+                true => cx.copies.apply_beyond_cap(record, cx.slot, cx.now),
+                false => cx.copies.apply(record, cx.slot, cx.now),
+            };
+            applied.inspect_err(|_| mirror::end_refused_change(cx))?;
             self.taken = Some(cx.copies.appended());
         }
         if !self.is_claim {

@@ -297,6 +297,7 @@ impl Replica {
         if is_refusal {
             self.host.reach.refuse(slot, from, now.mono);
             self.wake_by(self.host.reach.retry_at);
+            self.suspect(from, slot, now);
         }
         let is_back = self.host.reach.hear(from);
         match response {
@@ -448,6 +449,7 @@ impl Replica {
         }
         self.untold.remove(host);
         self.host.room.note_other(host, false, now.mono);
+        self.host.room.judge(host, false);
         self.host.outbox.senders.close(host);
         self.lose(host, Loss::Link, copies, now);
     }

@@ -169,6 +169,10 @@ impl Owner {
         {
             return false;
         }
+        let may_delete = !matches!(request.action, Action::Put { .. });
+        if request.is_write() && self.shard.holds_up(may_delete) {
+            return false;
+        }
         if self.waits_for_backlog(request, now) {
             return false;
         }

@@ -89,6 +89,17 @@ const fn refusal_code(error: &AppendError) -> FailureCode {
     }
 }
 
+/// The failure of a write that too few hosts have room for.
+#[cold]
+pub(super) fn copies_full() -> Failed {
+    Failed {
+        code: FailureCode::StorageFull,
+        reason:
+            "the disks or the memory of the hosts that copy this key are full: nothing was changed"
+                .to_owned(),
+    }
+}
+
 /// The failure of a write that too few hosts have confirmed, for example because another host has
 /// claimed the slot.
 pub(super) fn unconfirmed() -> Failed {

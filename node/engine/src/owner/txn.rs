@@ -19,7 +19,7 @@ use storage::store::record::Record;
 use storage::store::{Newest, Probe};
 
 use super::Owner;
-use super::answers::{expiry_ms, refusal};
+use super::answers::{copies_full, expiry_ms, refusal};
 use super::replies::Until;
 use crate::request::failure;
 
@@ -235,6 +235,11 @@ impl<'a> Txn<'a> {
     #[inline(always)]
     fn commit(&mut self, records: &mut [Record<'_>]) -> Result<(), Failed> {
         debug_assert!(self.written.is_none(), "a transaction commits once");
+        if self.owner.replica.lacks_room(|| self.slot())
+            && records.iter().any(|it| it.value.is_some())
+        {
+            return Err(copies_full());
+        }
         if !self.owner.replica.may_write(|| self.slot()) {
             return Err(failure(FailureCode::TooFewHosts));
         }

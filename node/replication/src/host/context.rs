@@ -82,9 +82,11 @@ impl Context<'_> {
             + interval / PORTIONS * (u32::from(self.slot.number()) / RUN_SLOTS % PORTIONS)
     }
 
-    /// Whether this host's disk allows it to serve in place of another one.
+    /// Whether this host's disk and memory allow it to serve in place of another one.
     pub(crate) fn can_deputise(&self) -> bool {
-        !self.copies.is_full() && self.host.hang.disk() == DiskState::Working
+        !self.copies.is_full()
+            && !self.copies.lacks_memory()
+            && self.host.hang.disk() == DiskState::Working
     }
 
     pub(crate) fn is_due(&self, at: Option<Duration>) -> bool {

@@ -1,9 +1,10 @@
-//! Whether this host's disk is full, and which other hosts could serve in its place.
+//! Whether this host's disk is full, which other hosts could serve in its place, and which of them are full.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::peer::NodeName;
+use proto::slot::Slot;
 
 use crate::unhashed::Unhashed;
 
@@ -13,6 +14,16 @@ pub(crate) struct Room {
     full_at: Option<Duration>,
     /// The hosts that have said that their disks work and have room, and when they last did.
     writable: BTreeMap<NodeName, Unhashed<Duration>>,
+    /// The hosts that have refused records, until they say that they have room.
+    suspects: BTreeMap<NodeName, Suspect>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Suspect {
+    /// A slot that it has refused. The core of that slot is the one to ask.
+    slot: Slot,
+    /// Whether it has said that it has no room. A refusal can have other reasons.
+    is_full: bool,
 }
 
 impl Room {
@@ -39,6 +50,43 @@ impl Room {
             self.writable.remove(host);
         }
         has_room && self.writable.insert(host.clone(), Unhashed(now)).is_none()
+    }
+
+    /// A host has refused records of a slot. Returns whether that is news.
+    pub(crate) fn suspect(&mut self, host: &NodeName, slot: Slot) -> bool {
+        let is_new = !self.suspects.contains_key(host);
+        if is_new {
+            let is_full = false;
+            self.suspects
+                .insert(host.clone(), Suspect { slot, is_full });
+        }
+        is_new
+    }
+
+    /// Notes whether a host is full, if it has refused records.
+    pub(crate) fn judge(&mut self, host: &NodeName, is_full: bool) {
+        match self.suspects.get_mut(host) {
+            Some(suspect) if is_full => suspect.is_full = true,
+            _ => drop(self.suspects.remove(host)),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn has_suspects(&self) -> bool {
+        !self.suspects.is_empty()
+    }
+
+    /// The hosts to ask for room, each with the slot of the question.
+    pub(crate) fn suspects(&self) -> Vec<(NodeName, Slot)> {
+        Vec::from_iter(
+            self.suspects
+                .iter()
+                .map(|(host, it)| (host.clone(), it.slot)),
+        )
+    }
+
+    pub(crate) fn is_full(&self, host: &NodeName) -> bool {
+        self.suspects.get(host).is_some_and(|it| it.is_full)
     }
 
     /// Forgets the hosts that have stopped answering. Their disks may have blocked them.

@@ -184,7 +184,7 @@ impl Replica {
         }
         // The reason for a refusal goes to the sender's slot.
         let requester = (from, wire::about_slot(to, slot));
-        let frees_room = first.0.value.is_none() && others.iter().all(|it| it.value.is_none());
+        let records = [&[unstreamed(&first.0)], &others[..]].concat();
         self.step(slot, copies, now, |state, cx| {
             if state.admit_stream(
                 requester,
@@ -193,7 +193,7 @@ impl Replica {
                     mandate,
                     expected,
                 },
-                frees_room,
+                &records,
                 cx,
             ) {
                 let position = stored

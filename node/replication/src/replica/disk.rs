@@ -1,14 +1,16 @@
 //! This host's disk is full or hangs: it finds out which other hosts can write, and steps aside if
-//! they are enough.
+//! they are enough. If the others are full instead, it takes no values that they cannot copy.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::peer::NodeName;
+use proto::slot::Slot;
 use proto::time::Now;
 
 use super::Replica;
 use crate::copies::Copies;
+use crate::host::Host;
 use crate::host::hang::DiskState;
 use crate::host::reach::RECHECK_PAUSE;
 use crate::message::Request;
@@ -35,6 +37,13 @@ impl Replica {
         self.host.hang.has_hung()
     }
 
+    /// Whether so many hosts of a slot's group are full that no majority could store a value. This host would
+    /// keep it alone, and could then confirm neither reads nor deletes of the slot.
+    #[inline]
+    pub fn lacks_room(&self, slot: impl FnOnce() -> Slot) -> bool {
+        self.host.room.has_suspects() && self.is_group_full(slot())
+    }
+
     /// Call this when the progress of the disk changes.
     #[cold]
     pub fn handle_disk_state(&mut self, disk: DiskState, copies: &mut impl Copies, now: Now) {
@@ -45,6 +54,29 @@ impl Replica {
 }
 
 impl Replica {
+    #[cold]
+    fn is_group_full(&self, slot: Slot) -> bool {
+        let Host { room, reach, .. } = &self.host;
+        let group = self.slots.get(slot).and_then(|it| it.leadership.group());
+        group.is_some_and(|group| {
+            let can_store = |it: &NodeName| !room.is_full(it) && !reach.is_away(slot, it);
+            self.places()
+                .replicas(slot)
+                .iter()
+                .any(|it| room.is_full(it))
+                && !group.is_majority(self.host.name(), can_store)
+        })
+    }
+
+    /// Asks a host that has refused records whether it is full.
+    pub(super) fn suspect(&mut self, host: &NodeName, slot: Slot, now: Now) {
+        if self.protocol().writes_need_majority() && self.host.room.suspect(host, slot) {
+            self.host.ask(host, slot, None, Request::HasRoom);
+            self.recheck_at.get_or_insert(now.mono + RECHECK_PAUSE);
+            self.wake_by(self.recheck_at);
+        }
+    }
+
     pub(super) fn recheck_now(&mut self, copies: &dyn Copies, now: Now) {
         self.recheck_at = Some(now.mono);
         self.recheck_hosts(copies, now);
@@ -58,8 +90,11 @@ impl Replica {
             host.room.note_own(copies.is_full(), now.mono);
         }
         host.hang.note(host.hang.disk(), now.mono);
-        if host.room.is_lacking() || host.hang.has_incident() {
+        if host.room.is_lacking() || host.hang.has_incident() || host.room.has_suspects() {
             self.recheck_at = Some(now.mono + RECHECK_PAUSE);
+        }
+        for (suspect, slot) in host.room.suspects() {
+            host.ask(&suspect, slot, None, Request::HasRoom);
         }
         match self.slots.iter().next().filter(|_| host.seeks_deputies()) {
             Some((slot, _)) => BTreeSet::from_iter(host.placement.neighbours().cloned())
@@ -78,6 +113,7 @@ impl Replica {
         now: Now,
     ) {
         let host = &mut self.host;
+        host.room.judge(from, !has_room);
         if host.seeks_deputies()
             && host.room.note_other(from, has_room, now.mono)
             && host.gives_up_slots()

@@ -13,7 +13,9 @@ use proto::message::group::{CopyState, Holding};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug, Shortcut};
 use proto::rank::{Rank, RankState};
+use storage::shard::Intake;
 use storage::store::copied::record_of;
+use storage::store::record::Record;
 use storage::wal::names::Lsn;
 
 use super::DiskWait;
@@ -239,6 +241,7 @@ impl Follower {
             if planted::is(Bug::RefusalCostsMark) {
                 cx.log(|standing| standing.mark = None);
             }
+            mirror::end_refused_change(cx);
             self.lapse(cx.tip);
         }
         is_stored
@@ -648,11 +651,11 @@ impl Follower {
 }
 
 /// Whether the copy may take a write of an owner that expects this rank.
-pub(super) fn admit_write(expected: Rank, frees_room: bool, cx: &mut Context<'_>) -> bool {
+pub(super) fn admit_write(expected: Rank, records: &[Record<'_>], cx: &mut Context<'_>) -> bool {
     if cx.tip.is_at(expected) {
         return true;
     }
-    let is_admitted = admit_repair(expected, frees_room, cx);
+    let is_admitted = admit_repair(expected, (records, Intake::Stream), cx);
     if is_admitted {
         cx.tip.note_partial_write(expected);
     }
@@ -670,17 +673,16 @@ pub(super) fn take_repair(records: &[Copied], expected: Rank, cx: &mut Context<'
             || !cx.copies.is_writing(&it.entry.key)
             || planted::takes(Shortcut::ForgetsNewWrites)
     };
-    let records = Vec::from_iter(records.iter().filter(is_new));
+    let records = Vec::from_iter(records.iter().filter(is_new).map(record_of));
     let stays_whole = is_in_sync && !records.iter().any(|it| mirror::changes_value(it, cx));
-    let frees_room = mirror::has_delete(records.iter().copied());
-    (stays_whole || admit_repair(expected, frees_room, cx))
-        && mirror::replace(records, false, cx).is_ok()
+    (stays_whole || admit_repair(expected, (&records, Intake::Repair), cx))
+        && mirror::replace(&records, false, cx).is_ok()
 }
 
 /// Makes the copy partial, unless the owner relies on it and so has to hear of the change first.
-fn admit_repair(expected: Rank, frees_room: bool, cx: &mut Context<'_>) -> bool {
-    let is_admitted = ranked::may_change(expected)
-        && mirror::begin_change(cx.tip.position(), frees_room, cx).is_ok();
+fn admit_repair(expected: Rank, change: (&[Record<'_>], Intake), cx: &mut Context<'_>) -> bool {
+    let is_admitted =
+        ranked::may_change(expected) && mirror::begin_change(cx.tip.position(), change, cx).is_ok();
     if is_admitted {
         cx.tip.begin_repair();
     }

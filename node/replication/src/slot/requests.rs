@@ -9,6 +9,8 @@ use proto::message::group::{Holding, Mandate, Progress};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug};
 use proto::rank::RankState;
+use storage::store::copied::record_of;
+use storage::store::record::Record;
 
 use super::SlotState;
 use super::follower::{self, Answer, Requester};
@@ -309,8 +311,8 @@ impl SlotState {
         let is_stored = match authority.expected {
             Some(expected) if write.is_none() => follower::take_repair(records, expected, cx),
             _ => {
-                is_willing(requester.0, authority, mirror::has_delete(records), cx)
-                    && self.follower.store(records, cx)
+                let change = Vec::from_iter(records.iter().map(record_of));
+                is_willing(requester.0, authority, &change, cx) && self.follower.store(records, cx)
             }
         };
         if let Some(last) = records.last().filter(|_| is_stored && write.is_some()) {
@@ -333,13 +335,13 @@ impl SlotState {
         &mut self,
         requester: Requester<'_>,
         authority: Authority,
-        frees_room: bool,
+        records: &[Record<'_>],
         cx: &mut Context<'_>,
     ) -> bool {
         if !self.admit(requester, authority, cx) {
             return false;
         }
-        let is_willing = is_willing(requester.0, authority, frees_room, cx);
+        let is_willing = is_willing(requester.0, authority, records, cx);
         if !is_willing {
             self.refuse_record(requester, cx);
         }
@@ -348,6 +350,7 @@ impl SlotState {
 
     /// This host cannot store a record of a stream.
     pub(crate) fn refuse_record(&mut self, (from, to): Requester<'_>, cx: &mut Context<'_>) {
+        mirror::end_refused_change(cx);
         self.note_full(from, cx);
         self.follower.lapse(cx.tip);
         cx.reply(to, Response::Failed);
@@ -561,13 +564,13 @@ impl SlotState {
 fn is_willing(
     from: &NodeName,
     authority: Authority,
-    frees_room: bool,
+    records: &[Record<'_>],
     cx: &mut Context<'_>,
 ) -> bool {
     match authority.expected {
         _ if cx.host.hang.is_aside() => false,
         Some(expected) => {
-            cx.protocol().checks_gaps() && follower::admit_write(expected, frees_room, cx)
+            cx.protocol().checks_gaps() && follower::admit_write(expected, records, cx)
         }
         None => {
             (!cx.host.is_leaving || cx.protocol().stores_while_leaving())
