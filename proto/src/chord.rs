@@ -50,9 +50,9 @@ pub use asks::Purpose;
 pub use bounds::ARCS_MAX;
 pub use essence::Essence;
 pub use fingers::FingerTable;
-#[doc(hidden)]
-pub use founding::Joiners;
 pub use founding::{FoundingRule, Waiting};
+#[doc(hidden)]
+pub use founding::{Joiners, Seconding};
 pub use member::{Chord, MemberSnapshot, Pointers};
 pub use misbehaviour::Misbehaviour;
 pub use ring::Ring;

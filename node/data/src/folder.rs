@@ -11,6 +11,7 @@ use files::config::{Config, Minority};
 use files::disk::{inherit_owner, make_folder, make_shard_folder, private_file};
 use files::exit::Exit;
 use files::killed;
+use proto::chord::Seconding;
 use proto::message::level::Level;
 use thiserror::Error;
 
@@ -33,6 +34,8 @@ pub struct DataFolder {
     pub rank_level: Level,
     #[doc(hidden)]
     pub delta_level: Level,
+    #[doc(hidden)]
+    pub seconding: Seconding,
     is_new: bool,
     #[doc(hidden)]
     pub keys: Keys,
@@ -188,6 +191,7 @@ impl DataFolder {
             path: path.to_path_buf(),
             rank_level: manifest.rank_level(path)?,
             delta_level: manifest.delta_level(path)?,
+            seconding: super::manifest::seconding(path)?,
             manifest,
             is_new,
             keys,
@@ -209,6 +213,7 @@ impl DataFolder {
             path: path.to_path_buf(),
             rank_level: manifest.rank_level(path)?,
             delta_level: manifest.delta_level(path)?,
+            seconding: super::manifest::seconding(path)?,
             manifest,
             is_new: false,
             keys: Keys::default(),

@@ -15,6 +15,7 @@ use std::sync::Mutex;
 
 use files::config::Config;
 use files::disk::{private_file, sync_folder};
+use proto::chord::Seconding;
 use proto::message::level::Level;
 use proto::peer::{NodeName, Peer, RingParams};
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,9 @@ pub struct LaterFields {
     /// Only a node of a ring with an authority writes this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     delta_level: Option<NamedLevel>,
+    /// Only a founder that others have voted for writes this.
+    #[serde(default, skip_serializing_if = "is_needless", with = "SecondingName")]
+    second_host: Seconding,
 }
 
 impl LaterFields {
@@ -73,8 +77,32 @@ impl LaterFields {
         Self {
             rank_level: rank_level.map(NamedLevel),
             delta_level: delta_level.map(NamedLevel),
+            second_host: Seconding::Needless,
         }
     }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_seconding(mut self, seconding: Seconding) -> Self {
+        self.second_host = seconding;
+        self
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Seconding", rename_all = "lowercase")]
+enum SecondingName {
+    Needless,
+    Awaited,
+    Over,
+}
+
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+fn is_needless(seconding: &Seconding) -> bool {
+    *seconding == Seconding::Needless
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -277,6 +305,11 @@ fn stored_later(dir: &Path) -> io::Result<LaterFields> {
     Ok(serde_json::from_str(&text).unwrap_or_default())
 }
 
+/// The state of a founder's wait for a second host that the manifest in `dir` states.
+pub(super) fn seconding(dir: &Path) -> Result<Seconding, ManifestError> {
+    Ok(stored_later(dir)?.second_host)
+}
+
 /// Stores the levels of the ring in the folder `dir`, unless it has higher ones. A founding is noted
 /// even then, because another core may have stored the next level first.
 #[doc(hidden)]
@@ -290,6 +323,7 @@ pub fn raise_levels(dir: &Path, level: Level, later: LaterFields) -> Result<(), 
     let later = LaterFields {
         rank_level: stored.rank_level.max(later.rank_level),
         delta_level: stored.delta_level.max(later.delta_level),
+        second_host: stored.second_host.max(later.second_host),
     };
     if level <= manifest.level && later == stored && founder == manifest.is_founder() {
         return Ok(());

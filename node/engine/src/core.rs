@@ -23,6 +23,7 @@ mod paths;
 mod probation;
 #[doc(hidden)]
 pub mod room;
+mod seconding;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -90,6 +91,7 @@ pub struct Core {
     owner: Lazy<Owner>,
     operators: Operators,
     inquiries: Inquiries,
+    seconding: seconding::Wait,
     clock: RingClock,
     hold: Hold,
     formats: Formats,
@@ -168,6 +170,7 @@ impl Core {
             owner: Lazy::new(owner),
             operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
             inquiries: Inquiries::new(RequestIds::new(core, TAG_HEALTH, 0)),
+            seconding: seconding::Wait::default(),
             clock: RingClock::new(core == 0),
             hold: Hold::default(),
             capabilities: formats.capabilities(),
@@ -421,6 +424,7 @@ impl Core {
             self.outbox.answer_admin(ticket, AdminAnswer::Doubt(None));
         }
         self.judge_peers();
+        self.check_seconding();
         if !self.probations.is_empty() {
             self.follow_probations();
         }
@@ -454,6 +458,7 @@ impl Core {
             self.peers.poll_timeout(),
             self.operators.poll_timeout(),
             self.inquiries.poll_timeout(),
+            self.seconding.poll_timeout(),
             self.clock.poll_timeout(),
             self.hold.poll_timeout(),
             self.scans.poll_timeout(),

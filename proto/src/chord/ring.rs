@@ -486,6 +486,13 @@ impl Ring {
             .then(|| self.founding.take_joiners())?
     }
 
+    /// Whether this host has founded a ring of three or more hosts with the votes of others.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn was_voted(&self) -> bool {
+        self.founding.was_voted
+    }
+
     /// The routing view as `poll_view` last gave it.
     #[must_use]
     pub const fn view(&self) -> &Arc<RoutingView> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::chord::FoundingRule;
+use proto::chord::{FoundingRule, Seconding};
 use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
 use proto::message::level::Level;
@@ -20,6 +20,9 @@ pub struct Builder {
     pub config: CoreConfig,
     /// The levels in the data folder.
     pub stored: StoredLevels,
+    /// The state of a founder's wait in the data folder.
+    #[doc(hidden)]
+    pub seconding: Seconding,
     /// Routes by buckets instead of fingers.
     pub kademlia: Option<KademliaConfig>,
     /// Chooses fingers or contacts by their round trips.
@@ -84,6 +87,7 @@ impl Builder {
     pub fn new(config: CoreConfig) -> Self {
         Self {
             stored: StoredLevels::default(),
+            seconding: Seconding::default(),
             kademlia: None,
             has_proximity: false,
             eviction: Eviction::default(),
@@ -116,6 +120,9 @@ impl Builder {
         core.choose_routing(self.kademlia, self.has_proximity);
         core.choose_open(self.is_open);
         core.choose_doubt_rules(self.doubt_rules);
+        if self.seconding == Seconding::Awaited {
+            core.begin_seconding();
+        }
         core.owner.set_eviction(self.eviction);
         core.owner.programs.stopwatch = self.stopwatch;
         core.owner.programs.clock = self.clock;

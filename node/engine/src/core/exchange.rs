@@ -194,6 +194,7 @@ impl Core {
         }
         if let Some(view) = view {
             if view.is_serving() && view.hops.is_empty() {
+                self.begin_seconding_if_voted();
                 self.found_formats();
             }
             if view.own != self.view.own {

@@ -135,6 +135,8 @@ impl Core {
                 .scans
                 .handle_page(id, &self.config.name, page, self.now),
             Mail::Joiners(joiners) => self.owner.expect_joiners(&joiners, self.now),
+            Mail::Voted => self.begin_seconding(),
+            Mail::Seconded => self.count_seconded(),
             Mail::View(view) => self.take_view(&view),
             Mail::Close { link, reason } => self.outbox.close(self.config.core, link, reason),
         }
@@ -183,6 +185,8 @@ impl Core {
             | Mail::Level(..)
             | Mail::Clock(_)
             | Mail::Joiners(_)
+            | Mail::Voted
+            | Mail::Seconded
             | Mail::View(_)
             | Mail::Close { .. } => true,
         });

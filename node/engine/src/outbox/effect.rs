@@ -42,7 +42,8 @@ pub enum Effect {
     /// `Core::handle_disk`.
     Disk(DiskJob),
     /// Make the levels durable before any later effect is carried out: this one for format 3, and
-    /// `Core::rank_level` and `Core::delta_levels`. If that fails, call `Core::handle_lost_log`.
+    /// `Core::rank_level`, `Core::delta_levels` and `Core::seconding`.
+    /// If that fails, call `Core::handle_lost_log`.
     Level(Level),
     /// Close an accepted link whose peer broke the rules, after a `Refuse` message with this
     /// reason.

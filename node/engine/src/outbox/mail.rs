@@ -117,6 +117,10 @@ pub(crate) enum Mail {
     Missed(ReplyTo, proto::message::stream::Span, Vec<Slot>),
     /// A host that catches up passes its requests on to this node.
     Forwarder(NodeName),
+    /// This host founds a ring with the votes of others.
+    Voted,
+    /// The slots of the sending core wait for a second host no longer.
+    Seconded,
     /// A host is about to leave the ring.
     Leaving(NodeName),
     /// The level of a format has risen.

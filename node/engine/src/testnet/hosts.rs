@@ -3,6 +3,7 @@
 use std::hint::black_box;
 use std::mem;
 
+use proto::chord::Seconding;
 use proto::key::Key;
 use proto::message::Hello;
 use proto::message::level::Level;
@@ -22,6 +23,7 @@ pub(super) struct Host {
     pub(super) seats: Vec<Seat>,
     disks: Vec<MemoryDisk>,
     stored: StoredLevels,
+    seconding: Seconding,
     starts: u64,
     clock_offset_ms: i64,
 }
@@ -171,6 +173,7 @@ impl Host {
             seats: Vec::new(),
             disks: vec![plan.disk.clone(); plan.cores.into()],
             stored: StoredLevels::default(),
+            seconding: Seconding::default(),
             starts: 0,
             clock_offset_ms: 0,
         }
@@ -184,7 +187,7 @@ impl Host {
             builder.config.seed ^= self.starts << 48;
             if let Some(log) = &mut builder.config.log {
                 log.seed = builder.config.seed;
-                builder.stored = self.stored;
+                (builder.stored, builder.seconding) = (self.stored, self.seconding);
             }
             self.seats.push(Seat {
                 core: builder.build(),
@@ -228,6 +231,7 @@ impl Host {
         stored.names = stored.names.max(names);
         stored.ranks = stored.ranks.max(core.rank_level().unwrap_or_default());
         stored.deltas = stored.deltas.max(deltas.unwrap_or_default());
+        self.seconding = self.seconding.max(core.seconding());
         stored.is_founder |= names == Level::Founding;
     }
 }

@@ -167,8 +167,10 @@ impl Slots {
         let (state, stream) = (&self.states[place], &self.streams[place]);
         self.inlets[place].admitted.0 = None;
         let leadership = &state.leadership;
+        let is_held = host.awaits_second_host
+            && (leadership.group()).is_none_or(|it| it.is_majority(host.name(), |_| false));
         let (is_known, is_in_doubt) = (
-            leadership.is_known() && !state.gate.is_closed(),
+            leadership.is_known() && !state.gate.is_closed() && !is_held,
             leadership.is_in_doubt(),
         );
         self.has_opened.0 |= is_known && !self.known.contains(slot);

@@ -1,10 +1,11 @@
-//! `POST /found`: lets a blank node found a ring without the votes of other hosts.
+//! `POST /found`: lets a blank node found a ring without the votes of other hosts, or a founder serve without them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use engine::core::Core;
 use proto::chord::FoundingRule;
 use proto::message::level::Level;
 
@@ -13,6 +14,12 @@ use crate::node::{NoAnswer, Node};
 
 pub(super) async fn post(State(node): State<Arc<Node>>) -> Result<&'static str, Refusal> {
     let refusal = |why| Refusal(StatusCode::CONFLICT, format!("no ring was founded: {why}"));
+    let waits = node.reports().await?.iter().any(|it| it.awaits_second_host);
+    if waits && node.report().await?.members_known == 0 {
+        node.run_all(|it| it.shell.input(Core::end_seconding))
+            .await?;
+        return Ok("this node serves its ring alone now\n");
+    }
     let is_blank = node.report().await?.level == Level::Joining;
     if !is_blank || !set_rule(&node, FoundingRule::Now).await? {
         return Err(refusal(

@@ -5,7 +5,9 @@ use files::utc::wall_clock;
 use proto::message::health::ClockState;
 
 use crate::io::clock::explain_correction;
-use crate::node::control::{CoreReport, PROBATION_ADVICE, doubt_advice, total_doubt};
+use crate::node::control::{
+    CoreReport, PROBATION_ADVICE, SECONDING_ADVICE, doubt_advice, total_doubt,
+};
 use crate::node::disk_log::HANG_ADVICE;
 use crate::node::start::Progress;
 use crate::node::{NoAnswer, Node, Phase};
@@ -58,6 +60,9 @@ fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Che
     let unserved: u64 = cores.iter().map(|core| core.copies.unserved).sum();
     checks.push(match unserved {
         0 => (true, "serves its slots".into()),
+        _ if cores.iter().any(|core| core.awaits_second_host) => {
+            (false, format!("serves its slots: {SECONDING_ADVICE}"))
+        }
         slots => (false, format!("serves its slots: {slots} are missing")),
     });
     if current.config.data_dir.is_some() {

@@ -88,6 +88,7 @@ pub(crate) struct Health {
     pub(crate) is_disk_late: bool,
     pub(crate) is_disk_hung: bool,
     pub(crate) is_on_probation: bool,
+    pub(crate) awaits_second_host: bool,
     /// Whether the ring keeps copies and has other hosts.
     pub(crate) is_replicated: bool,
     pub(crate) memory: ShardMemory,
@@ -103,6 +104,10 @@ pub(crate) struct Health {
 pub(crate) const PROBATION_ADVICE: &str = "the ring has given this host up twice in a minute, so others serve its slots \
     until it has run for 30 s without a stall: check its processors, swap and network";
 
+/// The meaning of a founder's wait, for the log and the checks of readiness.
+pub(crate) const SECONDING_ADVICE: &str = "this host has founded the ring, and serves a slot only when a second \
+    host has a copy: check that the other hosts run and reach its peer port, or let it run alone with `chordite found`";
+
 impl Health {
     pub(super) fn of(core: &Core) -> Self {
         let log_failure = match core.shard().phase() {
@@ -117,6 +122,7 @@ impl Health {
             is_disk_late: core.replica().disk_state() != DiskState::Working,
             is_disk_hung: core.replica().is_disk_hung(),
             is_on_probation: core.replica().probation_end().is_some(),
+            awaits_second_host: core.awaits_second_host(),
             is_replicated: core.replica().replication() > 1 && core.replica().places().has_others(),
             memory: core.shard().memory(),
             refused_full: core.shard().counters().refused_full,
@@ -160,6 +166,7 @@ pub(crate) struct CoreReport {
     pub(crate) reads: ReadCounts,
     pub(crate) slot_work: WorkCounts,
     pub(crate) is_on_probation: bool,
+    pub(crate) awaits_second_host: bool,
     pub(crate) memory: ShardMemory,
     /// The figures of the log, if it is open.
     pub(crate) log: Option<LogReport>,
@@ -268,6 +275,7 @@ impl CoreReport {
                 reads: core.read_counts(),
                 slot_work: core.replica().work(),
                 is_on_probation: core.replica().probation_end().is_some(),
+                awaits_second_host: core.awaits_second_host(),
                 index_bytes: core.index_bytes() as u64,
                 memory: core.shard().memory(),
                 log,

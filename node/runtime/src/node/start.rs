@@ -70,6 +70,7 @@ impl Startup {
                 folder,
                 encryption,
                 stored: stored.unwrap_or_default(),
+                seconding: (self.data.as_ref().map(|it| it.seconding)).unwrap_or_default(),
                 is_distrusted,
             });
         }

@@ -10,7 +10,7 @@ use proto::message::report::Vitals;
 use storage::store::Eviction;
 use tokio::time::sleep;
 
-use super::control::{CoreReport, Health, PROBATION_ADVICE, total_doubt};
+use super::control::{CoreReport, Health, PROBATION_ADVICE, SECONDING_ADVICE, total_doubt};
 use super::disk_log::DiskLog;
 use super::doubt_log::DoubtLog;
 use super::memory_log::MemoryLog;
@@ -25,6 +25,7 @@ pub(super) async fn run(node: &Node) -> ServeError {
     let (mut told, mut tell_at) = (0, Instant::now());
     let mut logs = Default::default();
     let mut was_on_probation = false;
+    let mut looks_at_founder = 0_u64;
     let dir = node.current().config.data_dir.clone();
     let mut distrusted = dir.filter(|dir| distrust::is_declared(dir));
     loop {
@@ -55,6 +56,11 @@ pub(super) async fn run(node: &Node) -> ServeError {
                 (false, true) => tracing::warn!("on probation: {PROBATION_ADVICE}"),
                 (true, false) => tracing::info!("the probation has ended"),
                 _ => {}
+            }
+            looks_at_founder += u64::from(shards.iter().any(|it| it.awaits_second_host));
+            if looks_at_founder == FOUNDING_LOOKS {
+                looks_at_founder += 1;
+                tracing::warn!("{SECONDING_ADVICE}");
             }
             // The next look tries again.
             let _ = sum_up(node, &shards, &mut logs).await;
@@ -140,4 +146,6 @@ fn vitals(Current { config, identity }: &Current, is_full: bool) -> Vitals {
 }
 
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
+/// A founding that nothing hinders ends within so many looks.
+const FOUNDING_LOOKS: u64 = 10;
 const WARNING_PAUSE: Duration = Duration::from_secs(60);

@@ -15,6 +15,7 @@ use engine::core::{Builder, Core, CoreConfig, Leases, StoredLevels};
 use engine::operators::layout;
 use files::config::{Config, Routing};
 use monoio::{FusionRuntime, time};
+use proto::chord::Seconding;
 use storage::shard::Phase;
 use storage::wal::cipher::Encryption;
 use storage::wal::recovery::{FoundFile, RecoveryError, RecoveryReport};
@@ -71,6 +72,7 @@ pub(crate) struct Go {
     pub(crate) folder: Option<PathBuf>,
     pub(crate) encryption: Option<Encryption>,
     pub(crate) stored: StoredLevels,
+    pub(crate) seconding: Seconding,
     /// Whether the folder may lack acknowledged writes.
     pub(crate) is_distrusted: bool,
 }
@@ -136,6 +138,7 @@ impl Worker {
         let core = Builder {
             reads_strings: Some(|ticket| matches!(Front::of(ticket), Front::Api(_))),
             stored: go.stored,
+            seconding: go.seconding,
             is_distrusted: go.is_distrusted,
             ..builder(self.core, &self.current.config)
         }

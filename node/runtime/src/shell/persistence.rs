@@ -47,7 +47,8 @@ impl Shell {
             let deltas = core.delta_levels().map(Levels::own);
             (core.rank_level(), deltas, core.format())
         });
-        let later = manifest::LaterFields::new(ranks, deltas);
+        let later =
+            manifest::LaterFields::new(ranks, deltas).with_seconding(self.look(Core::seconding));
         // Each of the three levels is stored by itself.
         let is_new = level.refuses_old() && self.logged_format.replace(format) != format;
         if self.number == 0 && is_new {
