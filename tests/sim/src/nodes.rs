@@ -15,6 +15,10 @@ mod drive;
 mod entries;
 pub mod failover;
 mod faults;
+#[doc(hidden)]
+pub mod filling;
+#[doc(hidden)]
+pub mod founding;
 mod held;
 pub mod history;
 mod host;

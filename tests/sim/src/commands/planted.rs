@@ -14,7 +14,7 @@ use crate::copies::cases::CASES;
 use crate::copies::read_stories;
 use crate::copies::shortcuts::STORIES;
 use crate::nodes::pipelines::stories;
-use crate::nodes::visits;
+use crate::nodes::{filling, founding, visits};
 use crate::planted::{Hunted, Hunts, expose};
 
 /// Count the seeds until each planted bug is found.
@@ -93,6 +93,8 @@ impl Planted {
             .chain(stories::STORIES)
             .chain(stories::LATE_STORIES)
             .chain(visits::STORIES)
+            .chain(founding::STORIES)
+            .chain(filling::STORIES)
         {
             let name = format!("{shortcut:?}");
             if name.contains(&self.filter) || self.filter == "shortcuts" {

@@ -8,7 +8,9 @@ use engine::request::Ticket;
 use harness::random::Dice;
 use proto::id::Id;
 use proto::message::{Answer, FailureCode, LookupAnswer, LookupMode, Request, Route};
+use proto::slot::Slot;
 
+use super::founding::check_two_disks;
 use super::history::{History, Sight, WriteId};
 use super::host::Asked as Question;
 use super::marks::{Mark, Marks};
@@ -30,6 +32,10 @@ pub(super) struct Clients {
     /// For each node that was paused, the time at which the pause ends.
     excused: BTreeMap<usize, Duration>,
     heard: VecDeque<Heard>,
+    /// Whether the ring promises that each acknowledged write is on two disks.
+    pub(super) needs_two_disks: bool,
+    /// Whether [`Clients::ask_any`] sends nothing.
+    pub(super) are_resting: bool,
     dice: Dice,
 }
 
@@ -49,6 +55,8 @@ struct Asked {
     /// The latest time for the answer.
     by: Duration,
     sent: Sight,
+    /// The slot of the key, unless it is a lookup.
+    slot: Option<Slot>,
     /// Whether the node that was asked owned the key.
     is_own: bool,
 }
@@ -72,6 +80,8 @@ impl Clients {
             forgotten: BTreeSet::new(),
             excused: BTreeMap::new(),
             heard: VecDeque::new(),
+            needs_two_disks: false,
+            are_resting: false,
             dice: Dice::new(seed ^ 0xc11e_0475),
         }
     }
@@ -79,7 +89,7 @@ impl Clients {
     /// Sends a random request to a random node.
     pub(super) fn ask_any(&mut self, world: &mut World, history: &mut History, load: &Load) {
         let node = self.dice.index(world.setup().nodes);
-        if world.state(node) != NodeState::Serving {
+        if self.are_resting || world.state(node) != NodeState::Serving {
             return;
         }
         let key = self.dice.index(load.keys);
@@ -197,9 +207,9 @@ impl Clients {
         request: Request<Vec<u8>>,
     ) -> Option<Ticket> {
         let (node, sent) = (connection.node, sight(world, history, 0));
-        let is_own = owns(world, node, &request);
+        let (slot, is_own) = (Some(request.key.slot()), owns(world, node, &request));
         let ticket = world.ask_on(connection, request)?;
-        self.note_asked(world, ticket, (node, is_own), What::Call, sent);
+        self.note_asked(world, ticket, (node, slot, is_own), What::Call, sent);
         Some(ticket)
     }
 
@@ -217,9 +227,12 @@ impl Clients {
     ) -> Option<Ticket> {
         let core = self.dice.index(usize::from(world.setup().cores));
         let core = u8::try_from(core).expect("few cores");
-        let is_own = matches!(&request, Question::Key(request) if owns(world, node, request));
+        let (slot, is_own) = match &request {
+            Question::Key(request) => (Some(request.key.slot()), owns(world, node, request)),
+            Question::Lookup(..) => (None, false),
+        };
         let ticket = world.ask(node, core, request)?;
-        self.note_asked(world, ticket, (node, is_own), what, sent);
+        self.note_asked(world, ticket, (node, slot, is_own), what, sent);
         Some(ticket)
     }
 
@@ -227,7 +240,7 @@ impl Clients {
         &mut self,
         world: &World,
         ticket: Ticket,
-        (node, is_own): (usize, bool),
+        (node, slot, is_own): (usize, Option<Slot>, bool),
         what: What,
         sent: Sight,
     ) {
@@ -238,6 +251,7 @@ impl Clients {
             node,
             by,
             sent,
+            slot,
             is_own,
         };
         self.asked.insert(ticket, asked);
@@ -278,6 +292,16 @@ impl Clients {
             return Err(format!(
                 "node {node} answers {ticket:?} after {steps} steps"
             ));
+        }
+        let written = match &answer {
+            Answer::Stored(it) => Some(it.version),
+            Answer::Changed(it) if it.is_applied => Some(it.version),
+            _ => None,
+        };
+        // The answer may have been on its way while a disk was lost.
+        let is_promised = self.needs_two_disks && history.disks_lost == 0;
+        if let Some((slot, version)) = asked.slot.zip(written).filter(|_| is_promised) {
+            check_two_disks(world, slot, version)?;
         }
         let key = asked.sent.key;
         let now = sight(world, history, key);

@@ -100,6 +100,12 @@ impl Drive {
         self.disk.crash(&choice)
     }
 
+    /// Whether a job would make the files longer than `capacity` together.
+    pub(super) fn exceeds(&self, capacity: u64, job: &DiskJob) -> bool {
+        let used = || self.disk.files().iter().map(|it| it.bytes).sum::<u64>();
+        matches!(job.op, DiskOp::Zero { bytes, .. } if used() + bytes > capacity)
+    }
+
     /// Starts a job. Returns its number and its duration in nanoseconds.
     pub(super) fn submit(
         &mut self,

@@ -113,7 +113,7 @@ impl Run {
         for node in 0..self.nodes.len() {
             let end = Duration::from_millis(self.dice.below(ends_ms));
             let start = Duration::from_millis(ends_ms + 200 + self.dice.below(starts_ms));
-            self.plan(end, Todo::End(act, node));
+            self.plan(end, Todo::Act(act, node));
             self.nodes[node].is_awaited = true;
             self.plan(start, Todo::Start(node));
         }

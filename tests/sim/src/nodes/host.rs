@@ -9,6 +9,7 @@ use engine::core::mail::Parcel;
 use engine::operators::AdminRequest;
 use engine::request::Ticket;
 use engine::scan::ScanRequest;
+use proto::chord::Seconding;
 use proto::id::Id;
 use proto::key::Key;
 use proto::message::level::Level;
@@ -47,12 +48,16 @@ pub(super) struct Host {
     pub(super) delta_level: Level,
     /// Whether its manifest says that it has founded a ring.
     pub(super) is_founder: bool,
+    pub(super) seconding: Seconding,
     /// Whether its folder has the note of `chordite wal distrust`.
     pub(super) is_distrusted: bool,
     /// The hosts that a restored folder remembers.
     pub(super) restored_peers: Option<Remembered>,
     /// The nodes through which its last process was to join.
     pub(super) bootstrap: Vec<NodeName>,
+    /// Its own limit of memory for each core, and the room on each of its disks.
+    pub(super) memory_max: Option<u64>,
+    pub(super) capacity: Option<u64>,
     /// Whether its memory limit is below what it holds.
     pub(super) is_memory_full: bool,
     /// The hosts whose dials its firewall drops.
@@ -204,9 +209,12 @@ impl Host {
             rank_level: Level::Joining,
             delta_level: Level::Joining,
             is_founder: false,
+            seconding: Seconding::default(),
             is_distrusted: false,
             restored_peers: None,
             bootstrap: Vec::new(),
+            memory_max: None,
+            capacity: None,
             is_memory_full: false,
             closed_to: Vec::new(),
             set_aside: BTreeSet::new(),

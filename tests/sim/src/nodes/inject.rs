@@ -125,6 +125,19 @@ impl World {
         self.tell_all(node, || Input::Renew);
     }
 
+    /// Gives each core of a host this limit of memory, also after a restart.
+    pub(super) fn set_memory_max(&mut self, node: usize, bytes: u64) {
+        self.hosts[node].memory_max = Some(bytes);
+        self.note(node, None, || format!("may use {bytes} bytes of memory"));
+        self.tell_all(node, || Input::Renew);
+    }
+
+    /// Gives each disk of a host room for so many bytes.
+    pub(super) fn set_capacity(&mut self, node: usize, bytes: u64) {
+        self.hosts[node].capacity = Some(bytes);
+        self.note(node, None, || format!("has disks of {bytes} bytes"));
+    }
+
     /// Sets whether a host refuses new connections, even while its node serves.
     pub fn refuse_dials(&mut self, node: usize, refuses: bool) {
         self.hosts[node].refuses_dials = refuses;

@@ -1,7 +1,7 @@
 //! The clients of counters and locks. `history::judge` finds their wrong answers, and `promises`
 //! tells whether the ring has promised better ones.
 //!
-//! The founder stores these keys while it is alone, so every complete copy of their slots has them.
+//! These keys are stored while the new ring is sound, so every complete copy of their slots has them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -174,22 +174,8 @@ impl Account {
 }
 
 impl Run {
-    /// Starts the first node, and stores the counters and locks there.
+    /// Stores the counters and locks through the first node, before any fault can meet them.
     pub(super) fn open_ledger(&mut self) -> Result<(), String> {
-        self.start(0);
-        let is_ready = |run: &Self| {
-            let mut seats = run.world.hosts[0].process.iter().flat_map(|it| &it.seats);
-            run.is_whole(0) && run.are_level() && seats.all(|it| it.is_open && it.core.is_member())
-        };
-        while !is_ready(self) {
-            if self.world.now() > FOUNDING_MAX {
-                return Err(format!(
-                    "the founder does not serve:\n{}",
-                    self.shown_copies()
-                ));
-            }
-            self.run_to(self.world.now() + POLL)?;
-        }
         for number in 0..LEDGER_KEYS {
             let account = &self.ledger.accounts[number];
             let put = Request::put(name(account.key), 0, digits(account.seen.0));
@@ -199,7 +185,7 @@ impl Run {
                 .call(&mut self.world, &self.history, 0, request);
             match self.await_answer(0, asked)? {
                 Answer::Stored(stored) => self.ledger.accounts[number].seen.1 = stored.version,
-                other => return Err(format!("a put at the founder ends in {other:?}")),
+                other => return Err(format!("a put in the new ring ends in {other:?}")),
             }
         }
         Ok(())
@@ -340,6 +326,3 @@ const KINDS: [Kind; 7] = [
 
 const STORY_LINES: usize = 8;
 const POLL: Duration = Duration::from_millis(10);
-
-/// The time in which the first node must serve.
-const FOUNDING_MAX: Duration = Duration::from_secs(10);

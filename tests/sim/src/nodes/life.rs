@@ -9,6 +9,7 @@ use engine::core::{Builder, Core, Leases, StoredLevels};
 use engine::operators::{AdminAnswer, AdminRequest};
 use engine::request::Ticket;
 use harness::random::Dice;
+use proto::chord::Seconding;
 use proto::message::level::Level;
 
 use super::clock::Rate;
@@ -48,8 +49,10 @@ impl World {
             Variant::ConfirmedReads | Variant::LocalReads | Variant::Open => {
                 (Leases::Granted, Rate::TRUE)
             }
-            Variant::Usual | Variant::Restored if dice.one_in(4) => (Leases::Granted, Rate::TRUE),
-            Variant::Usual | Variant::Restored => (Leases::Used, Rate::TRUE),
+            Variant::Usual | Variant::Restored | Variant::Filling if dice.one_in(4) => {
+                (Leases::Granted, Rate::TRUE)
+            }
+            Variant::Usual | Variant::Restored | Variant::Filling => (Leases::Used, Rate::TRUE),
         };
         self.hosts[node].rate = rate;
         let mut seats = Vec::new();
@@ -59,6 +62,7 @@ impl World {
             let mut config = self.setup.core(name, core, names.clone(), seed);
             config.copies.compare_interval = self.compare_interval;
             let host = &self.hosts[node];
+            config.shard.memory_max = host.memory_max.unwrap_or(self.setup.memory_max);
             let mut builder = Builder {
                 stored: StoredLevels {
                     names: host.level,
@@ -66,6 +70,7 @@ impl World {
                     deltas: host.delta_level,
                     is_founder: host.is_founder,
                 },
+                seconding: host.seconding,
                 kademlia: self.setup.kademlia,
                 has_proximity: !is_open && !self.setup.seed.is_multiple_of(4),
                 is_open,
@@ -199,6 +204,7 @@ impl World {
         self.hosts[node].rank_level = Level::Joining;
         self.hosts[node].delta_level = Level::Joining;
         self.hosts[node].is_founder = false;
+        self.hosts[node].seconding = Seconding::default();
         self.hosts[node].is_distrusted = false;
         self.hosts[node].restored_peers = None;
         for core in 0..usize::from(self.setup.cores) {

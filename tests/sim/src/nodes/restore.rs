@@ -9,6 +9,7 @@ use std::mem;
 use std::time::Duration;
 
 use engine::core::Core;
+use proto::chord::Seconding;
 use proto::message::level::Level;
 use proto::roster::Remembered;
 
@@ -31,7 +32,7 @@ pub(super) struct Restores {
 struct Snapshot {
     node: usize,
     images: Vec<DiskImage>,
-    manifest: (Level, Level, Level, bool),
+    manifest: (Level, Level, Level, bool, Seconding),
     peers: Option<Remembered>,
     returns_at: Duration,
     /// The host that is cut off from then on.
@@ -83,6 +84,7 @@ impl Run {
                 host.rank_level,
                 host.delta_level,
                 host.is_founder,
+                host.seconding,
             ),
             peers: roster.map(|it| it.remembered().clone()),
             returns_at: self.world.now() + time,
@@ -110,6 +112,7 @@ impl Run {
             host.rank_level,
             host.delta_level,
             host.is_founder,
+            host.seconding,
         ) = snapshot.manifest;
         (host.restored_peers, host.is_distrusted) = (snapshot.peers, !self.restores.is_undeclared);
         self.plan(Duration::ZERO, Todo::Start(node));

@@ -22,6 +22,7 @@ use super::agenda::Agenda;
 use super::checks::Seen;
 use super::clients::{Clients, name, sight, walls};
 use super::faults::Undo;
+use super::filling::Filling;
 use super::held::{Excuse, Held, held_in};
 use super::history::{self, History, number_of};
 use super::host::Input;
@@ -148,8 +149,8 @@ pub(super) enum Todo {
     Pipeline { is_steady: bool },
     /// The client of a pipeline sends its next requests.
     SendMore(usize),
-    /// End a node as a part of a restart of the ring.
-    End(Act, usize),
+    /// Let a fault hit this node, in a founding or a restart of the ring.
+    Act(Act, usize),
     /// A client lists keys amid the faults.
     List(usize),
 }
@@ -240,15 +241,17 @@ impl Run {
             self.plan_fault(fault, START_OF_FAULTS);
         }
         self.plan(START_OF_CLIENTS, Todo::Call);
-        self.plan(START_OF_CLIENTS, Todo::Ask);
         self.plan(START_OF_CLIENTS, Todo::Use);
         self.plan(START_OF_CLIENTS, Todo::Pipeline { is_steady: true });
     }
 
     pub(super) fn run(&mut self) -> Result<(), String> {
+        if self.swarm.variant() == Variant::Filling {
+            return Filling::new(&mut self.world).run();
+        }
         self.skew_clocks();
         self.begin()?;
-        self.run_to(self.swarm.safety)?;
+        self.run_to(self.world.now() + self.swarm.safety)?;
         self.count_promises()?;
         self.live()?;
         pipelines::finish(self)?;
@@ -266,7 +269,15 @@ impl Run {
             self.promises.marking = Marking::Planned(START_OF_FAULTS + Duration::from_nanos(at));
         }
         self.plan(LOOK_PAUSE, Todo::Look);
+        match self.swarm.is_founded_by_vote() {
+            true => self.found_by_vote()?,
+            false => {
+                self.found_alone()?;
+                self.plan(START_OF_CLIENTS, Todo::Ask);
+            }
+        }
         self.open_ledger()?;
+        self.clients.are_resting = false;
         self.plan_all();
         Ok(())
     }
@@ -311,7 +322,7 @@ impl Run {
     fn carry_out(&mut self, todo: Todo) -> Result<(), String> {
         match todo {
             Todo::Ask => self.ask(),
-            Todo::Call | Todo::End(..) | Todo::Pipeline { .. } if self.is_liveness => {}
+            Todo::Call | Todo::Act(..) | Todo::Pipeline { .. } if self.is_liveness => {}
             Todo::Call => {
                 self.call_any();
                 let pause = self.around(CALL_PAUSE);
@@ -331,7 +342,7 @@ impl Run {
                 }
             }
             Todo::SendMore(client) => pipelines::send_more(self, client),
-            Todo::End(act, node) => self.act(act, node),
+            Todo::Act(act, node) => self.act(act, node),
             Todo::List(node) => {
                 self.world
                     .tell(node, |ticket| Input::Scan(ticket, scans::request(0)));
@@ -380,6 +391,9 @@ impl Run {
         let is_down = matches!(self.world.state(node), NodeState::Down | NodeState::Off);
         if !is_down || self.nodes[node].is_dead {
             return;
+        }
+        if self.world.founding_rule.is_some() {
+            return self.world.start(node, &Vec::from_iter(0..self.nodes.len()));
         }
         let others = (0..self.nodes.len()).filter(|other| *other != node);
         let others: Vec<usize> = others.collect();

@@ -123,6 +123,10 @@ pub enum Act {
     Replace,
 }
 
+/// The rings of a hundred million seeds from this one on become full.
+#[doc(hidden)]
+pub const FILLING_SEEDS: u64 = 400_000_000;
+
 /// The seeds from this one on route with Kademlia.
 pub const KADEMLIA_SEEDS: u64 = 1_000_000_000;
 
@@ -141,11 +145,15 @@ pub(super) enum Variant {
     LocalReads,
     /// The ring of `init`, whose hosts return with earlier images of their disks.
     Restored,
+    /// The ring of `init`, which becomes full. Every 32nd of the first seeds has it too.
+    Filling,
 }
 
 impl Variant {
     pub(super) const fn of(seed: u64) -> Self {
         match seed {
+            FILLING_SEEDS..500_000_000 => Self::Filling,
+            ..FILLING_SEEDS if seed % 32 == 29 => Self::Filling,
             500_000_000..600_000_000 => Self::ConfirmedReads,
             600_000_000..700_000_000 => Self::LeasedReads,
             700_000_000..800_000_000 => Self::Open,
@@ -195,6 +203,9 @@ impl Swarm {
             alpha: 1 + dice.index(3),
             refresh: Duration::from_secs([5, 600][dice.index(2)]),
         });
+        if variant == Variant::Filling {
+            setup = super::filling::setup(seed);
+        }
         let serves = !setup.doubt.needs_majority;
         Self {
             // An open ring refuses old nodes.
@@ -211,6 +222,18 @@ impl Swarm {
 
     pub(super) const fn variant(&self) -> Variant {
         Variant::of(self.setup.seed)
+    }
+
+    /// Whether all hosts vote on the founding. In the other seeds, one host founds the ring alone.
+    pub(super) fn is_founded_by_vote(&self) -> bool {
+        let (setup, may_vote) = (&self.setup, self.has_ranks() && !self.is_calm);
+        // In a tight memory, the writes during the founding would leave no room for the first counters.
+        let has_room = setup.memory_max > TIGHT_MEMORY_MAX;
+        may_vote
+            && has_room
+            && setup.nodes >= 3
+            && setup.copies >= 2
+            && !(setup.seed / 3).is_multiple_of(3)
     }
 
     /// Whether answers have to wait for room.
@@ -288,7 +311,7 @@ fn setup(seed: u64, profile: Profile, dice: &mut Dice) -> Setup {
     }
     // In a full memory tombstones have no place, and deleted values may come back.
     let is_tight = dice.one_in(6) && profile != Profile::Calm;
-    setup.memory_max = if is_tight { 1 << 19 } else { 1 << 24 };
+    setup.memory_max = if is_tight { TIGHT_MEMORY_MAX } else { 1 << 24 };
     setup.request_deadline = Duration::from_millis(2_000 + 1_000 * dice.below(4));
     if profile == Profile::Calm {
         // A write may have to wait until a silent host counts as out of reach, also at a node that
@@ -511,3 +534,5 @@ mod tests {
         }
     }
 }
+
+const TIGHT_MEMORY_MAX: u64 = 1 << 19;

@@ -22,6 +22,7 @@ use storage::shard::Phase;
 use storage::wal::disk::DiskJob;
 
 use super::clock::NANOS_PER_MS;
+use super::drive::DiskMood;
 use super::entries::CLIENT_LINKS;
 use super::host::{Input, Place, Stage};
 use super::link::LinkId;
@@ -201,7 +202,9 @@ impl World {
                 let delta_level = self
                     .seat(from)
                     .and_then(|it| Some(it.core.delta_levels()?.own()));
+                let seconding = self.seat(from).map(|it| it.core.seconding());
                 let host = &mut self.hosts[usize::from(from.node)];
+                host.seconding = host.seconding.max(seconding.unwrap_or_default());
                 host.rank_level = host.rank_level.max(rank_level.unwrap_or_default());
                 host.delta_level = host.delta_level.max(delta_level.unwrap_or_default());
                 host.level = host.level.max(level);
@@ -429,7 +432,7 @@ impl World {
             memory_max: if host.is_memory_full {
                 FULL_MEMORY_MAX
             } else {
-                self.setup.memory_max
+                host.memory_max.unwrap_or(self.setup.memory_max)
             },
             request_deadline: self.setup.request_deadline,
             bootstrappers: host.bootstrap.clone(),
@@ -442,7 +445,11 @@ impl World {
     fn begin_job(&mut self, from: Place, job: DiskJob) {
         let host = &mut self.hosts[usize::from(from.node)];
         let drive = &mut host.drives[usize::from(from.core)];
-        let (number, time) = drive.submit(job, &host.mood, &mut self.dice, &mut self.tally);
+        let mood = DiskMood {
+            is_full: host.mood.is_full || host.capacity.is_some_and(|it| drive.exceeds(it, &job)),
+            ..host.mood
+        };
+        let (number, time) = drive.submit(job, &mood, &mut self.dice, &mut self.tally);
         let event = Event::Disk { to: from, number };
         self.agenda.plan(self.now + time, event);
     }
@@ -472,8 +479,8 @@ fn epoch_of(core: &Core) -> Option<u64> {
     core.ring().map(|ring| ring.view().epoch)
 }
 
-/// A memory limit below the size of an empty store.
-const FULL_MEMORY_MAX: u64 = 1 << 15;
+/// A memory limit that leaves no room for copies either.
+const FULL_MEMORY_MAX: u64 = 1 << 6;
 
 /// The longest delay of a timer, in nanoseconds.
 const TIMER_SLACK: u64 = Duration::from_micros(200).as_nanos() as u64;

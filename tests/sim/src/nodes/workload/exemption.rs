@@ -24,6 +24,7 @@ impl Run {
     /// Ends the history of the objects, because the promise ends now.
     pub(in crate::nodes) fn end_promise(&mut self) {
         self.workload.close(self.world.now());
+        self.clients.needs_two_disks = false;
     }
 
     pub(in crate::nodes) fn note_lost_disks(&mut self, node: usize) {

@@ -1,0 +1,205 @@
+//! The seeds whose ring becomes full: its memory or its disks, with equal or unequal limits. Clients go on
+//! writing, shortening, deleting and giving lifetimes, while hosts miss these changes and have to catch up.
+//!
+//! The other seeds have too few keys to fill a ring, and judge no availability while it is full.
+
+mod stock;
+
+use std::time::Duration;
+
+use harness::random::Dice;
+use proto::chord::FoundingRule;
+use proto::planted::Shortcut;
+
+use self::stock::{Edit, Stock};
+use super::campaign::run_caught;
+use super::node_events::NodeEvent;
+use super::setup::{LogSetup, Setup};
+use super::swarm::FILLING_SEEDS;
+use super::world::World;
+
+/// The resource that runs out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Scarce {
+    Memory,
+    Disk,
+}
+
+pub(super) struct Filling<'a> {
+    world: &'a mut World,
+    stock: Stock,
+    dice: Dice,
+    scarce: Scarce,
+}
+
+/// The ring of `init` for such a seed.
+pub(super) fn setup(seed: u64) -> Setup {
+    let mut dice = Dice::new(seed ^ 0xf111);
+    let mut setup = Setup::new(seed, [3, 3, 4, 5][dice.index(4)]);
+    setup.doubt.needs_majority = true;
+    setup.cores = 1 + u8::from(dice.one_in(3));
+    setup.virtual_nodes = 4;
+    setup.repair_delay = Duration::from_secs(600);
+    setup.slots = stock::slots([1, 6, 60][dice.index(3)]);
+    if dice.one_in(2) {
+        setup.memory_max = MEMORY_BYTES;
+    }
+    setup.log = setup.log.map(|log| LogSetup {
+        segment_bytes: 256 << 10,
+        ..log
+    });
+    setup
+}
+
+impl<'a> Filling<'a> {
+    pub(super) fn new(world: &'a mut World) -> Self {
+        let setup = world.setup();
+        Self {
+            stock: Stock::new(setup.seed, setup.slots.len()),
+            dice: Dice::new(setup.seed ^ 0xf111_f111),
+            scarce: match setup.memory_max {
+                MEMORY_BYTES => Scarce::Memory,
+                _ => Scarce::Disk,
+            },
+            world,
+        }
+    }
+
+    pub(super) fn run(&mut self) -> Result<(), String> {
+        self.world.founding_rule = Some(FoundingRule::All);
+        for node in self.nodes() {
+            self.limit(node, 1);
+            self.start(node);
+        }
+        self.await_level("the founding")?;
+        self.stock.fill(self.world)?;
+        self.expect_service("the ring is full")?;
+        match self.scarce {
+            Scarce::Memory => (0..2).try_for_each(|_| self.miss_changes())?,
+            Scarce::Disk => self.free_room()?,
+        }
+        self.raise_one_limit()
+    }
+
+    /// A host misses changes of the full ring, or loses its disks. It has to catch up, and then to stand in.
+    fn miss_changes(&mut self) -> Result<(), String> {
+        let (nodes, absent) = (self.nodes().len(), self.any_node());
+        self.change_values()?;
+        self.world.kill(absent);
+        self.change_values()?;
+        // In a larger ring, the host has other records than any owner, and these need not fit.
+        if nodes == 3 && self.dice.one_in(4) {
+            self.world.wipe(absent);
+        }
+        self.start(absent);
+        self.await_level("a host has missed changes")?;
+        let other = (absent + 1 + self.dice.index(nodes - 1)) % nodes;
+        self.world.kill(other);
+        self.expect_service("another host is down")?;
+        self.start(other);
+        self.await_level("that host is back")
+    }
+
+    fn change_values(&mut self) -> Result<(), String> {
+        for edit in [Edit::Expire, Edit::Shorten, Edit::Renew, Edit::Delete] {
+            if self.dice.one_in(2) {
+                let share = self.dice.share();
+                self.stock.change(self.world, edit, share)?;
+            }
+        }
+        self.stock.fill(self.world)
+    }
+
+    /// Single deletes take far more room in a log than their records. In the end they have to free some.
+    fn free_room(&mut self) -> Result<(), String> {
+        self.stock.delete_singly(self.world, SINGLE_DELETES)?;
+        self.stock.change(self.world, Edit::Delete, 0.7)?;
+        self.stock.expect_room(self.world)?;
+        self.stock.fill(self.world)?;
+        self.expect_service("the ring is full again")
+    }
+
+    /// One host gets more room, and takes writes that the others cannot store. Then it fails.
+    fn raise_one_limit(&mut self) -> Result<(), String> {
+        let large = self.any_node();
+        self.limit(large, 8);
+        self.stock.fill(self.world)?;
+        if self.dice.one_in(2) {
+            self.expect_service("one host has more room")?;
+        } else {
+            // The owner tries to repair the copies that have refused its writes.
+            self.world.run_for(Duration::from_secs(3));
+        }
+        self.world.kill(large);
+        for node in self.nodes() {
+            self.limit(node, 8);
+        }
+        self.expect_service("the host with more room is down")
+    }
+
+    fn expect_service(&mut self, event: &str) -> Result<(), String> {
+        let served = self.stock.read_all(self.world);
+        let served = served.and_then(|()| self.stock.delete_singly(self.world, 5));
+        served.map_err(|why| format!("{:?} is scarce, and {event}: {why}", self.scarce))
+    }
+
+    fn await_level(&mut self, event: &str) -> Result<(), String> {
+        let bound = self.world.now() + LEVEL_MAX;
+        let mut missing = 0;
+        while self.world.now() < bound {
+            self.world.run_for(Duration::from_millis(100));
+            while let Some(event) = self.world.poll_event() {
+                if let NodeEvent::Refused { node, error, .. } = event {
+                    return Err(format!("node {node} refuses to start: {error}"));
+                }
+            }
+            let (mut served, mut lacking) = (0, 0);
+            for report in self.world.cores().map(engine::core::Core::copies_report) {
+                served += report.served;
+                lacking += report.incomplete() + report.unserved;
+            }
+            let has_all = self.world.cores().all(|it| it.is_member());
+            missing = lacking + served.abs_diff(self.world.setup().slots.len() as u64);
+            if has_all && missing == 0 {
+                return Ok(());
+            }
+        }
+        Err(format!("{event}, and {missing} slots do not become level"))
+    }
+
+    /// Gives a host so many times the usual room.
+    fn limit(&mut self, node: usize, factor: u64) {
+        match self.scarce {
+            Scarce::Memory => self.world.set_memory_max(node, MEMORY_BYTES * factor),
+            Scarce::Disk => self.world.set_capacity(node, DISK_BYTES * factor),
+        }
+    }
+
+    fn start(&mut self, node: usize) {
+        self.world.start(node, &Vec::from_iter(self.nodes()));
+    }
+
+    fn nodes(&self) -> std::ops::Range<usize> {
+        0..self.world.setup().nodes
+    }
+
+    fn any_node(&mut self) -> usize {
+        self.dice.index(self.nodes().len())
+    }
+}
+
+pub const STORIES: [(Shortcut, fn() -> Result<(), String>); 2] = [
+    (Shortcut::CopiesCountPages, run_filling_seeds),
+    (Shortcut::RefusalLeavesPartial, run_filling_seeds),
+];
+
+fn run_filling_seeds() -> Result<(), String> {
+    (FILLING_SEEDS..FILLING_SEEDS + 40).try_for_each(|seed| run_caught(seed, false)?.verdict)
+}
+
+/// The usual room of one core.
+const MEMORY_BYTES: u64 = 1 << 20;
+const DISK_BYTES: u64 = 4 << 20;
+/// Their batches fill several segments.
+const SINGLE_DELETES: usize = 200;
+const LEVEL_MAX: Duration = Duration::from_secs(60);
