@@ -63,6 +63,8 @@
 
 pub mod cases;
 pub mod cast;
+#[cfg(test)]
+mod declines;
 pub mod explore;
 mod history;
 pub mod judge;

@@ -13,7 +13,7 @@ use proto::peer::NodeName;
 
 use crate::host::Host;
 use crate::host::context::Context;
-use crate::message::{Request, Response};
+use crate::message::{Request, Response, Round};
 use crate::unhashed::Unhashed;
 
 /// The side of the named host.
@@ -31,6 +31,8 @@ pub(crate) struct CatchUp {
     /// Whether this host could not store the records, and whether a hanging disk or a probation was the reason.
     pub(crate) is_full: bool,
     has_hung: bool,
+    /// Whether the last request has said that this host has no room.
+    has_declined: bool,
 }
 
 impl CatchUp {
@@ -49,6 +51,7 @@ impl CatchUp {
             is_served: false,
             is_full,
             has_hung: false,
+            has_declined: false,
         };
         catch_up.advance(cx);
         Some(catch_up)
@@ -81,6 +84,12 @@ impl CatchUp {
     pub(crate) fn wait(&mut self, cx: &Context<'_>) {
         (self.is_asked, self.is_served) = (false, true);
         self.due = cx.now.mono + REPEAT_PAUSE;
+    }
+
+    /// Whether a call to claim has crossed a request without room. The source takes that request for a
+    /// decline, so it serves again.
+    pub(crate) fn is_overtaken(&self, round: Round) -> bool {
+        self.has_declined && round != Some(DECLINE_ROUND)
     }
 
     /// The source has told this host to claim. Returns whether it declines, because it has begun to stay away
@@ -131,7 +140,9 @@ impl CatchUp {
             at_ms,
             is_full,
         };
-        cx.ask(&self.source, None, request);
+        self.has_declined = !has_room;
+        let round = self.has_declined.then_some(DECLINE_ROUND);
+        cx.ask(&self.source, round, request);
     }
 }
 
@@ -283,6 +294,8 @@ impl Learner {
     }
 }
 
+/// The round of a request without room. No offer and no session has it.
+const DECLINE_ROUND: u32 = 1 << 31;
 const REPEAT_PAUSE: Duration = Duration::from_secs(2);
 /// How long an owner expects the claim of a learner that it has released. Requests may wait for so long.
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(2);

@@ -42,7 +42,7 @@ impl SlotState {
             }
             return match is_current {
                 true => self.follower.take_verdict(response, cx),
-                false => self.take_progress(from, &response, cx),
+                false => self.take_progress(from, round, &response, cx),
             };
         }
         let is_claiming = self.leadership.is_claiming();
@@ -137,7 +137,13 @@ impl SlotState {
             && !planted::takes(Shortcut::MirrorsLostDiskAtOnce)
     }
 
-    fn take_progress(&mut self, from: &NodeName, response: &Response, cx: &mut Context<'_>) {
+    fn take_progress(
+        &mut self,
+        from: &NodeName,
+        round: Round,
+        response: &Response,
+        cx: &mut Context<'_>,
+    ) {
         if let Response::Progress(term, _) | Response::Outdated(term) = response {
             self.leadership.note_term(*term);
         }
@@ -149,7 +155,9 @@ impl SlotState {
         }
         self.leadership
             .hear_source(from, |catch_up| match response {
-                Response::Progress(_, Progress::Ready) => catch_up.decline(cx),
+                Response::Progress(_, Progress::Ready) => {
+                    catch_up.is_overtaken(round) || catch_up.decline(cx)
+                }
                 Response::Failed => false,
                 Response::Progress(_, Progress::Wait) => {
                     catch_up.wait(cx);
