@@ -1,5 +1,6 @@
 //! `chordite backup --from`, `backup --partial` and `wal rebuild-manifest` after a ring's bad days.
 
+mod locks;
 mod merging;
 
 use std::collections::BTreeMap;

@@ -162,6 +162,38 @@ fn the_highest_whole_copy_is_taken_alone() {
     expect(dir, &format!("backup other {all}"), 3, lack);
 }
 
+/// The group has deleted a lock, and its logs have no tombstone any more.
+#[test]
+fn copies_outside_the_group_bring_back_no_deleted_value() {
+    let dir = &workdir::create("outside");
+    let (kept, lock) = (put("{t}kept", 1, 0), put("{t}lock", 2, 0));
+    let (slot, present) = (Slot::of_name(b"t"), group("abc", 2));
+    let write_ranked = |host, standing: &Standing, rank, entries: &[Entry<'_>]| {
+        let ranked = EncodedStanding::ranked(standing, Some(rank), &[slot]);
+        let entries = [&[Entry::Standing(ranked.entry())], entries].concat();
+        write(dir, host, 3, standing, &entries);
+    };
+    let whole = Rank::whole(present.term, 0);
+    let delete = EncodedStanding::of_positions(&[(slot, version(3).stamp)]);
+    for host in ["a", "b", "c"] {
+        write_ranked(
+            host,
+            &present,
+            whole,
+            &[kept, Entry::Standing(delete.entry())],
+        );
+    }
+    let released = Standing {
+        is_void: true,
+        ..present.clone()
+    };
+    write_ranked("former", &present, whole, &[kept, lock]);
+    write_ranked("released", &released, Rank::default(), &[kept, lock]);
+    write_ranked("substitute", &Standing::BLANK, Rank::default(), &[lock]);
+    let all = "--from a --from b --from c --from former --from released --from substitute";
+    assert_eq!(names(dir, all), ["{t}kept"]);
+}
+
 /// The names in a complete backup with these arguments.
 fn names(dir: &Path, args: &str) -> Vec<String> {
     expect(dir, &format!("backup file --force {args}"), 0, "in file\n");
