@@ -35,8 +35,8 @@ impl Shard {
         self.take_slot(slot, |_| {});
     }
 
-    /// Like [`Shard::drop_slot`], but removes only some thousand records. The log learns of the drop
-    /// in the last step, so a restart before it may bring back any of the records.
+    /// Like [`Shard::drop_slot`], but removes only some thousand records. The next step waits
+    /// until the log has committed that.
     pub fn drop_step(&mut self, slot: Slot) {
         self.take_step(slot, &mut { Slice::DROP }, |_| {});
     }

@@ -66,6 +66,8 @@ pub struct Shard {
     standings: Standings,
     committed: Lsn,
     dropped: VecDeque<Dropped>,
+    /// Slots whose records have left the store, although the log has lost the entry that says so.
+    lost_drops: Vec<Slot>,
     recovered: Option<RecoveryReport>,
     /// The greatest version stamp of all records so far.
     stamp: u64,
@@ -191,6 +193,7 @@ impl Shard {
             standings: Standings::default(),
             committed: Lsn(0),
             dropped: VecDeque::new(),
+            lost_drops: Vec::new(),
             recovered: None,
             stamp: 0,
             tombstone_age_ms: config.tombstone_age_ms,
@@ -352,6 +355,9 @@ impl Shard {
                 return job;
             }
             self.end_recovery(now);
+        }
+        if !self.lost_drops.is_empty() {
+            self.repeat_drops();
         }
         if !self.has_compacted {
             self.compact(now);

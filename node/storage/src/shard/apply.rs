@@ -469,6 +469,8 @@ impl Shard {
             let (store, counters) = (&mut self.store, &mut self.counters);
             self.in_flight.drop_from(dropped.from, |write| {
                 counters.dropped_writes += u64::from(!write.is_keyless);
+                let is_drop = |slot: &Slot| write.is_keyless && !store.has_records(*slot);
+                self.lost_drops.extend(write.slot.filter(is_drop));
                 write.promise.into_iter().for_each(|it| store.release(it));
             });
             self.dropped.push_back(dropped);

@@ -25,8 +25,8 @@ impl Shard {
             .take_records(slot, self.store.records_in(slot), visit);
     }
 
-    /// Visits and removes as many records of a slot as the slice allows. The log learns of the drop in
-    /// the last step, so a restart before it may bring back any of the records.
+    /// Visits and removes as many records of a slot as the slice allows. The log forgets each of them,
+    /// because the drop ends halfway if the copy is needed again. No comparison would then see them.
     #[doc(hidden)]
     pub fn take_step(&mut self, slot: Slot, slice: &mut Slice, mut visit: impl FnMut(&Record<'_>)) {
         if slice.is_spent() {
@@ -47,8 +47,9 @@ impl Shard {
         {
             let (key, bytes) = (record.key, record.value.map_or(0, <[u8]>::len));
             // Compaction may free the base of a delta once the value is gone. Without an entry that
-            // forgets the key, an older release would take that for damage.
-            if self.has_log() && bytes >= BASE_BYTES_MIN {
+            // forgets the key, an older release would take that for damage. A full disk has no room
+            // to spare for shorter values.
+            if self.has_log() && (bytes >= BASE_BYTES_MIN || !self.is_full()) {
                 let (probe, forget) = (self.store.probe(&key), Record::forget(key, self.stamp));
                 if self.append(probe, &forget, Some(slot), None).is_err() {
                     return;
@@ -67,6 +68,20 @@ impl Shard {
             self.store
                 .walk(slot, 0, |it| slice.spend(it.content_bytes()));
             !slice.is_spent()
+        }
+    }
+
+    /// Logs the drops again that a full disk has lost, unless their slots have new records.
+    #[cold]
+    pub(super) fn repeat_drops(&mut self) {
+        while let Some(&slot) = self.lost_drops.last() {
+            if !self.store.has_records(slot) && !self.is_storing(slot) {
+                self.take_slot(slot, |_| {});
+                if !self.is_storing(slot) {
+                    return;
+                }
+            }
+            self.lost_drops.pop();
         }
     }
 

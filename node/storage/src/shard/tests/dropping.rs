@@ -73,6 +73,47 @@ fn a_shard_without_a_log_drops_a_large_slot_of_long_values() {
     assert_eq!(shard.memory().records, 0);
 }
 
+/// Regression: the log kept the short values that the drop had removed. No comparison saw them when
+/// the copy was needed again, so a restart brought back the deleted ones.
+#[test]
+fn a_restart_brings_back_no_value_of_an_interrupted_drop() {
+    let (mut disk, now) = (MemoryDisk::default(), Now::at_ms(1_000));
+    let (mut shard, slot) = (started(&mut disk, 1_000), name(0).slot());
+    for number in 0..9_000 {
+        let record = Record::new(name(number), version(1, 1), 0, b"");
+        shard.apply_beyond_cap(&record, slot, now).unwrap();
+        if number % 200 == 199 {
+            run(&mut shard, &mut disk, now);
+        }
+    }
+    shard.take_step(slot, &mut Slice::of(100), |_| {});
+    run(&mut shard, &mut disk, now);
+    assert_eq!(shard.store().len(), 8_900);
+    assert_eq!(started(&mut disk, 1_000).store().len(), 8_900);
+}
+
+/// Regression: the values stayed in the log, with the same effect.
+#[test]
+fn a_drop_that_a_full_disk_has_lost_is_logged_again() {
+    let (mut disk, now) = (MemoryDisk::default(), Now::at_ms(1_000));
+    let mut shard = started(&mut disk, 1_000);
+    let long = vec![1; 50_000];
+    let put = |tag| Record::new(key(tag), version(1, 1), 0, &long);
+    for record in [put(1), put(2), put(3), value(0, version(1, 1), 0)] {
+        shard.apply(&record, None, now).unwrap();
+        run(&mut shard, &mut disk, now);
+    }
+    // The entry of the drop follows these values into a segment for which the disk has no room.
+    disk.is_full = true;
+    assert!((4..9).any(|tag| shard.apply(&put(tag), None, now).is_err()));
+    shard.drop_slot(key(0).slot());
+    run(&mut shard, &mut disk, now);
+    assert!(shard.poll_dropped().is_some() && read(&shard, 0, 1_000).is_none());
+    disk.is_full = false;
+    compact(&mut shard, &mut disk);
+    assert_eq!(read(&started(&mut disk, 1_000), 0, 1_000), None);
+}
+
 #[test]
 fn a_slice_frees_only_a_few_long_values() {
     let mut shard = filled(100, 1 << 20, 0);

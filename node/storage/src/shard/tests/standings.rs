@@ -181,11 +181,12 @@ fn a_log_beyond_the_cap_opens_if_it_has_marks_and_its_slot_goes_in_steps() {
     shard.set_standing(slot, marked(0));
     run(&mut shard, &mut disk, now);
     let mut shard = started(&mut disk, 1_000);
-    for left in [11_808, 3_616, 0] {
+    while !shard.store().is_empty() {
+        let before = shard.store().len();
         shard.drop_step(slot);
-        assert_eq!(shard.store().len(), left);
+        assert!((1..=8_192).contains(&(before - shard.store().len())));
+        run(&mut shard, &mut disk, now);
     }
-    run(&mut shard, &mut disk, now);
     let shard = started(&mut disk, 1_000);
     assert!(shard.has_marks() && shard.store().is_empty());
 }
