@@ -1,6 +1,7 @@
 //! Well-behaved applications stay within the limits that stop floods. `cargo bench --bench footprint` bounds
 //! the memory that they take.
 
+mod full_copies;
 mod full_ring;
 mod handshakes;
 mod pools;

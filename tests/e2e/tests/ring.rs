@@ -12,6 +12,7 @@ mod link_homes;
 mod operations;
 mod papers;
 mod proximity;
+mod seconding;
 mod simulation;
 mod small_rings;
 mod upgrade;
