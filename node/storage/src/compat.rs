@@ -7,6 +7,7 @@ use proto::time::Now;
 use crate::shard::Shard;
 use crate::slice::Slice;
 use crate::store::Store;
+use crate::store::delta::BASE_BYTES_MIN;
 use crate::wal::buffer::{BLOCK_BYTES, Buffer};
 use crate::wal::log::{Fate, Log};
 
@@ -35,10 +36,12 @@ impl Shard {
         self.take_slot(slot, |_| {});
     }
 
-    /// Like [`Shard::drop_slot`], but removes only some thousand records. The next step waits
-    /// until the log has committed that.
+    /// Like [`Shard::drop_slot`], but removes only some thousand records. The log learns of the drop
+    /// in the last step, so a restart before it may bring back any of the records.
     pub fn drop_step(&mut self, slot: Slot) {
-        self.take_step(slot, &mut { Slice::DROP }, |_| {});
+        // Compaction may free the base of a delta once the value is gone. Without an entry that
+        // forgets the key, an older release would take that for damage.
+        self.take_forgetting(slot, &mut { Slice::DROP }, BASE_BYTES_MIN, |_| {});
     }
 }
 

@@ -4,7 +4,6 @@ use proto::slot::Slot;
 
 use super::{Backing, Shard};
 use crate::slice::Slice;
-use crate::store::delta::BASE_BYTES_MIN;
 use crate::store::record::Record;
 use crate::wal::entry::Entry;
 
@@ -28,7 +27,18 @@ impl Shard {
     /// Visits and removes as many records of a slot as the slice allows. The log forgets each of them,
     /// because the drop ends halfway if the copy is needed again. No comparison would then see them.
     #[doc(hidden)]
-    pub fn take_step(&mut self, slot: Slot, slice: &mut Slice, mut visit: impl FnMut(&Record<'_>)) {
+    pub fn take_step(&mut self, slot: Slot, slice: &mut Slice, visit: impl FnMut(&Record<'_>)) {
+        self.take_forgetting(slot, slice, 0, visit);
+    }
+
+    /// The same, but the log forgets only the records whose values have at least `bytes_min`.
+    pub(crate) fn take_forgetting(
+        &mut self,
+        slot: Slot,
+        slice: &mut Slice,
+        bytes_min: usize,
+        mut visit: impl FnMut(&Record<'_>),
+    ) {
         if slice.is_spent() {
             return;
         }
@@ -46,10 +56,7 @@ impl Shard {
             && let Some(record) = self.store.first_in(slot)
         {
             let (key, bytes) = (record.key, record.value.map_or(0, <[u8]>::len));
-            // Compaction may free the base of a delta once the value is gone. Without an entry that
-            // forgets the key, an older release would take that for damage. A full disk has no room
-            // to spare for shorter values.
-            if self.has_log() && (bytes >= BASE_BYTES_MIN || !self.is_full()) {
+            if self.has_log() && bytes >= bytes_min {
                 let (probe, forget) = (self.store.probe(&key), Record::forget(key, self.stamp));
                 if self.append(probe, &forget, Some(slot), None).is_err() {
                     return;
