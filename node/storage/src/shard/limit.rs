@@ -55,7 +55,7 @@ impl Shard {
         let limit = self.store.memory_max();
         match cause {
             Cause::Write => 0,
-            // No owner goes beyond this, so a new replica with the same limit can take all its records.
+            // No owner admits a write beyond this, so a new replica with the same limit can take its records.
             Cause::Move => limit.saturating_add(limit / 16),
             // A replica may need new records before it hears of the deletes that have made room for them.
             Cause::Stream => limit.saturating_mul(2),

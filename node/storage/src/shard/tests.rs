@@ -2,6 +2,7 @@
 
 mod deltas;
 mod dropping;
+mod full;
 mod standings;
 
 use proto::slot::Slot;

@@ -120,6 +120,13 @@ impl Compaction {
         });
     }
 
+    /// Speeds up the pass that has just begun, because deletes will soon have to wait for it.
+    pub(super) fn hasten(&mut self) {
+        if let Some(pass) = &mut self.pass {
+            pass.work_per_byte *= HASTE;
+        }
+    }
+
     /// A delta has moved the record of this key in memory. It keeps its segment, so the pass must not miss it.
     pub(super) fn revisit(&mut self, key: Key) {
         if let Some(pass) = self.pass.as_mut().filter(|pass| pass.upto.is_none()) {
@@ -248,6 +255,9 @@ const BYTES_PER_APPENDED: u64 = 5;
 
 /// Least speed while compaction is needed, in bytes of segments a microsecond.
 const BYTES_PER_US_MIN: u64 = 16;
+
+/// The factor by which a full log is compacted faster.
+const HASTE: u64 = 16;
 
 /// A look at a record takes about as long as moving so many bytes.
 const LOOK_BYTES: u64 = 16;

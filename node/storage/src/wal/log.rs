@@ -184,6 +184,8 @@ struct Jobs {
 struct Figures {
     batches: u64,
     batch_bytes: u64,
+    /// The part of them that compaction has not caused.
+    callers_bytes: u64,
     records: u64,
 }
 

@@ -144,6 +144,15 @@ impl Maker {
         self.is_reusing = matches!(self.step, Step::Renaming(..));
     }
 
+    /// Gives up the segment that waits for room on the disk, if there is one.
+    pub(super) fn abandon(&mut self) -> Option<Plan> {
+        let Step::Pausing(plan, _) = self.step else {
+            return None;
+        };
+        self.step = Step::Rest;
+        Some(plan)
+    }
+
     /// The number of old segments that will be ready for reuse, which needs no room on the disk.
     pub(super) fn coming(&self) -> u64 {
         let is_preparing = matches!(

@@ -18,7 +18,7 @@ pub struct LogConfig {
     pub segment_bytes: u32,
     /// When a write is acknowledged.
     pub sync: SyncPolicy,
-    /// Largest size of the segments, in per cent of the live records, plus three segments. Less
+    /// Largest size of the segments, in per cent of the live records, plus four segments. Less
     /// than 150 counts as 150: otherwise batches that are not full would keep compaction busy for
     /// ever.
     pub space_percent: u32,

@@ -127,11 +127,11 @@ fn failed(config: &Config, dir: &Path, why: &str, advice: &'static str) -> Findi
     Finding::fail(SUBJECT, Failure::new(Exit::Data, message), advice)
 }
 
-/// Checks the free space. Each shard's log begins with two segments: the current one and the next.
+/// Checks the free space. Each shard's log soon has three segments: the current one, the next, and its reserve.
 fn room(config: &Config, nearest: &Path) -> Option<Finding> {
     let disk = rustix::fs::statvfs(nearest).ok()?;
     let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
-    let needed_bytes = 2 * u64::from(config.segment_bytes) * u64::from(config.shards);
+    let needed_bytes = 3 * u64::from(config.segment_bytes) * u64::from(config.shards);
     let (free, needed) = (free_bytes >> 20, needed_bytes.div_ceil(1 << 20));
     Some(if free_bytes < needed_bytes {
         let detail = format!("{free} MiB are free, but a new log needs {needed} MiB");

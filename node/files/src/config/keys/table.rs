@@ -664,7 +664,7 @@ pub const KEYS: &[Key] = &[
         "wal_space_percent",
         Some("200"),
         count(150, 1_000, |c, v| c.wal_space_percent = narrow(v)),
-        "Largest size of the log in per cent of the live records, apart from three segments a \
+        "Largest size of the log in per cent of the live records, apart from four segments a \
          shard; a smaller log costs more copying",
     ),
     dht(

@@ -8,7 +8,7 @@ use crate::wal::disk::{DiskErrorKind, DiskOp};
 
 const SLOT: Slot = Slot::new(5);
 
-fn marked(counter: u64) -> Standing {
+pub(super) fn marked(counter: u64) -> Standing {
     let (name, term) = (NodeName::parse("a:1").unwrap(), Term { counter, tie: 3 });
     let group = [name.clone()].into();
     Standing {
@@ -110,13 +110,16 @@ fn deletes_leave_room_for_standings_and_refused_ones_are_retried() {
     let (mut shard, mut disk, now) = fresh();
     shard.set_standing(SLOT, marked(0));
     disk.is_full = true;
-    for tag in 0..40 {
-        let put = Record::new(key(tag), version(1_000, 1), 0, &[1; 3_600]);
-        let record = shard.refusal().map_or(put, |_| deletion(tag, put.version));
-        let is_taken = shard.apply(&record, None, now).is_ok();
-        assert!(tag < 39 || !is_taken);
-        run(&mut shard, &mut disk, now);
-    }
+    // Compaction frees the padding of small batches, so only live tombstones can use up the room.
+    let is_refused = |number: u32| {
+        let tombstone = Record::tombstone(Key::from_name(number.to_string()), version(1_000, 1), 0);
+        let is_taken = shard.apply(&tombstone, None, now).is_ok();
+        if number % 40 == 39 || !is_taken {
+            compact(&mut shard, &mut disk);
+        }
+        !is_taken && shard.apply(&tombstone, None, now).is_err()
+    };
+    assert!((0..10_000).any(is_refused));
     assert!(!shard.is_stuck());
     let tickets = [1, 2, 3, 4].map(|counter| {
         let ticket = shard.set_standing(SLOT, marked(counter));
@@ -126,7 +129,7 @@ fn deletes_leave_room_for_standings_and_refused_ones_are_retried() {
     assert!((tickets[0]..tickets[3]).contains(&shard.standings_synced()));
     assert!(shard.is_stuck() && shard.is_log_at_rest());
     disk.is_full = false;
-    compact(&mut shard, &mut disk);
+    run(&mut shard, &mut disk, Now::at_ms(9_000));
     assert!(!shard.is_stuck() && shard.standings_synced() >= tickets[3]);
     assert_survives(&shard, &disk);
 }
@@ -181,12 +184,11 @@ fn a_log_beyond_the_cap_opens_if_it_has_marks_and_its_slot_goes_in_steps() {
     shard.set_standing(slot, marked(0));
     run(&mut shard, &mut disk, now);
     let mut shard = started(&mut disk, 1_000);
-    while !shard.store().is_empty() {
-        let before = shard.store().len();
+    for left in [11_808, 3_616, 0] {
         shard.drop_step(slot);
-        assert!((1..=8_192).contains(&(before - shard.store().len())));
-        run(&mut shard, &mut disk, now);
+        assert_eq!(shard.store().len(), left);
     }
+    run(&mut shard, &mut disk, now);
     let shard = started(&mut disk, 1_000);
     assert!(shard.has_marks() && shard.store().is_empty());
 }

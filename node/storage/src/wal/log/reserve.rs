@@ -34,30 +34,44 @@ impl Urgency {
 impl Log {
     /// Sets the number of segments in the reserve.
     pub(super) fn plan_reserve(&mut self) {
-        let segment_bytes = self.segment_bytes();
-        // A small store fits into the last segment, or uses its bound otherwise. A start prepares no more than it needs.
-        let live_min = match self.has_disk_room {
-            true => segment_bytes * 2,
-            false => segment_bytes / 2,
+        // At most a quarter of the room that `wal_space_percent` leaves beside the live records.
+        let percent = u64::from(self.config.space_percent.saturating_sub(100));
+        let bytes = (self.live_bytes / 400 * percent).min(RESERVE_BYTES);
+        self.reserve = match self.needs_reserve() {
+            true => (bytes / self.segment_bytes()).max(1) as usize,
+            false => 0,
         };
-        self.reserve =
-            match self.live_bytes >= live_min && self.figures.batch_bytes >= segment_bytes / 2 {
-                // A quarter of the room that `wal_space_percent` leaves beside the live records.
-                true => {
-                    let percent = u64::from(self.config.space_percent.saturating_sub(100));
-                    let bytes = (self.live_bytes / 400 * percent).min(RESERVE_BYTES);
-                    (bytes / segment_bytes).max(1) as usize
-                }
-                false => 0,
-            };
-        // A reserve that has shrunk may be complete without another segment.
-        if self.is_full()
-            && self.maker.is_at_rest()
-            && self.spares.back().is_some_and(|it| it.is_made)
-            && self.has_reserve()
-        {
+        if self.is_full() && self.spares.get(self.reserve).is_some_and(|it| it.is_made) {
+            self.reopen();
+        }
+    }
+
+    /// The reserve has shrunk, so the log can do without the segment for which the disk has no room.
+    #[cold]
+    fn reopen(&mut self) {
+        if let Some(plan) = self.maker.abandon() {
+            let surplus = self.spares.pop_back().map(|it| it.plan);
+            assert_eq!(surplus, Some(plan), "spares are made in their order");
+            self.next_segment = plan.number;
+        }
+        if self.maker.is_at_rest() && self.spares.iter().all(|it| it.is_made) {
             self.state = State::Open;
         }
+    }
+
+    fn needs_reserve(&self) -> bool {
+        let (live_bytes, segment_bytes) = (self.live_bytes, self.segment_bytes());
+        // A start prepares no more than it needs, and the smallest stores fit into the last segment.
+        if self.figures.batch_bytes.min(live_bytes) < segment_bytes / 2 {
+            return false;
+        }
+        // Compaction soon frees two segments of a small store, if the log has that many beside its records.
+        let has_room = || {
+            let spares = self.spares.iter().filter(|it| it.is_made).count() as u64;
+            let own_bytes = self.sealed_bytes + (1 + spares + self.maker.coming()) * segment_bytes;
+            self.has_disk_room || own_bytes >= live_bytes + 2 * segment_bytes
+        };
+        live_bytes >= 2 * segment_bytes || !has_room()
     }
 
     /// Whether the reserve is ready, and the segment that values use next.

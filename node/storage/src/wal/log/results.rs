@@ -52,11 +52,14 @@ impl Log {
         let (segments, numbers) = (oldest.len(), Segments::new(first.number.0, last.number.0));
         let bytes = oldest.map(|segment| segment.file_bytes).sum();
         self.compaction.begin(segments, bytes, numbers, records);
+        if self.runs_out() {
+            self.compaction.hasten();
+        }
         if self.round.segments_left == 0 {
             self.round = Round {
                 segments_left: self.sealed.len(),
                 moved_before: self.compaction.moved_bytes,
-                appended_before: self.callers_bytes(),
+                appended_before: self.figures.callers_bytes,
                 ..Round::default()
             };
         }
@@ -67,13 +70,7 @@ impl Log {
     fn is_needed_for_deletes(&self) -> bool {
         self.runs_out()
             && (self.round.segments_left > 0
-                || self.callers_bytes() >= self.round.appended_before + self.floor() / 4)
-    }
-
-    /// The bytes of all batches so far, without the records that compaction has moved.
-    fn callers_bytes(&self) -> u64 {
-        let moved_bytes = self.compaction.moved_bytes;
-        self.figures.batch_bytes.saturating_sub(moved_bytes)
+                || self.figures.callers_bytes >= self.round.appended_before + self.floor() / 4)
     }
 
     /// Whether all live records still fit into the segments that the bound allows, apart from a spare.

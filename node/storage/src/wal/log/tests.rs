@@ -458,6 +458,25 @@ fn a_full_disk_refuses_puts_takes_deletes_and_goes_on_when_there_is_room() {
 }
 
 #[test]
+fn a_log_that_needs_no_reserve_any_more_takes_values_on_a_disk_of_two_segments() {
+    let mut rig = Rig::made(SyncPolicy::Always);
+    rig.files_max = 2;
+    for key in 0..10 {
+        rig.put(key, 1, 3_600).unwrap();
+    }
+    rig.run();
+    rig.rest(1);
+    assert!(matches!(rig.put(0, 2, 1), Err(AppendError::Full { .. })));
+    for key in 0..10 {
+        rig.delete(key, 3).unwrap();
+    }
+    for _ in 0..3 {
+        rig.rest(1_000);
+        assert_eq!(rig.log.refusal(), None);
+    }
+}
+
+#[test]
 fn overwrites_keep_to_the_bound_and_lose_nothing() {
     let mut rig = Rig::made(SyncPolicy::Always);
     let mut bytes_max = 0;

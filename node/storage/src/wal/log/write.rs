@@ -201,6 +201,9 @@ impl Log {
         let first = self.tail.records.map_or(batch.first, |(first, _)| first);
         self.tail.records = Some((first, batch.last));
         self.unpaid_bytes += bytes - batch.moved_bytes;
+        if !batch.starts.is_empty() || batch.last > batch.first && !self.compaction.is_active() {
+            self.figures.callers_bytes += bytes - batch.moved_bytes;
+        }
         batch.close(self.durable, self.stamp);
         self.figures.batches += 1;
         self.figures.batch_bytes += bytes;
