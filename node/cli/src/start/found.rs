@@ -11,6 +11,8 @@ use crate::print;
 ///
 /// Run it on one host, and only if no host has data of this ring any more. If such a host returns,
 /// the new ring's writes replace its values. The other waiting nodes join by themselves.
+///
+/// It also lets a founder serve alone if the hosts that have voted for it never join.
 #[derive(Args, Debug)]
 pub(crate) struct Found {
     #[command(flatten)]

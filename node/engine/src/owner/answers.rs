@@ -95,7 +95,7 @@ pub(super) fn copies_full() -> Failed {
     Failed {
         code: FailureCode::StorageFull,
         reason:
-            "the disks or the memory of the hosts that copy this key are full: nothing was changed"
+            "too many hosts that copy this key have no room in memory or on a working disk: nothing was changed"
                 .to_owned(),
     }
 }

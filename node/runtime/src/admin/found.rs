@@ -10,15 +10,16 @@ use proto::chord::FoundingRule;
 use proto::message::level::Level;
 
 use super::Refusal;
+use crate::node::control::CoreReport;
 use crate::node::{NoAnswer, Node};
 
 pub(super) async fn post(State(node): State<Arc<Node>>) -> Result<&'static str, Refusal> {
     let refusal = |why| Refusal(StatusCode::CONFLICT, format!("no ring was founded: {why}"));
-    let waits = node.reports().await?.iter().any(|it| it.awaits_second_host);
-    if waits && node.report().await?.members_known == 0 {
+    let is_held = |it: &CoreReport| it.awaits_second_host && it.copies.unserved > 0;
+    if node.reports().await?.iter().any(is_held) {
         node.run_all(|it| it.shell.input(Core::end_seconding))
             .await?;
-        return Ok("this node serves its ring alone now\n");
+        return Ok("this node no longer waits for a second host\n");
     }
     let is_blank = node.report().await?.level == Level::Joining;
     if !is_blank || !set_rule(&node, FoundingRule::Now).await? {

@@ -67,6 +67,7 @@ fn reads_and_deletes_continue_on_three_full_disks() {
 fn so_they_do_with_other_segments_shards_and_disks() {
     fill_disks(&["segment_bytes = 1MiB", "shards = 16"], ["128m"; 3]);
     fill_disks(&["segment_bytes = 1MiB", "fsync = never"], ["24m"; 3]);
+    fill_disks(&["segment_bytes = 256KiB"], ["16m"; 3]);
     fill_disks(&["segment_bytes = 4MiB"], ["48m"; 3]);
     fill_disks(&["segment_bytes = 8MiB"], ["64m", "64m", "200m"]);
 }
