@@ -28,6 +28,7 @@ pub(super) enum Cause {
 
 /// The ways in which the records of another host come to a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
 pub enum Intake {
     /// As they are written.
     Stream,
@@ -126,14 +127,14 @@ impl Shard {
             });
         }
         let needed = new_bytes.saturating_sub(old_bytes) as u64;
+        // The values do not include the writes in flight. Each may add as much, within the memory that they hold.
+        let in_flight = (needed * self.in_flight.len() as u64).min(self.store.promised_growth());
         let counts_pages = cause != Cause::Write && planted::takes(Shortcut::CopiesCountPages);
         let (bytes_used, memory_max) = match counts_pages {
             true => (self.store.bytes_used(), self.values_max(Cause::Move)),
             false => (self.value_bytes(), self.values_max(cause)),
         };
-        if needed == 0 && !counts_pages
-            || bytes_used + self.store.promised_growth() + needed <= memory_max
-        {
+        if needed == 0 && !counts_pages || bytes_used + in_flight + needed <= memory_max {
             return Ok(());
         }
         Err(PutError::Full {

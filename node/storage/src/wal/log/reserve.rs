@@ -135,11 +135,11 @@ impl Log {
 
     /// Whether more room is on its way.
     fn is_freeing(&self) -> bool {
-        self.may_compact() && self.compaction.is_moving() || self.awaits_segment()
+        self.may_compact() && self.compaction.is_moving() || self.expects_segment()
     }
 
     /// Whether a segment that compaction has freed will be ready soon.
-    pub(super) fn awaits_segment(&self) -> bool {
+    pub(super) fn expects_segment(&self) -> bool {
         !self.is_closing && self.maker.coming() > 0
     }
 

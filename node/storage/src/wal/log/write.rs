@@ -258,7 +258,7 @@ impl Log {
         };
         let has_room = !self.is_full()
             || self.tail.is_made && (fits_tail() || self.has_spare())
-            || self.awaits_segment();
+            || self.expects_segment();
         let fits_any = self.batch_bytes(bytes) + BLOCK_BYTES as u64 <= segment_bytes;
         has_room && fits_any && !self.is_poisoned() && self.stall.is_none()
     }
