@@ -62,7 +62,7 @@ pub(crate) struct Host {
     /// Whether this host has not served all its slots since it joined the ring.
     pub(crate) is_new: bool,
     /// Whether this host serves no slot whose majority it is alone, because it has just founded a larger ring.
-    pub(crate) awaits_second_host: bool,
+    pub(crate) lacks_second_host: bool,
     /// Whether a partition has just healed. The ring still names this host for too many slots, so
     /// it claims none.
     pub(crate) is_merging: bool,
@@ -107,7 +107,7 @@ impl Host {
             hang: Hang::default(),
             probation: Probation::default(),
             is_new: true,
-            awaits_second_host: false,
+            lacks_second_host: false,
             is_merging: false,
             is_leaving: false,
             is_gone: false,

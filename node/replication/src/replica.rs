@@ -430,12 +430,12 @@ impl Replica {
     /// From now on this host serves only slots whose majority needs another host. Call this before the first view.
     #[doc(hidden)]
     pub const fn begin_seconding(&mut self) {
-        self.host.awaits_second_host = true;
+        self.host.lacks_second_host = true;
     }
 
     #[doc(hidden)]
     pub fn end_seconding(&mut self, copies: &mut impl Copies, now: Now) {
-        self.host.awaits_second_host = false;
+        self.host.lacks_second_host = false;
         let is_held = |it: &SlotState| it.leadership.is_known();
         let mut slots = self.slots.select(is_held);
         slots.retain(|slot| !self.is_serving(*slot));

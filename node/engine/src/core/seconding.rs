@@ -42,7 +42,7 @@ impl Core {
 
     /// Whether this core serves only the slots that have a second host.
     #[must_use]
-    pub const fn awaits_second_host(&self) -> bool {
+    pub const fn lacks_second_host(&self) -> bool {
         self.seconding.check_at.is_some()
     }
 
@@ -118,7 +118,7 @@ impl Core {
         replica.replication() < 2
             || self.levels().own() == Level::Compatible
             || !self.formats.doubt_rules.needs_majority
-            || !replica.awaits_second_host()
+            || !replica.lacks_second_host()
     }
 }
 

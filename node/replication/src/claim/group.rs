@@ -72,7 +72,7 @@ impl Group {
     ) -> Self {
         let me = cx.host.name().clone();
         let is_lost = verdict == Verdict::GivenUp;
-        cx.host.awaits_second_host &= !is_lost;
+        cx.host.lacks_second_host &= !is_lost;
         let mut hosts: Vec<_> = evidence.group().filter(|_| !is_lost).cloned().collect();
         // A group at its limit makes room for this host.
         if planted::is(Bug::AbsentForgotten) || hosts.len() == GROUP_HOSTS_MAX {

@@ -56,9 +56,10 @@ pub(crate) fn begin_change(
 /// Records were refused. If the copy has taken none since it was whole, it is whole again.
 pub(crate) fn end_refused_change(cx: &mut Context<'_>) {
     let appended = cx.copies.appended();
-    let is_unused = |it: &mut FirstChange| it.slot == cx.slot && it.after.0 == appended;
+    let is_unused = |it: &FirstChange| it.slot == cx.slot && it.after.0 == appended;
     if !planted::takes(Shortcut::RefusalLeavesPartial)
-        && let Some(change) = cx.host.first_changes.pop_back_if(is_unused)
+        && cx.host.first_changes.back().is_some_and(is_unused)
+        && let Some(change) = cx.host.first_changes.pop_back()
     {
         undo_change(&change, appended, cx);
     }

@@ -145,14 +145,14 @@ impl Replica {
     pub fn lacks_hosts(&self) -> bool {
         let is_idle = self.slots.known.is_empty() && self.slots.doubtful.is_empty();
         let is_held = self.host.scheduler.pace.0.is_held && self.places().is_member();
-        (!is_idle || is_held || self.awaits_second_host() && self.places().is_member())
+        (!is_idle || is_held || self.lacks_second_host() && self.places().is_member())
             && !self.has_neighbours()
     }
 
     /// Whether [`Replica::begin_seconding`] is in force.
     #[doc(hidden)]
-    pub const fn awaits_second_host(&self) -> bool {
-        self.host.awaits_second_host
+    pub const fn lacks_second_host(&self) -> bool {
+        self.host.lacks_second_host
     }
 
     #[doc(hidden)]

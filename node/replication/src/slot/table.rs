@@ -167,7 +167,7 @@ impl Slots {
         let (state, stream) = (&self.states[place], &self.streams[place]);
         self.inlets[place].admitted.0 = None;
         let leadership = &state.leadership;
-        let is_held = host.awaits_second_host
+        let is_held = host.lacks_second_host
             && (leadership.group()).is_none_or(|it| it.is_majority(host.name(), |_| false));
         let (is_known, is_in_doubt) = (
             leadership.is_known() && !state.gate.is_closed() && !is_held,

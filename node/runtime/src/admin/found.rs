@@ -15,7 +15,7 @@ use crate::node::{NoAnswer, Node};
 
 pub(super) async fn post(State(node): State<Arc<Node>>) -> Result<&'static str, Refusal> {
     let refusal = |why| Refusal(StatusCode::CONFLICT, format!("no ring was founded: {why}"));
-    let is_held = |it: &CoreReport| it.awaits_second_host && it.copies.unserved > 0;
+    let is_held = |it: &CoreReport| it.lacks_second_host && it.copies.unserved > 0;
     if node.reports().await?.iter().any(is_held) {
         node.run_all(|it| it.shell.input(Core::end_seconding))
             .await?;

@@ -60,7 +60,7 @@ fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Che
     let unserved: u64 = cores.iter().map(|core| core.copies.unserved).sum();
     checks.push(match unserved {
         0 => (true, "serves its slots".into()),
-        _ if cores.iter().any(|core| core.awaits_second_host) => {
+        _ if cores.iter().any(|core| core.lacks_second_host) => {
             (false, format!("serves its slots: {SECONDING_ADVICE}"))
         }
         slots => (false, format!("serves its slots: {slots} are missing")),

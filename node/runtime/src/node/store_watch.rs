@@ -57,7 +57,7 @@ pub(super) async fn run(node: &Node) -> ServeError {
                 (true, false) => tracing::info!("the probation has ended"),
                 _ => {}
             }
-            looks_at_founder += u64::from(shards.iter().any(|it| it.awaits_second_host));
+            looks_at_founder += u64::from(shards.iter().any(|it| it.lacks_second_host));
             if looks_at_founder == FOUNDING_LOOKS {
                 looks_at_founder += 1;
                 tracing::warn!("{SECONDING_ADVICE}");

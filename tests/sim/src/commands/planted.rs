@@ -20,7 +20,7 @@ use crate::planted::{Hunted, Hunts, expose};
 /// Count the seeds until each planted bug is found.
 #[derive(Debug, Args)]
 pub(super) struct Planted {
-    /// Hunt only for bugs whose name contains this text. `shortcuts` selects those of ranks, reads and pipelines.
+    /// Hunt only for bugs whose name contains this text. `shortcuts` selects those of ranks, reads, pipelines, the founding and full rings.
     #[arg(default_value = "")]
     filter: String,
     /// Number of hunts for each bug.

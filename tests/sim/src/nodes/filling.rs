@@ -7,6 +7,7 @@ mod stock;
 
 use std::time::Duration;
 
+use engine::core::Core;
 use harness::random::Dice;
 use proto::chord::FoundingRule;
 use proto::planted::Shortcut;
@@ -154,11 +155,11 @@ impl<'a> Filling<'a> {
                 }
             }
             let (mut served, mut lacking) = (0, 0);
-            for report in self.world.cores().map(engine::core::Core::copies_report) {
+            for report in self.world.cores().map(Core::copies_report) {
                 served += report.served;
                 lacking += report.incomplete() + report.unserved;
             }
-            let has_all = self.world.cores().all(|it| it.is_member());
+            let has_all = self.world.cores().all(Core::is_member);
             missing = lacking + served.abs_diff(self.world.setup().slots.len() as u64);
             if has_all && missing == 0 {
                 return Ok(());
@@ -188,12 +189,14 @@ impl<'a> Filling<'a> {
     }
 }
 
-pub const STORIES: [(Shortcut, fn() -> Result<(), String>); 2] = [
+type Outcome = Result<(), String>;
+
+pub const STORIES: [(Shortcut, fn() -> Outcome); 2] = [
     (Shortcut::CopiesCountPages, run_filling_seeds),
     (Shortcut::RefusalLeavesPartial, run_filling_seeds),
 ];
 
-fn run_filling_seeds() -> Result<(), String> {
+fn run_filling_seeds() -> Outcome {
     (FILLING_SEEDS..FILLING_SEEDS + 40).try_for_each(|seed| run_caught(seed, false)?.verdict)
 }
 

@@ -109,10 +109,12 @@ pub(super) fn check_two_disks(world: &World, slot: Slot, version: Version) -> Re
     }
 }
 
-pub const STORIES: [(Shortcut, fn() -> Result<(), String>); 1] =
+type Outcome = Result<(), String>;
+
+pub const STORIES: [(Shortcut, fn() -> Outcome); 1] =
     [(Shortcut::FounderServesAlone, run_voting_seeds)];
 
-fn run_voting_seeds() -> Result<(), String> {
+fn run_voting_seeds() -> Outcome {
     let seeds = (0..).filter(|seed| Swarm::new(*seed).is_founded_by_vote());
     seeds
         .take(10)

@@ -38,6 +38,9 @@ pub(super) enum Edit {
 /// A request on the key with this number, and the value that it leaves.
 type Write = (usize, Action<Vec<u8>>, Value);
 
+/// The number of a key, and the answer to a request on it.
+type Answered = (usize, Answer<Vec<u8>>);
+
 /// The slots of so many hash tags.
 pub(super) fn slots(tags: usize) -> Vec<Slot> {
     let slots = BTreeSet::from_iter((0..tags).map(|tag| key(tag, tags).slot()));
@@ -190,7 +193,7 @@ impl Stock {
         &mut self,
         world: &mut World,
         requests: Vec<(usize, Action<Vec<u8>>)>,
-    ) -> Result<Vec<(usize, Answer<Vec<u8>>)>, String> {
+    ) -> Result<Vec<Answered>, String> {
         let nodes = 0..world.setup().nodes;
         let nodes = Vec::from_iter(nodes.filter(|it| world.state(*it) == NodeState::Serving));
         let mut open = BTreeMap::new();
