@@ -40,6 +40,7 @@ pub(super) fn setup(seed: u64) -> Setup {
     setup.doubt.needs_majority = true;
     setup.cores = 1 + u8::from(dice.one_in(3));
     setup.virtual_nodes = 4;
+    setup.params.value_max = LONG_VALUES.1 as _;
     setup.repair_delay = Duration::from_secs(600);
     setup.slots = stock::slots([1, 6, 60][dice.index(3)]);
     if dice.one_in(2) {
@@ -124,11 +125,13 @@ impl<'a> Filling<'a> {
     fn raise_one_limit(&mut self) -> Result<(), String> {
         let large = self.any_node();
         self.limit(large, 8);
-        self.stock.fill(self.world)?;
         if self.dice.one_in(2) {
+            self.stock.fill(self.world)?;
             self.expect_service("one host has more room")?;
         } else {
-            // The owner tries to repair the copies that have refused its writes.
+            // The owner tries in vain to repair the copies that have refused its last writes.
+            // With one write at a time, that repair is one message, which changes a copy wholly or not at all.
+            self.stock.fill_singly(self.world, LONG_VALUES)?;
             self.world.run_for(Duration::from_secs(3));
         }
         self.world.kill(large);
@@ -203,6 +206,8 @@ fn run_filling_seeds() -> Outcome {
 /// The usual room of one core.
 const MEMORY_BYTES: u64 = 1 << 20;
 const DISK_BYTES: u64 = 4 << 20;
+/// Most of these values exceed the room for repairs.
+const LONG_VALUES: (u64, u64) = (100_000, 120_000);
 /// Their batches fill several segments.
 const SINGLE_DELETES: usize = 200;
 const LEVEL_MAX: Duration = Duration::from_secs(60);

@@ -116,7 +116,7 @@ fn ticket_of(asker: Asker) -> Ticket {
 }
 
 /// The reference promises this limit on the wait for a busy owner.
-const BUSY_DEADLINES_MAX: u32 = 10;
+pub(super) const BUSY_DEADLINES_MAX: u32 = 10;
 
 /// No room, room for a part of a turn's answers, and room for all.
 const OFFERS_BYTES: [usize; 3] = [0, 100, 1 << 20];

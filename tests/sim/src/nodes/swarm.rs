@@ -504,6 +504,8 @@ const fn kinds(profile: Profile) -> &'static [(Act, u64)] {
     }
 }
 
+const TIGHT_MEMORY_MAX: u64 = 1 << 19;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -534,5 +536,3 @@ mod tests {
         }
     }
 }
-
-const TIGHT_MEMORY_MAX: u64 = 1 << 19;

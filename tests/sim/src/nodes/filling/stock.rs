@@ -10,6 +10,7 @@ use proto::slot::Slot;
 
 use crate::nodes::host::Asked;
 use crate::nodes::node_events::NodeState;
+use crate::nodes::room::BUSY_DEADLINES_MAX;
 use crate::nodes::world::World;
 
 pub(super) struct Stock {
@@ -74,6 +75,21 @@ impl Stock {
             }
         }
         Err("the ring does not become full".into())
+    }
+
+    /// Adds keys with values of these lengths one by one, until the ring refuses a burst's worth in a row.
+    pub(super) fn fill_singly(
+        &mut self,
+        world: &mut World,
+        lengths: (u64, u64),
+    ) -> Result<(), String> {
+        self.lengths = lengths;
+        let mut refused = 0;
+        while refused < BURST {
+            let write = self.add();
+            refused = (refused + 1) * self.write(world, vec![write])?.len();
+        }
+        Ok(())
     }
 
     /// Waits until the ring takes a new key.
@@ -202,7 +218,9 @@ impl Stock {
             let ticket = world.ask(nodes[self.dice.index(nodes.len())], 0, request);
             open.insert(ticket.expect("the node serves"), number);
         }
-        let (mut answers, bound) = (Vec::new(), world.now() + PATIENCE);
+        // The deadline of a request begins again when it gets room for its answer.
+        let wait_max = world.setup().request_deadline * (BUSY_DEADLINES_MAX + 2);
+        let (mut answers, bound) = (Vec::new(), world.now() + wait_max);
         while !open.is_empty() {
             match world.poll_answer() {
                 Some((_, ticket, it)) => answers.extend(open.remove(&ticket).map(|key| (key, it))),
