@@ -64,12 +64,19 @@ fn reads_and_deletes_continue_on_three_full_disks() {
 
 #[test]
 #[ignore = "long: fills larger disks"]
-fn so_they_do_with_other_segments_shards_and_disks() {
+fn so_they_do_with_short_segments_and_other_settings() {
+    fill_disks(&["segment_bytes = 256KiB"], ["16m"; 3]);
     fill_disks(&["segment_bytes = 1MiB", "shards = 16"], ["128m"; 3]);
     fill_disks(&["segment_bytes = 1MiB", "fsync = never"], ["24m"; 3]);
-    fill_disks(&["segment_bytes = 256KiB"], ["16m"; 3]);
-    fill_disks(&["segment_bytes = 4MiB"], ["48m"; 3]);
+}
+
+#[test]
+#[ignore = "long: fills larger disks"]
+fn so_they_do_on_disks_of_a_few_segments() {
     fill_disks(&["segment_bytes = 8MiB"], ["64m", "64m", "200m"]);
+    fill_disks(&["segment_bytes = 4MiB"], ["48m"; 3]);
+    fill_disks(&["segment_bytes = 2MiB"], ["14m"; 3]);
+    fill_disks(&["segment_bytes = 2MiB"], ["18m"; 3]);
 }
 
 fn fill_disks(settings: &[&str], sizes: [&str; 3]) {

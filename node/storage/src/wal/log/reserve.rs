@@ -65,11 +65,11 @@ impl Log {
         if self.figures.batch_bytes.min(live_bytes) < segment_bytes / 2 {
             return false;
         }
-        // Compaction soon frees two segments of a small store, if the log has that many beside its records.
+        // A small store needs none if its compaction begins while two segments are still free.
         let has_room = || {
             let spares = self.spares.iter().filter(|it| it.is_made).count() as u64;
             let own_bytes = self.sealed_bytes + (1 + spares + self.maker.coming()) * segment_bytes;
-            self.has_disk_room || own_bytes >= live_bytes + 2 * segment_bytes
+            self.has_disk_room || own_bytes > self.warranted_bytes() + 2 * segment_bytes
         };
         live_bytes >= 2 * segment_bytes || !has_room()
     }

@@ -33,11 +33,8 @@ impl Log {
         if self.compaction.is_active() || self.is_last_named() {
             return;
         }
-        let percent = u64::from(self.config.space_percent.max(SPACE_PERCENT_MIN));
-        let begin_percent = 100 + (percent - 100) / 2;
-        let warranted = self.live_bytes.saturating_mul(begin_percent) / 100;
         let is_warranted =
-            self.sealed_bytes > warranted && !self.may_wait(percent) && !self.is_futile();
+            self.sealed_bytes > self.warranted_bytes() && !self.may_wait() && !self.is_futile();
         if !is_warranted && !self.is_needed_for_deletes() {
             return;
         }
@@ -65,6 +62,16 @@ impl Log {
         }
     }
 
+    /// The size of the sealed segments that needs no compaction.
+    pub(super) fn warranted_bytes(&self) -> u64 {
+        let begin_percent = 100 + (self.space_percent() - 100) / 2;
+        self.live_bytes.saturating_mul(begin_percent) / 100
+    }
+
+    fn space_percent(&self) -> u64 {
+        self.config.space_percent.max(SPACE_PERCENT_MIN).into()
+    }
+
     /// Whether a full log runs out of room, and compaction may regain some: its round is not over, or callers
     /// have appended since it began.
     fn is_needed_for_deletes(&self) -> bool {
@@ -76,7 +83,8 @@ impl Log {
     /// Whether all live records still fit into the segments that the bound allows, apart from a spare.
     /// A small store uses that room: the later the pass, the more of its records are replaced by then.
     /// On a disk that is too small for the bound, such a late pass could not finish.
-    fn may_wait(&self, percent: u64) -> bool {
+    fn may_wait(&self) -> bool {
+        let percent = self.space_percent();
         let segment_bytes = u64::from(self.config.segment_bytes);
         let segments = self.live_bytes.saturating_mul(percent) / 100 / segment_bytes + 2;
         // A smaller or a larger store would gain too little for the space.
