@@ -50,6 +50,7 @@ use storage::shard::Shard;
 use storage::wal::cipher::Encryption;
 use storage::wal::disk::DiskDone;
 use storage::wal::recovery::FoundFile;
+use storage::wal::sharing::DiskShare;
 
 #[doc(hidden)]
 pub use self::builder::{Builder, Leases, StoredLevels};
@@ -116,6 +117,16 @@ impl Core {
     #[doc(hidden)]
     pub fn note_disk_room(&mut self) {
         self.owner.note_disk_room();
+    }
+
+    /// Tells the log its share of the host's disk. Call this before [`Core::poll_effect`].
+    #[inline]
+    #[doc(hidden)]
+    pub fn share_disk(&mut self, share: DiskShare) {
+        // A log that waits for the batches of others has one in flight itself, whose end is an input.
+        if self.owner.without_effects().share_disk(share) {
+            self.owner.note_changed();
+        }
     }
 
     /// Makes a core that has not started yet. Only core 0 has the ring.

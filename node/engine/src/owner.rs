@@ -286,6 +286,11 @@ impl Owner {
         self.shard.note_disk_room();
     }
 
+    #[inline]
+    pub(crate) fn share_disk(&mut self, share: storage::wal::sharing::DiskShare) -> bool {
+        self.shard.share_disk(share)
+    }
+
     pub(crate) const fn keep_expired(&mut self, keeps: bool) {
         self.shard.keep_expired(keeps);
     }

@@ -11,6 +11,7 @@
 //! threads allows none. The disk thread exists already, and repeats such a job.
 
 pub(crate) mod blocking;
+pub(crate) mod queue;
 
 use std::cell::{Cell, RefCell};
 use std::os::unix::fs::FileExt as _;

@@ -170,6 +170,7 @@ impl Node {
         } else {
             0
         });
+        let disk_queue = Arc::default();
         let (claims, homes) = (Claims::default(), Homes::new(config.shards));
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
         for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(prepared.listeners) {
@@ -182,6 +183,7 @@ impl Node {
                     claims: claims.clone(),
                     pulses: pulses.clone(),
                     seats: seats.clone(),
+                    disk_queue: Arc::clone(&disk_queue),
                     rate_limits: Arc::clone(&rate_limits),
                     connections_max: prepared.connections_max,
                 },

@@ -41,6 +41,7 @@ use self::seats::{OwnCore, Seats};
 use self::slices::Slices;
 use self::turns::{Cause, LONG_TURN, LONG_WAIT, LongTurn, MAIL, REQUESTS, Turns};
 use super::disk::Disk;
+use super::disk::queue::{DiskQueue, QueueEntry};
 use super::limits::{MAILS_PER_TURN, OFFER_BYTES_MAX, TIMEOUT_REST};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
@@ -95,6 +96,8 @@ pub(crate) struct Shell {
     logged_format: Cell<u8>,
     /// The disk of the core's log; `None` without a log.
     pub(crate) disk: Option<Disk>,
+    /// `None` unless the node has several logs.
+    disk_queue: Option<QueueEntry>,
     data_dir: Option<PathBuf>,
     key: Option<MasterKey>,
     /// Notified when a job of the disk has ended.
@@ -127,6 +130,7 @@ pub(crate) struct Ports {
     pub(crate) claims: Claims,
     pub(crate) pulses: Pulses,
     pub(crate) seats: Seats,
+    pub(crate) disk_queue: Arc<DiskQueue>,
     pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) connections_max: ConnectionsMax,
 }
@@ -155,6 +159,8 @@ impl Shell {
             pause_max: core.copies_config().pause_max(),
             core: OwnCore::new(core, ports.seats, ports.number),
             number: ports.number,
+            disk_queue: (disk.is_some() && config.shards > 1)
+                .then(|| QueueEntry::new(ports.disk_queue, ports.number)),
             disk,
             data_dir: config.data_dir.clone(),
             key,
@@ -301,7 +307,14 @@ impl Shell {
 
     /// Carries out the core's outputs at once, without waiting for the end of the turn.
     pub(crate) fn settle(self: &Rc<Self>) {
+        let Some(entry) = &self.disk_queue else {
+            return self.carry_out_all(Core::poll_effect);
+        };
+        let usage = || self.look(|core| core.shard().disk_use());
+        let share = entry.share(usage(), self.last_turn());
+        self.core.borrow_mut().share_disk(share);
         self.carry_out_all(Core::poll_effect);
+        entry.count(usage());
     }
 
     /// Carries out the core's outputs in the middle of a turn, except writes to the log: all

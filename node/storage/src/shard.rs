@@ -46,6 +46,7 @@ use super::wal::log::{AppendError, Dropped, Log, LogReport, LogStart, Urgency};
 use super::wal::names::Lsn;
 use super::wal::recovery::{FoundFile, Recovery, RecoveryError, RecoveryReport};
 use super::wal::settings::LogConfig;
+use super::wal::sharing::{DiskShare, DiskUse};
 
 /// The settings of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -99,6 +100,7 @@ struct Recovering {
     again: Option<Recovery>,
     /// During that pass, the findings of the first one, which the store reflects.
     first: Option<(LogStart, RecoveryReport)>,
+    files: Vec<FoundFile>,
     config: LogConfig,
     encryption: Option<Encryption>,
     memory_max: u64,
@@ -235,6 +237,7 @@ impl Shard {
             recovery: recovery(),
             again: Some(recovery()),
             first: None,
+            files: files.to_vec(),
             encryption,
             config: log,
             memory_max,
@@ -428,6 +431,35 @@ impl Shard {
     pub fn note_disk_room(&mut self) {
         if let Backing::Open(log) = &mut self.backing {
             log.has_disk_room = true;
+        }
+    }
+
+    /// The demands of the log on the host's disk.
+    #[inline]
+    #[doc(hidden)]
+    pub fn disk_use(&self) -> DiskUse {
+        match &self.backing {
+            Backing::Open(log) => log.disk_use(),
+            Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => DiskUse::default(),
+        }
+    }
+
+    /// Tells the log its share of the disk. Returns whether it has got or lost the place for background writes.
+    #[inline]
+    #[doc(hidden)]
+    pub fn share_disk(&mut self, share: DiskShare) -> bool {
+        let Backing::Open(log) = &mut self.backing else {
+            return false;
+        };
+        std::mem::replace(&mut log.share, share).has_background != share.has_background
+    }
+
+    /// Whether the shard serves, and a write would not have to wait for the log's first segment.
+    #[doc(hidden)]
+    pub fn can_commit(&self) -> bool {
+        match &self.backing {
+            Backing::Open(log) => log.can_commit(),
+            Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => self.is_serving(),
         }
     }
 

@@ -24,5 +24,7 @@ pub mod reader;
 pub mod recovery;
 pub mod report;
 pub mod settings;
+#[doc(hidden)]
+pub mod sharing;
 pub mod standing;
 mod syncs;

@@ -36,6 +36,10 @@ impl<M> Lazy<M> {
         matches!(self.state, State::Drained(_))
     }
 
+    pub(super) const fn note_changed(&mut self) {
+        self.state = State::Changed;
+    }
+
     /// Notes that the caller takes all outputs that do not wait for the end of the turn.
     pub(super) const fn note_settled(&mut self) {
         self.state = State::Settled;

@@ -270,19 +270,32 @@ async fn recover(
     recovered: flume::Sender<Recovered>,
 ) {
     shell.input(|core, now| core.recover_with(&files, encryption, now));
-    let outcome = loop {
-        if let Some(outcome) = shell.look(outcome) {
-            break outcome.map_err(ShardError::from);
-        }
-        if let First::Right(()) = race(shell.disk_moved.notified(), shell.ending.opened()).await {
-            return;
-        }
+    let Some(outcome) = await_disk(&shell, outcome).await else {
+        return;
     };
     if has_disk_room {
         shell.input(|core, _| core.note_disk_room());
     }
+    // Other hosts would wait for a host that takes slots and votes while its log still lacks a segment.
+    let can_commit = |core: &Core| core.shard().can_commit().then_some(());
+    if outcome.is_ok() && await_disk(&shell, can_commit).await.is_none() {
+        return;
+    }
+    let outcome = outcome.map_err(ShardError::from);
     let shard = shell.number;
     let _ = recovered.send(Recovered { shard, outcome });
+}
+
+/// Waits until `look` finds a result after a job of the disk. Returns `None` if the worker ends first.
+async fn await_disk<T>(shell: &Shell, look: impl Fn(&Core) -> Option<T>) -> Option<T> {
+    loop {
+        if let Some(result) = shell.look(&look) {
+            return Some(result);
+        }
+        if let First::Right(()) = race(shell.disk_moved.notified(), shell.ending.opened()).await {
+            return None;
+        }
+    }
 }
 
 /// The result of reading the log; `None` while the core still reads.

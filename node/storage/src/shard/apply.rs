@@ -601,8 +601,9 @@ impl Shard {
                     false => self.stamp.max(start.stamp),
                 };
                 self.committed = Lsn(start.next_lsn.0.saturating_sub(1));
-                let mut log =
-                    Log::new(reading.config, start, now).with_encryption(reading.encryption.take());
+                let mut log = Log::new(reading.config, start, now)
+                    .with_encryption(reading.encryption.take())
+                    .reusing(&reading.files);
                 log.set_demands(self.standings.demands());
                 Backing::Open(Box::new(log))
             }

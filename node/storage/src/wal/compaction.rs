@@ -147,9 +147,9 @@ impl Compaction {
         self.pass.as_ref().is_some_and(is_large)
     }
 
-    /// Adds to the work that is due: by the bytes that callers have appended, and by time.
-    pub(super) fn pay(&mut self, appended_bytes: u64, now: Duration) {
-        let elapsed = now.saturating_sub(self.paid_until);
+    /// Adds to the work that is due: by the bytes that callers have appended, and by time if that `counts`.
+    pub(super) fn pay(&mut self, appended_bytes: u64, counts: bool, now: Duration) {
+        let elapsed = now.saturating_sub(self.paid_until) * u32::from(counts);
         self.paid_until = now;
         let Some(pass) = &self.pass else {
             return;

@@ -11,7 +11,8 @@ use super::cipher::Encryptor;
 use super::disk::{DiskError, DiskErrorKind, DiskOp, JobId};
 use super::names::Lsn;
 
-/// Most batches in flight: more gain nothing on the disks that were measured.
+/// Most batches of a log in flight: more gain nothing on the disks that were measured. A log also overlaps
+/// its batches only while the whole host has fewer.
 pub(super) const FLIGHT_MAX: usize = 4;
 
 /// Most attempts to write a batch, if a write was short or interrupted.

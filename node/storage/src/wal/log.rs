@@ -1,6 +1,7 @@
 //! The log of one shard, open for writing: group commit, the change to a new segment, refusal of
 //! writes, and the next job for the disk. `recovery` reads a log at the start.
 
+mod background;
 mod reserve;
 mod results;
 
@@ -28,9 +29,10 @@ use super::entry::{ALIGN_BYTES, COMMIT_BYTES, Entry, LONG_COMMIT_BYTES, RECORD_B
 use super::flight::Flight;
 use super::maker::{Maker, Plan};
 use super::names::{FileName, Lsn, SegmentNumber};
-use super::recovery::RecoveryError;
+use super::recovery::{FoundFile, RecoveryError};
 pub use super::report::{AppendError, Dropped, LogReport};
 use super::settings::{LogConfig, SEGMENT_BYTES_ANY, SEGMENT_BYTES_MIN};
+use super::sharing::{DiskShare, DiskUse};
 use super::syncs::Syncs;
 use crate::store::copied::record_of;
 use crate::store::record::Record;
@@ -92,6 +94,7 @@ pub struct Log {
     freed_since_full: Option<usize>,
     /// Whether the disk is known to be much larger than the log of a small store.
     pub(crate) has_disk_room: bool,
+    pub(crate) share: DiskShare,
     now: Duration,
     figures: Figures,
 }
@@ -228,6 +231,7 @@ impl Log {
             next_segment: start.next_segment,
             salts: config.seed,
             sealed_bytes: start.sealed.iter().map(|segment| segment.file_bytes).sum(),
+            maker: Maker::new(start.leftovers, !start.sealed.is_empty()),
             sealed: start.sealed.into(),
             open: None,
             closed: VecDeque::new(),
@@ -236,7 +240,6 @@ impl Log {
             committed: VecDeque::new(),
             dropped: None,
             pool: Vec::new(),
-            maker: Maker::new(start.leftovers),
             syncs: Syncs::new(config.sync, unsure, now.mono),
             compaction: Compaction::default(),
             state: State::Open,
@@ -255,6 +258,7 @@ impl Log {
             unpaid_bytes: 0,
             freed_since_full: None,
             has_disk_room: false,
+            share: DiskShare::WHOLE,
             now: now.mono,
             figures: Figures::default(),
         };
@@ -271,6 +275,32 @@ impl Log {
             self.commit_bytes = LONG_COMMIT_BYTES;
         }
         self
+    }
+
+    /// Lets a new log reuse the leftovers among these files that have the length of a segment, so that a start
+    /// needs no zeros.
+    pub(crate) fn reusing(mut self, files: &[FoundFile]) -> Self {
+        let bytes = u64::from(self.config.segment_bytes);
+        // A file that has never got its name may lack a part of its zeros.
+        let is_whole =
+            |file: &&FoundFile| matches!(file.name, FileName::Segment(_)) && file.bytes == bytes;
+        for file in files.iter().filter(is_whole) {
+            self.maker.allow_reuse(file.name);
+        }
+        self
+    }
+
+    /// Whether a write would be committed or refused now, and not wait for a segment.
+    pub(crate) fn can_commit(&self) -> bool {
+        self.is_settled() && (self.tail.is_made || !self.is_healthy())
+    }
+
+    #[inline]
+    pub(crate) fn disk_use(&self) -> DiskUse {
+        DiskUse {
+            batches: self.flight.len(),
+            wants_background: self.wants_background(),
+        }
     }
 
     /// Whether all recovered records would survive a power cut. Until then the log writes nothing,
@@ -414,7 +444,7 @@ impl Log {
             self.stall.as_ref().and_then(|stall| stall.paused_until),
             self.maker.poll_timeout(),
             self.syncs.poll_timeout(),
-            self.compaction.poll_timeout(),
+            self.background_timeout(),
         ];
         earliest(parts)
     }
@@ -464,7 +494,8 @@ impl Log {
         }
         self.begin_compaction(records);
         let paid_bytes = std::mem::take(&mut self.unpaid_bytes);
-        self.compaction.pay(paid_bytes, now.mono);
+        self.compaction
+            .pay(paid_bytes, self.may_compact_by_time(), now.mono);
         if !self.compaction.is_active() {
             return repeated;
         }

@@ -37,8 +37,11 @@ pub(super) struct Maker {
     /// reused. They go in this order: if a crash brought one back without its successor, the
     /// successor's records would count as lost.
     free: VecDeque<(FileName, bool)>,
-    /// Files without records that count, which are removed.
-    rubbish: VecDeque<FileName>,
+    /// Files without records that count, newest first, and whether they can be reused. They go in this order
+    /// too, because an older file may be what proves that nothing in a newer one counts.
+    rubbish: VecDeque<(FileName, bool)>,
+    /// Whether the folder has a segment that is not rubbish.
+    has_segment: bool,
     /// Whether the segment that is being prepared is an old one.
     is_reusing: bool,
 }
@@ -88,9 +91,7 @@ pub(super) type HeaderOf<'a> = &'a dyn Fn(Plan, bool) -> Buffer;
 
 impl Maker {
     /// A maker that also removes the files in `rubbish`, when it has time.
-    pub(super) fn new(rubbish: impl IntoIterator<Item = FileName>) -> Self {
-        // Remove the newest first: an older file may be what proves that nothing in a newer one
-        // counts.
+    pub(super) fn new(rubbish: impl IntoIterator<Item = FileName>, has_segment: bool) -> Self {
         let mut rubbish: Vec<FileName> = rubbish.into_iter().collect();
         rubbish.sort_by_key(|file| Reverse(file.number()));
         Self {
@@ -98,8 +99,17 @@ impl Maker {
             is_under_way: false,
             attempts: 0,
             free: VecDeque::new(),
-            rubbish: rubbish.into(),
+            rubbish: rubbish.into_iter().map(|file| (file, false)).collect(),
+            has_segment,
             is_reusing: false,
+        }
+    }
+
+    /// Notes that a file has the right length, in case it is rubbish. It may have torn batches with valid
+    /// checksums, so it gets a new number, salt and key like any other old segment.
+    pub(super) fn allow_reuse(&mut self, file: FileName) {
+        for (rubbish, is_of_use) in &mut self.rubbish {
+            *is_of_use |= *rubbish == file;
         }
     }
 
@@ -126,17 +136,17 @@ impl Maker {
         !matches!(self.step, Step::Settling)
     }
 
-    /// Starts to prepare `plan`, unless another step is in progress. Rubbish is removed before an
+    /// Starts to prepare `plan`, unless another step is in progress. All rubbish goes before an
     /// old segment is reused: only the records in old segments tell the torn batches in the rubbish
     /// from damage.
     pub(super) fn make(&mut self, plan: Plan) {
         if self.step != Step::Rest {
             return;
         }
-        if self.has_free() && !self.rubbish.is_empty() {
-            return self.tidy(0);
-        }
-        self.step = match self.free.pop_front() {
+        let old = self
+            .has_free()
+            .then(|| self.rubbish.pop_front().or_else(|| self.free.pop_front()));
+        self.step = match old.flatten() {
             Some((file, true)) => Step::Renaming(plan, file),
             Some((file, false)) => Step::Removing(file),
             None => Step::Creating(plan),
@@ -164,13 +174,28 @@ impl Maker {
                 | Step::Naming(_)
                 | Step::NamingSync(_)
         );
-        let waiting = self.free.iter().filter(|(_, is_of_use)| *is_of_use).count();
+        let waiting =
+            self.free.iter().filter(|(_, is_of_use)| *is_of_use).count() + self.reusable_rubbish();
         waiting as u64 + u64::from(self.is_reusing && is_preparing)
     }
 
     /// Whether there is an old segment that can be reused or removed.
     pub(super) fn has_free(&self) -> bool {
-        !self.free.is_empty()
+        !self.free.is_empty() || self.reusable_rubbish() > 0
+    }
+
+    /// The last segment of a folder is the only evidence of its lsn and stamp, so it keeps its name.
+    fn reusable_rubbish(&self) -> usize {
+        let segments = self.rubbish.iter().rev();
+        let segments = segments.filter(|(file, _)| matches!(file, FileName::Segment(_)));
+        let spare = segments.skip(usize::from(!self.has_segment));
+        spare.filter(|(_, is_of_use)| *is_of_use).count()
+    }
+
+    /// Whether the job in progress or the next one writes zeros.
+    #[inline]
+    pub(super) const fn is_zeroing(&self) -> bool {
+        matches!(self.step, Step::Zeroing(..))
     }
 
     /// Whether nothing is being prepared or removed.
@@ -189,7 +214,7 @@ impl Maker {
         if self.step != Step::Rest {
             return;
         }
-        if let Some(file) = self.rubbish.pop_front() {
+        if let Some((file, _)) = self.rubbish.pop_front() {
             self.step = Step::Removing(file);
         } else if self.free.len() > kept
             && let Some((file, _)) = self.free.pop_front()
@@ -293,7 +318,7 @@ impl Maker {
             Step::Syncing(plan) => Step::Naming(plan),
             Step::Naming(plan) if !planted::is(Bug::NoFolderSync) => Step::NamingSync(plan),
             Step::Naming(plan) | Step::NamingSync(plan) => {
-                self.step = Step::Rest;
+                (self.step, self.has_segment) = (Step::Rest, true);
                 return Made::Segment(plan.number);
             }
             Step::Giving(plan) => Step::Pausing(plan, now + FULL_PAUSE),
@@ -317,7 +342,7 @@ impl Maker {
         let Step::Pausing(plan, until) = self.step else {
             return;
         };
-        if let Some(file) = self.rubbish.pop_front() {
+        if let Some((file, _)) = self.rubbish.pop_front() {
             self.step = Step::Removing(file);
         } else if until <= now || self.has_free() {
             self.step = Step::Rest;
@@ -348,7 +373,8 @@ impl Maker {
                 Step::Postponing(file, now + FULL_PAUSE)
             }
             Step::Renaming(plan, from) if is_full => {
-                self.free.push_front((from, false));
+                // It goes before all other files, whether it was rubbish or not.
+                self.rubbish.push_front((from, false));
                 Step::Pausing(plan, now + FULL_PAUSE)
             }
             Step::Zeroing(plan, _)

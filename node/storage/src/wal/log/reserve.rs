@@ -98,6 +98,12 @@ impl Log {
         self.is_healthy() && self.ready_room() < reserve_bytes + self.segment_bytes() / 8
     }
 
+    /// Whether writes wait for another segment, or will have to after an eighth of one.
+    pub(super) fn needs_segment_soon(&self) -> bool {
+        let reserve_bytes = self.reserve as u64 * self.segment_bytes();
+        self.is_full() || self.ready_room() < reserve_bytes + self.segment_bytes() / 4
+    }
+
     /// The reason why entries of so many bytes would be refused now, if there is one.
     #[cold]
     pub(crate) fn refusal_for(&self, bytes: usize, urgency: Urgency) -> Option<AppendError> {

@@ -1,6 +1,8 @@
 //! The log with a small disk in memory, which carries out jobs when the test says so. Other tests
 //! enumerate crashes and faults, with a disk that may lose data.
 
+mod sharing;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::key::Key;

@@ -10,6 +10,7 @@ use crate::wal::batch::{BATCH_BYTES_MAX, Batch, Memory};
 use crate::wal::buffer::BLOCK_BYTES;
 use crate::wal::disk::{DiskOp, JobId};
 use crate::wal::entry::{ALIGN_BYTES, Entry, RECORD_BYTES};
+use crate::wal::flight::FLIGHT_MAX;
 use crate::wal::header::SegmentHeader;
 use crate::wal::maker::Plan;
 use crate::wal::names::{Lsn, SegmentNumber};
@@ -328,8 +329,12 @@ impl Log {
         if is_due && self.open_batch(0).is_ok() {
             self.seal = Seal::Done;
         }
-        // Writes into the page cache do not overlap, so the open batch may as well grow meanwhile.
-        if self.closed.is_empty() && (is_durable || self.flight.len() == 0) && !self.gathers_moves()
+        // The open batch grows while it waits, which it could not in the queue of a busy device. Writes into the
+        // page cache do not overlap at all. A full batch cannot grow, so it does not wait.
+        let may_overlap = is_durable && self.flight.len() + self.share.other_batches < FLIGHT_MAX;
+        if self.closed.is_empty()
+            && (may_overlap || self.flight.len() == 0)
+            && !self.gathers_moves()
         {
             self.close_batch();
         }
@@ -378,6 +383,9 @@ impl Log {
         }
         if self.maker.is_at_rest() {
             self.plan_making();
+        }
+        if self.maker.is_zeroing() && !self.may_write_zeros() {
+            return None;
         }
         let config = self.config;
         let (least_lsn, stamp_floor) = (self.durable.next(), self.stamp);
