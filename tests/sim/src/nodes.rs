@@ -48,6 +48,7 @@ pub mod tally;
 mod turn;
 #[doc(hidden)]
 pub mod visits;
+mod volume;
 pub mod watch;
 mod wire;
 mod work;

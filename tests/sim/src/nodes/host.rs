@@ -19,12 +19,14 @@ use proto::roster::Remembered;
 use proto::time::Now;
 use proto::version::Version;
 use storage::wal::disk::DiskDone;
+use storage::wal::sharing::BackgroundPlace;
 
 use super::clock::{HostClock, Rate};
 use super::drive::{DiskMood, Drive};
 use super::link::LinkId;
 use super::net::Side;
 use super::standstill::Thread;
+use super::volume::Volume;
 
 /// The address of a core within one process. When a node restarts, its cores get new places.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -40,6 +42,7 @@ pub(super) struct Host {
     pub(super) rate: Rate,
     /// The disk of each core.
     pub(super) drives: Vec<Drive>,
+    pub(super) volume: Volume,
     /// The level in its manifest.
     pub(super) level: Level,
     /// The rank level in its manifest.
@@ -85,6 +88,7 @@ pub(super) struct Process {
     /// Simulated time of the start, in nanoseconds.
     pub(super) since: u64,
     pub(super) seats: Vec<Seat>,
+    pub(super) background: BackgroundPlace,
     pub(super) stage: Stage,
     /// The deadline of the current stage of stopping.
     pub(super) stage_until: u64,
@@ -205,6 +209,7 @@ impl Host {
             rate: Rate::TRUE,
             last: drives.iter().map(|_| None).collect(),
             drives,
+            volume: Volume::default(),
             level: Level::Joining,
             rank_level: Level::Joining,
             delta_level: Level::Joining,

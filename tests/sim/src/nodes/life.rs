@@ -11,6 +11,7 @@ use engine::request::Ticket;
 use harness::random::Dice;
 use proto::chord::Seconding;
 use proto::message::level::Level;
+use storage::wal::sharing::BackgroundPlace;
 
 use super::clock::Rate;
 use super::drive::Drive;
@@ -105,6 +106,7 @@ impl World {
             boot,
             since: self.now,
             seats,
+            background: BackgroundPlace::default(),
             stage: Stage::Recovering,
             stage_until: 0,
             is_graceful: true,

@@ -38,6 +38,7 @@ use super::scans;
 use super::setup::Setup;
 use super::swarm::{Act, Profile, Swarm, Variant};
 use super::tally::Tally;
+use super::volume::Volume;
 use super::watch::Watcher;
 use super::workload::{self, Workload};
 use super::world::World;
@@ -188,6 +189,9 @@ impl Run {
         let mut world = World::new(swarm.setup.clone());
         world.variant = swarm.variant();
         world.room.is_scarce = swarm.has_scarce_room();
+        for host in &mut world.hosts {
+            host.volume = Volume::of_seed(seed);
+        }
         let names = (0..swarm.setup.nodes).map(|node| {
             let peer = Peer::derive(&swarm.setup.params, &Setup::name(node), 0);
             let mut clock = VersionClock::new(peer.map_or(0, |peer| peer.id().high()));

@@ -149,6 +149,7 @@ impl World {
             self.observe_input(to, &input);
             self.hand(to, input, now);
         }
+        self.share_disk(to);
         self.settle(to, Core::poll_effect);
         self.offer_room(to);
         self.note_doubt(to);
@@ -449,9 +450,10 @@ impl World {
             is_full: host.mood.is_full || host.capacity.is_some_and(|it| drive.exceeds(it, &job)),
             ..host.mood
         };
+        let begin = host.volume.enqueue(&job.op, self.now);
         let (number, time) = drive.submit(job, &mood, &mut self.dice, &mut self.tally);
         let event = Event::Disk { to: from, number };
-        self.agenda.plan(self.now + time, event);
+        self.agenda.plan(begin + time, event);
     }
 
     /// Checks whether this turn has ended the recovery of a core's log.
@@ -469,6 +471,7 @@ impl World {
                 let error = error.to_string();
                 self.refuse_start(to, error);
             }
+            Phase::Open(_) if !shard.can_commit() => {}
             Phase::Memory | Phase::Open(_) => self.recovered(to),
         }
     }
