@@ -21,6 +21,8 @@ pub mod inspection;
 pub mod keys;
 pub mod manifest;
 pub mod peers;
+#[doc(hidden)]
+pub mod pool;
 pub mod rebuild;
 pub mod rewrite;
 pub mod segments;

@@ -46,6 +46,7 @@ use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::{Now, earliest};
 use replication::{CopiesReport, DoubtReport, Replica, ReplicaConfig, SharedView};
+use storage::pool::Lender;
 use storage::shard::Shard;
 use storage::wal::cipher::Encryption;
 use storage::wal::disk::DiskDone;
@@ -117,6 +118,19 @@ impl Core {
     #[doc(hidden)]
     pub fn note_disk_room(&mut self) {
         self.owner.note_disk_room();
+    }
+
+    /// Lets a new core borrow memory from the other cores of its node.
+    #[doc(hidden)]
+    pub fn join_pool(&mut self, lender: Lender) {
+        self.owner.join_pool(Some(lender));
+    }
+
+    /// Tells the pool what the roster knows about the versions of the hosts around this one.
+    fn judge_replicas(&mut self) {
+        if let Some(roster) = &self.roster {
+            self.owner.tell_replicas(roster.replicas());
+        }
     }
 
     /// Tells the log its share of the host's disk. Call this before [`Core::poll_effect`].
@@ -247,6 +261,7 @@ impl Core {
             remembered,
             self.formats.is_open(),
         )));
+        self.judge_replicas();
     }
 
     /// The hosts in the groups that this one belongs to, whether they run or not.
@@ -444,6 +459,10 @@ impl Core {
         }
         if let Some(roster) = &mut self.roster {
             roster.handle_timeout(now);
+            // The host that keeps the shards from borrowing may have been forgotten or replaced.
+            if !self.shard().may_all_borrow() {
+                self.judge_replicas();
+            }
         }
         self.operators.handle_timeout(now);
         self.scans.handle_timeout(now);

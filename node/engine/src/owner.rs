@@ -45,6 +45,7 @@ use proto::version::VersionClock;
 pub use redis_commands::outcome::whole_number;
 use replication::{Replica, SharedView};
 use storage::ShortValue;
+use storage::pool::{Lender, Replicas};
 use storage::shard::{Phase, Shard, ShardConfig, WriteError};
 use storage::slice::Slice;
 use storage::store::delta::Delta;
@@ -104,6 +105,8 @@ pub struct OwnerConfig {
 pub struct Owner {
     config: OwnerConfig,
     shard: Shard,
+    /// The host's pool of memory, if its shards share one.
+    lender: Option<Lender>,
     pub(crate) replica: Replica,
     clock: VersionClock,
     pub(crate) view: SharedView,
@@ -221,6 +224,7 @@ impl Owner {
         .high();
         Self {
             shard: Shard::new(config.shard),
+            lender: None,
             replica,
             clock: VersionClock::new(config.id_high),
             view: SharedView::default(),
@@ -270,7 +274,20 @@ impl Owner {
             }
             self.shard = Shard::with_encrypted_log(self.config.shard, log, encryption, files);
             self.shard.set_eviction(self.evictor.policy);
+            self.join_pool(self.lender.clone());
         }
+    }
+
+    pub(crate) fn join_pool(&mut self, lender: Option<Lender>) {
+        if let Some(lender) = &lender {
+            self.shard
+                .join_pool(self.config.core, Lender::clone(lender));
+        }
+        self.lender = lender;
+    }
+
+    pub(crate) fn tell_replicas(&mut self, replicas: Replicas) {
+        self.shard.tell_replicas(replicas);
     }
 
     pub(crate) fn set_eviction(&mut self, policy: Eviction) {
@@ -445,6 +462,7 @@ impl Owner {
     /// records that were appended since the last batch form the next one.
     #[inline]
     pub fn poll_job(&mut self, now: Now) -> Option<DiskJob> {
+        self.shard.tend_loan(self.index_bytes() as u64, now);
         self.programs.indexes.recent.tend(&self.shard, now);
         let job = self.shard.poll_job(now);
         if let Some(job) = &job {

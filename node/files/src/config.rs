@@ -35,7 +35,7 @@ use proto::lifetimes::Lifetimes;
 use proto::message::level::{
     FEATURE_CONFIRMED_READS, FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FEATURE_MAJORITY,
 };
-use proto::message::peers::{FEATURE_PEERS, FEATURE_PROBATION};
+use proto::message::peers::{FEATURE_LOANS, FEATURE_PEERS, FEATURE_PROBATION};
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
 use proto::message::round::{FEATURE_LEASED_READS, FEATURE_ROUNDS};
 use proto::message::stream::feature_streams;
@@ -369,6 +369,7 @@ impl Config {
             | FEATURE_HANG_REPORTS
             | FEATURE_PEERS
             | FEATURE_PROBATION
+            | FEATURE_LOANS
             | FEATURE_ROUNDS
             | FEATURE_BATCHES
             | FEATURE_RUNS

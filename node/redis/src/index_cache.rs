@@ -103,12 +103,12 @@ impl IndexCache {
 
 /// The bytes that the indexes may take. Some stay beside a full store, which has to serve reads.
 pub(super) fn room(store: &Store) -> usize {
-    free_bytes(store).max((store.memory_max() / 16) as usize)
+    free_bytes(store).max((store.proportional_limit() / 16) as usize)
 }
 
 pub(super) fn free_bytes(store: &Store) -> usize {
     let used = store.bytes_used() + store.promised_growth();
-    store.memory_max().saturating_sub(used) as usize
+    store.proportional_limit().saturating_sub(used) as usize
 }
 
 fn weight(index: &Index) -> usize {

@@ -170,7 +170,7 @@ impl Node {
         } else {
             0
         });
-        let disk_queue = Arc::default();
+        let (disk_queue, lender) = (Arc::default(), data::pool::lender(config.shards));
         let (claims, homes) = (Claims::default(), Homes::new(config.shards));
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
         for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(prepared.listeners) {
@@ -189,6 +189,7 @@ impl Node {
                 },
                 homes: homes.clone(),
                 core: plan.core,
+                lender: lender.clone(),
                 choice: prepared.choice.clone(),
                 cpu: plan.cpu,
                 busy_poll: plan.busy_poll,

@@ -44,6 +44,8 @@
 
 mod compat;
 pub mod patched;
+#[doc(hidden)]
+pub mod pool;
 pub mod rewind;
 pub mod shard;
 #[doc(hidden)]

@@ -35,6 +35,7 @@ pub use self::pending::Found;
 use self::pending::Pending;
 pub use self::replay::{end_replay, restore};
 use self::standings::Standings;
+use super::pool::{Lender, Replicas};
 use super::slice::Slice;
 use super::store::record::RecordRef;
 #[doc(hidden)]
@@ -104,8 +105,6 @@ struct Recovering {
     config: LogConfig,
     encryption: Option<Encryption>,
     memory_max: u64,
-    /// Why the records exceed the cap, if they do. Only a log with marks may open then.
-    excess: Option<String>,
 }
 
 /// The state of a shard, for reports.
@@ -179,7 +178,7 @@ pub struct ShardMemory {
     pub payload_bytes: u64,
     /// Bytes in use besides keys and values.
     pub overhead_bytes: u64,
-    /// The cap in bytes.
+    /// The cap in bytes, or the equal part of a shard that borrows.
     pub memory_max: u64,
 }
 
@@ -241,7 +240,6 @@ impl Shard {
             encryption,
             config: log,
             memory_max,
-            excess: None,
         }));
         shard
     }
@@ -323,7 +321,7 @@ impl Shard {
             Backing::Open(log) => log.poll_timeout(),
             Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => None,
         };
-        earliest([sweep, log])
+        earliest([sweep, log, self.store.loan_timeout()])
     }
 
     /// Handles the end of a job.
@@ -461,6 +459,34 @@ impl Shard {
             Backing::Open(log) => log.can_commit(),
             Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => self.is_serving(),
         }
+    }
+
+    /// Makes the memory cap of a new shard its equal part of a pool, from which it may borrow more.
+    #[doc(hidden)]
+    pub fn join_pool(&mut self, shard: u8, lender: Lender) {
+        let is_recovering = matches!(self.backing, Backing::Recovering(_));
+        self.store.join_pool(shard, lender, is_recovering);
+    }
+
+    /// Tells the pool whether the other hosts can borrow.
+    #[doc(hidden)]
+    pub fn tell_replicas(&mut self, replicas: Replicas) {
+        self.store.tell_replicas(replicas);
+    }
+
+    /// Whether this shard has told the pool of no host that may be older.
+    #[doc(hidden)]
+    pub fn may_all_borrow(&self) -> bool {
+        self.store
+            .told_replicas()
+            .is_none_or(|it| it == Replicas::Borrow)
+    }
+
+    /// See [`Store::tend_loan`].
+    #[inline]
+    #[doc(hidden)]
+    pub fn tend_loan(&mut self, index_bytes: u64, now: Now) {
+        self.store.tend_loan(index_bytes, now.mono);
     }
 
     /// Changes the memory cap. It removes no records.

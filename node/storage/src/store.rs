@@ -14,6 +14,7 @@ pub(crate) mod flushes;
 mod index;
 mod leaves;
 mod lists;
+mod loan;
 #[cfg(test)]
 mod model;
 mod origin;
@@ -46,6 +47,7 @@ use self::filing::due_s;
 use self::flushes::Flushes;
 use self::index::Index;
 pub use self::leaves::KeyRange;
+use self::loan::Loan;
 pub(crate) use self::origin::{Origin, Segments};
 use self::pins::Pins;
 pub use self::policy::Eviction;
@@ -59,6 +61,7 @@ pub(crate) use self::slab::SlabCursor;
 use self::slab::{Handle, Slab};
 use self::slots::{LIST_RECORDS_MAX, Slots};
 use self::wheel::Wheel;
+use crate::pool::Terms;
 use crate::slice::Slice;
 
 /// Bytes of memory that an empty store takes: the first record of each slot.
@@ -98,7 +101,10 @@ pub struct Store {
     /// not count towards the cap.
     tallies: Vec<Vec<[u32; 2]>>,
     seed: u64,
+    /// In a pool, this is its equal part, and `terms` has the cap.
     memory_max: u64,
+    pub(crate) terms: Terms,
+    loan: Option<Box<Loan>>,
     values: u64,
     tombstones: u64,
     /// Tombstones that were dropped early, because they took too much memory.
@@ -265,6 +271,8 @@ impl Store {
             replay: None,
             seed,
             memory_max: limits.memory_max,
+            terms: Terms::alone(limits.memory_max),
+            loan: None,
             values: 0,
             tombstones: 0,
             dropped_tombstones: 0,
@@ -716,7 +724,7 @@ impl Store {
         self.bytes_used() - self.payload_bytes
     }
 
-    /// The cap in bytes.
+    /// The cap in bytes, or the equal part of a store that borrows.
     #[must_use]
     pub fn memory_max(&self) -> u64 {
         self.memory_max
@@ -731,6 +739,7 @@ impl Store {
     /// Sets the memory cap. It removes no records.
     pub(crate) fn set_memory_max(&mut self, memory_max: u64) {
         self.memory_max = memory_max;
+        self.settle(0);
     }
 
     /// The handle in a probe, unless a record has moved since the probe got it.

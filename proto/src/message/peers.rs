@@ -13,6 +13,10 @@ pub const FEATURE_PEERS: u64 = 1 << 17;
 #[doc(hidden)]
 pub const FEATURE_PROBATION: u64 = 1 << 28;
 
+/// The bit of a node whose shards share its memory, so that it can keep the copies of a shard above its equal part.
+#[doc(hidden)]
+pub const FEATURE_LOANS: u64 = 1 << 30;
+
 /// News about a host. It is the request and the answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rumour {

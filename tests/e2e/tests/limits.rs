@@ -1,10 +1,12 @@
 //! Well-behaved applications stay within the limits that stop floods. `cargo bench --bench footprint` bounds
 //! the memory that they take.
 
+mod bulk;
 mod full_copies;
 mod full_ring;
 mod handshakes;
 mod pools;
+mod shared_memory;
 mod subscribers;
 
 use std::net::SocketAddr;

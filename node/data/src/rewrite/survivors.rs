@@ -13,6 +13,7 @@ use storage::wal::names::{FileName, SegmentNumber};
 use storage::wal::recovery::RecoveryError;
 use storage::wal::standing::EncodedStanding;
 
+use crate::pool;
 use crate::standings::Standings;
 
 pub(crate) struct Survivors {
@@ -30,11 +31,16 @@ impl Survivors {
     pub(crate) fn new(shards: u8, memory_max: u64, seed: u64, now: Now) -> Self {
         let shards = shards.max(1);
         let memory_max = extended(memory_max / u64::from(shards));
+        let lender = pool::lender(shards);
         let store = |shard| {
-            Store::new(
+            let mut store = Store::new(
                 StoreLimits { memory_max },
                 seed.wrapping_add(u64::from(shard)),
-            )
+            );
+            if let Some(lender) = lender.clone() {
+                store.join_pool(shard, lender, true);
+            }
+            store
         };
         Self {
             stores: (0..shards).map(store).collect(),
@@ -63,6 +69,7 @@ impl Survivors {
         self.stores[concerned]
             .iter_mut()
             .try_for_each(|store| {
+                store.tend_loan(0, self.now.mono);
                 restore(
                     store,
                     &mut self.stamp,

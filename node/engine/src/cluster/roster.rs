@@ -18,10 +18,12 @@ use proto::chord::Ring;
 use proto::copy_rules::Zone;
 use proto::limits::PEERS_IN_MESSAGE_MAX;
 use proto::message::Message;
+use proto::message::peers::FEATURE_LOANS;
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS, Report, Vitals};
 use proto::peer::NodeName;
 pub use proto::roster::Remembered;
 use proto::time::Now;
+use storage::pool::Replicas;
 
 use self::membership::is_in_ring;
 pub use self::missing::Fault;
@@ -42,6 +44,8 @@ pub struct Roster {
     reports: BTreeMap<NodeName, Option<(Duration, Report)>>,
     /// Those of them that can be told of a hanging disk.
     hang_readers: BTreeSet<NodeName>,
+    /// The hosts that this process has dialled, and whether their shards can borrow memory.
+    borrowers: BTreeMap<NodeName, bool>,
     /// The last peer that has reported this node as down, and since when all answers have done so.
     unreached_by: Option<(NodeName, Duration)>,
     vitals: Vitals,
@@ -72,6 +76,7 @@ impl Roster {
             missing: BTreeMap::new(),
             reports: BTreeMap::new(),
             hang_readers: BTreeSet::new(),
+            borrowers: BTreeMap::new(),
             unreached_by: None,
             vitals: Vitals::default(),
             is_in_doubt: false,
@@ -120,6 +125,25 @@ impl Roster {
     pub fn expects(&self, host: &NodeName) -> bool {
         let is_listed = self.listed.as_ref().is_none_or(|it| it.contains(host));
         !self.is_gone(host) && (is_listed || self.remembered.members.contains_key(host))
+    }
+
+    /// Whether all hosts that may keep copies for this one can borrow memory, also those that are down.
+    pub(crate) fn replicas(&self) -> Replicas {
+        let all = || self.neighbours().map(|it| self.borrowers.get(it));
+        if all().any(|it| it == Some(&false)) {
+            Replicas::Older
+        } else if all().any(|it| it.is_none()) {
+            Replicas::Unknown
+        } else {
+            Replicas::Borrow
+        }
+    }
+
+    fn neighbours(&self) -> impl Iterator<Item = &NodeName> {
+        self.listed
+            .iter()
+            .flatten()
+            .chain(self.remembered.members.keys())
     }
 
     /// The reason why hosts that run may serve without this one.
@@ -208,6 +232,12 @@ impl Roster {
 
     /// A link that this core has dialled is up.
     pub(crate) fn handle_hello(&mut self, host: &NodeName, features: u64) {
+        if self.borrowers.len() >= 4 * HOSTS_MAX {
+            let neighbours = BTreeSet::from_iter(self.neighbours().cloned());
+            self.borrowers.retain(|it, _| neighbours.contains(it));
+        }
+        self.borrowers
+            .insert(host.clone(), features & FEATURE_LOANS != 0);
         match features & FEATURE_HANG_REPORTS {
             0 => self.hang_readers.remove(host),
             _ => self.hang_readers.insert(host.clone()),

@@ -212,6 +212,7 @@ impl Core {
         if let Some(roster) = &mut self.roster {
             let listed = view.is_serving().then(|| hosts.clone().cloned().collect());
             roster.handle_listed(listed, self.now);
+            self.judge_replicas();
         }
         if view.is_serving() {
             self.steer_clock(|clock, now| clock.handle_hosts(hosts, now));

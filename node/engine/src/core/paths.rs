@@ -316,6 +316,7 @@ impl Core {
             {
                 roster.handle_bootstrapper(host, self.now);
             }
+            self.judge_replicas();
         }
     }
 

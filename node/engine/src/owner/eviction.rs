@@ -15,6 +15,7 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 use redis_commands::change::Target as _;
+use storage::pool::EVICT_PERCENT;
 use storage::store::record::Record;
 use storage::store::{Eviction, ScanCursor, Store};
 use storage::wal::names::Lsn;
@@ -110,7 +111,7 @@ impl Owner {
             .or(Some((now.mono, store.moves())));
         evictor.demand_at =
             now.mono + DEMAND_INTERVAL * if evictor.is_stuck(now.mono) { 25 } else { 1 };
-        let step = store.memory_max() / 50;
+        let step = store.cache_limit() / 50;
         let bytes =
             excess(store, needed, EVICT_PERCENT).clamp(step.min(DEMAND_BYTES_MIN), step + needed);
         let is_urgent = excess(store, 0, HOLD_PERCENT) > 0;
@@ -273,14 +274,13 @@ impl Owner {
 
 /// The bytes above a part of the cap, with a further write and the pages that it may need.
 fn excess(store: &Store, more: u64, percent: u64) -> u64 {
-    let cap = store.memory_max();
+    let cap = store.cache_limit();
     (store.bytes_used() + store.promised_growth() + more + (cap / 8).min(64 << 10))
         .saturating_sub(cap / 100 * percent)
 }
 
 /// About the memory of a record besides its value and name.
 pub(super) const RECORD_BYTES: usize = 90;
-const EVICT_PERCENT: u64 = 90;
 const HOLD_PERCENT: u64 = 97;
 const DEMAND_INTERVAL: Duration = Duration::from_millis(4);
 /// Memory is freed in pages.

@@ -16,6 +16,7 @@ use engine::operators::layout;
 use files::config::{Config, Routing};
 use monoio::{FusionRuntime, time};
 use proto::chord::Seconding;
+use storage::pool::Lender;
 use storage::shard::Phase;
 use storage::wal::cipher::Encryption;
 use storage::wal::recovery::{FoundFile, RecoveryError, RecoveryReport};
@@ -42,6 +43,8 @@ use crate::shell::{busy_poll, return_memory};
 
 pub(crate) struct Worker {
     pub(crate) core: CoreConfig,
+    /// The node's pool of memory, if it has several shards.
+    pub(crate) lender: Option<Lender>,
     /// The I/O driver that the probe found.
     pub(crate) choice: DriverChoice,
     /// The CPU to pin the thread to if it polls, which needs io_uring.
@@ -135,7 +138,7 @@ impl Worker {
                 return true;
             }
         };
-        let core = Builder {
+        let mut core = Builder {
             reads_strings: Some(|ticket| matches!(Front::of(ticket), Front::Api(_))),
             stored: go.stored,
             seconding: go.seconding,
@@ -143,6 +146,9 @@ impl Worker {
             ..builder(self.core, &self.current.config)
         }
         .build();
+        if let Some(lender) = self.lender {
+            core.join_pool(lender);
+        }
         let (clock, key) = (Clock::new(), go.encryption.as_ref().map(|it| it.key));
         let shell = Shell::new(core, clock, self.ports, disk, key, &self.current.config);
         let connections = Connections::of(

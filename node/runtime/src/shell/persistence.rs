@@ -81,7 +81,10 @@ impl Shell {
             return;
         };
         let (path, key) = (set_aside::path(dir, self.number), self.key);
-        let bytes_max = set_aside::bytes_max(self.look(|core| core.shard().memory().memory_max));
+        // A shard may have borrowed nearly all memory of the host.
+        let part = self.look(|core| core.shard().memory().memory_max);
+        let host_max = part.saturating_mul(self.admission.buffers.cores as u64);
+        let bytes_max = set_aside::bytes_max(part).max(host_max);
         let mirrors = self.look(Core::protocol).mirrors();
         disk.submit_chore(move || {
             let saved = set_aside::append(&path, key, bytes_max, records.into_iter());

@@ -505,6 +505,7 @@ impl Shard {
             return;
         };
         let (store, stamp, memory_max) = (&mut self.store, &mut self.stamp, reading.memory_max);
+        let host_max = store.for_host(memory_max);
         if reading.first.is_some() {
             reading
                 .recovery
@@ -515,7 +516,7 @@ impl Shard {
                         }
                         _ => Ok(()),
                     });
-                    restored.map_err(|error| show_full(&error, memory_max))
+                    restored.map_err(|error| show_full(&error, host_max))
                 });
             return self.end_recovery(now);
         }
@@ -538,7 +539,7 @@ impl Shard {
                 let mut put =
                     restore_keeping(store, stamp, segment, entries, self.keeps_expired, now);
                 // At the cap, expired values would displace tombstones.
-                let is_tight = put.is_err() || store.bytes_used() > memory_max / 8 * 7;
+                let is_tight = put.is_err() || store.host_bytes() > host_max / 8 * 7;
                 if is_tight && std::mem::take(&mut self.keeps_expired) {
                     // The expired values make room. They are due within the next second.
                     let mono = now.mono + std::time::Duration::from_secs(1);
@@ -547,20 +548,18 @@ impl Shard {
                     store.shrink_to_fit();
                     put = restore(store, stamp, segment, entries, now);
                 }
-                if let (Err(error), None) = (&put, &reading.excess) {
+                if put.is_err() && store.memory_max() < highest_cap(memory_max) {
                     // A replica may have taken records beyond the cap, and its marks may still follow.
-                    reading.excess = Some(show_full(error, memory_max));
                     store.set_memory_max(highest_cap(memory_max));
                     put = restore(store, stamp, segment, entries, now);
                 }
-                put.map_err(|error| show_full(&error, memory_max))
+                put.map_err(|error| show_full(&error, host_max))
             });
         self.end_recovery(now);
     }
 
     /// Opens the log once all of it has been read.
     pub(super) fn end_recovery(&mut self, now: Now) {
-        let value_bytes = self.value_bytes();
         let Backing::Recovering(reading) = &mut self.backing else {
             return;
         };
@@ -574,9 +573,6 @@ impl Shard {
             reading.first = Some((start.clone(), reading.recovery.report().clone()));
             reading.recovery = again;
             // Whether the values of that pass fit is decided at its end.
-            reading
-                .excess
-                .get_or_insert_with(|| format!("this shard may use {} bytes", reading.memory_max));
             return self.store.set_memory_max(highest_cap(reading.memory_max));
         }
         let (outcome, report) = match reading.first.take() {
@@ -584,14 +580,20 @@ impl Shard {
             None => (outcome, reading.recovery.report().clone()),
         };
         self.recovered = Some(report);
-        self.store.set_memory_max(reading.memory_max);
+        // While a shard reads its log, it may hold values that later entries delete.
+        let is_last = self.store.end_recovery(reading.memory_max);
         // Released versions let moves fill the extended cap, and values then grow within their slots.
         let values_max = extended(reading.memory_max).saturating_add(reading.memory_max / 16);
-        let excess = reading
-            .excess
-            .take()
-            .filter(|_| !self.standings.has_marks() && value_bytes > values_max);
-        let outcome = excess.map_or(outcome, |reason| Err(RecoveryError::Memory { reason }));
+        let is_excessive = self.store.host_value_bytes() > self.store.for_host(values_max);
+        let outcome = match is_last && is_excessive && !self.standings.has_marks() {
+            true => Err(RecoveryError::Memory {
+                reason: show_need(
+                    self.store.host_bytes(),
+                    self.store.for_host(reading.memory_max),
+                ),
+            }),
+            false => outcome,
+        };
         let replayed = end_replay(&mut self.store, self.stamp, now);
         self.backing = match outcome.and_then(|start| replayed.map(|()| start)) {
             Ok(start) => {
@@ -646,12 +648,13 @@ fn show_full(error: &PutError, memory_max: u64) -> String {
     match error {
         PutError::Full {
             bytes_used, needed, ..
-        } => format!(
-            "{} bytes are needed so far, and this shard may use {memory_max}",
-            bytes_used.saturating_add(*needed)
-        ),
+        } => show_need(bytes_used.saturating_add(*needed), memory_max),
         PutError::TooLong { .. } => error.to_string(),
     }
+}
+
+fn show_need(bytes: u64, memory_max: u64) -> String {
+    format!("at least {bytes} bytes are needed, and the limit is {memory_max}")
 }
 
 impl ShardCounters {

@@ -3,9 +3,10 @@
 //! The store refuses a record that needs memory above `memory_max`. That memory includes the index, the ends
 //! of records and partly filled pages, so it depends on the history of the store. The values alone take the same
 //! room on every host, and [`Shard::values_max`] therefore judges the refused records by them. A record that
-//! adds nothing to the values always passes, so that users can free memory and give lifetimes.
+//! adds nothing to the values always passes, so that users can free memory and give lifetimes. The limits
+//! are those of the host, however its shards have divided the [pool](crate::pool).
 
-use proto::key::{KEY_BYTES, Key};
+use proto::key::Key;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 
@@ -18,8 +19,10 @@ use crate::store::record::{HEAD_BYTES, Record};
 pub(super) enum Cause {
     /// A client writes it.
     Write,
-    /// A client moves a value to it, or another host sends it for a slot that is new here.
+    /// A client moves a value to it.
     Move,
+    /// Another host sends it for a slot that is new here.
+    NewSlot,
     /// An owner streams it to this host of its group.
     Stream,
     /// A host of the slot's group lacks it, and counts for no majority until it has it.
@@ -48,16 +51,16 @@ impl Shard {
     /// Whether the values are so near their limit that the writes of other owners should stop.
     #[doc(hidden)]
     pub fn lacks_memory(&self) -> bool {
-        self.value_bytes() > self.values_max(Cause::Stream) / 8 * 7
+        self.store.host_value_bytes() > self.store.for_host(self.values_max(Cause::Stream) / 8 * 7)
     }
 
-    /// The most that the values may take with a record that does not fit into `memory_max`.
+    /// The most that the values may take for each shard, with a record that does not fit into `memory_max`.
     fn values_max(&self, cause: Cause) -> u64 {
         let limit = self.store.memory_max();
         match cause {
             Cause::Write => 0,
             // No owner admits a write beyond this, so a new replica with the same limit can take its records.
-            Cause::Move => limit.saturating_add(limit / 16),
+            Cause::Move | Cause::NewSlot => limit.saturating_add(limit / 16),
             // A replica may need new records before it hears of the deletes that have made room for them.
             Cause::Stream => limit.saturating_mul(2),
             // The last writes that the owner has taken alone must still reach a majority.
@@ -68,7 +71,7 @@ impl Shard {
     pub(super) fn cause_of(&self, slot: Slot, intake: Intake) -> Cause {
         match intake {
             Intake::Claim => Cause::Repair,
-            _ if !self.standing(slot).is_member() => Cause::Move,
+            _ if !self.standing(slot).is_member() => Cause::NewSlot,
             Intake::Stream => Cause::Stream,
             Intake::Repair => Cause::Repair,
         }
@@ -95,18 +98,18 @@ impl Shard {
         if !is_full || self.check_values(records, self.cause).is_err() {
             return Err(error);
         }
-        let memory_max = self.store.memory_max();
-        self.store.set_memory_max(u64::MAX);
+        let cap = std::mem::replace(&mut self.store.terms.cap, u64::MAX);
         let written = write(self);
-        self.store.set_memory_max(memory_max);
+        self.store.terms.cap = cap;
         written
     }
 
     /// Refuses records above the limit although they may need no further memory. Otherwise a value
     /// could grow into the room of its end again and again.
     #[inline]
-    pub(super) fn check_growth(&self, records: &[Record<'_>]) -> Result<(), PutError> {
-        match self.value_bytes() > self.store.memory_max() {
+    pub(super) fn check_growth(&mut self, records: &[Record<'_>]) -> Result<(), PutError> {
+        let store = &mut self.store;
+        match store.value_bytes() > store.terms.cap && !store.borrow(store.bytes_used()) {
             true => self.check_values(records, self.cause),
             false => Ok(()),
         }
@@ -130,21 +133,23 @@ impl Shard {
         // The values do not include the writes in flight. Each may add as much, within the memory that they hold.
         let in_flight = (needed * self.in_flight.len() as u64).min(self.store.promised_growth());
         let counts_pages = cause != Cause::Write && planted::takes(Shortcut::CopiesCountPages);
-        let (bytes_used, memory_max) = match counts_pages {
-            true => (self.store.bytes_used(), self.values_max(Cause::Move)),
-            false => (self.value_bytes(), self.values_max(cause)),
+        let (store, values_max) = (&self.store, self.values_max(cause));
+        let (bytes_used, memory_max) = match cause {
+            _ if counts_pages => (
+                store.host_bytes(),
+                store.for_host(self.values_max(Cause::Move)),
+            ),
+            // An older replica holds each of its shards to its part.
+            Cause::Move if !store.terms.may_borrow => (store.value_bytes(), values_max),
+            _ => (store.host_value_bytes(), store.for_host(values_max)),
         };
         if needed == 0 && !counts_pages || bytes_used + in_flight + needed <= memory_max {
             return Ok(());
         }
-        Err(PutError::Full {
-            bytes_used: self.store.bytes_used(),
-            needed,
-            memory_max: self.store.memory_max(),
-        })
+        Err(store.full(store.bytes_used(), needed))
     }
 
-    /// The part of [`Shard::value_bytes`] that the newest value of a key has.
+    /// The part of the values' memory that the newest value of a key has.
     fn newest_bytes(&self, key: &Key) -> Option<usize> {
         if let Some(write) = self.in_flight.find(self.store.probe(key).hash(), key) {
             let body_bytes = write.promise?.body_bytes() as usize;
@@ -152,12 +157,5 @@ impl Shard {
         }
         let held = self.store.record(key).filter(|it| it.value.is_some())?;
         Some(HEAD_BYTES + held.content_bytes())
-    }
-
-    /// The memory of the values without ends, index and unused parts of pages.
-    #[inline]
-    pub(super) fn value_bytes(&self) -> u64 {
-        let key_bytes = (self.store.len() + self.store.tombstones()) * KEY_BYTES as u64;
-        self.store.payload_bytes() - key_bytes + self.store.len() * HEAD_BYTES as u64
     }
 }

@@ -221,23 +221,15 @@ impl Store {
         if self.has_newer(&self.place(probe, &record.key), record, now) {
             return PutOutcome::Stale;
         }
-        while (self.tombstones + 1) * TOMBSTONE_BYTES
-            > self.memory_max
-                / if self.dropped_stamps.is_empty() {
-                    TOMBSTONES_PART
-                } else {
-                    CACHE_TOMBSTONES_PART
-                }
+        while self.tombstone_bytes() + TOMBSTONE_BYTES > self.tombstones_max()
             && self.drop_tombstone()
         {}
         let place = self.place(probe, &record.key);
         // A flush mark stands for many deletes, and is about to make room.
-        let memory_max = self.memory_max;
-        if record.key.flushed_database().is_some() {
-            self.memory_max = u64::MAX;
-        }
+        let is_mark = record.key.flushed_database().is_some();
+        let cap = is_mark.then(|| std::mem::replace(&mut self.terms.cap, u64::MAX));
         let promised = self.promise(&place, record.body_bytes(), Before::Held);
-        self.memory_max = memory_max;
+        self.terms.cap = cap.unwrap_or(self.terms.cap);
         if let Ok(promise) = promised {
             return self.put_promised(probe, record, promise, origin, now);
         }
@@ -246,6 +238,43 @@ impl Store {
         }
         self.note_dropped(&record.key, record.version.stamp);
         PutOutcome::Replaced
+    }
+
+    pub(super) const fn is_cache(&self) -> bool {
+        !self.dropped_stamps.is_empty()
+    }
+
+    pub(super) const fn tombstone_bytes(&self) -> u64 {
+        self.tombstones * TOMBSTONE_BYTES
+    }
+
+    /// The memory that the tombstones of each shard may always take.
+    pub(super) const fn tombstones_part(&self) -> u64 {
+        match self.is_cache() {
+            true => self.memory_max / CACHE_TOMBSTONES_PART,
+            false => self.memory_max / TOMBSTONES_PART,
+        }
+    }
+
+    /// They may also take the parts that other shards leave, but only while the host has room. The values of
+    /// another shard could not displace them.
+    fn tombstones_max(&self) -> u64 {
+        let part = self.tombstones_part();
+        if self.tombstone_bytes() + TOMBSTONE_BYTES <= part
+            || self.host_bytes() > self.for_host(self.memory_max) / 8 * 7
+        {
+            return part;
+        }
+        let left = self
+            .for_host(part)
+            .saturating_sub(self.terms.others.tombstones);
+        left.max(part)
+    }
+
+    /// Drops some of the tombstones that other shards have left room for, but need now. Returns whether more have to go.
+    pub(super) fn drop_surplus_tombstones(&mut self) -> bool {
+        (0..TOMBSTONES_PER_ATTEMPT)
+            .all(|_| self.tombstone_bytes() > self.tombstones_max() && self.drop_tombstone())
     }
 
     /// Tries to find memory for a value of `key`, which is at `place`. As long as there is none, it
@@ -320,7 +349,7 @@ impl Store {
             return;
         };
         pins.insert(key);
-        while let Some(key) = pins.pop_surplus(self.memory_max) {
+        while let Some(key) = pins.pop_surplus(self.memory_max.max(self.bytes_used())) {
             if let Some(handle) = self.find(self.hash(key.as_bytes()), &key)
                 && self.slab.slot(handle).is_tombstone()
                 && self.slab.slot(handle).expiry_ms() != 0
@@ -441,7 +470,7 @@ impl Store {
         let is_replaced = self.index.replace(hash, old.0, new.0);
         assert!(is_replaced, "a record that was found is in the index");
         self.vacate(old);
-        if self.bytes_used() > self.memory_max {
+        if self.bytes_used() > self.terms.cap {
             self.slab.drop_spare();
         }
         new
@@ -458,23 +487,18 @@ impl Store {
     ) -> Result<(), PutError> {
         let mut needed = self.growth(body_bytes, hash);
         // Above the cap, writes that free memory would otherwise keep making room for new records.
-        if needed == 0 && self.bytes_used() <= self.memory_max {
+        if needed == 0 && self.bytes_used() <= self.terms.cap {
             return Ok(());
         }
-        let bytes_max = self.memory_max.saturating_add(returned);
-        if self.bytes_used() + needed > bytes_max {
+        let wanted = (self.bytes_used() + needed).saturating_sub(returned);
+        if wanted > self.terms.cap && !self.borrow(wanted) {
             self.slab.drop_spare();
             needed = self.growth(body_bytes, hash);
         }
-        let bytes_used = self.bytes_used();
+        let (bytes_used, bytes_max) = (self.bytes_used(), self.terms.cap.saturating_add(returned));
         let has_room = hash.is_none_or(|hash| self.index.has_room(hash));
         if bytes_used + needed > bytes_max || !has_room || !self.slab.has_number() {
-            let memory_max = self.memory_max;
-            return Err(PutError::Full {
-                bytes_used,
-                needed,
-                memory_max,
-            });
+            return Err(self.full(bytes_used, needed));
         }
         Ok(())
     }

@@ -136,15 +136,15 @@ impl Store {
         self.promised_entries += u64::from(promise.takes == Takes::PlaceAndEntry);
         let bytes_used = self.bytes_used() - self.slab.spare_bytes();
         let needed = self.promised_growth();
-        if bytes_used + needed <= self.memory_max && has_number && has_room {
+        let fits = bytes_used + needed <= self.terms.cap;
+        if fits && has_number && has_room {
             return Ok(());
         }
         self.release(promise);
-        Err(PutError::Full {
-            bytes_used,
-            needed,
-            memory_max: self.memory_max,
-        })
+        if !fits && self.borrow(bytes_used + needed) {
+            return self.set_aside(place, promise);
+        }
+        Err(self.full(bytes_used, needed))
     }
 
     #[inline(always)]
@@ -194,12 +194,12 @@ impl Store {
             "the base of a delta in flight stays"
         );
         if promise.takes != Takes::Nothing
-            && self.bytes_used() + self.growth(promise.len(), None) > self.memory_max
+            && self.bytes_used() + self.growth(promise.len(), None) > self.terms.cap
         {
             self.slab.drop_spare();
         }
         let outcome = self.file(&place, record, origin, now);
-        if self.bytes_used() > self.memory_max {
+        if self.bytes_used() > self.terms.cap {
             self.slab.drop_spare();
         }
         outcome

@@ -275,7 +275,10 @@ fn keys_of(slot: Slot) -> RangeInclusive<(Slot, Key)> {
 /// No delta follows for a value that had expired long before the log got this stamp. A wrong clock
 /// may have given the stamp, so it is trusted only if memory is at stake.
 pub(crate) fn prune_expired(store: &mut Store, stamp: u64) {
-    let used_bytes = store.bytes_used();
+    // Another shard may have borrowed the room that this one leaves.
+    let used_bytes = store
+        .bytes_used()
+        .max(store.host_bytes() / store.terms.shards);
     let Some(replay) = &mut store.replay else {
         return;
     };

@@ -1,14 +1,11 @@
 //! A ring whose memory or disks are full keeps a majority that can serve.
 
-use std::ops::Range;
-
 use harness::builder::RingBuilder;
-use harness::deadline::{self, secs};
 use harness::endpoint;
-use harness::hosts::Hosts;
 use harness::mounts::{self, Mount};
-use harness::resp::{Client, Pipeline, Reply};
+use harness::resp::Reply;
 
+use super::bulk::{KEY, ask, delete, fill, insist, names, says, set_memory_max, text};
 use super::{client, start};
 
 /// Regression: the lifetimes took the memory above the cap for copies, so the host never caught up.
@@ -16,7 +13,7 @@ use super::{client, start};
 fn a_replica_catches_up_although_lifetimes_have_taken_it_above_the_limit() {
     let (mut hosts, _) = start(&["memory_max = 16MiB"]);
     let mut first = client(&hosts, 0);
-    let keys = fill(&mut first, "old");
+    let keys = fill(&mut first, "", "old");
     insist(&mut first, &keys, &["EXPIRE", KEY, "3600"], &ONE);
     hosts.kill([2]);
     let missed = &keys[..40];
@@ -37,7 +34,7 @@ fn a_replica_catches_up_although_lifetimes_have_taken_it_above_the_limit() {
 fn copies_that_have_no_memory_for_a_repair_stay_whole() {
     let (mut hosts, _) = start(&["memory_max = 8MiB"]);
     let (mut first, value) = (client(&hosts, 0), "v".repeat(1_000));
-    let keys = fill(&mut first, &value);
+    let keys = fill(&mut first, "", &value);
     set_memory_max(&mut hosts, 0, "64MiB");
     let long = "l".repeat(200_000);
     let mut refusals = 0;
@@ -95,7 +92,7 @@ fn fill_disks(settings: &[&str], sizes: [&str; 3]) {
     hosts.start(0..3);
     hosts.wait_level();
     let (mut first, value) = (client(&hosts, 0), "v".repeat(1_000));
-    let keys = fill(&mut first, &value);
+    let keys = fill(&mut first, "", &value);
     insist(&mut first, &keys, &["GET", KEY], &text(&value));
     // Each of these takes a block of the log, and together they take more than a segment.
     let (single, rest) = keys.split_at(1_000);
@@ -108,92 +105,4 @@ fn fill_disks(settings: &[&str], sizes: [&str; 3]) {
     insist(&mut first, single, &["SET", KEY, "again"], &text("OK"));
 }
 
-/// Writes new keys until the ring refuses a whole batch of them, and returns those that it has acknowledged.
-fn fill(client: &mut Client, value: &str) -> Vec<String> {
-    let mut stored = Vec::new();
-    for batch in 0..2_000 {
-        let (keys, before) = (names("", batch * BATCH..(batch + 1) * BATCH), stored.len());
-        let replies = ask(client, &keys, &["SET", KEY, value]);
-        let answered = keys.into_iter().zip(&replies);
-        stored.extend(answered.filter_map(|(key, it)| (*it == text("OK")).then_some(key)));
-        if stored.len() == before && replies.iter().any(|it| says(it, "OOM")) {
-            return stored;
-        }
-    }
-    panic!("the ring does not become full");
-}
-
-/// A delete with an unknown outcome may have been applied.
-fn delete(client: &mut Client, keys: &[String]) {
-    repeat(client, keys, &["DEL", KEY], |it| {
-        matches!(it, Reply::Integer(_))
-    });
-}
-
-fn insist(client: &mut Client, keys: &[String], command: &[&str], right: &Reply) {
-    repeat(client, keys, command, |it| it == right);
-}
-
-/// Repeats a command for each key as long as it fails. Any other reply has to be right.
-fn repeat(
-    client: &mut Client,
-    keys: &[String],
-    command: &[&str],
-    is_right: impl Fn(&Reply) -> bool,
-) {
-    for batch in keys.chunks(BATCH) {
-        let (mut open, mut error) = (batch.to_vec(), None);
-        let done = deadline::within(secs(30), || {
-            let mut replies = ask(client, &open, command).into_iter();
-            open.retain(|key| match replies.next().expect("a reply") {
-                Reply::Error(why) => {
-                    error = Some(why);
-                    true
-                }
-                reply if is_right(&reply) => false,
-                reply => panic!("{} of {key} gives {reply:?}", command[0]),
-            });
-            open.is_empty().then_some(())
-        });
-        assert!(
-            done.is_some(),
-            "{} of {open:?} fails: {error:?}",
-            command[0]
-        );
-    }
-}
-
-fn ask(client: &mut Client, keys: &[String], command: &[&str]) -> Vec<Reply> {
-    let (mut pipeline, mut words) = (Pipeline::default(), command.to_vec());
-    for key in keys {
-        words[1] = key;
-        pipeline.add(&words, "");
-    }
-    client.send(&pipeline.commands).expect("the node runs");
-    Vec::from_iter(keys.iter().map(|_| client.receive().expect("a reply")))
-}
-
-fn set_memory_max(hosts: &mut Hosts, host: usize, size: &str) {
-    let plan = &mut hosts.plans[host];
-    plan.settings.retain(|it| !it.starts_with("memory_max"));
-    plan.settings.push(format!("memory_max = {size}"));
-    std::fs::write(plan.ini_path(), plan.ini()).expect("the folder is ours");
-    hosts.command(host, &["reload"]);
-}
-
-fn names(prefix: &str, numbers: Range<usize>) -> Vec<String> {
-    numbers.map(|it| format!("{prefix}{it}")).collect()
-}
-
-fn says(reply: &Reply, words: &str) -> bool {
-    matches!(reply, Reply::Error(text) if text.contains(words))
-}
-
-fn text(text: &str) -> Reply {
-    Reply::Text(text.into())
-}
-
-/// The place of the key in a command.
-const KEY: &str = "";
 const ONE: Reply = Reply::Integer(1);
-const BATCH: usize = 500;

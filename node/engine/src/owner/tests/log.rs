@@ -240,7 +240,7 @@ fn a_write_that_the_memory_cap_admits_is_applied_and_others_are_refused_before_t
     let Phase::Failed(RecoveryError::Memory { reason }) = shard.phase() else {
         panic!("the records do not fit: {:?}", shard.phase())
     };
-    assert!(reason.contains("may use 524288"), "{reason}");
+    assert!(reason.contains("the limit is 524288"), "{reason}");
     assert!(!shard.is_serving() && !rig.owner.is_recovered());
 }
 

@@ -25,7 +25,7 @@ fn fill(
         }
         assert_eq!(refusal, None);
     }
-    shard.value_bytes() as f64 / CONFIG.memory_max as f64
+    shard.store.value_bytes() as f64 / CONFIG.memory_max as f64
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn the_fullest_log_of_a_replica_opens() {
         }
         run(&mut shard, &mut disk, now());
     }
-    assert!(shard.value_bytes() > 2 * CONFIG.memory_max);
+    assert!(shard.store.value_bytes() > 2 * CONFIG.memory_max);
     assert_eq!(started(&mut disk, 1_000).store().len(), shard.store().len());
 }
 
