@@ -11,7 +11,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use files::disk::{FILE_MODE, inherit_owner, patient, place, sync_folder};
-use rustix::fs::{Advice, OFlags, fadvise, statfs};
+use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, statfs};
 use rustix::io::Errno;
 use storage::wal::buffer::{BLOCK_BYTES, Buffer};
 use storage::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp};
@@ -223,6 +223,12 @@ impl DiskFolder {
     }
 
     fn rename(&mut self, from: FileName, to: FileName) -> io::Result<()> {
+        if matches!(from, FileName::Segment(_)) && self.access == Access::Durable {
+            // The direct writes of a killed process can outlive its lock, and must not land in the file's next
+            // use. Allocating waits for them. A file system that refuses it has no such writes, or no room.
+            let file = self.file(from, Opening::Existing)?;
+            let _ = fallocate(file, FallocateFlags::KEEP_SIZE, 0, BLOCK_BYTES as u64);
+        }
         // Under its new name a file may have to be opened in another way.
         self.close(from);
         self.close(to);
