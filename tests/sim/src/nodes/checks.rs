@@ -33,6 +33,7 @@ impl Run {
             for core in 0..self.swarm.setup.cores {
                 self.look_at(node, core)?;
             }
+            self.look_at_memory(node)?;
             self.look_at_member(node);
         }
         self.look_at_upgrade();
@@ -74,13 +75,17 @@ impl Run {
         marks.hit_if(Mark::OtherCore, counters.mailbox_hops > 0);
         marks.hit_if(Mark::RecordsClaimed, counters.claimed_records > 0);
         marks.hit_if(Mark::WriteFoundAgain, counters.repeated_writes > 0);
-        let memory = core.shard().memory();
-        if core.shard().is_serving()
-            && memory.bytes_used > self.swarm.setup.memory_max + RECOVERY_BYTES
-        {
-            return Err(format!("core {number} of node {node} holds {memory:?}"));
-        }
         Ok(())
+    }
+
+    /// The cores of a host share its limit.
+    fn look_at_memory(&self, node: usize) -> Result<(), String> {
+        let setup = &self.swarm.setup;
+        let bytes = self.world.memory_used(node);
+        match bytes > (setup.memory_max + RECOVERY_BYTES) * u64::from(setup.cores) {
+            true => Err(format!("node {node} holds {bytes} bytes")),
+            false => Ok(()),
+        }
     }
 
     fn look_at_member(&mut self, node: usize) {

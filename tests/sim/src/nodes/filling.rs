@@ -38,7 +38,7 @@ pub(super) fn setup(seed: u64) -> Setup {
     let mut dice = Dice::new(seed ^ 0xf111);
     let mut setup = Setup::new(seed, [3, 3, 4, 5][dice.index(4)]);
     setup.doubt.needs_majority = true;
-    setup.cores = 1 + u8::from(dice.one_in(3));
+    setup.cores = [1, 1, 1, 2, 2, 4][dice.index(6)];
     setup.virtual_nodes = 4;
     setup.params.value_max = LONG_VALUES.1 as _;
     setup.repair_delay = Duration::from_secs(600);
@@ -76,11 +76,25 @@ impl<'a> Filling<'a> {
         self.await_level("the founding")?;
         self.stock.fill(self.world)?;
         self.expect_service("the ring is full")?;
+        self.expect_shared_memory()?;
         match self.scarce {
             Scarce::Memory => (0..2).try_for_each(|_| self.miss_changes())?,
             Scarce::Disk => self.free_room()?,
         }
         self.raise_one_limit()
+    }
+
+    /// However few cores have the slots, they fill their host, and no more than that.
+    fn expect_shared_memory(&self) -> Result<(), String> {
+        let limit = MEMORY_BYTES * u64::from(self.world.setup().cores);
+        let used = self.nodes().map(|node| self.world.memory_used(node));
+        let most = used.max().unwrap_or(0);
+        // Copies may exceed the limit, unless one owner has written all records.
+        let is_within = self.world.setup().slots.len() > 1 || most <= limit / 16 * 17;
+        match self.scarce == Scarce::Disk || most >= limit / 4 * 3 && is_within {
+            true => Ok(()),
+            false => Err(format!("the fullest host has {most} bytes of {limit}")),
+        }
     }
 
     /// A host misses changes of the full ring, or loses its disks. It has to catch up, and then to stand in.

@@ -132,6 +132,13 @@ impl World {
         self.tell_all(node, || Input::Renew);
     }
 
+    /// The memory of the records on those cores of a node that have read their logs.
+    pub(super) fn memory_used(&self, node: usize) -> u64 {
+        let cores = (0..self.setup.cores).filter_map(|core| self.core(node, core));
+        let shards = cores.map(|it| it.shard()).filter(|it| it.is_serving());
+        shards.map(|it| it.memory().bytes_used).sum()
+    }
+
     /// Gives each disk of a host room for so many bytes.
     pub(super) fn set_capacity(&mut self, node: usize, bytes: u64) {
         self.hosts[node].capacity = Some(bytes);

@@ -2,6 +2,7 @@
 //! `node/runtime/src/node/stop.rs`, kills and power cuts.
 
 use std::mem;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::cluster::roster::Roster;
@@ -11,6 +12,7 @@ use engine::request::Ticket;
 use harness::random::Dice;
 use proto::chord::Seconding;
 use proto::message::level::Level;
+use storage::pool::{Lender, Pool};
 use storage::wal::sharing::BackgroundPlace;
 
 use super::clock::Rate;
@@ -56,6 +58,9 @@ impl World {
             Variant::Usual | Variant::Restored | Variant::Filling => (Leases::Used, Rate::TRUE),
         };
         self.hosts[node].rate = rate;
+        let pool = Mutex::new(Pool::new(cores));
+        let lender: Lender =
+            Arc::new(move |usage| pool.lock().expect("no core has panicked").settle(usage));
         let mut seats = Vec::new();
         for core in 0..cores {
             let seed = self.dice.roll();
@@ -87,7 +92,10 @@ impl World {
             if self.room.is_scarce {
                 builder.short_answer_bytes = super::room::SHORT_BYTES;
             }
-            let core = builder.build();
+            let mut core = builder.build();
+            if cores > 1 {
+                core.join_pool(Arc::clone(&lender));
+            }
             let roster = self
                 .last_core(node, 0)
                 .and_then(Core::roster)
@@ -315,9 +323,14 @@ impl World {
     /// serves.
     pub(super) fn opened(&mut self, place: Place) {
         let node = usize::from(place.node);
+        let is_memory_full = self.hosts[node].is_memory_full;
         if let (0, Some(process)) = (place.core, &mut self.hosts[node].process) {
             process.stage = Stage::Serving;
             self.node_events.push_back(NodeEvent::Serving { node });
+            // The low limit drops tombstones, so it comes after the check of the recovered records.
+            for core in (0..self.setup.cores).filter(|_| is_memory_full) {
+                self.deliver_later(Place { core, ..place }, Input::Renew);
+            }
         }
     }
 

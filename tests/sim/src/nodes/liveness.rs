@@ -27,7 +27,8 @@ impl Run {
     pub(super) fn live(&mut self) -> Result<(), String> {
         self.is_liveness = true;
         self.undo_all();
-        self.world.room.healed_at = Some(self.world.now());
+        // The hosts outside the core end now. An owner that waits for them answers that it is busy, within a deadline.
+        self.world.room.healed_at = Some(self.world.now() + self.swarm.setup.request_deadline);
         let core = self.choose_core();
         let before = self.copies(&core);
         self.call_all();

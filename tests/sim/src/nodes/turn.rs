@@ -13,7 +13,7 @@ use proto::codec::frames;
 use proto::codec::run::FEATURE_RUNS;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
-use proto::message::peers::{FEATURE_PEERS, FEATURE_PROBATION};
+use proto::message::peers::{FEATURE_LOANS, FEATURE_PEERS, FEATURE_PROBATION};
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
 use proto::message::round::FEATURE_ROUNDS;
 use proto::message::stream::feature_streams;
@@ -264,6 +264,7 @@ impl World {
                     | FEATURE_HANG_REPORTS
                     | FEATURE_PEERS
                     | FEATURE_PROBATION
+                    | FEATURE_LOANS
                     | features
                     | feature_streams(cores),
                 is_dialled,
@@ -293,9 +294,6 @@ impl World {
                 core.restore_roster(seat.stored_peers.take(), now);
                 core.start(now);
                 seat.is_open = true;
-                if self.hosts[usize::from(to.node)].is_memory_full {
-                    self.renew(to);
-                }
                 self.opened(to);
             }
             other => unreachable!("{other:?} is handled elsewhere"),
