@@ -11,7 +11,7 @@ use proto::key::Key;
 use proto::message::level::{
     FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FEATURE_MAJORITY,
 };
-use proto::message::peers::{FEATURE_PEERS, FEATURE_PROBATION};
+use proto::message::peers::{FEATURE_LOANS, FEATURE_PEERS, FEATURE_PROBATION};
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
 use proto::message::round::FEATURE_ROUNDS;
 use proto::message::stream::feature_streams;
@@ -242,6 +242,7 @@ const FEATURES: u64 = FEATURE_FORMAT_3
     | FEATURE_HANG_REPORTS
     | FEATURE_PEERS
     | FEATURE_PROBATION
+    | FEATURE_LOANS
     | FEATURE_ROUNDS
     | FEATURE_BATCHES
     | FEATURE_RUNS;
