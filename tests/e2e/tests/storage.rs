@@ -15,6 +15,7 @@ pub(crate) mod rescue;
 mod standings;
 mod thread_limit;
 mod transactions;
+mod volume;
 
 /// The setting for io_uring. Where the kernel refuses that, the test says so and runs on epoll.
 fn on_io_uring() -> &'static str {

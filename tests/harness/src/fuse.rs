@@ -4,6 +4,8 @@
 //! The crates for this protocol bring a second library for system calls, which this project avoids.
 //! A pass-through file system needs only a small part of the protocol.
 
+pub(crate) mod connection;
+
 use std::ffi::OsStr;
 use std::fs::Metadata;
 use std::os::unix::ffi::OsStrExt as _;
@@ -188,14 +190,26 @@ pub fn answer(unique: u64, result: Result<Vec<u8>, Errno>) -> Vec<u8> {
 /// The answer to `Init`: the protocol version and the largest write.
 #[must_use]
 pub fn init() -> Vec<u8> {
-    // FUSE_ASYNC_READ, FUSE_BIG_WRITES, FUSE_MAX_PAGES. With FUSE_ASYNC_DIO the kernel would turn a
-    // partial write into an I/O error.
-    let flags: u32 = 1 | 1 << 5 | 1 << 22;
+    // With FUSE_ASYNC_DIO the kernel would turn a partial write into an I/O error.
+    init_with(0, 64)
+}
+
+/// Like [`init`], for a server that takes many direct writes to one file at once.
+pub(crate) fn init_concurrent() -> Vec<u8> {
+    // FUSE_ASYNC_DIO.
+    init_with(1 << 15, 256)
+}
+
+/// The kernel keeps at most `background_max` asynchronous requests in flight.
+fn init_with(more_flags: u32, background_max: u16) -> Vec<u8> {
+    // FUSE_ASYNC_READ, FUSE_BIG_WRITES, FUSE_MAX_PAGES.
+    let flags = 1 | 1 << 5 | 1 << 22 | more_flags;
     let mut body = Vec::new();
     for word in [7, 31, 1 << 20, flags] {
         body.extend(word.to_ne_bytes());
     }
-    body.extend([64u16, 48].iter().flat_map(|count| count.to_ne_bytes()));
+    body.extend(background_max.to_ne_bytes());
+    body.extend((background_max / 4 * 3).to_ne_bytes());
     body.extend(WRITE_BYTES_MAX.to_ne_bytes());
     body.extend(1u32.to_ne_bytes());
     body.extend([256u16, 0].iter().flat_map(|count| count.to_ne_bytes()));

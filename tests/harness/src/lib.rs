@@ -60,6 +60,8 @@ pub mod test_slots;
 pub mod tracer;
 pub mod usage;
 pub mod valkey;
+#[doc(hidden)]
+pub mod volume;
 pub mod workdir;
 pub mod writer;
 

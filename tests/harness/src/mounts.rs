@@ -143,9 +143,7 @@ impl Disk {
     pub fn with(image: &Path, bytes: u64, options: &str) -> Self {
         let file = File::create(image).expect("the folder is writable");
         file.set_len(bytes).expect("a sparse file");
-        let args = ["-q", "-F", "-E", "lazy_itable_init=0,lazy_journal_init=0"];
-        run("mkfs.ext4", &[&args[..], &[&text(image)]].concat())
-            .unwrap_or_else(|error| panic!("{error}"));
+        format_ext4(image).unwrap_or_else(|error| panic!("{error}"));
         let mut disk = Self {
             mount: None,
             image: image.to_path_buf(),
@@ -232,14 +230,7 @@ impl Disk {
     /// Triggers an internal error of ext4, as damage would. Mounted with `errors=remount-ro`, the
     /// file system then takes no more writes.
     pub fn fail(&self) {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").expect("/proc is there");
-        let dir = text(&self.dir);
-        let device = mounts.lines().find_map(|line| {
-            let is_it = line.split(' ').nth(4) == Some(&dir);
-            let rest = line.split_once(" - ")?.1;
-            is_it.then(|| rest.split(' ').nth(1).map(str::to_owned))?
-        });
-        let device = device.expect("the file system is mounted");
+        let device = device_of(&self.dir).expect("the file system is mounted");
         let name = device.rsplit('/').next().expect("a device has a name");
         fs::write(format!("/sys/fs/ext4/{name}/trigger_fs_error"), "1")
             .expect("ext4 has this trigger");
@@ -282,7 +273,13 @@ fn has_device(image: &Path) -> bool {
     files.any(|file| fs::read_to_string(file).is_ok_and(|it| it.trim_end() == text(image)))
 }
 
-fn mount_image(image: &Path, dir: &Path, options: &str) -> Result<(), String> {
+/// Initialises everything at once, so that the kernel writes nothing in the background later.
+pub(crate) fn format_ext4(image: &Path) -> Result<(), String> {
+    let eager = "lazy_itable_init=0,lazy_journal_init=0";
+    run("mkfs.ext4", &["-q", "-F", "-E", eager, &text(image)])
+}
+
+pub(crate) fn mount_image(image: &Path, dir: &Path, options: &str) -> Result<(), String> {
     let options = ["loop", options].join(",");
     let options = options.trim_end_matches(',');
     run("mount", &["-o", options, &text(image), &text(dir)])
@@ -298,15 +295,22 @@ pub(crate) fn unmount(dir: &Path) {
     }
 }
 
-fn is_mounted(dir: &Path) -> bool {
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let dir = text(dir);
-    mounts
-        .lines()
-        .any(|line| line.split(' ').nth(4) == Some(&dir))
+pub(crate) fn is_mounted(dir: &Path) -> bool {
+    device_of(dir).is_some()
 }
 
-fn run(program: &str, args: &[&str]) -> Result<(), String> {
+/// The device that is mounted at `dir`, such as `/dev/loop0`.
+pub(crate) fn device_of(dir: &Path) -> Option<String> {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
+    // The kernel escapes the spaces of a path.
+    let dir = text(dir).replace(' ', "\\040");
+    let mut lines = mounts.lines();
+    let line = lines.find(|line| line.split(' ').nth(4) == Some(&dir))?;
+    let (_, after) = line.split_once(" - ")?;
+    after.split(' ').nth(1).map(str::to_owned)
+}
+
+pub(crate) fn run(program: &str, args: &[&str]) -> Result<(), String> {
     let failed = |why: &str| format!("{program} {}: {}", args.join(" "), why.trim());
     match Command::new(program).args(args).output() {
         Ok(output) if output.status.success() => Ok(()),
@@ -316,7 +320,7 @@ fn run(program: &str, args: &[&str]) -> Result<(), String> {
     }
 }
 
-fn text(path: &Path) -> String {
+pub(crate) fn text(path: &Path) -> String {
     path.display().to_string()
 }
 

@@ -5,17 +5,17 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io::{self, Read as _, Write as _};
+use std::io;
 use std::os::unix::fs::{
     DirBuilderExt as _, FileExt as _, OpenOptionsExt as _, PermissionsExt as _,
 };
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{mem, thread};
 
 use rustix::io::Errno;
 
+use crate::fuse::connection::Connection;
 use crate::fuse::{self, Call, Request};
 use crate::{mounts, workdir};
 
@@ -43,7 +43,7 @@ pub enum Fault {
 
 #[derive(Debug)]
 struct Shared {
-    device: File,
+    connection: Connection,
     backing: PathBuf,
     state: Mutex<State>,
 }
@@ -63,29 +63,17 @@ struct State {
 /// The reason why FUSE is not available on this machine, if there is one.
 #[must_use]
 pub fn obstacle() -> Option<String> {
-    let device = OpenOptions::new().read(true).write(true).open(DEVICE);
-    device.err().map(|error| format!("{DEVICE}: {error}"))
+    Connection::open().err()
 }
 
 impl PassThrough {
     /// Mounts a mirror of the folder `backing`.
     pub fn create(backing: &Path) -> Self {
         let dir = workdir::create("pass-through");
-        let device = OpenOptions::new().read(true).write(true).open(DEVICE);
-        let device = device.expect("FUSE is available");
-        // `mount` gets the device as its standard input.
-        let stdin = Stdio::from(device.try_clone().expect("an open file"));
-        let options = "fd=0,rootmode=40000,user_id=0,group_id=0";
-        let mounted = Command::new("mount")
-            .args(["-i", "-t", "fuse", "-o", options, "chordite-test"])
-            .arg(&dir)
-            .stdin(stdin)
-            .output()
-            .expect("mount can be started");
-        let errors = String::from_utf8_lossy(&mounted.stderr);
-        assert!(mounted.status.success(), "mount: {errors}");
+        let connection = Connection::open().expect("FUSE is available");
+        connection.mount(&dir).unwrap_or_else(|e| panic!("{e}"));
         let shared = Arc::new(Shared {
-            device,
+            connection,
             backing: backing.to_path_buf(),
             state: Mutex::new(State {
                 fault: Fault::None,
@@ -96,7 +84,7 @@ impl PassThrough {
             }),
         });
         let serving = Arc::clone(&shared);
-        thread::spawn(move || serving.serve());
+        thread::spawn(move || serving.connection.serve(|request| serving.handle(request)));
         Self { dir, shared }
     }
 
@@ -139,24 +127,6 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Answers requests until the file system is unmounted.
-    fn serve(&self) {
-        let mut buffer = vec![0; fuse::WRITE_BYTES_MAX as usize + 64 * 1024];
-        loop {
-            let read = match (&self.device).read(&mut buffer) {
-                Ok(read) => read,
-                // ENOENT: the request was cancelled before it was read.
-                Err(error) if error.raw_os_error() == Some(Errno::NOENT.raw_os_error()) => continue,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(_) => return,
-            };
-            match buffer.get(..read).and_then(Request::parse) {
-                Some(request) => self.handle(&request),
-                None => return,
-            }
-        }
-    }
-
     fn handle(&self, request: &Request) {
         let faulty = match self.meet(request) {
             Met::Silence => return,
@@ -171,17 +141,10 @@ impl Shared {
             return;
         }
         let result = match faulty {
-            Some(errno) => Err(errno),
-            None => self
-                .carry_out(request.node, &request.call)
-                .map_err(|error| errno(&error)),
+            Some(errno) => Err(errno.into()),
+            None => self.carry_out(request.node, &request.call),
         };
-        self.reply(request.unique, result);
-    }
-
-    fn reply(&self, unique: u64, result: Result<Vec<u8>, Errno>) {
-        // If the process that asked has ended, the kernel does not take the answer.
-        let _ = (&self.device).write(&fuse::answer(unique, result));
+        self.connection.reply(request.unique, result);
     }
 
     /// Decides what the present fault does to a request.
@@ -211,10 +174,8 @@ impl Shared {
             return;
         };
         let part = bytes.get(..SHORT_BYTES).unwrap_or(bytes);
-        let result = self
-            .write(request.node, *offset, part)
-            .map_err(|error| errno(&error));
-        self.reply(request.unique, result);
+        let result = self.write(request.node, *offset, part);
+        self.connection.reply(request.unique, result);
     }
 
     fn carry_out(&self, node: u64, call: &Call) -> io::Result<Vec<u8>> {
@@ -379,11 +340,6 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).open(path)
 }
 
-fn errno(error: &io::Error) -> Errno {
-    Errno::from_io_error(error).unwrap_or(Errno::IO)
-}
-
-const DEVICE: &str = "/dev/fuse";
 const SHORT_BYTES: usize = 512;
 
 #[cfg(test)]
