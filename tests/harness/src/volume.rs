@@ -9,6 +9,7 @@ mod device;
 mod model;
 
 use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 pub use self::device::Counts;
 use self::device::Device;
 pub use self::model::Model;
+use crate::deadline::{self, secs};
 use crate::mounts::{self, text};
 use crate::process::Process;
 use crate::{pass_through, skip, workdir};
@@ -25,6 +27,7 @@ use crate::{pass_through, skip, workdir};
 pub struct Volume {
     dir: PathBuf,
     file: PathBuf,
+    model: Model,
     device: Arc<Device>,
     _guard: Process,
 }
@@ -79,6 +82,7 @@ impl Volume {
             _guard: start_guard(&dir, &file).map_err(failed)?,
             dir,
             file,
+            model,
             device,
         };
         volume.device.mount(&volume.file, model)?;
@@ -93,6 +97,11 @@ impl Volume {
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.dir
+    }
+
+    #[must_use]
+    pub const fn model(&self) -> Model {
+        self.model
     }
 
     /// The writes to the device since it was mounted.
@@ -121,13 +130,17 @@ impl Drop for Volume {
 ///
 /// A thread of this program that waits for the volume would then never end, nor close its pipes. So
 /// the guard takes the signal of a parent's death, and first aborts the connection with `-f`.
-fn start_guard(dir: &Path, file: &Path) -> std::io::Result<Process> {
-    let script = "trap : TERM; read _; umount -c -f -l \"$0\"; umount -c -l \"$1\"";
+fn start_guard(dir: &Path, file: &Path) -> io::Result<Process> {
+    let script = "trap : TERM; echo ready; read _; umount -c -f -l \"$0\"; umount -c -l \"$1\"";
     let mut guard = Command::new("setpriv");
     guard.args(["--pdeathsig", "TERM", "sh", "-c", script]);
     guard.args([file, dir]).stdin(Stdio::piped());
     let name = Path::new(dir.file_name().unwrap_or_default()).with_extension("guard");
-    Process::spawn(guard, None, dir.parent().unwrap_or(dir), &text(&name))
+    let guard = Process::spawn(guard, None, dir.parent().unwrap_or(dir), &text(&name))?;
+    // Until the shell has set its trap, the signal would end it.
+    let is_ready = || guard.stdout().contains("ready").then_some(());
+    deadline::within(secs(20), is_ready).ok_or_else(|| io::Error::other(guard.stderr()))?;
+    Ok(guard)
 }
 
 /// Room for the segments of 64 shards. Only written data takes memory.
