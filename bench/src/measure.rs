@@ -98,7 +98,9 @@ pub enum Measure {
     OfferedRate,
     /// Answers to the flood itself that call an existing value absent.
     FloodAbsent,
-    /// Resident memory that all nodes gained during the flood.
+    /// Resident memory that all nodes gained during the flood. Under the name `mib`, goals also
+    /// judge the bytes that a restart has written.
+    #[serde(alias = "mib")]
     FloodMemory,
     /// Time from the end of a flood until all nodes are members, accept writes and use no more
     /// memory and descriptors than before.

@@ -14,6 +14,7 @@ mod span;
 pub mod stall;
 pub mod steps;
 pub mod turn;
+mod volume_writes;
 mod wakes;
 pub mod watch;
 
@@ -138,6 +139,9 @@ pub fn selected(
         skipped: rounds.skipped(),
         hops: Vec::new(),
     };
+    result
+        .measurements
+        .retain(|it| !volume_writes::is_for_goals(it));
     let turns = |cell: &Cell| {
         let folders = (1..=scenario.rounds).map(|round| files.join(cell.folder(round)));
         folders.collect()

@@ -20,6 +20,8 @@
 //! group = ""                     # a group takes all its rounds and stops before the next starts
 //! unpinned = false               # true: `server_core` does not apply
 //! per_core = false               # true: a shard for each core; valkey: `nodes` primaries for each core
+//! volume = "cloud"               # ring, valkey: each server has a modelled volume, `cloud` or `slowed`
+//!                                # (needs root and FUSE); left out: all share the local disk
 //! kind = "ring"                  # `ring` (chordite dev), `echo` (the floor, bench echo), `disk`
 //!                                # (the disk's own limit, bench disk), `valkey`, `redis`, `memcached`
 //!                                # (left out if they are not installed); the floors
@@ -43,7 +45,9 @@
 //! [[load]]
 //! name = "get-d1"
 //! kind = "requests"              # `requests`, `fill` (memory of `keys` records), `idle`,
-//!                                # `restart` (kill -9 and recovery), `disk` (bench disk), `churn`
+//!                                # `restart` (kill -9 and recovery of a lone node; of several, the
+//!                                # last gets SIGTERM and starts again while `connections` clients
+//!                                # of the others send INCR), `disk` (bench disk), `churn`
 //!                                # (nodes are killed and come back 5 s later), `replace` (the last
 //!                                # node is lost with its disk, and an empty one takes its place),
 //!                                # `overload` (errors are counted and do not end it)
@@ -93,7 +97,8 @@
 //! measure = "cpu_per_request"    # see `measure.rs`
 //! of = "node/get-d1"             # subject/load; `node/*`: a goal for each load of the subject;
 //!                                # `node/mix:get`: percentiles of its `get`, `put` or `lookup` alone;
-//!                                # `node/idle:frames`: with `costs`, the `rate` of frames to one node
+//!                                # `node/idle:frames`: with `costs`, the `rate` of frames to one node;
+//!                                # `node/restart:written`: the `mib` on the restarted node's `volume`
 //! over = "echo/get-d1"           # left out: the figure itself is judged, not a ratio;
 //!                                # `node-beside/get-d1`: the twin of a ring, with `--beside`
 //! at_most = 1.15                 # or `at_least`; left out: the figure is only shown
@@ -249,7 +254,7 @@ impl Cell {
             subject: self.subject.clone(),
             load: load.to_owned(),
         };
-        ["get", "put", "lookup", FRAMES]
+        ["get", "put", "lookup", FRAMES, WRITTEN]
             .contains(&kind)
             .then_some((whole, kind))
     }
@@ -296,6 +301,7 @@ impl Scenario {
         let (mut scenario, extras) = extras::split(text)?;
         scenario.spread_goals();
         scenario.check()?;
+        extras.check(&scenario)?;
         Ok((scenario, extras))
     }
 
@@ -377,8 +383,8 @@ impl Scenario {
         Ok(())
     }
 
-    /// Checks that each load suits its subjects: a disk only takes batches, and only a single node
-    /// can be restarted.
+    /// Checks that each load suits its subjects: a disk only takes batches, and only a node can be
+    /// restarted.
     fn check_kinds(&self, load: &Load) -> Result<(), ScenarioError> {
         let is_short_write = load.puts >= 1.0 && load.value_bytes <= VALUE_BYTES_MAX;
         for subject in self.subjects_of(load) {
@@ -386,7 +392,9 @@ impl Scenario {
                 (LoadKind::Disk, kind) => {
                     kind == SubjectKind::Disk && load.batch.is_some() != load.batch_of.is_some()
                 }
-                (LoadKind::Restart, kind) => kind == SubjectKind::Ring && subject.nodes == 1,
+                (LoadKind::Restart, kind) => {
+                    kind == SubjectKind::Ring && (subject.nodes == 1 || !subject.apart)
+                }
                 (LoadKind::Churn | LoadKind::Replace | LoadKind::Overload, kind) => {
                     kind == SubjectKind::Ring && subject.nodes > 1 && !subject.apart
                 }
@@ -472,6 +480,9 @@ const ALL_LOADS: &str = "*";
 
 /// In place of a kind of request: the frames that one node of an idle ring receives.
 pub(crate) const FRAMES: &str = "frames";
+
+/// In place of a kind of request: the bytes that a restarted node writes to its volume.
+pub(crate) const WRITTEN: &str = "written";
 
 fn five() -> u32 {
     5

@@ -7,6 +7,7 @@ pub mod ring;
 pub mod rival;
 pub mod subject;
 pub(crate) mod valkey;
+pub(crate) mod volumes;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

@@ -1,4 +1,4 @@
-//! The costs of rings beside processor time: mails, wakes, frames, packets, syncs and memory.
+//! The costs of rings beside processor time: mails, wakes, frames, packets, syncs, writes and memory.
 //!
 //! A result keeps them in `costs.json`, because the released `Measure` gets no new variants.
 
@@ -58,9 +58,15 @@ pub(crate) enum Cost {
     Visited,
     /// Reads that a lease covered, so that they waited for no other host.
     Leased,
+    /// Writes that reached the modelled volumes, with those of their file systems' journals.
+    VolumeWrites,
+    /// The bytes of those writes.
+    VolumeKib,
+    /// The bytes that a restarted node has written to its modelled volume.
+    RestartMib,
 }
 
-/// The costs of one turn: for each request, or for each second of an idle turn.
+/// The costs of one turn: for each request, for each second of an idle turn, or of a restart.
 pub(crate) type Counts = BTreeMap<Cost, f64>;
 
 impl Costs {
@@ -100,26 +106,28 @@ impl Costs {
     pub(super) fn tables(&self, result: &ResultFile) -> Vec<(&'static str, Table)> {
         let of_request = self.table(result, (Measure::CpuPerRequest, "CPU, µs"), &OF_REQUEST);
         let idle = self.table(result, (Measure::ServerCpuShare, "CPU, % of a core"), &IDLE);
+        let restart = self.table(result, (Measure::StartSeconds, "start, s"), &OF_RESTART);
         let mut tables = vec![
             ("Costs of a request, all nodes together", of_request),
             ("Costs while idle, all nodes together", idle),
+            ("Costs of a restart, for the restarted node", restart),
         ];
         tables.retain(|(_, table)| !table.is_empty());
         tables
     }
 
-    /// A row for each cell that has this measure of processor time.
-    fn table(&self, result: &ResultFile, cpu: (Measure, &str), columns: &[(Cost, &str)]) -> Table {
+    /// A row for each cell that has this measure of time.
+    fn table(&self, result: &ResultFile, time: (Measure, &str), columns: &[(Cost, &str)]) -> Table {
         let is_counted =
             |(cost, _): &(Cost, &str)| self.cells.iter().any(|it| it.rounds.contains_key(cost));
         let columns = Vec::from_iter(columns.iter().copied().filter(is_counted));
-        let mut head = vec!["where", cpu.1];
+        let mut head = vec!["where", time.1];
         head.extend(columns.iter().map(|(_, name)| *name));
         head.push("threads");
         let mut table = Table::new(&head);
         for costs in &self.cells {
             let mut measurements = result.measurements.iter();
-            let Some(time) = measurements.find(|it| it.cell == costs.cell && it.name == cpu.0)
+            let Some(measured) = measurements.find(|it| it.cell == costs.cell && it.name == time.0)
             else {
                 continue;
             };
@@ -127,7 +135,7 @@ impl Costs {
                 let spread = costs.rounds.get(cost).and_then(|it| Spread::of(it));
                 spread.map(|it| figure(it.median)).unwrap_or_default()
             };
-            let mut row = vec![costs.cell.clone().into(), figure(time.value.median)];
+            let mut row = vec![costs.cell.clone().into(), figure(measured.value.median)];
             row.extend(columns.iter().map(median));
             row.push(match costs.threads {
                 Threads { count, cores } if count > cores => {
@@ -143,7 +151,9 @@ impl Costs {
 
 const FILE: &str = "costs.json";
 
-const OF_REQUEST: [(Cost, &str); 10] = [
+const OF_REQUEST: [(Cost, &str); 12] = [
+    (Cost::VolumeWrites, "writes to volumes"),
+    (Cost::VolumeKib, "written, KiB"),
     (Cost::ThreadWakes, "wakes of threads"),
     (Cost::Mailed, "share mailed"),
     (Cost::Visited, "share visited"),
@@ -163,6 +173,8 @@ const IDLE: [(Cost, &str); 5] = [
     (Cost::Syncs, "syncs/s"),
     (Cost::MemoryMib, "memory, MiB"),
 ];
+
+const OF_RESTART: [(Cost, &str); 1] = [(Cost::RestartMib, "written, MiB")];
 
 #[cfg(test)]
 mod tests {

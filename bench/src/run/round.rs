@@ -11,19 +11,20 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use harness::machine::Machine;
+use harness::volume;
 use reporting::{SUMMARY_FILE, Summary};
 
 use super::benchmarked::Benchmarked;
 use super::meter::Meter;
 use super::steps::Steps;
 use super::turn::{Findings, Given, Turns};
-use super::wakes;
+use super::{volume_writes, wakes};
 use crate::binaries::Binaries;
 use crate::measure::{self, Figures, Measure};
-use crate::report::costs::{Cost, Costs, Threads};
+use crate::report::costs::{Cost, Costs, Counts, Threads};
 use crate::report::result::Rounds;
 use crate::scenario::extras::Extras;
-use crate::scenario::{Cell, FRAMES, Load, LoadKind, Protocol, Scenario, Subject};
+use crate::scenario::{Cell, FRAMES, Load, LoadKind, Protocol, Scenario, Subject, WRITTEN};
 use crate::subjects::subject::{self, Running};
 
 /// A scenario with all that the command line has decided.
@@ -32,6 +33,16 @@ pub(super) struct Plan {
     pub(super) extras: Extras,
     /// The names of the loads that `valkey-benchmark` sends.
     pub(super) benchmarked: BTreeSet<String>,
+}
+
+impl Plan {
+    /// Why a subject cannot run on this machine; `None` if it can.
+    fn absence(&self, subject: &Subject) -> Option<String> {
+        subject::absence(subject).or_else(|| {
+            self.extras.of_subject(subject).volume()?;
+            Some(format!("{}: {}", subject.name, volume::obstacle()?))
+        })
+    }
 }
 
 /// The state of a running scenario.
@@ -74,7 +85,7 @@ impl<'a> Round<'a> {
         let turns = per_round.sum::<usize>() as u64 * u64::from(scenario.rounds);
         let steps = Steps::new(turns + scenario.subject.len() as u64);
         for subject in &scenario.subject {
-            if let Some(reason) = subject::absence(subject) {
+            if let Some(reason) = plan.absence(subject) {
                 steps.next(format!("left out: {reason}"));
                 round.rounds.skip(&subject.name, reason);
             }
@@ -229,10 +240,12 @@ impl<'a> Round<'a> {
             .then(|| wakes::read(running))
             .transpose()?;
         let meter = self.meter(running, load)?;
+        let written = volume_writes::read(running);
         let mut found = match self.benchmarked(running, load) {
             Some(turn) => turn.take(files)?,
             None => self.turns.take(running, load, given, files)?,
         };
+        let written = volume_writes::since(&written, running);
         match meter.map(Meter::stop) {
             None => {}
             Some(Ok(metered)) => {
@@ -242,8 +255,7 @@ impl<'a> Round<'a> {
                         .figures
                         .insert(Measure::RequestsPerCpuSecond, 1e6 / cpu);
                 } else if let Some(frames) = metered.costs.get(&Cost::Frames) {
-                    let mut part = cell(subject, load);
-                    part.load = format!("{}:{FRAMES}", load.name);
+                    let part = part(subject, load, FRAMES);
                     let rate = frames / f64::from(subject.nodes);
                     self.rounds
                         .add(&part, &Figures::from([(Measure::Rate, rate)]));
@@ -254,16 +266,26 @@ impl<'a> Round<'a> {
             }
             Some(Err(error)) => found.limits.push(format!("{error:#}")),
         }
-        if let (Some(first), Some(rate)) = (counts, found.figures.get(&Measure::Rate)) {
+        let mut costs = Counts::new();
+        if let Some(rate) = found.figures.get(&Measure::Rate) {
             let seconds = match self.benchmarked(running, load) {
                 Some(_) => self.plan.scenario.seconds.ceil(),
                 None => self.plan.scenario.seconds + load.warmup,
             };
-            let (counts, threads) = (
-                wakes::since(&first, running, rate * seconds)?,
-                self.threads(subject, running, load)?,
-            );
-            self.costs.add(&cell(subject, load), threads, &counts);
+            costs = volume_writes::of_requests(&written, rate * seconds);
+            if let Some(first) = counts {
+                costs.extend(wakes::since(&first, running, rate * seconds)?);
+            }
+        } else if load.kind == LoadKind::Restart
+            && let Some(mib) = volume_writes::of_restart(&written)
+        {
+            costs.insert(Cost::RestartMib, mib);
+            let figures = Figures::from([(volume_writes::MIB, mib)]);
+            self.rounds.add(&part(subject, load, WRITTEN), &figures);
+        }
+        if !costs.is_empty() {
+            let threads = self.threads(subject, running, load)?;
+            self.costs.add(&cell(subject, load), threads, &costs);
         }
         Ok(found)
     }
@@ -315,7 +337,8 @@ impl<'a> Round<'a> {
         self.starts += 1;
         let folder = self.folder_of(subject);
         let core = self.core_of(subject);
-        let running = Running::start(self.turns.binaries, &folder, subject, core)
+        let volume = self.plan.extras.of_subject(subject).volume();
+        let running = Running::start_on(volume, self.turns.binaries, &folder, subject, core)
             .with_context(|| format!("start {}", subject.name))?;
         self.rounds.describe(running.about());
         Ok(running)
@@ -373,6 +396,14 @@ fn cell(subject: &Subject, load: &Load) -> Cell {
     Cell {
         subject: subject.name.clone(),
         load: load.name.clone(),
+    }
+}
+
+/// The cell `subject/load:kind`.
+fn part(subject: &Subject, load: &Load, kind: &str) -> Cell {
+    Cell {
+        subject: subject.name.clone(),
+        load: format!("{}:{kind}", load.name),
     }
 }
 

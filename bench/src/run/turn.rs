@@ -30,6 +30,7 @@ mod churn;
 mod flooded;
 mod overloaded;
 mod replaced;
+mod restarted;
 
 /// The inputs that all turns of a scenario share.
 #[derive(Debug)]
@@ -92,6 +93,9 @@ impl Turns<'_> {
         let figures = match (load.kind, load.generator) {
             (LoadKind::Idle, _) => self.idle(running)?,
             (LoadKind::Fill, _) => self.fill(running, load, folder)?,
+            (LoadKind::Restart, _) if running.admins().len() > 1 => {
+                return restarted::take(running, load, given);
+            }
             (LoadKind::Restart, _) => self.restart(running, load, folder)?,
             (LoadKind::Disk, _) => self.disk(running, load, given, folder)?,
             (LoadKind::Churn, _) => self.churn(running, load, given, folder)?,

@@ -1,7 +1,9 @@
 //! The fields of a scenario file that [`Scenario`] and its parts cannot hold, because released
 //! structs get no new fields. The documentation of `scenario` explains them with the others.
 
+use harness::volume::Model;
 use serde::Deserialize;
+use serde::de::Error as _;
 use toml::de::{DeTable, DeValue, Deserializer, Error};
 
 use super::{Load, Scenario, Subject, SubjectKind};
@@ -29,6 +31,24 @@ pub(crate) struct SubjectExtras {
     pub(crate) unpinned: bool,
     /// Each node has a shard for each core of the machine, or stands for as many primaries.
     per_core: bool,
+    volume: Option<VolumeKind>,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum VolumeKind {
+    Cloud,
+    Slowed,
+}
+
+impl SubjectExtras {
+    /// The volume that each server gets; `None`: all share the local disk.
+    pub(crate) fn volume(&self) -> Option<Model> {
+        self.volume.map(|kind| match kind {
+            VolumeKind::Cloud => Model::CLOUD,
+            VolumeKind::Slowed => Model::SLOWED,
+        })
+    }
 }
 
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
@@ -54,6 +74,23 @@ impl Extras {
     pub(crate) fn of_load(&self, load: &Load) -> LoadExtras {
         let found = self.load.iter().find(|it| it.name == load.name);
         found.cloned().unwrap_or_default()
+    }
+
+    /// Refuses a volume that its subject would not use.
+    pub(super) fn check(&self, scenario: &Scenario) -> Result<(), Error> {
+        for subject in &scenario.subject {
+            let can_use = match subject.kind {
+                SubjectKind::Ring => !subject.apart && !subject.settings.contains_key("data_dir"),
+                kind => kind == SubjectKind::Valkey,
+            };
+            if self.of_subject(subject).volume.is_some() && !can_use {
+                return Err(Error::custom(format!(
+                    "`{}` has a volume, but is neither valkey nor a ring without apart and data_dir",
+                    subject.name
+                )));
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn fit_to_cores(&self, scenario: &mut Scenario, cores: usize) {
@@ -88,7 +125,7 @@ pub(super) fn split(text: &str) -> Result<(Scenario, Extras), Error> {
     for key in ["costs", "wakes", "valkey_benchmark"] {
         top.remove(key);
     }
-    remove_in_each(top, "subject", &["group", "unpinned", "per_core"]);
+    remove_in_each(top, "subject", &["group", "unpinned", "per_core", "volume"]);
     remove_in_each(top, "load", &["commands", "script", "per_shard"]);
     let scenario = Scenario::deserialize(Deserializer::from(file)).map_err(|mut error| {
         error.set_input(Some(text));
@@ -125,6 +162,7 @@ mod tests {
         shards = 8
         group = "a"
         unpinned = true
+        volume = "slowed"
         [[load]]
         name = "each"
         connections = 2
@@ -163,6 +201,20 @@ mod tests {
         scenario.put_beside("/other".as_ref());
         let twin = extras.of_subject(&scenario.subject[1]);
         assert_eq!((twin.group.as_str(), twin.unpinned), ("a", true));
+        assert_eq!(twin.volume(), Some(Model::SLOWED));
+    }
+
+    #[test]
+    fn a_volume_that_would_not_be_used_is_an_error() {
+        assert!(Scenario::parse(FILE).is_ok());
+        for (right, wrong) in [
+            ("\"ring\"", "\"redis\""),
+            ("nodes = 3", "apart = true"),
+            ("nodes = 3", "settings = { data_dir = '' }"),
+        ] {
+            let error = Scenario::parse(&FILE.replace(right, wrong)).unwrap_err();
+            assert!(error.to_string().contains("`wide` has a volume"), "{error}");
+        }
     }
 
     #[test]

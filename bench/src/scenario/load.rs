@@ -123,7 +123,8 @@ pub enum LoadKind {
     Fill,
     /// Sends nothing for the length of a turn.
     Idle,
-    /// Kills a single node, starts it again and reads its records back.
+    /// Kills a single node, starts it again and reads its records back. Of several nodes, the last
+    /// one stops gracefully and starts again while the others have clients.
     Restart,
     /// Writes batches to the disk for the length of a turn.
     Disk,

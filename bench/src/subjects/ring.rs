@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use harness::ring::node_line;
-use harness::{deployed, http, machine, ports};
+use harness::volume::Model;
+use harness::{deployed, http, ports};
 use serde::Deserialize;
 
 use crate::binaries::Binaries;
@@ -18,6 +19,7 @@ use crate::deadline;
 use crate::process::{self, Process, ProcessError, Program};
 use crate::run::log_watch::LogCounters;
 use crate::subjects::admin;
+use crate::subjects::volumes::Volumes;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RingOptions {
@@ -71,6 +73,7 @@ pub struct Ring {
     options: RingOptions,
     /// The rings of the other nodes, if each has its own.
     others: Vec<Ring>,
+    volumes: Volumes,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -94,12 +97,24 @@ impl Ring {
         folder: &Path,
         options: &RingOptions,
     ) -> Result<Self, RingError> {
+        Self::start_on(None, binaries, folder, options)
+    }
+
+    /// Like `start`. With a model, each node of a ring that is not apart gets a volume for its data.
+    pub(crate) fn start_on(
+        volume: Option<Model>,
+        binaries: &Binaries,
+        folder: &Path,
+        options: &RingOptions,
+    ) -> Result<Self, RingError> {
         if options.apart {
             return Self::start_apart(binaries, folder, options);
         }
         std::fs::create_dir_all(folder)?;
         let options = &options.as_deployed(&binaries.chordite, &folder.join("init"))?;
         let ring_folder = folder.join("ring");
+        let place = |number| ring_folder.join(format!("node-{number}/{VOLUME}"));
+        let volumes = Volumes::mount(volume, (0..options.nodes).map(place))?;
         let mut dev = match options.descriptors {
             None => Program::new(&binaries.chordite),
             Some(limit) => Program::new("prlimit")
@@ -122,6 +137,9 @@ impl Ring {
             .on_core(options.core);
         if options.shards > 0 {
             dev = dev.args(["--shards".to_owned(), options.shards.to_string()]);
+        }
+        if !volumes.is_empty() {
+            dev = dev.args(["--set", &format!("data_dir={VOLUME}/data")]);
         }
         for (key, value) in &options.settings {
             dev = dev.args(["--set".to_owned(), format!("{key}={value}")]);
@@ -154,6 +172,7 @@ impl Ring {
             chordite: binaries.chordite.clone(),
             options: options.clone(),
             others: Vec::new(),
+            volumes,
         })
     }
 
@@ -281,7 +300,7 @@ impl Ring {
                 .map(|(key, value)| format!("{key} = {value}")),
         );
         parts.push(match is_kept {
-            true => format!("data on {}", machine::file_system(&self.folder)),
+            true => self.volumes.about(&self.folder),
             false => "no log, in memory only".to_owned(),
         });
         Ok(parts.join(", "))
@@ -319,7 +338,15 @@ impl Ring {
     /// The folder with the data of a node.
     #[must_use]
     pub fn data_of(&self, number: usize) -> PathBuf {
-        self.folder.join(format!("node-{number}/data"))
+        let node = self.folder.join(format!("node-{number}"));
+        match self.volumes.is_empty() {
+            true => node.join("data"),
+            false => node.join(VOLUME).join("data"),
+        }
+    }
+
+    pub(crate) const fn volumes(&self) -> &Volumes {
+        &self.volumes
     }
 
     /// Lets `chordite dev` do something to a node: `kill` it or `start` it again, for instance.
@@ -412,6 +439,9 @@ fn parse_node(line: &str) -> Option<RingNode> {
         cluster: cluster.to_owned(),
     })
 }
+
+/// The mount point in the folder of a node. Its log file stays outside, and so outlasts a failure.
+const VOLUME: &str = "volume";
 
 const START_WITHIN: Duration = Duration::from_secs(90);
 

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use harness::certs::Pems;
 use harness::machine;
 use harness::usage::{self, Cpu, resident_bytes};
+use harness::volume::Model;
 
 use crate::binaries::Binaries;
 use crate::flood;
@@ -22,6 +23,7 @@ use crate::subjects::login::{Login, PASSWORD};
 use crate::subjects::ring::{Ring, RingNode, RingOptions};
 use crate::subjects::rival::{Brand, Rival};
 use crate::subjects::valkey::{self, Valkey};
+use crate::subjects::volumes::Volumes;
 
 /// A running subject; dropping it kills its processes.
 #[derive(Debug)]
@@ -109,6 +111,17 @@ impl Running {
         subject: &Subject,
         core: Option<usize>,
     ) -> Result<Self> {
+        Self::start_on(None, binaries, folder, subject, core)
+    }
+
+    /// Like `start`. With a model, each server of a ring or of Valkey gets a volume for its data.
+    pub(crate) fn start_on(
+        volume: Option<Model>,
+        binaries: &Binaries,
+        folder: &Path,
+        subject: &Subject,
+        core: Option<usize>,
+    ) -> Result<Self> {
         let server = match subject.kind {
             SubjectKind::Echo => start_echo(binaries, folder, core)?,
             SubjectKind::DurableFloor | SubjectKind::DurableTlsFloor => {
@@ -116,14 +129,14 @@ impl Running {
             }
             SubjectKind::GatewayEcho => start_gateway_echo(binaries, folder, subject.copies, core)?,
             SubjectKind::Ring => match &subject.build {
-                None => Server::Ring(start_ring(binaries, folder, subject, core)?),
+                None => Server::Ring(start_ring(volume, binaries, folder, subject, core)?),
                 Some(build) => {
                     let binaries = binaries.with_build(build)?;
-                    Server::Ring(start_ring(&binaries, folder, subject, core)?)
+                    Server::Ring(start_ring(volume, &binaries, folder, subject, core)?)
                 }
             },
             SubjectKind::Disk => Server::Disk(folder.to_owned()),
-            SubjectKind::Valkey => Server::Valkey(Valkey::start(folder, subject, core)?),
+            SubjectKind::Valkey => Server::Valkey(Valkey::start(volume, folder, subject, core)?),
             SubjectKind::Redis => start_rival(Brand::Redis, folder, subject, core)?,
             SubjectKind::Memcached => start_rival(Brand::Memcached, folder, subject, core)?,
         };
@@ -181,7 +194,11 @@ impl Running {
                 }
             }
             Server::Floor { .. } => "echo server".to_owned(),
-            Server::Valkey(valkey) => format!("{}{settings}, {}", valkey.about()?, kept()),
+            Server::Valkey(valkey) => format!(
+                "{}{settings}, {}",
+                valkey.about()?,
+                valkey.volumes.about(folder)
+            ),
             Server::Disk(_) => format!("bench disk, {}", kept()),
             Server::Rival(rival) if rival.brand == Brand::Redis => {
                 format!("{}{settings}, {}", rival.brand.program(), kept())
@@ -253,6 +270,15 @@ impl Running {
         match &mut self.server {
             Server::Ring(ring) => Some(ring),
             Server::Floor { .. } | Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => None,
+        }
+    }
+
+    /// `None` for a kind of subject that cannot have modelled volumes.
+    pub(crate) const fn volumes(&self) -> Option<&Volumes> {
+        match &self.server {
+            Server::Ring(ring) => Some(ring.volumes()),
+            Server::Valkey(valkey) => Some(&valkey.volumes),
+            Server::Floor { .. } | Server::Rival(_) | Server::Disk(_) => None,
         }
     }
 
@@ -497,6 +523,7 @@ fn start_rival(
 /// Starts rings until one fits. A node's position on the circle follows from its name, and its name
 /// from its port, so every start gives other positions.
 fn start_ring(
+    volume: Option<Model>,
     binaries: &Binaries,
     folder: &Path,
     subject: &Subject,
@@ -523,7 +550,7 @@ fn start_ring(
         core,
     };
     for draw in 0..DRAWS_MAX {
-        let ring = Ring::start(binaries, &folder.join(draw.to_string()), &options)?;
+        let ring = Ring::start_on(volume, binaries, &folder.join(draw.to_string()), &options)?;
         if subject.remote_share_min == 0.0 {
             return Ok(ring);
         }

@@ -10,12 +10,14 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use harness::certs::Pems;
 use harness::resp::Reply;
+use harness::volume::Model;
 
 use crate::deadline;
 use crate::process::{self, Program};
 use crate::scenario::Subject;
 use crate::subjects::login::{Login, PASSWORD};
 use crate::subjects::rival::{Brand, Rival};
+use crate::subjects::volumes::Volumes;
 
 /// The running servers; dropping them kills them.
 #[derive(Debug)]
@@ -25,11 +27,17 @@ pub(crate) struct Valkey {
     /// The addresses at which the primaries take the load.
     pub(crate) targets: Vec<String>,
     pub(crate) login: Login,
+    pub(crate) volumes: Volumes,
 }
 
 impl Valkey {
     /// Starts the servers, and waits until every replica follows its primary.
-    pub(crate) fn start(folder: &Path, subject: &Subject, core: Option<usize>) -> Result<Self> {
+    pub(crate) fn start(
+        volume: Option<Model>,
+        folder: &Path,
+        subject: &Subject,
+        core: Option<usize>,
+    ) -> Result<Self> {
         let (nodes, copies) = (
             usize::from(subject.nodes),
             usize::from(subject.copies.max(1)),
@@ -42,6 +50,8 @@ impl Valkey {
             identity: has_tls.then(|| Pems::of_lone_node().write(folder)),
             password: subject.settings.get(PASSWORD).cloned(),
         };
+        let place = |number: usize| folder.join(format!("{number}/volume"));
+        let volumes = Volumes::mount(volume, (0..nodes * copies).map(place))?;
         let (mut servers, mut targets) = (Vec::new(), Vec::<String>::new());
         for number in 0..nodes * copies {
             let mut settings = subject.settings.clone();
@@ -50,6 +60,9 @@ impl Valkey {
             let free = super::free_addresses(2)?;
             let (bus, tls) = (free[0], free[1]);
             set("repl-diskless-sync-delay", "0");
+            if !volumes.is_empty() {
+                set("dir", &place(number).to_string_lossy());
+            }
             if let Some(password) = &login.password {
                 set("requirepass", password);
                 set("masterauth", password);
@@ -101,6 +114,7 @@ impl Valkey {
             primaries: servers,
             targets,
             login,
+            volumes,
         })
     }
 
