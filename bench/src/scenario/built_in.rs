@@ -30,6 +30,7 @@ const ALL: &[(&str, &str)] = scenarios![
     "recovery",
     "redis",
     "redis_log",
+    "rented",
     "repair",
     "replicated",
     "scale",

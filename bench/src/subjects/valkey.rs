@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn valkey_rewrites_its_log_as_a_node_compacts_its_own() {
-        for name in ["deployed", "valkey", "valkey_sizes"] {
+        for name in ["deployed", "rented", "valkey", "valkey_sizes"] {
             let scenario = Scenario::parse(built_in::text(name).unwrap()).unwrap();
             let mut keys = scenario.subject.iter().flat_map(|it| it.settings.keys());
             assert!(keys.all(|key| !key.contains("rewrite")), "{name}");
