@@ -8,6 +8,13 @@ use files::exit::Exit;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The C library calls this before Rust's runtime, which allocates before `main`.
+// SAFETY: the function needs neither that runtime nor the allocator.
+#[expect(unsafe_code, reason = "no safe code runs before the first allocation")]
+#[unsafe(link_section = ".init_array")]
+#[used]
+static BEFORE_MAIN: extern "C" fn() = cli::avoid_large_huge_pages;
+
 fn main() -> ExitCode {
     end_on_panic();
     cli::run(revision::short!())

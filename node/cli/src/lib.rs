@@ -9,6 +9,7 @@
 
 mod address;
 mod admin;
+mod allocator;
 mod background;
 mod certificates;
 mod change;
@@ -34,6 +35,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use files::exit::Exit;
 
+pub use allocator::avoid_large_huge_pages;
 use certificates::{ca, keygen};
 use change::{forget, leave, reload, upgrade};
 use failure::Failure;

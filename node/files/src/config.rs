@@ -16,6 +16,7 @@ mod nearest;
 mod paths;
 mod relations;
 mod renewal;
+pub mod sizing;
 pub mod users;
 mod value;
 
@@ -44,6 +45,8 @@ use proto::proximity::FEATURE_PROXIMITY;
 use storage::store::Eviction;
 use storage::wal::cipher::MasterKey;
 use storage::wal::settings::SyncPolicy;
+
+use sizing::{Host, Sizes};
 
 pub use error::ConfigError;
 pub use layers::{ENVIRONMENT_PREFIX, Flag, Setting, Settings};
@@ -158,6 +161,18 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: &[Flag],
     ) -> Result<Self, ConfigError> {
+        Self::load_on(&Host::of_process(), &|_| None, file, environment, flags)
+    }
+
+    /// The same with the defaults for `host`. `stored_shards` reads the shards of a data folder.
+    #[doc(hidden)]
+    pub fn load_on(
+        host: &Host,
+        stored_shards: &dyn Fn(&Path) -> Option<u8>,
+        file: Option<&Path>,
+        environment: impl IntoIterator<Item = (String, String)>,
+        flags: &[Flag],
+    ) -> Result<Self, ConfigError> {
         let layers::Merged {
             mut settings,
             notes,
@@ -179,12 +194,22 @@ impl Config {
             errors.extend(applied.err());
         }
         if is_complete {
+            relations::fit_sizes(&mut config, &mut settings, host, stored_shards);
             errors.extend(relations::complete(&mut config, &mut settings).err());
             errors.extend(relations::errors(&config, &settings));
             config.notes.extend(relations::notes(&config, &settings));
         }
         ConfigError::of_all(errors)?;
         Ok(Self { settings, ..config })
+    }
+
+    #[doc(hidden)]
+    pub const fn sizes(&self) -> Sizes {
+        Sizes {
+            shards: self.shards,
+            memory_max: self.memory_max,
+            buffers_max: self.buffers_max,
+        }
     }
 
     /// Whether the node takes another port if the address `key` is in use. This holds for the ports

@@ -14,5 +14,6 @@ mod procedures;
 mod remedies;
 mod remote;
 pub(crate) mod shells;
+mod sizing;
 mod systemd;
 mod zones;

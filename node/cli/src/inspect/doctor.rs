@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use files::config::Config;
+use files::config::sizing::SHORTAGE_ADVICE;
 use files::exit::Exit;
 
 use crate::failure::Failure;
@@ -55,7 +56,11 @@ impl Doctor {
             match serve::load(file) {
                 Ok(config) => {
                     findings.push(Finding::fine("configuration", file.display().to_string()));
-                    let notes = config.notes.iter();
+                    // The memory has a line of its own.
+                    let notes = config
+                        .notes
+                        .iter()
+                        .filter(|it| !it.ends_with(SHORTAGE_ADVICE));
                     findings.extend(notes.map(|note| Finding::warn("configuration", note, "")));
                     let is_installed = file
                         .canonicalize()

@@ -2,20 +2,22 @@
 //! configuration is known to be valid.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use data::folder;
 use data::keys::Keys;
+use data::manifest::Manifest;
 use files::ca::Work;
-use files::config::{Config, ENVIRONMENT_PREFIX, Flag, keys};
+use files::config::sizing::Host;
+use files::config::{Config, ConfigError, ENVIRONMENT_PREFIX, Flag, keys};
 use files::exit::Exit;
 use files::trust::Identity;
 use rustix::process::{Pid, Signal};
 
 use super::preset::Preset;
 use crate::failure::Failure;
-use crate::print;
+use crate::{allocator, print};
 
 /// Run a node
 #[derive(Args, Debug)]
@@ -89,7 +91,7 @@ impl Serve {
         }
         let is_dev = self.parent_pid.is_some();
         let read = move || {
-            let config = Config::load(file.as_deref(), environment.clone(), &flags)?;
+            let config = load_here(file.as_deref(), environment.clone(), &flags)?;
             Ok(Config { is_dev, ..config })
         };
         let config = read()?;
@@ -117,6 +119,7 @@ impl Serve {
             })?;
         }
         crate::certificates::ca::work_for_node(&config)?;
+        allocator::fit(&config);
         runtime::serve(&config, Box::new(read))
             .map_err(|error| Failure::new(error.exit(), error.to_string()))?;
         Ok(Exit::Ok)
@@ -124,9 +127,26 @@ impl Serve {
 }
 
 /// The configuration from the defaults, the file and the environment.
-pub(crate) fn load(file: &std::path::Path) -> Result<Config, Failure> {
+pub(crate) fn load(file: &Path) -> Result<Config, Failure> {
     let environment = environment(std::env::vars_os())?;
-    Ok(Config::load(Some(file), environment, &[])?)
+    Ok(load_here(Some(file), environment, &[])?)
+}
+
+/// Loads a configuration whose defaults fit this host and its data folder.
+fn load_here(
+    file: Option<&Path>,
+    environment: Vec<(String, String)>,
+    flags: &[Flag],
+) -> Result<Config, ConfigError> {
+    // A damaged manifest is reported when the folder is opened.
+    let stored_shards = |dir: &Path| Some(Manifest::read(dir).ok()??.shards);
+    Config::load_on(
+        &Host::of_process(),
+        &stored_shards,
+        file,
+        environment,
+        flags,
+    )
 }
 
 /// The environment variables with our prefix. One that is not Unicode is an error, because an

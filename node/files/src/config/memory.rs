@@ -47,13 +47,13 @@ fn within(limit: u64) -> u64 {
     (limit.saturating_sub(resident_max(0)) / 5 * 4).max(limit / 4) >> 20 << 20
 }
 
-/// The `buffers_max` that a full store leaves of a limit, in whole MiB, but at least the smallest
-/// one. The buffers give way because a node does not start with more records than `memory_max`.
+/// The `buffers_max` that a full store and its shards leave of a limit, in whole MiB, but at least
+/// the smallest one. The buffers give way because a node does not start with more records than
+/// `memory_max`. Further shards leave them room for a few long values.
 pub(super) fn buffers_within(limit: u64, memory_max: u64, shards: u8) -> u64 {
-    let beside_store = limit.saturating_sub(resident_sum(memory_max, 0)) / 5 * 4;
-    let beside_shards =
-        limit.saturating_sub(memory_max + BASE_BYTES + further_shards_bytes(shards));
-    beside_store.min(beside_shards).max(BUFFERS_BYTES_MIN) >> 20 << 20
+    let beside = |shards| limit.saturating_sub(resident_of_shards(memory_max, 0, shards)) / 5 * 4;
+    let least = beside(1).clamp(BUFFERS_BYTES_MIN, SMALL_BUFFERS_BYTES);
+    beside(shards).max(least) >> 20 << 20
 }
 
 /// The lowest memory limit of this process's cgroup and those above it. `memory.high` counts too,
@@ -134,10 +134,6 @@ mod tests {
         let (limit, buffers_max) = (1 << 30, SMALL_BUFFERS_BYTES);
         let default = |shards| default_memory(1 << 30, limit, shards);
         assert_eq!([1, 4, 20].map(default), [716 << 20; 3]);
-        assert_eq!(
-            [16, 20].map(|it| buffers_within(limit, 716 << 20, it) >> 20),
-            [32, 28]
-        );
         for shards in [24, 64] {
             assert!(resident_of_shards(default(shards), buffers_max, shards) <= limit);
         }

@@ -15,8 +15,9 @@ use storage::wal::settings::SEGMENT_BYTES_MORE;
 use super::error::ConfigError;
 use super::keys::REQUESTS_MAX;
 use super::layers::{Setting, Settings};
+use super::sizing::{Choices, Host};
 use super::value::{is_none, parse_duration, show_duration, show_size};
-use super::{Config, Minority, memory};
+use super::{Config, Minority};
 
 /// Names the files that a node of an open ring makes itself, unless the operator has.
 pub(super) fn name_own_files(
@@ -70,6 +71,37 @@ pub(super) fn name_own_files(
     }
 }
 
+/// Sets the fields whose default depends on the host, and warns if they do not fit it.
+pub(super) fn fit_sizes(
+    config: &mut Config,
+    settings: &mut Settings,
+    host: &Host,
+    stored_shards: &dyn Fn(&Path) -> Option<u8>,
+) {
+    let is_chosen = |key: &str| !settings[key].is_default();
+    let choices = Choices {
+        shards: is_chosen("shards").then_some(config.shards),
+        memory_max: is_chosen("memory_max").then_some(config.memory_max),
+        buffers_max: is_chosen("buffers_max").then_some(config.buffers_max),
+        value_max: config.value_max,
+    };
+    let sizes = host.sizes(&choices, || stored_shards(config.data_dir.as_deref()?));
+    config.shards = sizes.shards;
+    config.memory_max = sizes.memory_max;
+    config.buffers_max = sizes.buffers_max;
+    config.notes.extend(host.shortage(sizes));
+    // A reload parses these texts again.
+    for (key, text) in [
+        ("shards", sizes.shards.to_string()),
+        ("memory_max", show_size(sizes.memory_max)),
+        ("buffers_max", show_size(sizes.buffers_max)),
+    ] {
+        if let Some(setting) = settings.get_mut(key).filter(|it| it.is_default()) {
+            setting.text = text;
+        }
+    }
+}
+
 /// Sets the fields whose default depends on another setting.
 pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(), ConfigError> {
     // The segments give way, because all members must have the same `value_max`.
@@ -93,42 +125,12 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
         config.requests_max = (config.requests_max * shards).min(REQUESTS_MAX);
         setting.text = config.requests_max.to_string();
     }
-    if let Some(setting) = settings.get_mut("buffers_max").filter(|it| it.is_default()) {
-        config.buffers_max = config
-            .buffers_max
-            .max(memory::BUFFERS_BYTES_PER_SHARD * shards as u64);
-        setting.text = show_size(config.buffers_max);
-    }
     if let Some(setting) = settings
         .get_mut("script_time_max")
         .filter(|it| it.is_default())
         && parse_duration(&setting.text) > Some(config.reach_timeout * 2 / 5)
     {
         setting.text = show_duration(config.reach_timeout * 2 / 5);
-    }
-    let limit = memory::cgroup_limit();
-    if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
-        && let Some(fitting) =
-            limit.map(|it| memory::default_memory(config.memory_max, it, config.shards))
-        && fitting < config.memory_max
-    {
-        config.memory_max = fitting.max(u64::from(config.shards) << 21);
-        setting.text = show_size(config.memory_max);
-    }
-    // Like the segments, the default memory gives way to the ring's `value_max`.
-    let least = (u64::from(config.value_max) + (1 << 20)) * u64::from(config.shards);
-    if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
-        && least > config.memory_max
-    {
-        config.memory_max = least;
-        setting.text = show_size(least);
-    }
-    if let Some(setting) = settings.get_mut("buffers_max").filter(|it| it.is_default())
-        && let Some(limit) = limit
-    {
-        config.buffers_max =
-            memory::buffers_within(limit, config.memory_max, config.shards).min(config.buffers_max);
-        setting.text = show_size(config.buffers_max);
     }
     if settings["virtual_nodes"].is_auto() {
         config.virtual_nodes = config.virtual_nodes.min(config.virtual_nodes_max);

@@ -139,10 +139,11 @@ fn a_full_node_with_unread_pipelines_stays_within_its_cgroup() {
     drop(readers);
 }
 
-/// For a private mount namespace: mocks the cgroup file `$0` with 256 MiB, and runs the other arguments.
-const LIMITED: &str = r#"
+/// For a private mount namespace: mocks the cgroup file `$0` with `$LIMIT_BYTES` or 256 MiB, and runs
+/// the other arguments.
+pub(super) const LIMITED: &str = r#"
     mount -t tmpfs mock /sys/fs/cgroup
     echo max | tee /sys/fs/cgroup/memory.max > /sys/fs/cgroup/memory.high
-    echo 268435456 > /sys/fs/cgroup/$0
+    echo ${LIMIT_BYTES:-268435456} > /sys/fs/cgroup/$0
     exec "$@"
 "#;

@@ -308,6 +308,7 @@ fn manifest(package: &str) -> toml::Table {
 
 /// Files that exist for the sake of an operation the compiler cannot check, and say what it gains.
 const UNSAFE_FILES: &[&str] = &[
+    "node/cli/src/allocator.rs",
     "node/redis/src/lua/stack.rs",
     "node/storage/src/store/prefetch.rs",
     "node/runtime/src/shell/return_memory.rs",

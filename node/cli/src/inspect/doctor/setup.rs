@@ -5,7 +5,8 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-use files::config::{Config, memory};
+use files::config::Config;
+use files::config::sizing::{Host, SHORTAGE_ADVICE};
 use files::exit::Exit;
 use files::trust::{Expiry, Identity, TrustError};
 use files::utc;
@@ -154,25 +155,12 @@ fn exposure(config: &Config) -> Finding {
 }
 
 fn memory(config: &Config) -> Option<Finding> {
-    let (limit, needed) = (
-        memory::cgroup_limit()?,
-        memory::resident_of_shards(config.memory_max, config.buffers_max, config.shards),
-    );
-    let detail = format!(
-        "the cgroup allows {} MiB; a full node takes up to {} MiB, with {} MiB of memory_max and {} MiB of buffers_max",
-        limit >> 20,
-        needed >> 20,
-        config.memory_max >> 20,
-        config.buffers_max >> 20
-    );
-    Some(if needed > limit {
-        Finding::warn(
-            "memory",
-            detail,
-            "raise the limit or lower these settings or `shards`, or the kernel may stall or kill the node",
-        )
-    } else {
+    let (host, sizes) = (Host::of_process(), config.sizes());
+    let detail = host.usage(sizes)?;
+    Some(if host.fits(sizes) {
         Finding::fine("memory", detail)
+    } else {
+        Finding::warn("memory", detail, SHORTAGE_ADVICE)
     })
 }
 

@@ -14,6 +14,7 @@ use super::super::value::{Admission, IoDriver, LogFormat, LogLevel, Minority, Ro
 use super::super::{AUTO, Config, DEFAULT_P2P_ADDRESS, EXPECT_ALL, EXPECT_NEVER, EXPECT_NOW};
 use super::{Key, Kind, Section};
 use crate::config::memory::BUFFERS_BYTES_MIN;
+use crate::config::sizing;
 
 pub const KEYS: &[Key] = &[
     live(global(
@@ -237,10 +238,10 @@ pub const KEYS: &[Key] = &[
         Kind::Count {
             min: 1,
             max: SHARDS_MAX,
-            words: &[("cores", cores)],
+            words: &[("cores", || sizing::cores().into())],
             set: |c, v| c.shards = narrow(v),
         },
-        "Worker threads, each with its own part of the store",
+        "Worker threads, each with its own part of the store. The default is less if the memory has no room for so many",
     ),
     dht(
         "replication",
@@ -741,11 +742,6 @@ fn narrow<T: TryFrom<u64>>(number: u64) -> T {
     T::try_from(number)
         .ok()
         .expect("the range of a key fits its field")
-}
-
-fn cores() -> u64 {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    (cores as u64).min(SHARDS_MAX)
 }
 
 const fn seconds(seconds: u64) -> Duration {

@@ -1,0 +1,158 @@
+//! Fits the defaults of `shards`, `memory_max` and `buffers_max` to a host.
+//!
+//! The records get their memory first, because a full node does not start with less than it had. So
+//! more cores never lower `memory_max`. The shards come next, and the buffers get the rest.
+
+#![doc(hidden)]
+
+use storage::store::SLOT_TABLE_BYTES;
+
+use super::memory::{self, BUFFERS_BYTES_PER_SHARD};
+
+/// The facts about a host on which the defaults depend.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Host {
+    /// At most as many as a node can have shards.
+    pub cores: u8,
+    /// The limit of the cgroup, in bytes.
+    pub memory_limit: Option<u64>,
+    pub page_bytes: usize,
+}
+
+/// The settings that decide how much memory a node takes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Sizes {
+    pub shards: u8,
+    pub memory_max: u64,
+    pub buffers_max: u64,
+}
+
+/// The sizes that the operator has chosen; `None` asks for the default.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Choices {
+    pub shards: Option<u8>,
+    pub memory_max: Option<u64>,
+    pub buffers_max: Option<u64>,
+    pub value_max: u32,
+}
+
+impl Host {
+    pub fn of_process() -> Self {
+        Self {
+            cores: cores(),
+            memory_limit: memory::cgroup_limit(),
+            page_bytes: rustix::param::page_size(),
+        }
+    }
+
+    /// Completes the operator's choices. `stored_shards` gives those of an existing data folder. It is
+    /// called only if the memory has no room for a shard on every core.
+    pub fn sizes(&self, choices: &Choices, stored_shards: impl FnOnce() -> Option<u8>) -> Sizes {
+        let fits = |shards: &u8| self.has_room(choices, *shards);
+        let shards = choices.shards.or(Some(self.cores).filter(fits));
+        // A change of the shards rewrites the whole log.
+        let shards = shards
+            .or_else(|| stored_shards().filter(|it| *it <= self.cores && fits(it)))
+            .or_else(|| (1..self.cores).rev().find(fits));
+        self.sizes_with(choices, shards.unwrap_or(1))
+    }
+
+    /// Whether a full node stays within the limit.
+    pub fn fits(&self, sizes: Sizes) -> bool {
+        self.memory_limit
+            .is_none_or(|limit| sizes.resident_bytes() <= limit)
+    }
+
+    /// Whether the allocator may use huge pages, which make more memory resident.
+    pub fn allows_huge_pages(&self, sizes: Sizes) -> bool {
+        let needed = sizes.resident_bytes() + HUGE_PAGES_BYTES;
+        has_small_huge_pages(self.page_bytes) && self.memory_limit.is_none_or(|it| needed <= it)
+    }
+
+    /// Whether the formula's margin is too small for the memory that the allocator keeps for reuse.
+    pub fn has_small_limit(&self) -> bool {
+        self.memory_limit.is_some_and(|it| it < SMALL_LIMIT_BYTES)
+    }
+
+    /// The warning for a node that may exceed the limit.
+    pub fn shortage(&self, sizes: Sizes) -> Option<String> {
+        let usage = self.usage(sizes).filter(|_| !self.fits(sizes))?;
+        Some(format!("{usage}; {SHORTAGE_ADVICE}"))
+    }
+
+    /// Compares the memory of a full node with the limit, if there is one.
+    pub fn usage(&self, sizes: Sizes) -> Option<String> {
+        Some(format!(
+            "the cgroup allows {} MiB; a full node takes up to {} MiB, with {} MiB of memory_max and {} MiB of buffers_max, and shards = {}",
+            self.memory_limit? >> 20,
+            sizes.resident_bytes() >> 20,
+            sizes.memory_max >> 20,
+            sizes.buffers_max >> 20,
+            sizes.shards
+        ))
+    }
+
+    /// Whether so many shards can each hold the largest value, and take no memory from the records.
+    fn has_room(&self, choices: &Choices, shards: u8) -> bool {
+        let [one, all] = [1, shards].map(|it| self.sizes_with(choices, it));
+        let shard_bytes = all.memory_max / u64::from(shards);
+        // If even one shard exceeds the limit, further ones stay as long as they add nothing.
+        let is_within = self.fits(all) || all.resident_bytes() <= one.resident_bytes();
+        is_within
+            && all.memory_max >= one.memory_max
+            && shard_bytes > SLOT_TABLE_BYTES + u64::from(choices.value_max)
+    }
+
+    fn sizes_with(&self, choices: &Choices, shards: u8) -> Sizes {
+        let memory_max = choices.memory_max.unwrap_or_else(|| {
+            let fitting = self.memory_limit.map_or(USUAL_MEMORY_BYTES, |limit| {
+                memory::default_memory(USUAL_MEMORY_BYTES, limit, shards)
+            });
+            // The default gives way to `value_max`, which all members must have in common.
+            let shard_bytes = u64::from(choices.value_max).max(1 << 20) + (1 << 20);
+            fitting.max(shard_bytes * u64::from(shards))
+        });
+        let buffers_max = choices.buffers_max.unwrap_or_else(|| {
+            let usual = USUAL_BUFFERS_BYTES.max(BUFFERS_BYTES_PER_SHARD * u64::from(shards));
+            self.memory_limit.map_or(usual, |limit| {
+                memory::buffers_within(limit, memory_max, shards).min(usual)
+            })
+        });
+        Sizes {
+            shards,
+            memory_max,
+            buffers_max,
+        }
+    }
+}
+
+impl Sizes {
+    /// The formula of docs/INSTALLING.md.
+    pub const fn resident_bytes(self) -> u64 {
+        memory::resident_of_shards(self.memory_max, self.buffers_max, self.shards)
+    }
+}
+
+/// A huge page has 2 MiB beside pages of 4 KiB. It has 32 MiB beside those of 16 KiB, and 512 MiB
+/// beside those of 64 KiB, which is more than a shard needs.
+pub const fn has_small_huge_pages(page_bytes: usize) -> bool {
+    page_bytes <= 4096
+}
+
+pub(super) fn cores() -> u8 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    cores.min(proto::limits::SHARDS_MAX) as u8
+}
+
+/// The most that huge pages add to the formula, as measured with 1 to 64 shards.
+pub const HUGE_PAGES_BYTES: u64 = 96 << 20;
+
+pub const SHORTAGE_ADVICE: &str =
+    "raise the limit or lower these settings, or the kernel may stall or kill the node";
+
+const USUAL_MEMORY_BYTES: u64 = 1 << 30;
+const USUAL_BUFFERS_BYTES: u64 = 256 << 20;
+const SMALL_LIMIT_BYTES: u64 = 512 << 20;
+
+#[cfg(test)]
+mod tests;
