@@ -4,8 +4,10 @@
 mod data;
 mod founding;
 mod host;
+mod probe;
 mod running;
 mod setup;
+mod speed;
 
 use std::path::{Path, PathBuf};
 
@@ -23,12 +25,18 @@ use crate::start::serve;
 /// Check whether this host, and with -c a configuration, can run a node well
 #[derive(Args, Debug)]
 pub(crate) struct Doctor {
-    /// Check this configuration too: its keys, certificates, ports and folders. Its node may be running
+    /// Check this configuration too: its keys, certificates, ports and folders, and the speed of its disk. Its node may be running
     #[arg(short = 'c', long = "config", value_name = "FILE")]
     config: Option<PathBuf>,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
+    /// Only measure synced writes in this folder (`chordite doctor` passes this to its child)
+    #[arg(long, value_name = "DIR", hide = true)]
+    probe: Option<PathBuf>,
+    /// The shards for which --probe measures
+    #[arg(long, value_name = "N", default_value_t = 1, hide = true)]
+    probe_shards: u8,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,6 +59,10 @@ enum Verdict {
 
 impl Doctor {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
+        if let Some(dir) = &self.probe {
+            print::text(&probe::answer(dir, self.probe_shards))?;
+            return Ok(Exit::Ok);
+        }
         let mut findings = host::examine();
         if let Some(file) = &self.config {
             match serve::load(file) {
@@ -70,6 +82,10 @@ impl Doctor {
                         None => config,
                     };
                     findings.extend(setup::examine(&config, running::find(&config).as_ref()));
+                    // After a failed check, the folder may be read-only or belong to another node.
+                    if exit(&findings) == Exit::Ok {
+                        findings.extend(speed::examine(&config));
+                    }
                 }
                 Err(failure) => {
                     findings.push(Finding::fail("configuration", failure, "correct it"));

@@ -25,6 +25,10 @@ fn the_doctor_tells_its_running_node_from_strangers() {
         done
         grep "^ok .*data is this node's" 127.0.0.1.said
 
+        grep 'write rate .*SETs a second' 127.0.0.1.said
+
+        # The measurement of the disk would only slow the other checks down.
+        export CHORDITE_FSYNC=never
         first='chordite doctor -c 127.0.0.1/node.ini'
         CHORDITE_ADMIN_ADDRESS=127.0.0.1:7602 $first
         CHORDITE_SHARDS=2 $first | grep '^warn .*the next start rewrites it'

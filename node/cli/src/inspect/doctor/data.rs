@@ -1,7 +1,7 @@
 //! Checks the data folder of a configuration: it exists or can be created, it belongs to this node
 //! and no other process uses it, and the disk has room for the first segments of the log.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use data::folder;
@@ -17,17 +17,24 @@ use crate::failure::Failure;
 use crate::listener::Process;
 
 pub(super) fn examine(config: &Config, dir: &Path, node: Option<&Process>) -> Vec<Finding> {
-    let mut nearest = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
-    while is_missing(&nearest)
-        && let Some(parent) = nearest.parent().map(Path::to_path_buf)
-    {
-        nearest = parent;
-    }
+    let nearest = nearest_existing(dir);
     let mut findings = vec![folder(config, dir, &nearest, node)];
     findings.extend(format(config, dir).or_else(|| format_5(config, dir)));
     findings.extend(room(config, &nearest));
     findings.extend(files::disk::volatility(&nearest).map(|it| Finding::warn("disk", it, "")));
     findings
+}
+
+/// The folder itself, or else the one in which the node would create it.
+pub(super) fn nearest_existing(dir: &Path) -> PathBuf {
+    let mut nearest = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
+    while is_missing(&nearest) && nearest.pop() {}
+    nearest
+}
+
+pub(super) fn free_bytes(dir: &Path) -> Option<u64> {
+    let disk = rustix::fs::statvfs(dir).ok()?;
+    Some(disk.f_bavail.saturating_mul(disk.f_frsize))
 }
 
 /// Warns if the ring could have format 4, and was not upgraded to it.
@@ -129,8 +136,7 @@ fn failed(config: &Config, dir: &Path, why: &str, advice: &'static str) -> Findi
 
 /// Checks the free space. Each shard's log soon has three segments: the current one, the next, and its reserve.
 fn room(config: &Config, nearest: &Path) -> Option<Finding> {
-    let disk = rustix::fs::statvfs(nearest).ok()?;
-    let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let free_bytes = free_bytes(nearest)?;
     let needed_bytes = 3 * u64::from(config.segment_bytes) * u64::from(config.shards);
     let (free, needed) = (free_bytes >> 20, needed_bytes.div_ceil(1 << 20));
     Some(if free_bytes < needed_bytes {
