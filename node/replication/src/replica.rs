@@ -600,6 +600,7 @@ impl Replica {
             host.scheduler.due,
             host.rounds.due,
             host.promises.due,
+            host.outbox.senders.flush_at(),
         ])
     }
 
@@ -620,7 +621,8 @@ impl Replica {
     #[inline]
     #[doc(hidden)]
     pub fn pop_output(&mut self) -> Option<Output> {
-        self.host.outbox.flush();
+        let outbox = &mut self.host.outbox;
+        outbox.senders.end_turn(&mut outbox.outputs);
         self.settle_reads();
         loop {
             let output = self.host.outbox.outputs.pop_front()?;

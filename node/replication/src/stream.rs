@@ -7,6 +7,7 @@ pub(crate) mod queue;
 pub(crate) mod receipts;
 pub(crate) mod route;
 pub(crate) mod senders;
+mod stagger;
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;

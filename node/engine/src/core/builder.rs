@@ -54,6 +54,9 @@ pub struct Builder {
     pub founding_rule: Option<FoundingRule>,
     /// The number of other hosts that the successor lists should have.
     pub hosts_wanted: Option<usize>,
+    /// Lets the replicas of a busy core take turns.
+    #[doc(hidden)]
+    pub staggers_frames: bool,
 }
 
 /// Unless this is `Off`, the monotonic time of each input has to count suspension, and to be read after
@@ -103,6 +106,7 @@ impl Builder {
             is_distrusted: false,
             founding_rule: None,
             hosts_wanted: None,
+            staggers_frames: false,
             config,
         }
     }
@@ -133,6 +137,9 @@ impl Builder {
         core.owner.reads_locally = self.has_local_reads;
         if self.leases != Leases::Off {
             core.owner.replica.trust_clock(self.leases == Leases::Used);
+        }
+        if self.staggers_frames {
+            core.owner.replica.stagger_frames();
         }
         core.owner.marking.distrusts = self.is_distrusted;
         if let Some(ring) = &mut core.ring {

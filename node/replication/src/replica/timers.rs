@@ -24,6 +24,15 @@ impl Replica {
         if self.host.scheduler.due.is_some_and(|at| at <= now.mono) {
             self.resume(copies, now);
         }
+        if self
+            .host
+            .outbox
+            .senders
+            .flush_at()
+            .is_some_and(|at| at <= now.mono)
+        {
+            self.host.outbox.flush();
+        }
         let mut stalled = self.run_read_timers(copies, now);
         if self.timer_at.take_if(|at| *at <= now.mono).is_none() {
             return stalled;

@@ -92,6 +92,8 @@ impl Replica {
     /// The number of other hosts that have all writes of a slot up to [`Replica::last_sent`] `upto`.
     #[doc(hidden)]
     pub fn count_caught_up(&mut self, slot: Slot, upto: u64) -> usize {
+        // The caller may be waiting for all of them.
+        self.host.outbox.flush();
         let targets = self.targets(slot);
         let hosts = targets.iter().map(|it| self.host.outbox.senders.name(*it));
         let is_in_sync = |host| {
@@ -200,6 +202,12 @@ impl Replica {
         if is_back {
             self.advance_all(copies, now);
         }
+    }
+
+    /// Lets the frame for one replica wait for the next write while this core is busy.
+    #[doc(hidden)]
+    pub const fn stagger_frames(&mut self) {
+        self.host.outbox.senders.stagger.is_on = true;
     }
 
     #[doc(hidden)]

@@ -91,26 +91,34 @@ impl SlotState {
         );
         streams.sort_unstable();
         reached.sort_unstable();
+        let has_hosts = has_majority && 1 + reached.len() >= config.write_quorum_min;
+        let read_quorum = rounds.quorum(slot, &majorities);
+        let write_quorum = Arc::new(WriteQuorum {
+            epoch: reach.epoch.0,
+            targets: streams,
+            needed: config.write_quorum.min(1 + reached.len()),
+            replicas: reached,
+            majorities,
+            // With a rival, a write needs the whole `write_quorum`, however few hosts are in reach.
+            hosts_min: if self.gate.is_draining() {
+                config.write_quorum
+            } else {
+                config.write_quorum_min
+            },
+        });
+        let is_spare = |spare| {
+            let hosts = write_quorum.count(|peer| peer != spare);
+            hosts.is_some_and(|it| it >= write_quorum.hosts_min)
+        };
         Route {
+            has_spare_target: targets.iter().all(is_spare),
             vnode: placement.vnode_number(slot),
             mandate: mandate.map(|it| (it.term, it.origin)),
             targets,
-            has_hosts: has_majority && 1 + reached.len() >= config.write_quorum_min,
+            has_hosts,
             may_pipeline: self.may_pipeline(&placement.name),
-            read_quorum: rounds.quorum(slot, &majorities),
-            write_quorum: Arc::new(WriteQuorum {
-                epoch: reach.epoch.0,
-                targets: streams,
-                needed: config.write_quorum.min(1 + reached.len()),
-                replicas: reached,
-                majorities,
-                // With a rival, a write needs the whole `write_quorum`, however few hosts are in reach.
-                hosts_min: if self.gate.is_draining() {
-                    config.write_quorum
-                } else {
-                    config.write_quorum_min
-                },
-            }),
+            read_quorum,
+            write_quorum,
             is_closed: self.gate.is_closed(),
             relied_on,
             is_single: self.is_private() && !needs_majority && replicas.is_empty(),

@@ -18,6 +18,8 @@ pub(crate) struct Route {
     pub(crate) read_quorum: QuorumId,
     /// If the slot has ranks: the hosts that were told that their copies are in sync.
     pub(crate) relied_on: Option<Peers>,
+    /// Whether a write reaches its quorum without any one of the targets.
+    pub(crate) has_spare_target: bool,
     /// Whether enough hosts are in reach for a write.
     pub(crate) has_hosts: bool,
     /// Whether a write may be sent before the earlier ones are answered.

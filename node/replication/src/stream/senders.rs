@@ -13,6 +13,7 @@ use proto::slot::Slot;
 use storage::store::copied::copy_of;
 
 use super::route::{PeerId, Route};
+use super::stagger::Stagger;
 use crate::message::{Authority, Request};
 use crate::output::Output;
 use crate::wire::unstreamed;
@@ -24,6 +25,7 @@ pub(crate) struct Senders {
     /// The streams that have got a frame since the last flush.
     filled: Vec<(PeerId, u8)>,
     streams_opened: u64,
+    pub(crate) stagger: Stagger,
     /// Whether the next write is followed by another one of its transaction.
     pub(crate) is_continued: bool,
     /// Whether new frames have room for ranks.
@@ -160,6 +162,12 @@ impl Senders {
             record.head(),
             record.value.map_or(0, <[u8]>::len),
         );
+        if !self.stagger.has_writes {
+            self.begin_turn(route, slot, at);
+        }
+        if !route.has_spare_target {
+            self.stagger.waiting = None;
+        }
         for id in &route.targets {
             let before = || route.expected(*id, position);
             let peer = &mut self.peers[id.0 as usize];
@@ -193,16 +201,51 @@ impl Senders {
         }
     }
 
+    #[inline(never)]
+    fn begin_turn(&mut self, route: &Route, slot: Slot, now: Duration) {
+        let oldest = |id: PeerId| {
+            let peer = &self.peers[id.0 as usize];
+            let sender = peer.streams.get(usize::from(slot.core(peer.cores)))?;
+            Some(sender.starts.front()?.at)
+        };
+        self.stagger.begin(&route.targets, oldest, now);
+    }
+
+    /// Whether [`Senders::end_turn`] has work.
     #[inline]
-    pub(crate) fn has_frames(&self) -> bool {
-        !self.filled.is_empty()
+    pub(crate) const fn has_frames(&self) -> bool {
+        self.stagger.has_writes
+    }
+
+    /// Ends the frames that the writes of this turn need for their quorum.
+    #[inline]
+    pub(crate) fn end_turn(&mut self, outputs: &mut Outputs) {
+        if std::mem::take(&mut self.stagger.has_writes) {
+            self.flush_others(self.stagger.waiting.map(|(peer, _)| peer), outputs);
+        }
     }
 
     /// Ends all frames. Call this before any other message, which must not overtake the writes.
     #[inline]
     pub(crate) fn flush(&mut self, outputs: &mut Outputs) {
-        while let Some((id, core)) = self.filled.pop() {
+        (self.stagger.has_writes, self.stagger.waiting) = (false, None);
+        if !self.filled.is_empty() {
+            self.flush_others(None, outputs);
+        }
+    }
+
+    fn flush_others(&mut self, kept: Option<PeerId>, outputs: &mut Outputs) {
+        for (id, core) in self.filled.extract_if(.., |(id, _)| Some(*id) != kept) {
             self.peers[id.0 as usize].flush(core, outputs);
+        }
+    }
+
+    /// The time at which the frames that wait have to be flushed.
+    #[inline]
+    pub(crate) const fn flush_at(&self) -> Option<Duration> {
+        match self.stagger.waiting {
+            Some((_, until)) => Some(until),
+            None => None,
         }
     }
 

@@ -224,6 +224,7 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
             Leases::Granted
         },
         founding_rule: Some(config.founding_rule()),
+        staggers_frames: true,
         hosts_wanted: layout::hosts_wanted(config.replication.into(), !config.zone.is_blank()),
         ..Builder::new(core)
     }

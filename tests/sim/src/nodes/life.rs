@@ -87,6 +87,7 @@ impl World {
                 doubt_rules: self.setup.doubt,
                 hosts_wanted: self.work.is_charged.then_some(self.setup.copies + 1),
                 founding_rule: self.founding_rule,
+                staggers_frames: true,
                 ..Builder::new(config)
             };
             if self.room.is_scarce {
