@@ -82,9 +82,11 @@ impl Context<'_> {
             + interval / PORTIONS * (u32::from(self.slot.number()) / RUN_SLOTS % PORTIONS)
     }
 
-    /// Whether this host's disk and memory allow it to serve in place of another one.
+    /// Whether this host's disk and memory allow it to serve in place of another one. A host that has only just
+    /// got room still gives up its slots, and two such hosts would pass one back and forth.
     pub(crate) fn can_deputise(&self) -> bool {
         !self.copies.is_full()
+            && !self.host.room.is_lacking()
             && !self.copies.lacks_memory()
             && self.host.hang.disk() == DiskState::Working
     }

@@ -398,7 +398,7 @@ impl SlotState {
             false
                 if !is_full
                     || cx.host.is_leaving
-                    || cx.copies.is_full()
+                    || cx.copies.is_full() && !has_better_copy(from, cx)
                     || cx.host.hang.is_aside() =>
             {
                 None
@@ -645,4 +645,15 @@ fn clear_stale(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) 
     // The sender's copy does not stem from this one, which may be the only one of its values.
     cx.log(|standing| standing.is_stale = false);
     true
+}
+
+/// Whether this host is in the slot's group, and the other one is not. If both are full, only this one can serve
+/// reads and deletes, because the other has no room for the records.
+fn has_better_copy(other: &NodeName, cx: &Context<'_>) -> bool {
+    let standing = cx.standing();
+    standing.is_member()
+        && standing
+            .mark
+            .as_ref()
+            .is_some_and(|it| !it.group.contains(other))
 }
