@@ -60,7 +60,8 @@ impl Run {
                 self.history.disks_lost -= 1;
                 self.promises.disks_retired -= 1;
             }
-            if !self.is_liveness {
+            // The clients rest until the ledger is open, which a slow founding delays.
+            if !self.is_liveness && !self.clients.are_resting {
                 self.restores.planned = Some(self.take_snapshot());
             }
         }

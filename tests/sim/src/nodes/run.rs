@@ -547,6 +547,9 @@ impl Run {
             );
             let has_dropped =
                 self.nodes[node].dropped.contains(&core) || new.is_some_and(dropped_any);
+            // The process may have ended before the next look at it.
+            let dropped_writes = last.map_or(0, |it| it.shard().counters().dropped_writes);
+            self.marks.hit_if(Mark::WritesDropped, dropped_writes > 0);
             let log = self.world.log(node, core);
             if let Some((files, config)) = log.filter(|_| !has_dropped) {
                 let is_long = files.files().len() >= 3;
