@@ -402,9 +402,18 @@ impl Roster {
             .iter()
             .flatten()
             .filter(|it| !members.contains_key(*it) && !self.missing.contains_key(*it));
+        // A far successor may have no other reason for a link, whose Hello tells whether it borrows. An older
+        // one whose link has ended may have been updated.
+        let unmet = self.listed.iter().flatten().filter(|it| {
+            members.contains_key(*it)
+                && self.borrowers.get(*it) != Some(&true)
+                && !self.reports.contains_key(*it)
+                && !self.missing.contains_key(*it)
+        });
         self.missing
             .keys()
             .chain(new.take(HOSTS_MAX - members.len()))
+            .chain(unmet)
     }
 
     fn miss(&mut self, host: &NodeName, now: Now) -> Option<&mut Missing> {
@@ -466,3 +475,29 @@ const GONE_MAX: usize = 64;
 /// a change, and a new host needs longer to join.
 const STRAY_ROUNDS: u32 = 3;
 const JOIN_ROUNDS: u32 = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loans_wait_for_the_hello_of_every_remembered_host_and_the_roster_asks_for_it() {
+        let [own, near, far] = ["a:1", "b:1", "c:1"].map(|it| NodeName::parse(it).unwrap());
+        let mut remembered = Remembered::default();
+        remembered
+            .members
+            .extend([(near.clone(), 0), (far.clone(), 0)]);
+        let mut roster = Roster::new(own, remembered, false);
+        roster.handle_listed(Some([near.clone(), far.clone()].into()), Now::default());
+        let state = |roster: &Roster| (roster.replicas(), roster.probed().count());
+        roster.handle_hello(&near, FEATURE_REPORTS | FEATURE_LOANS);
+        assert_eq!(state(&roster), (Replicas::Unknown, 1));
+        roster.handle_hello(&far, FEATURE_REPORTS);
+        assert_eq!(state(&roster), (Replicas::Older, 0));
+        roster.handle_unreachable(&far);
+        assert_eq!(state(&roster), (Replicas::Older, 1));
+        roster.handle_hello(&far, FEATURE_REPORTS | FEATURE_LOANS);
+        roster.handle_unreachable(&near);
+        assert_eq!(state(&roster), (Replicas::Borrow, 0));
+    }
+}
