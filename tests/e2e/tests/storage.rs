@@ -11,6 +11,7 @@ mod hanging_disk;
 mod kill_rounds;
 mod old_folders;
 mod power_cut;
+mod rented;
 pub(crate) mod rescue;
 mod standings;
 mod thread_limit;
