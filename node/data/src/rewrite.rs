@@ -230,6 +230,8 @@ fn gather(
         }
         shards.push(read);
     }
+    let shard = shards.len().saturating_sub(1) as u16;
+    (survivors.judge_memory()).map_err(|error| RewriteError::Recovery { shard, error })?;
     Ok((survivors, shards))
 }
 

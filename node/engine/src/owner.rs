@@ -280,8 +280,11 @@ impl Owner {
 
     pub(crate) fn join_pool(&mut self, lender: Option<Lender>) {
         if let Some(lender) = &lender {
-            self.shard
-                .join_pool(self.config.core, Lender::clone(lender));
+            self.shard.join_pool(
+                self.config.core,
+                Lender::clone(lender),
+                self.config.value_max,
+            );
         }
         self.lender = lender;
     }

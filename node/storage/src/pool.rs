@@ -33,7 +33,7 @@ pub(crate) struct Account {
 pub enum Replicas {
     /// All of them can.
     Borrow,
-    /// One of them has not been seen since the start. Only a shard that is above its part already goes on.
+    /// One of them has not been seen since the start. Only a shard that has borrowed already goes on.
     Unknown,
     /// One of them cannot.
     Older,
@@ -53,6 +53,8 @@ pub struct Usage {
     pub(crate) tombstones: u64,
     pub(crate) is_recovering: bool,
     pub(crate) is_cache: bool,
+    /// The length of the longest value.
+    pub(crate) value_max: u64,
     /// Only the shard with the ring knows this.
     pub(crate) replicas: Option<Replicas>,
 }
@@ -68,6 +70,8 @@ pub struct Terms {
     /// A cache evicts as if this were its limit.
     pub(crate) cache_limit: u64,
     pub(crate) may_borrow: bool,
+    /// Whether a shard with a lower number still reads its log.
+    pub(crate) follows_recovery: bool,
     /// The sum of the other accounts.
     pub(crate) others: Account,
 }
@@ -81,6 +85,7 @@ impl Terms {
             ceiling: memory_max,
             cache_limit: memory_max,
             may_borrow: true,
+            follows_recovery: false,
             others: Account::default(),
         }
     }
@@ -106,7 +111,8 @@ impl Pool {
         let may_borrow = match self.replicas {
             _ if usage.is_recovering => true,
             Replicas::Borrow => true,
-            Replicas::Unknown => usage.used > part,
+            // A full shard that has never borrowed can be slightly above its part too.
+            Replicas::Unknown => usage.used > part.saturating_add(part / 8),
             Replicas::Older => false,
         };
         let ceiling = if may_borrow { room } else { room.min(part) };
@@ -128,7 +134,7 @@ impl Pool {
             }
         };
         let cache_limit = match usage.is_cache {
-            true => self.fair_limit(part).min(ceiling),
+            true => self.fair_limit(usage).max(part).min(ceiling),
             false => ceiling,
         };
         self.accounts[shard] = Account {
@@ -143,6 +149,7 @@ impl Pool {
             ceiling,
             cache_limit,
             may_borrow,
+            follows_recovery: self.accounts[..shard].iter().any(|it| it.recovering > 0),
             others,
         }
     }
@@ -160,12 +167,14 @@ impl Pool {
 
     /// The max-min fair share of the shard whose account is empty now: smaller shards keep what they have, and
     /// the larger ones divide the rest equally. So the shards that are furthest above their part evict.
-    fn fair_limit(&self, part: u64) -> u64 {
+    fn fair_limit(&self, usage: &Usage) -> u64 {
         let needs = self.accounts.iter().map(|it| it.held / EVICT_PERCENT * 100);
         let mut needs = Vec::from_iter(needs);
         needs.sort_unstable();
         let mut sharers = needs.len() as u64;
-        let mut left = part.saturating_mul(sharers);
+        // The memory that stays free has to hold the longest value, which may come to any shard.
+        let total = usage.part.saturating_mul(sharers);
+        let mut left = total.min(total.saturating_sub(usage.value_max) / EVICT_PERCENT * 100);
         // The first one is the empty account.
         for need in needs.into_iter().skip(1) {
             if need > left / sharers {
@@ -204,6 +213,7 @@ mod tests {
             tombstones: 0,
             is_recovering: false,
             is_cache: true,
+            value_max: 0,
             replicas: None,
         }
     }
@@ -242,8 +252,8 @@ mod tests {
                 / PART
         };
         let all = [Replicas::Borrow, Replicas::Unknown, Replicas::Older];
-        assert_eq!(all.map(|it| ceiling(it, PART)), [4, 1, 1]);
-        assert_eq!(all.map(|it| ceiling(it, PART + 1)), [4, 4, 1]);
+        assert_eq!(all.map(|it| ceiling(it, PART / 16 * 17)), [4, 1, 1]);
+        assert_eq!(all.map(|it| ceiling(it, PART / 4 * 5)), [4, 4, 1]);
     }
 
     #[test]
@@ -261,6 +271,16 @@ mod tests {
         assert_eq!(evicting(&[220, 130, 10, 10]), [0]);
         assert_eq!(evicting(&[175, 175, 10, 10]), [0, 1]);
         assert_eq!(evicting(&[91, 91, 91, 91]), [0, 1, 2, 3]);
+    }
+
+    #[test]
+    fn a_large_shard_of_a_cache_leaves_room_for_the_longest_value() {
+        let value_max = PART / 10 * 9;
+        let terms = pool(&[0; 4]).settle(&Usage {
+            value_max,
+            ..usage(0, 0, 0)
+        });
+        assert!(terms.cache_limit / 100 * EVICT_PERCENT + value_max < terms.ceiling);
     }
 
     #[test]

@@ -14,6 +14,8 @@ mod limit;
 mod mirror;
 mod pending;
 mod replay;
+#[doc(hidden)]
+pub mod replay_limit;
 mod standings;
 #[cfg(test)]
 mod tests;
@@ -34,6 +36,8 @@ pub use self::limit::Intake;
 pub use self::pending::Found;
 use self::pending::Pending;
 pub use self::replay::{end_replay, restore};
+#[doc(hidden)]
+pub use self::replay_limit::extended;
 use self::standings::Standings;
 use super::pool::{Lender, Replicas};
 use super::slice::Slice;
@@ -319,6 +323,9 @@ impl Shard {
         let log = match &self.backing {
             Backing::Open(_) if self.standings.are_due() => Some(Duration::ZERO),
             Backing::Open(log) => log.poll_timeout(),
+            Backing::Recovering(it) if replay_limit::must_pause(&self.store, it.memory_max) => {
+                self.store.next_report()
+            }
             Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => None,
         };
         earliest([sweep, log, self.store.loan_timeout()])
@@ -351,6 +358,9 @@ impl Shard {
     #[inline]
     pub fn poll_job(&mut self, now: Now) -> Option<DiskJob> {
         if let Backing::Recovering(reading) = &mut self.backing {
+            if replay_limit::must_pause(&self.store, reading.memory_max) {
+                return None;
+            }
             let job = reading.recovery.poll_job();
             if job.is_some() {
                 return job;
@@ -463,9 +473,10 @@ impl Shard {
 
     /// Makes the memory cap of a new shard its equal part of a pool, from which it may borrow more.
     #[doc(hidden)]
-    pub fn join_pool(&mut self, shard: u8, lender: Lender) {
+    pub fn join_pool(&mut self, shard: u8, lender: Lender, value_max: u32) {
         let is_recovering = matches!(self.backing, Backing::Recovering(_));
-        self.store.join_pool(shard, lender, is_recovering);
+        self.store
+            .join_pool(shard, lender, value_max, is_recovering);
     }
 
     /// Tells the pool whether the other hosts can borrow.
@@ -639,16 +650,5 @@ impl Shard {
     }
 }
 
-/// The memory that a full store may need when its log is read, because the same records may take a little
-/// more when they arrive in another order.
-#[doc(hidden)]
-#[must_use]
-pub const fn extended(memory_max: u64) -> u64 {
-    memory_max.saturating_add(memory_max / 16 + RECOVERY_BYTES_MORE)
-}
-
 /// A recovery reads ahead by this part of its cap, so that the sum does not depend on the number of shards.
 const CAP_BYTES_PER_READ_AHEAD: u64 = 256;
-
-/// The least addition to the cap: a few pages, for small stores.
-const RECOVERY_BYTES_MORE: u64 = 256 * 1024;

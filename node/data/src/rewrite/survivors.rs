@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::slot::Slot;
 use proto::time::Now;
-use storage::shard::{end_replay, extended, restore, second_pass};
+use storage::shard::{end_replay, extended, replay_limit, restore, second_pass};
 use storage::store::record::Record;
 use storage::store::{Store, StoreLimits};
 use storage::wal::entry::Entry;
@@ -18,6 +18,8 @@ use crate::standings::Standings;
 
 pub(crate) struct Survivors {
     stores: Vec<Store>,
+    /// The equal part of each store.
+    memory_max: u64,
     standings: Standings,
     /// The greatest version stamp seen.
     stamp: u64,
@@ -30,20 +32,23 @@ impl Survivors {
     /// No records yet, for `shards` shards with `memory_max` bytes in total. `seed` is secret.
     pub(crate) fn new(shards: u8, memory_max: u64, seed: u64, now: Now) -> Self {
         let shards = shards.max(1);
-        let memory_max = extended(memory_max / u64::from(shards));
+        let memory_max = memory_max / u64::from(shards);
         let lender = pool::lender(shards);
         let store = |shard| {
             let mut store = Store::new(
-                StoreLimits { memory_max },
+                StoreLimits {
+                    memory_max: extended(memory_max),
+                },
                 seed.wrapping_add(u64::from(shard)),
             );
             if let Some(lender) = lender.clone() {
-                store.join_pool(shard, lender, true);
+                store.join_pool(shard, lender, 0, true);
             }
             store
         };
         Self {
             stores: (0..shards).map(store).collect(),
+            memory_max,
             standings: Standings::default(),
             stamp: 0,
             now,
@@ -70,13 +75,19 @@ impl Survivors {
             .iter_mut()
             .try_for_each(|store| {
                 store.tend_loan(0, self.now.mono);
-                restore(
-                    store,
-                    &mut self.stamp,
-                    SegmentNumber(0),
-                    &[*entry],
-                    self.now,
-                )
+                let mut put = |store: &mut _| {
+                    restore(
+                        store,
+                        &mut self.stamp,
+                        SegmentNumber(0),
+                        &[*entry],
+                        self.now,
+                    )
+                };
+                put(store).or_else(|error| match replay_limit::raise(store, self.memory_max) {
+                    true => put(store),
+                    false => Err(error),
+                })
             })
             .map_err(|error| error.to_string())
     }
@@ -112,7 +123,10 @@ impl Survivors {
     pub(super) fn begin_second_pass(&mut self) -> bool {
         let mut is_needed = false;
         for store in &mut self.stores {
-            is_needed |= second_pass::begin(store, self.now);
+            if second_pass::begin(store, self.now) {
+                replay_limit::raise(store, self.memory_max);
+                is_needed = true;
+            }
         }
         is_needed
     }
@@ -133,6 +147,13 @@ impl Survivors {
             .iter_mut()
             .map(|it| end_replay(it, self.stamp, self.now));
         ends.fold(Ok(()), Result::and)
+    }
+
+    /// Call this after the last log. It fails if the node would not start with these records.
+    pub(super) fn judge_memory(&mut self) -> Result<(), RecoveryError> {
+        let has_marks = self.standings.has_marks();
+        let mut stores = self.stores.iter_mut();
+        stores.try_for_each(|it| replay_limit::end(it, self.memory_max, has_marks))
     }
 
     pub(crate) fn observe(&mut self, stamp: u64) {

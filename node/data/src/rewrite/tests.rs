@@ -302,7 +302,7 @@ fn an_empty_log_keeps_its_stamp() {
 
 #[test]
 fn what_does_not_fit_leaves_all_as_it_was() {
-    let (dir, seen) = folder(1, 300);
+    let (dir, seen) = folder(1, 3_000);
     let manifest = Manifest::read(dir.path()).unwrap().unwrap();
     let small = Layout {
         // The lists of the slots take 64 KiB of each shard.

@@ -10,13 +10,11 @@ use proto::time::Now;
 use super::in_flight::Write;
 use super::limit::{Cause, Intake};
 use super::replay::{end_replay, restore, restore_keeping};
+use super::replay_limit::{self, show_full};
 use super::standings::Standings;
-use super::{
-    Applied, Backing, Found, Shard, ShardCounters, WriteError, extended, pending, second_pass,
-};
+use super::{Applied, Backing, Found, Shard, ShardCounters, WriteError, pending, second_pass};
 use crate::store::delta::Delta;
 use crate::store::record::Record;
-use crate::store::size_class::WASTED_BYTES_MAX;
 use crate::store::{
     Before, Newest, Origin, Probe, Promise, PutError, Store, WARM_RECORDS, check_length,
 };
@@ -25,7 +23,6 @@ use crate::wal::disk::DiskDone;
 use crate::wal::entry::Entry;
 use crate::wal::log::{AppendError, Fate, Log, Urgency};
 use crate::wal::names::Lsn;
-use crate::wal::recovery::RecoveryError;
 
 impl Shard {
     /// Keeps the value of the record that was just appended for readers of the newest value.
@@ -548,9 +545,7 @@ impl Shard {
                     store.shrink_to_fit();
                     put = restore(store, stamp, segment, entries, now);
                 }
-                if put.is_err() && store.memory_max() < highest_cap(memory_max) {
-                    // A replica may have taken records beyond the cap, and its marks may still follow.
-                    store.set_memory_max(highest_cap(memory_max));
+                if put.is_err() && replay_limit::raise(store, memory_max) {
                     put = restore(store, stamp, segment, entries, now);
                 }
                 put.map_err(|error| show_full(&error, host_max))
@@ -573,27 +568,17 @@ impl Shard {
             reading.first = Some((start.clone(), reading.recovery.report().clone()));
             reading.recovery = again;
             // Whether the values of that pass fit is decided at its end.
-            return self.store.set_memory_max(highest_cap(reading.memory_max));
+            replay_limit::raise(&mut self.store, reading.memory_max);
+            return;
         }
         let (outcome, report) = match reading.first.take() {
             Some((start, report)) => (outcome.map(|_| start), report),
             None => (outcome, reading.recovery.report().clone()),
         };
         self.recovered = Some(report);
-        // While a shard reads its log, it may hold values that later entries delete.
-        let is_last = self.store.end_recovery(reading.memory_max);
-        // Released versions let moves fill the extended cap, and values then grow within their slots.
-        let values_max = extended(reading.memory_max).saturating_add(reading.memory_max / 16);
-        let is_excessive = self.store.host_value_bytes() > self.store.for_host(values_max);
-        let outcome = match is_last && is_excessive && !self.standings.has_marks() {
-            true => Err(RecoveryError::Memory {
-                reason: show_need(
-                    self.store.host_bytes(),
-                    self.store.for_host(reading.memory_max),
-                ),
-            }),
-            false => outcome,
-        };
+        let has_marks = self.standings.has_marks();
+        let outcome =
+            replay_limit::end(&mut self.store, reading.memory_max, has_marks).and(outcome);
         let replayed = end_replay(&mut self.store, self.stamp, now);
         self.backing = match outcome.and_then(|start| replayed.map(|()| start)) {
             Ok(start) => {
@@ -612,14 +597,6 @@ impl Shard {
             Err(error) => Backing::Failed(error),
         };
     }
-}
-
-/// The most memory that the records of a log can need. The values of a replica may take twice the limit, short ones
-/// need half as much again for their ends and the index, and each size class may have begun a page.
-const fn highest_cap(memory_max: u64) -> u64 {
-    extended(memory_max)
-        .saturating_mul(3)
-        .saturating_add(WASTED_BYTES_MAX)
 }
 
 /// Whether a record changes nothing in a key whose newest one is `old`. A delta cannot be applied twice.
@@ -641,20 +618,6 @@ fn warm<'a>(store: &Store, standings: &Standings, writes: impl Iterator<Item = &
 #[inline(never)]
 fn append_labelled(log: &mut Log, record: &Record<'_>, stamp: u64) -> Result<Lsn, AppendError> {
     log.append(&Entry::Record(*record), stamp)
-}
-
-/// The reason why a record of the log does not fit into memory, for the operator.
-fn show_full(error: &PutError, memory_max: u64) -> String {
-    match error {
-        PutError::Full {
-            bytes_used, needed, ..
-        } => show_need(bytes_used.saturating_add(*needed), memory_max),
-        PutError::TooLong { .. } => error.to_string(),
-    }
-}
-
-fn show_need(bytes: u64, memory_max: u64) -> String {
-    format!("at least {bytes} bytes are needed, and the limit is {memory_max}")
 }
 
 impl ShardCounters {

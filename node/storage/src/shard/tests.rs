@@ -3,6 +3,8 @@
 mod deltas;
 mod dropping;
 mod full;
+mod loans;
+mod reuse;
 mod standings;
 
 use proto::slot::Slot;

@@ -23,7 +23,7 @@ pub(super) struct Loan {
 impl Store {
     /// Makes `memory_max` this shard's equal part of a pool.
     #[doc(hidden)]
-    pub fn join_pool(&mut self, shard: u8, lender: Lender, is_recovering: bool) {
+    pub fn join_pool(&mut self, shard: u8, lender: Lender, value_max: u32, is_recovering: bool) {
         self.loan = Some(Box::new(Loan {
             lender,
             usage: Usage {
@@ -35,6 +35,7 @@ impl Store {
                 tombstones: 0,
                 is_recovering,
                 is_cache: false,
+                value_max: value_max.into(),
                 replicas: None,
             },
             report_at: Duration::ZERO,
@@ -98,7 +99,8 @@ impl Store {
         );
         let Some(loan) = &mut self.loan else { return };
         loan.is_refused = false;
-        let mut is_changed = (used, values) != (loan.usage.used, loan.usage.values);
+        let mut is_changed =
+            (used, values, 0) != (loan.usage.used, loan.usage.values, loan.usage.wanted);
         if now >= loan.report_at || used.abs_diff(loan.usage.used) > pool::step(part) {
             (loan.report_at, is_changed) = (now + REPORT_PAUSE, false);
             self.settle(0);
@@ -118,6 +120,11 @@ impl Store {
     #[inline]
     pub(crate) fn loan_timeout(&self) -> Option<Duration> {
         self.loan.as_ref()?.due
+    }
+
+    /// The time after which a turn brings new terms.
+    pub(crate) fn next_report(&self) -> Option<Duration> {
+        Some(self.loan.as_ref()?.report_at)
     }
 
     pub(super) fn settle(&mut self, wanted: u64) {

@@ -95,10 +95,9 @@ fn peak_bytes(sizes: Sizes, limit_mib: Option<u64>, value_bytes: usize) -> u64 {
         .alone()
         .plan();
     let program = program(limit_mib);
-    let start = |hosts: &mut Hosts, shards: u8, memory_max: u64| {
+    let start = |hosts: &mut Hosts, shards: u8| {
         let settings = &mut hosts.plans[0].settings;
-        settings.retain(|it| !it.starts_with("shards") && !it.starts_with("memory_max"));
-        settings.push(format!("memory_max = {memory_max}"));
+        settings.retain(|it| !it.starts_with("shards"));
         settings.push(format!("shards = {shards}"));
         // This lets `launch` write the file again.
         let _ = fs::remove_file(hosts.plans[0].ini_path());
@@ -107,16 +106,14 @@ fn peak_bytes(sizes: Sizes, limit_mib: Option<u64>, value_bytes: usize) -> u64 {
     };
     let peak = |hosts: &Hosts| usage::peak_bytes(hosts.running[&0].process.pid()).expect("it runs");
     hosts.start(1..3);
-    start(&mut hosts, sizes.shards, sizes.memory_max);
+    start(&mut hosts, sizes.shards);
     let empty = peak(&hosts);
     fill(&hosts, sizes, value_bytes);
     fill_buffers(&hosts, sizes, value_bytes);
     let full = peak(&hosts);
-    // A replica may hold more than `memory_max`, and a resharding then asks for a higher one.
-    let starts = [(sizes.shards, 1), ((sizes.shards / 2).max(2), 2)];
-    let [restart, resharding] = starts.map(|(shards, factor)| {
+    let [restart, resharding] = [sizes.shards, (sizes.shards / 2).max(2)].map(|shards| {
         hosts.kill([0]);
-        start(&mut hosts, shards, factor * sizes.memory_max);
+        start(&mut hosts, shards);
         peak(&hosts)
     });
     let peaks = [empty, full, restart, resharding, sizes.resident_bytes()].map(|it| it >> 20);

@@ -4,7 +4,6 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
 use harness::resp::{Client, Reply};
-use harness::test_slots::Permit;
 use harness::{binaries, released, usage};
 use rustix::process::Signal;
 
@@ -150,7 +149,6 @@ fn an_owner_keeps_to_its_part_while_a_replica_may_be_older() {
 #[test]
 #[ignore = "long: fills 512 MiB twelve times"]
 fn the_formula_for_memory_holds_while_shards_borrow() {
-    let _permit = Permit::whole_machine();
     for shards in [1, 16, 64] {
         let settings = [
             "memory_max = 512MiB",
@@ -161,7 +159,7 @@ fn the_formula_for_memory_holds_while_shards_borrow() {
         let ring = RingBuilder::new(1)
             .set(&settings)
             .set(&[&format!("shards = {shards}")]);
-        let mut hosts = ring.start();
+        let mut hosts = ring.alone().start();
         let (value, mut keys) = ("v".repeat(VALUE_BYTES), Vec::new());
         let check = |hosts: &Hosts, event| {
             let peak = usage::peak_bytes(hosts.running[&0].process.pid()).expect("the node runs");

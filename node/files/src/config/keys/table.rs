@@ -584,8 +584,8 @@ pub const KEYS: &[Key] = &[
         "memory_max",
         Some("1GiB"),
         size(64 << 10, 16 << 40, |c, v| c.memory_max = v),
-        "Memory for records; when it is full, writes are refused or values evicted. Each shard gets an equal part, \
-         which must be above 64KiB + value_max. The default is less if the cgroup has no room for it",
+        "Memory for records; when it is full, writes are refused or values evicted. The shards share it, and \
+         it must be above 64KiB + value_max for each. The default is less if the cgroup has no room for it",
     )),
     dht(
         "eviction",

@@ -11,8 +11,9 @@ impl Log {
         (self.maker.is_zeroing() || self.compaction.is_stepping()) && self.may_compact()
     }
 
+    /// A large pass of compaction moves no record until it has its spare segments.
     pub(super) fn may_write_zeros(&self) -> bool {
-        self.share.has_background || self.needs_segment_soon()
+        self.share.has_background || self.needs_segment_soon() || self.compaction.is_large()
     }
 
     /// The compaction that appended records pay for never waits. It keeps the log within its bound, and its

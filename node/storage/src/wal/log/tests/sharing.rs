@@ -104,15 +104,18 @@ fn zeros_wait_for_the_place_unless_the_log_is_about_to_run_out() {
 
 #[test]
 fn a_log_that_never_gets_the_place_keeps_its_bound_under_load() {
-    let mut rig = Rig::made(SyncPolicy::Always);
-    rig.log.share = CROWDED;
-    for round in 0..20 {
-        rig.overwrite(100 * round + 1..100 * round + 101, 200);
-        let report = rig.log.report();
-        assert!(
-            report.bytes <= 2 * report.live_bytes + 4 * u64::from(SEGMENT_BYTES_MIN),
-            "{report:?}"
-        );
+    // The longer log is compacted several segments at a time.
+    for bytes in [1_000, 7_000] {
+        let mut rig = Rig::made(SyncPolicy::Always);
+        rig.log.share = CROWDED;
+        for stamp in 1..1_500 {
+            rig.put((stamp % 200) as u8, stamp, bytes).unwrap();
+            rig.rest(1);
+            rig.committed();
+            let report = rig.log.report();
+            let bound = 2 * report.live_bytes + 4 * u64::from(SEGMENT_BYTES_MIN);
+            assert!(stamp < 600 || report.bytes <= bound, "{stamp}: {report:?}");
+        }
     }
 }
 
