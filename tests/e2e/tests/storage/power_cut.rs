@@ -34,7 +34,7 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
         &["shards = 1", super::on_io_uring()],
         &["shards = 2", "io_driver = epoll"],
         &[
-            "shards = 1",
+            "shards = 4",
             "encryption_key = thirty-two-bytes-of-a-test-key-1",
         ],
     ];
