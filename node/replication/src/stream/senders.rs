@@ -162,7 +162,7 @@ impl Senders {
             record.head(),
             record.value.map_or(0, <[u8]>::len),
         );
-        if !self.stagger.has_writes {
+        if !std::mem::replace(&mut self.stagger.has_writes, true) && self.stagger.is_on {
             self.begin_turn(route, slot, at);
         }
         if !route.has_spare_target {
@@ -235,9 +235,12 @@ impl Senders {
     }
 
     fn flush_others(&mut self, kept: Option<PeerId>, outputs: &mut Outputs) {
-        for (id, core) in self.filled.extract_if(.., |(id, _)| Some(*id) != kept) {
-            self.peers[id.0 as usize].flush(core, outputs);
-        }
+        self.filled.retain(|&(id, core)| {
+            if Some(id) != kept {
+                self.peers[id.0 as usize].flush(core, outputs);
+            }
+            Some(id) == kept
+        });
     }
 
     /// The time at which the frames that wait have to be flushed.

@@ -26,11 +26,10 @@ impl Stagger {
         oldest: impl Fn(PeerId) -> Option<Duration>,
         now: Duration,
     ) {
-        self.has_writes = true;
         let former = self.waiting.take().map(|(peer, _)| peer);
         // Only a write in flight promises a next one. If a replica is slow, the others must not wait.
         let is_busy = |peer: &PeerId| oldest(*peer).is_some_and(|it| now < it + WAIT_MAX);
-        if self.is_on && targets.iter().all(is_busy) {
+        if targets.iter().all(is_busy) {
             let next = targets.iter().find(|it| Some(**it) != former);
             self.waiting = next.map(|peer| (*peer, now + WAIT_MAX));
         }
@@ -56,17 +55,12 @@ mod tests {
 
     #[test]
     fn replicas_take_turns_only_while_all_are_busy_and_none_is_slow() {
-        let (young, is_on) = (Some(WAIT_MAX / 2), true);
-        let stagger = &mut Stagger {
-            is_on,
-            ..Stagger::default()
-        };
+        let (young, stagger) = (Some(WAIT_MAX / 2), &mut Stagger::default());
         assert_eq!(
             [(); 3].map(|()| choose(stagger, [young; 2])),
             [Some(4), Some(7), Some(4)]
         );
         assert_eq!(choose(stagger, [young, None]), None);
         assert_eq!(choose(stagger, [young, Some(WAIT_MAX)]), None);
-        assert_eq!(choose(&mut Stagger::default(), [young; 2]), None);
     }
 }

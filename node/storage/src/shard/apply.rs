@@ -8,7 +8,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::in_flight::Write;
-use super::limit::{Cause, Intake};
+use super::limit::Cause;
 use super::replay::{end_replay, restore, restore_keeping};
 use super::replay_limit::{self, show_full};
 use super::standings::Standings;
@@ -116,7 +116,7 @@ impl Shard {
         now: Now,
     ) -> Result<Applied, WriteError> {
         let found = self.pending().find(probe, &record.key);
-        self.with_cause(self.cause_of(slot, Intake::Stream), |it| {
+        self.with_cause(Cause::Streamed(slot), |it| {
             it.apply_found(&found, record, Some(slot), now, (&mut 0, &mut 0))
         })
     }
@@ -184,7 +184,7 @@ impl Shard {
         slot: Slot,
         now: Now,
     ) -> Result<(), WriteError> {
-        self.with_cause(self.cause_of(slot, Intake::Stream), |it| {
+        self.with_cause(Cause::Streamed(slot), |it| {
             it.apply_group(&mut records, slot, now).map(drop)
         })
     }

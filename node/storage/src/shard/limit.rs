@@ -25,6 +25,8 @@ pub(super) enum Cause {
     NewSlot,
     /// An owner streams it to this host of its group.
     Stream,
+    /// An owner streams it for this slot. Only a full shard spends the time to look whether the slot is new here.
+    Streamed(Slot),
     /// A host of the slot's group lacks it, and counts for no majority until it has it.
     Repair,
 }
@@ -62,7 +64,7 @@ impl Shard {
             // No owner admits a write beyond this, so a new replica with the same limit can take its records.
             Cause::Move | Cause::NewSlot => limit.saturating_add(limit / 16),
             // A replica may need new records before it hears of the deletes that have made room for them.
-            Cause::Stream => limit.saturating_mul(2),
+            Cause::Stream | Cause::Streamed(_) => limit.saturating_mul(2),
             // The last writes that the owner has taken alone must still reach a majority.
             Cause::Repair => limit.saturating_mul(2).saturating_add(limit / 16),
         }
@@ -122,6 +124,10 @@ impl Shard {
         records: &[Record<'_>],
         cause: Cause,
     ) -> Result<(), PutError> {
+        let cause = match cause {
+            Cause::Streamed(slot) => self.cause_of(slot, Intake::Stream),
+            cause => cause,
+        };
         let (mut new_bytes, mut old_bytes) = (0, 0);
         for record in records {
             old_bytes += self.newest_bytes(&record.key).unwrap_or(0);

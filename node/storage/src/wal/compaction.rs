@@ -147,6 +147,11 @@ impl Compaction {
         self.pass.as_ref().is_some_and(is_large)
     }
 
+    /// The time without a pass pays for no work.
+    pub(super) const fn rest(&mut self, now: Duration) {
+        self.paid_until = now;
+    }
+
     /// Adds to the work that is due: by the bytes that callers have appended, and by time if that `counts`.
     pub(super) fn pay(&mut self, appended_bytes: u64, counts: bool, now: Duration) {
         let elapsed = now.saturating_sub(self.paid_until) * u32::from(counts);

@@ -494,11 +494,12 @@ impl Log {
         }
         self.begin_compaction(records);
         let paid_bytes = std::mem::take(&mut self.unpaid_bytes);
-        self.compaction
-            .pay(paid_bytes, self.may_compact_by_time(), now.mono);
         if !self.compaction.is_active() {
+            self.compaction.rest(now.mono);
             return repeated;
         }
+        self.compaction
+            .pay(paid_bytes, self.may_compact_by_time(), now.mono);
         let mut compaction = std::mem::take(&mut self.compaction);
         let is_large = compaction.is_large();
         let is_over = compaction.step(store, now.wall_ms, |store, record| {

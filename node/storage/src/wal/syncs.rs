@@ -56,6 +56,12 @@ impl Syncs {
         self.is_settled
     }
 
+    /// Whether no file needs a sync, as with `fsync = always`.
+    #[inline]
+    pub(super) fn is_idle(&self) -> bool {
+        self.dirty.is_empty() && self.round.is_none()
+    }
+
     /// Notes that a file was written.
     pub(super) fn note(&mut self, segment: SegmentNumber) {
         if self.dirty.last() != Some(&segment) {
@@ -69,8 +75,8 @@ impl Syncs {
 
     /// The time when the next round is due.
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
-        let is_idle = self.round.is_none() && !self.dirty.is_empty();
-        is_idle.then(|| Some(self.last + self.interval?))?
+        let waits = self.round.is_none() && !self.dirty.is_empty();
+        waits.then(|| Some(self.last + self.interval?))?
     }
 
     /// The next sync, of the current round or of one that is due. `written` is the lsn of the last

@@ -23,6 +23,7 @@ impl Log {
     }
 
     /// The time of the next step of compaction, or of the next request for the place.
+    #[inline]
     pub(super) fn background_timeout(&self) -> Option<Duration> {
         if self.share.has_background {
             return self.compaction.poll_timeout();

@@ -33,17 +33,26 @@ impl Urgency {
 
 impl Log {
     /// Sets the number of segments in the reserve.
+    #[inline]
     pub(super) fn plan_reserve(&mut self) {
-        // At most a quarter of the room that `wal_space_percent` leaves beside the live records.
-        let percent = u64::from(self.config.space_percent.saturating_sub(100));
-        let bytes = (self.live_bytes / 400 * percent).min(RESERVE_BYTES);
         self.reserve = match self.needs_reserve() {
-            true => (bytes / self.segment_bytes()).max(1) as usize,
+            true => self.reserve_segments(),
             false => 0,
         };
         if self.is_full() && self.spares.get(self.reserve).is_some_and(|it| it.is_made) {
             self.reopen();
         }
+    }
+
+    /// At most a quarter of the room that `wal_space_percent` leaves beside the live records.
+    fn reserve_segments(&self) -> usize {
+        // This spares segments of the usual length two divisions in each turn.
+        if self.segment_bytes() >= RESERVE_BYTES {
+            return 1;
+        }
+        let percent = u64::from(self.config.space_percent.saturating_sub(100));
+        let bytes = (self.live_bytes / 400 * percent).min(RESERVE_BYTES);
+        (bytes / self.segment_bytes()).max(1) as usize
     }
 
     /// The reserve has shrunk, so the log can do without the segment for which the disk has no room.
@@ -59,6 +68,7 @@ impl Log {
         }
     }
 
+    #[inline]
     fn needs_reserve(&self) -> bool {
         let (live_bytes, segment_bytes) = (self.live_bytes, self.segment_bytes());
         // A start prepares no more than it needs, and the smallest stores fit into the last segment.

@@ -29,10 +29,16 @@ impl Log {
     /// Starts to compact the oldest segments when the size of the sealed segments is more than
     /// halfway between that of the live records and the bound, or later in a small store.
     /// `records` is the number of records in the store.
+    #[inline]
     pub(super) fn begin_compaction(&mut self, records: u64) {
-        if self.compaction.is_active() || self.is_last_named() {
-            return;
+        let has_waste = self.sealed_bytes > self.live_bytes || self.is_full();
+        if has_waste && !self.compaction.is_active() && !self.is_last_named() {
+            self.begin_pass(records);
         }
+    }
+
+    #[inline(never)]
+    fn begin_pass(&mut self, records: u64) {
         let is_warranted =
             self.sealed_bytes > self.warranted_bytes() && !self.may_wait() && !self.is_futile();
         if !is_warranted && !self.is_needed_for_deletes() {

@@ -356,6 +356,9 @@ impl Log {
     }
 
     pub(super) fn poll_sync(&mut self, id: JobId) -> Option<DiskOp> {
+        if self.syncs.is_idle() {
+            return None;
+        }
         let is_unsynced = |lsn| lsn > self.durable && lsn <= self.written;
         let is_wanted = self.compaction.wanted().is_some_and(is_unsynced)
             || self.demands.awaited.is_some_and(is_unsynced)
