@@ -1,5 +1,6 @@
 //! The faults of network, disks, clocks and cores that a driver can inject.
 
+use engine::core::Core;
 use std::time::Duration;
 
 use storage::wal::names::FileName;
@@ -135,7 +136,7 @@ impl World {
     /// The memory of the records on those cores of a node that have read their logs.
     pub(super) fn memory_used(&self, node: usize) -> u64 {
         let cores = (0..self.setup.cores).filter_map(|core| self.core(node, core));
-        let shards = cores.map(|it| it.shard()).filter(|it| it.is_serving());
+        let shards = cores.map(Core::shard).filter(|it| it.is_serving());
         shards.map(|it| it.memory().bytes_used).sum()
     }
 
