@@ -8,6 +8,7 @@ use harness::deadline::{self, secs};
 use harness::endpoint;
 use harness::hosts::Hosts;
 use harness::resp::{Client, Pipeline};
+use harness::serve::Serve;
 use harness::volume::{self, Model, Volume};
 use rustix::process::Signal;
 
@@ -45,7 +46,7 @@ fn a_compaction_a_repair_a_backup_and_a_restart_under_load_do_not_look_like_a_ha
             tally.wrong,
             tally.errors
         );
-        for log in hosts.running.values().map(|it| it.log()) {
+        for log in hosts.running.values().map(Serve::log) {
             let said = log
                 .lines()
                 .find(|it| DISK_WARNINGS.iter().any(|words| it.contains(words)));
