@@ -40,6 +40,23 @@ impl Budget {
         }
     }
 
+    /// A budget of so many steps, which reads no clock.
+    pub(super) const fn of_steps(steps_max: usize) -> Self {
+        Self {
+            stopwatch: None,
+            start: Duration::ZERO,
+            limit: None,
+            steps: 0,
+            steps_max: steps_max as u64,
+            due: steps_max as u64,
+            excused: Duration::ZERO,
+        }
+    }
+
+    pub(super) const fn steps(&self) -> usize {
+        self.steps as usize
+    }
+
     /// Raises the limit on steps to those that take about this time.
     pub fn allow(&mut self, time: Duration) {
         self.steps_max = self.steps_max.max(time.as_nanos() as u64 / STEP_NS);
@@ -69,9 +86,17 @@ impl Budget {
         if self.steps + steps as u64 >= self.due {
             self.afford(steps)?;
             self.due = self.steps + steps as u64 + STEPS_PER_CHECK;
+            if self.limit.is_none() {
+                self.due = self.due.min(self.steps_max);
+            }
         }
         self.steps += steps as u64;
         Ok(())
+    }
+
+    /// Takes back steps that were spent.
+    pub(super) const fn refund(&mut self, steps: usize) {
+        self.steps -= steps as u64;
     }
 
     /// Counts a pass over members that have so many bytes together.

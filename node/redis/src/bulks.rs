@@ -37,8 +37,25 @@ impl<'a> Iterator for Bulks<'a> {
 }
 
 /// The item whose bytes after the `$` begin `rest`, and the bytes after it.
-#[inline]
-pub(super) fn split(mut rest: &[u8]) -> Option<(&[u8], &[u8])> {
+#[inline(always)]
+pub(super) fn split(rest: &[u8]) -> Option<(&[u8], &[u8])> {
+    // Most lengths have one or two digits.
+    let (length, rest) = match rest {
+        [ones @ b'0'..=b'9', b'\r', b'\n', rest @ ..] => (usize::from(ones - b'0'), rest),
+        [
+            tens @ b'0'..=b'9',
+            ones @ b'0'..=b'9',
+            b'\r',
+            b'\n',
+            rest @ ..,
+        ] => (usize::from((tens - b'0') * 10 + (ones - b'0')), rest),
+        _ => split_length(rest)?,
+    };
+    let (item, rest) = rest.split_at_checked(length)?;
+    Some((item, rest.strip_prefix(b"\r\n")?))
+}
+
+fn split_length(mut rest: &[u8]) -> Option<(usize, &[u8])> {
     let mut length = 0usize;
     while let [digit @ b'0'..=b'9', later @ ..] = rest {
         (length, rest) = (
@@ -48,8 +65,7 @@ pub(super) fn split(mut rest: &[u8]) -> Option<(&[u8], &[u8])> {
             later,
         );
     }
-    let (item, rest) = rest.strip_prefix(b"\r\n")?.split_at_checked(length)?;
-    Some((item, rest.strip_prefix(b"\r\n")?))
+    Some((length, rest.strip_prefix(b"\r\n")?))
 }
 
 /// The list of these items.
@@ -62,6 +78,21 @@ pub fn pack<'a>(items: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
 /// Adds items to a list.
 pub fn extend<'a>(out: &mut Vec<u8>, items: impl IntoIterator<Item = &'a [u8]>) {
     items.into_iter().for_each(|item| reply::bulk(out, item));
+}
+
+/// Adds one item, which is itself the list of these items.
+pub(super) fn nest(out: &mut Vec<u8>, items: &[&[u8]]) {
+    let bytes = items.iter().map(|it| encoded_bytes(it.len())).sum();
+    reply::bulk_with(out, bytes, |out| extend(out, items.iter().copied()));
+}
+
+/// The length of an item with so many bytes of content.
+#[inline]
+pub(super) const fn encoded_bytes(content: usize) -> usize {
+    match content.checked_ilog10() {
+        Some(further_digits) => BULK_BYTES_MIN + further_digits as usize + content,
+        None => BULK_BYTES_MIN,
+    }
 }
 
 /// The number in an item of eight bytes, little-endian; otherwise 0.

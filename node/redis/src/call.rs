@@ -1,5 +1,6 @@
 //! One command of a program, with its access to the view.
 
+use proto::key::ALL_DATABASES;
 use proto::message::{Change, Returned};
 use storage::patched::Patched;
 
@@ -8,6 +9,7 @@ use super::args::{Args, wrong_count};
 use super::budget::BYTES_PER_STEP;
 use super::change;
 use super::collection::Collection;
+use super::lookup::Lookup;
 use super::packed::Type;
 use super::reply::{self, Reply, Shape, WRONG_TYPE};
 use super::simple::{Simple, increment};
@@ -32,6 +34,22 @@ pub struct Mode {
     pub is_resp3: bool,
     /// Whether the client's role allows writes.
     pub may_write: bool,
+}
+
+impl Mode {
+    pub(super) fn encode(self) -> [u8; 3] {
+        [self.database, self.is_resp3.into(), self.may_write.into()]
+    }
+
+    /// The mode of a command in a program, which `may_write` or not.
+    pub(super) fn decode(bytes: &[u8], may_write: bool) -> Self {
+        let [database, is_resp3, writes] = bytes.try_into().unwrap_or_default();
+        Self {
+            database: database % ALL_DATABASES,
+            is_resp3: is_resp3 != 0,
+            may_write: writes != 0 && may_write,
+        }
+    }
 }
 
 pub(super) enum Fault {
@@ -107,9 +125,15 @@ pub(super) fn finish(
             reply::error(out, &text);
         }
     }
-    let bytes = out.len() + words.iter().map(|it| it.len()).sum::<usize>();
     view.budget
-        .spend(COMMAND_STEPS + words.len() * WORD_STEPS + bytes / BYTES_PER_STEP)
+        .spend(steps_of(words) + out.len() / BYTES_PER_STEP)
+}
+
+/// The work of a command for its words.
+#[inline]
+pub(super) fn steps_of(words: &[&[u8]]) -> usize {
+    let bytes: usize = words.iter().map(|it| it.len()).sum();
+    COMMAND_STEPS + words.len() * WORD_STEPS + bytes / BYTES_PER_STEP
 }
 
 #[cold]
@@ -188,6 +212,18 @@ impl<'s> Call<'_, 's> {
         Ok((found.ok_or(WRONG_TYPE)?, &mut self.out))
     }
 
+    /// The same for the first key of a command that makes so many `passes` over its members, or fewer.
+    #[inline]
+    pub(super) fn look_up(
+        &mut self,
+        of: Type,
+        passes: usize,
+    ) -> Result<(Lookup<'_>, &mut Vec<u8>), Fault> {
+        let key = (self.mode.database, self.args.word(1));
+        let found = self.view.look_up(key, of, passes)?;
+        Ok((found.ok_or(WRONG_TYPE)?, &mut self.out))
+    }
+
     pub(super) fn count(&mut self, count: impl TryInto<i64>) -> Done {
         reply::integer(&mut self.out, count.try_into().unwrap_or(i64::MAX));
         Ok(())
@@ -207,18 +243,15 @@ impl<'s> Call<'_, 's> {
             self.args.wall_ms,
             &mut self.out,
         );
-        let item = self.view.item(self.mode.database, self.args.word(index))?;
-        match &item.data {
+        match self.view.see(self.mode.database, self.args.word(index))? {
             None => reply.write_absent(out),
-            Some(Data::String(value)) if shape == Shape::Length => {
-                reply::integer(out, value.len() as i64);
+            Some(it) if it.of != Type::String => {
+                reply.write_collection(it.of, it.expiry_ms, wall_ms, out);
             }
-            Some(Data::String(value)) => {
-                let shown = if reply.has_value() { value.len() } else { 0 };
-                reply.write_found(&value.get().read(0..shown), item.expiry_ms, wall_ms, out);
-            }
-            Some(Data::Collection(it)) => {
-                reply.write_collection(it.of(), item.expiry_ms, wall_ms, out);
+            Some(it) if shape == Shape::Length => reply::integer(out, it.value.len() as i64),
+            Some(it) => {
+                let shown = if reply.has_value() { it.value.len() } else { 0 };
+                reply.write_found(&it.value.read(0..shown), it.expiry_ms, wall_ms, out);
             }
         }
         Ok(self.view.reply_limit().check(out.len())?)

@@ -21,6 +21,8 @@ pub(crate) struct Collection<'a> {
     pub(super) visits: usize,
     /// The number of fields that have changed their length in place.
     splices: usize,
+    /// The passes over its entries that reads have made instead of opening it.
+    pub(super) passes: usize,
     /// The buffer for a new entry.
     entry: Vec<u8>,
 }
@@ -35,6 +37,7 @@ impl<'a> Collection<'a> {
             defers_ranks: false,
             visits: 0,
             splices: 0,
+            passes: 0,
             entry: Vec::new(),
         }
     }

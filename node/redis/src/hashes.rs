@@ -59,28 +59,28 @@ pub(super) fn hincrbyfloat(call: &mut Call<'_, '_>) -> Done {
 
 pub(super) fn hgetall(call: &mut Call<'_, '_>) -> Done {
     let is_resp3 = call.mode.is_resp3;
-    let (fields, out) = call.show(1, Hash)?;
+    let (fields, out) = call.look_up(Hash, 2)?;
     reply::map(out, fields.len(), is_resp3);
-    bulks::extend(out, fields.iter().flatten());
+    fields.for_each(|pair| bulks::extend(out, pair));
     Ok(())
 }
 
 /// HKEYS and HVALS.
 pub(super) fn column<const AT: usize>(call: &mut Call<'_, '_>) -> Done {
-    let (fields, out) = call.show(1, Hash)?;
+    let (fields, out) = call.look_up(Hash, 2)?;
     reply::array(out, fields.len());
-    bulks::extend(out, fields.iter().map(|pair| pair[AT]));
+    fields.for_each(|pair| reply::bulk(out, pair[AT]));
     Ok(())
 }
 
 pub(super) fn hexists(call: &mut Call<'_, '_>) -> Done {
     let field = call.args.word(2);
-    let exists = call.collection(1, Hash)?.get(field).is_some();
+    let exists = call.look_up(Hash, 1)?.0.get(field).is_some();
     call.count(exists)
 }
 
 pub(super) fn hstrlen(call: &mut Call<'_, '_>) -> Done {
     let field = call.args.word(2);
-    let bytes = call.collection(1, Hash)?.get(field).map_or(0, <[u8]>::len);
+    let bytes = call.look_up(Hash, 1)?.0.get(field).map_or(0, <[u8]>::len);
     call.count(bytes)
 }

@@ -6,7 +6,7 @@ use proto::label::{self, Kind};
 use proto::message::Failed;
 use proto::payload::Payload;
 use proto::version::Version;
-use storage::patched::PatchedRecord;
+use storage::patched::{Patched, PatchedRecord};
 use storage::store::Probe;
 use storage::store::delta::BASE_BYTES_MIN;
 use storage::store::record::HEAD_BYTES;
@@ -39,6 +39,25 @@ pub(super) enum Data<'s> {
     Collection(Collection<'s>),
 }
 
+/// A value that a command only reads.
+#[derive(Clone, Copy)]
+pub(super) struct Seen<'a> {
+    pub(super) of: Type,
+    pub(super) value: Patched<'a>,
+    pub(super) expiry_ms: u64,
+}
+
+impl<'a> Seen<'a> {
+    #[inline(always)]
+    pub(super) fn of(record: PatchedRecord<'a>) -> Self {
+        Self {
+            of: Type::of(record.kind, record.value.entry_at(0)),
+            value: record.value,
+            expiry_ms: record.expiry_ms,
+        }
+    }
+}
+
 /// A write of a program; a delete if it has no value.
 pub struct Write {
     #[doc(hidden)]
@@ -68,6 +87,14 @@ impl<'s> Item<'s> {
             name: None,
             counted_bytes: 0,
         }
+    }
+
+    pub(super) fn see(&self) -> Option<Seen<'_>> {
+        self.data.as_ref().map(|data| Seen {
+            of: data.of(),
+            value: data.bytes().get(),
+            expiry_ms: self.expiry_ms,
+        })
     }
 
     /// The length of its value when that is written whole.

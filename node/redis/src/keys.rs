@@ -14,10 +14,11 @@ pub(super) fn del(call: &mut Call<'_, '_>) -> Done {
 }
 
 pub(super) fn exists(call: &mut Call<'_, '_>) -> Done {
-    let mut count = 0;
-    for index in 1..call.args.words.len() {
-        count += usize::from(call.item(index)?.data.is_some());
-    }
+    let (names, mut count) = (&call.args.words[1..], 0);
+    call.view.see_each(call.mode.database, names, |found| {
+        count += usize::from(found.is_some());
+        Ok(())
+    })?;
     call.count(count)
 }
 

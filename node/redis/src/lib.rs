@@ -3,7 +3,8 @@
 //! A gateway turns a [`simple`] command, such as GET or INCR, into one request. It sends all other
 //! commands, scripts and transactions to the owner as a [`program::Program`]. There a
 //! [`runner::Runner`] executes the program against a [`view::View`] of one slot. The view collects the
-//! writes and changes no record, so the owner can commit all of them or none.
+//! writes and changes no record, so the owner can commit all of them or none. A [`query::Query`] is the fast path of
+//! a single command that reads short values.
 //!
 //! ```
 //! use std::time::Duration;
@@ -55,11 +56,13 @@ pub(crate) mod item;
 mod keys;
 mod listing;
 mod lists;
+mod lookup;
 pub mod lua;
 mod members;
 pub mod outcome;
 pub mod packed;
 pub mod program;
+pub mod query;
 mod ranges;
 pub mod reply;
 pub mod runner;

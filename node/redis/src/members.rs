@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::abort::Abort;
 use super::args::SYNTAX;
-use super::budget::Budget;
 use super::bulks::BULK_BYTES_MIN;
 use super::call::{Call, Done};
 use super::packed::{Pair, Type, score};
@@ -38,7 +36,7 @@ impl Listing {
 }
 
 pub(super) fn count(call: &mut Call<'_, '_>, of: Type) -> Done {
-    let count = call.collection(1, of)?.len();
+    let count = call.look_up(of, 1)?.0.len();
     call.count(count)
 }
 
@@ -51,12 +49,12 @@ pub(super) fn remove(call: &mut Call<'_, '_>, of: Type) -> Done {
 /// For each member in the command, its value or score, or in a set whether it is there.
 pub(super) fn get(call: &mut Call<'_, '_>, of: Type) -> Done {
     let (args, is_resp3, limit) = (call.args, call.mode.is_resp3, call.view.reply_limit());
-    let (collection, out) = call.show(1, of)?;
-    for found in collection.get_all(&args.words[2..], |it| it) {
-        write_value(out, of, found.map(|it| it.1), is_resp3);
-        limit.check(out.len())?;
-    }
-    Ok(())
+    let members = &args.words[2..];
+    let (collection, out) = call.look_up(of, members.len())?;
+    collection.get_each(members, |value| {
+        write_value(out, of, value, is_resp3);
+        Ok(limit.check(out.len())?)
+    })
 }
 
 /// The same as an array.
@@ -161,6 +159,12 @@ pub(super) fn scan(call: &mut Call<'_, '_>, of: Type) -> Done {
         }
     }
     let place = call.view.touch(call.mode.database, args.word(1))?;
+    // A single member can be long enough to exceed the budget. For a query, any member can.
+    let short_bytes = if call.view.is_query {
+        0
+    } else {
+        LONG_MEMBER_BYTES
+    };
     let ((opened, budget), out) = (call.view.opened(&[place]), &mut call.out);
     let (pairs, next) = match count.filter(|_| opened[0].len() > UNPAGED_MAX) {
         Some(count) => {
@@ -172,23 +176,18 @@ pub(super) fn scan(call: &mut Call<'_, '_>, of: Type) -> Done {
     budget.visit(pairs.len(), 0)?;
     let mut found = Vec::with_capacity(pairs.len());
     for pair in pairs {
-        found.extend(matches(&pattern, pair[0], budget)?.then_some(pair));
+        if pair[0].len() > short_bytes {
+            budget.afford(glob::steps_max(&pattern, pair[0].len()))?;
+        }
+        let mut steps = 0;
+        found.extend(glob::matches_counting(&pattern, pair[0], &mut steps).then_some(pair));
+        budget.spend(steps)?;
     }
     reply::array(out, 2);
     reply::bulk(out, itoa::Buffer::new().format(next).as_bytes());
     listing.begin(out, found.len());
     found.into_iter().for_each(|pair| listing.add(out, pair));
     Ok(())
-}
-
-fn matches(pattern: &[u8], member: &[u8], budget: &mut Budget) -> Result<bool, Abort> {
-    // A single member can be long enough to exceed the budget.
-    if member.len() > LONG_MEMBER_BYTES {
-        budget.afford(glob::steps_max(pattern, member.len()))?;
-    }
-    let mut steps = 0;
-    let is_match = glob::matches_counting(pattern, member, &mut steps);
-    budget.spend(steps).map(|()| is_match)
 }
 
 fn write_value(out: &mut Vec<u8>, of: Type, value: Option<&[u8]>, is_resp3: bool) {

@@ -41,6 +41,7 @@ pub type Pair<'a> = [&'a [u8]; 2];
 
 impl Type {
     /// The type of a stored value.
+    #[inline]
     #[must_use]
     pub fn of(kind: Kind, value: &[u8]) -> Self {
         match Payload::of(kind, value) {
@@ -123,7 +124,7 @@ impl Type {
     }
 
     /// The entry at the start of `bytes`, dead or not.
-    #[inline]
+    #[inline(always)]
     pub(super) fn entry(self, bytes: &[u8]) -> Option<Entry<'_>> {
         let (b'$' | &DEAD, rest) = bytes.split_first()? else {
             return None;

@@ -12,7 +12,9 @@ use std::sync::Arc;
 
 use proto::key::Key;
 use proto::limits::program_bytes_max;
-use proto::message::{Answer, Change, Edit, Request};
+use proto::message::{Answer, Change, Changed, Edit, Request, Route};
+use proto::version::Version;
+use smallvec::SmallVec;
 
 use super::bulks::{self, Bulks};
 pub use super::call::Mode;
@@ -34,13 +36,24 @@ impl Program {
     /// Adds a command.
     pub fn push(&mut self, mode: Mode, words: &[&[u8]]) {
         self.may_write |= mode.may_write;
-        bulks::extend(
-            &mut self.commands,
-            [
-                &[mode.database, mode.is_resp3.into(), mode.may_write.into()][..],
-                &bulks::pack(words.iter().copied()),
-            ],
-        );
+        // Most programs then need no further memory.
+        self.commands.reserve(USUAL_BYTES);
+        encode_command(&mut self.commands, mode, words);
+    }
+
+    /// The request of a program with only this command. It equals that of [`Program::request_within`], and takes
+    /// one allocation.
+    #[inline]
+    #[doc(hidden)]
+    pub fn of_command(
+        (mode, words): (Mode, &[&[u8]]),
+        key: Key,
+        value_max: usize,
+    ) -> Result<Request<Vec<u8>>, String> {
+        let mut operand = Vec::with_capacity(USUAL_BYTES);
+        operand.extend_from_slice(NO_WATCHES_OR_SCRIPTS);
+        encode_command(&mut operand, mode, words);
+        call(key, mode.may_write, operand, value_max)
     }
 
     /// Asks for a token that tells whether this key changes.
@@ -55,29 +68,40 @@ impl Program {
 
     /// The same in a ring with this `value_max`.
     pub fn request_within(&self, key: Key, value_max: usize) -> Result<Request<Vec<u8>>, String> {
-        let bytes_max = program_bytes_max(value_max);
-        let scripts = bulks::pack(
-            self.scripts
-                .iter()
-                .flat_map(|(hash, source)| [hash.as_bytes(), source]),
-        );
-        let mut operand = bulks::pack([&self.watches[..], &scripts]);
-        operand.extend(&self.commands);
-        if operand.len() > bytes_max {
-            return Err(format!(
-                "ERR the commands of one step on a slot have at most {bytes_max} bytes: split them; nothing was changed"
-            ));
-        }
-        Ok(Request::call(
-            key,
-            if self.may_write {
-                Edit::Run
-            } else {
-                Edit::Query
-            },
-            operand,
-        ))
+        let scripts = self.scripts.iter();
+        let scripts = scripts.flat_map(|(hash, source)| [hash.as_bytes(), source]);
+        let scripts = SmallVec::<[_; 2]>::from_iter(scripts);
+        let script_bytes: usize = scripts.iter().map(|it| it.len()).sum();
+        let bytes = self.watches.len() + script_bytes + self.commands.len();
+        let mut operand = Vec::with_capacity(bytes + HEADS_BYTES);
+        reply::bulk(&mut operand, &self.watches);
+        bulks::nest(&mut operand, &scripts);
+        operand.extend_from_slice(&self.commands);
+        call(key, self.may_write, operand, value_max)
     }
+}
+
+#[inline]
+fn encode_command(out: &mut Vec<u8>, mode: Mode, words: &[&[u8]]) {
+    reply::bulk(out, &mode.encode());
+    bulks::nest(out, words);
+}
+
+#[inline]
+fn call(
+    key: Key,
+    may_write: bool,
+    program: Vec<u8>,
+    value_max: usize,
+) -> Result<Request<Vec<u8>>, String> {
+    let bytes_max = program_bytes_max(value_max);
+    if program.len() > bytes_max {
+        return Err(format!(
+            "ERR the commands of one step on a slot have at most {bytes_max} bytes: split them; nothing was changed"
+        ));
+    }
+    let edit = if may_write { Edit::Run } else { Edit::Query };
+    Ok(Request::call(key, edit, program))
 }
 
 /// Asks how many other hosts have the writes of a key's slot up to a number. The answer has the
@@ -100,6 +124,18 @@ pub fn first_command(program: &[u8]) -> &'static str {
         Some(name) => super::table::find(name).map_or("eval", |it| it.name),
         None => "watch",
     }
+}
+
+/// The mode and the words of the command in an encoded program that has nothing else. The mode allows no write.
+#[inline]
+#[doc(hidden)]
+pub fn only_command(program: &[u8]) -> Option<(Mode, Bulks<'_>)> {
+    let mut command = Bulks(program.strip_prefix(NO_WATCHES_OR_SCRIPTS)?);
+    let (mode, words) = (command.next()?, command.next()?);
+    command
+        .0
+        .is_empty()
+        .then(|| (Mode::decode(mode, false), Bulks(words)))
 }
 
 /// The meaning of a request that [`Request::call`] has made.
@@ -150,6 +186,21 @@ impl Outcome {
         Bulks(bytes).next() == Some(b"conflict")
     }
 
+    /// The answer that carries an encoded outcome, or the result of another call.
+    #[inline]
+    #[doc(hidden)]
+    pub fn answer<V>(bytes: V) -> Answer<V> {
+        Answer::Changed(Changed {
+            is_applied: true,
+            version: Version::default(),
+            expiry_ms: 0,
+            value_bytes: 0,
+            hosts: 1,
+            route: Route::default(),
+            value: Some(bytes),
+        })
+    }
+
     /// The outcome in the answer to a program.
     #[must_use]
     pub fn of(answer: &Answer<&[u8]>) -> Self {
@@ -169,6 +220,33 @@ impl Outcome {
             Self::Failed(text) => reply::error(out, text),
             _ => reply::error(out, MALFORMED),
         }
+    }
+
+    /// Like [`Outcome::write`], for an encoded outcome.
+    #[inline]
+    pub(super) fn write_encoded(bytes: &[u8], out: &mut Vec<u8>) {
+        match Self::plain_replies(bytes).and_then(|mut it| it.next()) {
+            Some(reply) => out.extend_from_slice(reply),
+            None => Self::decode(bytes).write(out),
+        }
+    }
+
+    /// The replies in an encoded outcome, if the program has run and has no messages to publish.
+    #[inline]
+    #[doc(hidden)]
+    pub fn plain_replies(bytes: &[u8]) -> Option<Bulks<'_>> {
+        let [messages, replies] = Bulks(bytes.strip_prefix(DONE)?).array();
+        let is_plain = Bulks(messages).all(<[u8]>::is_empty);
+        is_plain.then_some(Bulks(replies))
+    }
+
+    /// Adds the encoded outcome of a program whose only command has this reply, and no messages.
+    #[inline]
+    #[doc(hidden)]
+    pub fn encode_reply(reply: &[u8], out: &mut Vec<u8>) {
+        out.extend_from_slice(DONE);
+        bulks::nest(out, &[&[]]);
+        bulks::nest(out, &[reply]);
     }
 
     /// The key of another slot that has ended a program.
@@ -202,9 +280,9 @@ impl Outcome {
     }
 
     pub(super) fn encode_done(replies: &[u8], messages: &[u8]) -> Vec<u8> {
-        // `reply::bulk` reserves room for the longest head.
-        let mut out = Vec::with_capacity(replies.len() + messages.len() + 64);
-        bulks::extend(&mut out, [&b"done"[..], messages, replies]);
+        let mut out = Vec::with_capacity(replies.len() + messages.len() + HEADS_BYTES);
+        out.extend_from_slice(DONE);
+        bulks::extend(&mut out, [messages, replies]);
         out
     }
 
@@ -232,4 +310,11 @@ impl Outcome {
 
 /// Marks a [`Call::Wait`]. No list of watches has these bytes.
 const COPIES: &[u8] = b"copies";
+/// The start of a program that has only commands on keys.
+const NO_WATCHES_OR_SCRIPTS: &[u8] = b"$0\r\n\r\n$0\r\n\r\n";
+/// The status of [`Outcome::Done`], as an item.
+const DONE: &[u8] = b"$4\r\ndone\r\n";
+/// The heads of the items of a program or an outcome, with the room that [`reply::bulk`] reserves.
+const HEADS_BYTES: usize = 96;
+const USUAL_BYTES: usize = 256;
 const MALFORMED: &str = "TIMEOUT the answer of the owner is malformed";

@@ -133,7 +133,7 @@ impl Reply {
                 out.extend_from_slice(value);
                 out.extend_from_slice(END);
             }
-            (Shape::Program, Some(bytes)) => Outcome::decode(bytes).write(out),
+            (Shape::Program, Some(bytes)) => Outcome::write_encoded(bytes, out),
             (Shape::Length, _) => integer(out, i64::from(changed.value_bytes)),
             (Shape::Done, _) if changed.is_applied => ok(out),
             (Shape::Done, _) => nil(out, self.is_resp3),
@@ -214,8 +214,16 @@ pub fn integer(out: &mut Vec<u8>, number: i64) {
 /// Any bytes.
 #[inline]
 pub fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
-    out.reserve(bytes.len() + HEAD_BYTES_MAX);
-    match u8::try_from(bytes.len()) {
+    bulk_with(out, bytes.len(), |out| out.extend_from_slice(bytes));
+}
+
+/// The same for so many bytes, which `write` adds.
+#[inline(always)]
+pub(super) fn bulk_with(out: &mut Vec<u8>, bytes: usize, write: impl FnOnce(&mut Vec<u8>)) {
+    // The room for a further head lets a nested string do without a second allocation.
+    out.reserve(bytes + 2 * HEAD_BYTES_MAX);
+    match u8::try_from(bytes) {
+        Ok(length @ ..10) => out.extend_from_slice(&[b'$', b'0' + length, b'\r', b'\n']),
         // Many values have a length of two digits.
         Ok(length @ 10..100) => {
             let (tens, ones) = (b'0' + length / 10, b'0' + length % 10);
@@ -223,10 +231,10 @@ pub fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
         }
         _ => {
             out.push(b'$');
-            digits(out, bytes.len() as u64);
+            digits(out, bytes as u64);
         }
     }
-    out.extend_from_slice(bytes);
+    write(out);
     out.extend_from_slice(END);
 }
 

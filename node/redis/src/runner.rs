@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use proto::key::{ALL_DATABASES, Key};
+use proto::key::Key;
 use smallvec::SmallVec;
 
 use super::abort::Abort;
@@ -52,7 +52,7 @@ impl Runner {
                 return Ok(Outcome::Conflict.encode());
             }
             for [mode, words] in program.groups() {
-                self.command(decode_mode(mode, may_write), words, scripts, view)?;
+                self.command(Mode::decode(mode, may_write), words, scripts, view)?;
             }
             Ok(Outcome::encode_done(&self.replies, &self.messages))
         });
@@ -119,15 +119,6 @@ impl Runner {
         reply::bulk(&mut self.messages, &self.published);
         view.reply_limit()
             .check(self.replies.len() + self.messages.len())
-    }
-}
-
-fn decode_mode(bytes: &[u8], may_write: bool) -> Mode {
-    let [database, is_resp3, writes] = bytes.try_into().unwrap_or_default();
-    Mode {
-        database: database % ALL_DATABASES,
-        is_resp3: is_resp3 != 0,
-        may_write: writes != 0 && may_write,
     }
 }
 

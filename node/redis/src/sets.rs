@@ -17,8 +17,9 @@ pub(super) fn sadd(call: &mut Call<'_, '_>) -> Done {
 
 pub(super) fn smembers(call: &mut Call<'_, '_>) -> Done {
     let is_resp3 = call.mode.is_resp3;
-    let (set, out) = call.show(1, Set)?;
-    write(out, set.iter().map(|it| it[0]).collect(), is_resp3);
+    let ((set, out), mut members) = (call.look_up(Set, 1)?, Vec::new());
+    set.for_each(|[member, _]| members.push(member));
+    write(out, members, is_resp3);
     Ok(())
 }
 

@@ -3,26 +3,24 @@
 use std::ops::Range;
 
 use super::call::{Call, Done};
+use super::packed::Type;
 use super::reply;
 use super::view::Data;
 
 pub(super) fn mget(call: &mut Call<'_, '_>) -> Done {
-    let (mut places, mut bytes) = (Vec::new(), 0);
-    for name in &call.args.words[1..] {
-        let place = call.view.touch(call.mode.database, name)?;
-        if let Some(Data::String(value)) = &call.view.item_at(place).data {
-            bytes += value.len();
+    let (names, mode, limit) = (&call.args.words[1..], call.mode, call.view.reply_limit());
+    let out = &mut call.out;
+    reply::array(out, names.len());
+    call.view.see_each(mode.database, names, |found| {
+        match found.filter(|it| it.of == Type::String) {
+            Some(it) => {
+                limit.check(out.len() + it.value.len())?;
+                reply::bulk(out, &it.value.whole());
+            }
+            None => reply::nil(out, mode.is_resp3),
         }
-        call.view.reply_limit().check(bytes)?;
-        places.push(place);
-    }
-    reply::array(&mut call.out, places.len());
-    for place in places {
-        match &call.view.item_at(place).data {
-            Some(Data::String(value)) => reply::bulk(&mut call.out, &value.get().whole()),
-            _ => reply::nil(&mut call.out, call.mode.is_resp3),
-        }
-    }
+        Ok(())
+    })?;
     Ok(())
 }
 
@@ -53,7 +51,8 @@ fn set_all(call: &mut Call<'_, '_>) -> Done {
 }
 
 pub(super) fn getrange(call: &mut Call<'_, '_>) -> Done {
-    let (first, last, mut out) = (call.args.number(2)?, call.args.number(3)?, Vec::new());
+    let (first, last) = (call.args.number(2)?, call.args.number(3)?);
+    let mut out = std::mem::take(&mut call.out);
     let value = call
         .string(1)?
         .filter(|_| !is_reversed(first, last))

@@ -45,6 +45,13 @@ impl KeyCommand {
         self.needs_format_5
     }
 
+    /// Whether it is one read or one change of its key.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn is_simple(&self) -> bool {
+        matches!(self.run, Run::Simple(_))
+    }
+
     /// Parses the command, if it is simple.
     #[must_use]
     #[inline]

@@ -9,16 +9,20 @@ use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
 use smallvec::SmallVec;
+use storage::patched::PatchedRecord;
 use storage::shard::Shard;
 use storage::store::Probe;
+use storage::store::delta::BASE_BYTES_MIN;
 
 use super::abort::Abort;
 use super::budget::{BYTES_PER_STEP, Budget, MEMBER_STEPS, STEPS_MAX};
 use super::collection::Collection;
 use super::index_cache::{self, IndexCache};
 use super::item::Write;
-pub(super) use super::item::{Data, Item};
+pub(super) use super::item::{Data, Item, Seen};
+use super::lookup::{Lookup, PASSES_MAX};
 use super::packed::Type;
+use super::query;
 
 pub struct View<'s> {
     shard: &'s Shard,
@@ -26,6 +30,11 @@ pub struct View<'s> {
     slot: Slot,
     pub(super) now: Now,
     pub(super) value_max: usize,
+    /// Whether it is for the fast path, which gives up on long values, and builds no index to keep.
+    pub(super) is_query: bool,
+    /// A key of the slot that the caller has prepared.
+    #[doc(hidden)]
+    pub prepared: Option<(Key, Probe)>,
     /// Whether the ring takes deltas and the types of format 5.
     pub has_format_5: bool,
     pub budget: Budget,
@@ -53,6 +62,9 @@ pub struct View<'s> {
 #[derive(Debug, Default)]
 pub struct Indexes {
     pub recent: IndexCache,
+    /// The keys that the last query has read.
+    #[doc(hidden)]
+    pub queried: Vec<(Key, Probe)>,
     /// The number of random choices so far.
     draws: u64,
 }
@@ -71,6 +83,7 @@ pub struct Used {
 pub(super) struct ReplyLimit(usize);
 
 impl<'s> View<'s> {
+    #[inline(always)]
     #[doc(hidden)]
     pub fn new(
         (shard, indexes): (&'s Shard, &'s mut Indexes),
@@ -85,6 +98,8 @@ impl<'s> View<'s> {
             slot,
             now,
             value_max,
+            is_query: false,
+            prepared: None,
             has_format_5: false,
             budget,
             items: Vec::new(),
@@ -99,16 +114,34 @@ impl<'s> View<'s> {
         }
     }
 
+    /// The view for a [`query::Query`].
+    #[inline(always)]
+    pub fn for_query(
+        shard: (&'s Shard, &'s mut Indexes),
+        slot: Slot,
+        value_max: usize,
+        now: Now,
+    ) -> Self {
+        shard.1.queried.clear();
+        let budget = Budget::of_steps(query::STEPS_MAX);
+        let mut view = Self::new(shard, slot, value_max, budget, now);
+        view.is_query = true;
+        view
+    }
+
     pub(super) const fn slot(&self) -> Slot {
         self.slot
     }
 
     pub(super) const fn reply_limit(&self) -> ReplyLimit {
-        ReplyLimit(program_bytes_max(self.value_max) - 1024)
+        ReplyLimit(match self.is_query {
+            true => query::REPLY_BYTES_MAX,
+            false => program_bytes_max(self.value_max) - 1024,
+        })
     }
 
     pub(super) fn version(&mut self, key: Key) -> Result<Option<Version>, Abort> {
-        let place = self.place(key)?;
+        let place = self.place(key, None)?;
         Ok(self.items[place].version)
     }
 
@@ -130,6 +163,104 @@ impl<'s> View<'s> {
     ) -> Result<Option<&mut Collection<'s>>, Abort> {
         let place = self.touch(database, name)?;
         self.open(place, of)
+    }
+
+    /// The value of a key that the present command only reads.
+    #[inline]
+    pub(super) fn see(&mut self, database: u8, name: &[u8]) -> Result<Option<Seen<'_>>, Abort> {
+        if self.is_query {
+            return self.see_stored(&Key::in_database(database, name), None);
+        }
+        let place = self.touch(database, name)?;
+        Ok(self.items[place].see())
+    }
+
+    /// The same for several keys, whose cache misses overlap.
+    #[inline]
+    pub(super) fn see_each(
+        &mut self,
+        database: u8,
+        names: &[&[u8]],
+        mut take: impl FnMut(Option<Seen<'_>>) -> Result<(), Abort>,
+    ) -> Result<(), Abort> {
+        if let [name] = names {
+            return take(self.see(database, name)?);
+        }
+        let mut keys = SmallVec::<[_; KEYS_AHEAD]>::new();
+        for names in names.chunks(KEYS_AHEAD) {
+            keys.clear();
+            for name in names {
+                let key = Key::in_database(database, name);
+                keys.push((key, self.shard.prepare(&key)));
+            }
+            keys.iter_mut().for_each(|it| self.shard.warm(&mut it.1));
+            for (key, probe) in &keys {
+                if self.is_query {
+                    take(self.see_stored(key, Some(*probe))?)?;
+                } else {
+                    let place = self.place(*key, Some(*probe))?;
+                    self.touched.push(place);
+                    take(self.items[place].see())?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A query has no writes of its own to see, so it needs no item for this.
+    #[inline(always)]
+    fn see_stored(&mut self, key: &Key, probe: Option<Probe>) -> Result<Option<Seen<'s>>, Abort> {
+        let (_, found) = self.read(key, probe)?;
+        self.reads[usize::from(found.is_some())] += 1;
+        Ok(found.map(Seen::of))
+    }
+
+    /// The members of a key, for so many passes or lookups; `None` if it has another type.
+    #[inline]
+    pub(super) fn look_up(
+        &mut self,
+        (database, name): (u8, &[u8]),
+        of: Type,
+        passes: usize,
+    ) -> Result<Option<Lookup<'_>>, Abort> {
+        if self.is_query && passes <= PASSES_MAX {
+            let (_, found) = self.read(&Key::in_database(database, name), None)?;
+            let found = found.map(Seen::of);
+            if found.is_none_or(|it| it.of == of && it.value.len() < BASE_BYTES_MIN) {
+                self.reads[usize::from(found.is_some())] += 1;
+                let bytes = found.map(|it| it.value.whole());
+                return Ok(Some(Lookup::Packed(of, bytes.unwrap_or_default())));
+            }
+            // The key is read again as an item, and is paid for only once.
+            self.budget
+                .refund(query::steps_of_key(found.map(|it| it.value)));
+        }
+        self.look_up_item((database, name), of, passes)
+    }
+
+    fn look_up_item(
+        &mut self,
+        (database, name): (u8, &[u8]),
+        of: Type,
+        passes: usize,
+    ) -> Result<Option<Lookup<'_>>, Abort> {
+        let place = self.touch(database, name)?;
+        match &mut self.items[place].data {
+            None => {}
+            Some(Data::Collection(it))
+                if it.of() == of
+                    && it.index.is_none()
+                    && it.bytes.len() < BASE_BYTES_MIN
+                    && it.passes + passes <= PASSES_MAX =>
+            {
+                it.passes += passes;
+                self.budget
+                    .spend(passes * it.bytes.len() / BYTES_PER_STEP)?;
+            }
+            Some(_) => return Ok(self.open(place, of)?.map(|it| Lookup::Indexed(it))),
+        }
+        let bytes = self.items[place].see().map(|it| it.value.whole());
+        Ok(Some(Lookup::Packed(of, bytes.unwrap_or_default())))
     }
 
     /// The collection at a place, or an empty one; `None` if its key has another type.
@@ -158,6 +289,7 @@ impl<'s> View<'s> {
             .map(|it| self.indexes.recent.take(&item.key, it))
         {
             Some(Some(kept)) => collection.open(Some(kept), self.value_max),
+            Some(None) if self.is_query => return Err(Abort::Indexing),
             // The answer must not depend on which indexes there are, as long as all can be kept.
             Some(None) if self.index_bytes <= index_cache::room(self.shard.store()) / 2 => {
                 if self.index_steps as u64 > STEPS_MAX / 8 {
@@ -230,8 +362,8 @@ impl<'s> View<'s> {
         Ok(())
     }
 
-    /// Ends a program that has failed.
-    pub fn abandon(mut self) {
+    /// Ends a program that has failed, or a query.
+    pub fn abandon(&mut self) {
         for item in &mut self.items {
             item.abandon(&mut self.indexes.recent);
         }
@@ -333,7 +465,7 @@ impl<'s> View<'s> {
             |it: &Item<'_>| it.name.as_deref() == Some(name) && it.key.database() == database;
         let place = match self.items.iter().take(UNINDEXED_ITEMS).position(is_named) {
             Some(place) => place,
-            None => self.place(Key::in_database(database, name))?,
+            None => self.place(Key::in_database(database, name), None)?,
         };
         if self.touched.last() != Some(&place) {
             self.touched.push(place);
@@ -352,26 +484,49 @@ impl<'s> View<'s> {
             .or_else(|| self.places.get(key).copied())
     }
 
-    fn place(&mut self, key: Key) -> Result<usize, Abort> {
-        self.find(&key).map_or_else(|| self.load(key), Ok)
+    fn place(&mut self, key: Key, probe: Option<Probe>) -> Result<usize, Abort> {
+        self.find(&key).map_or_else(|| self.load(key, probe), Ok)
     }
 
-    fn load(&mut self, key: Key) -> Result<usize, Abort> {
-        if key.slot() != self.slot {
-            return Err(Abort::Elsewhere(key));
-        }
-        if key.database() >= proto::key::DATABASES && !self.has_format_5 {
-            return Err(Abort::limit(super::table::NEEDS_FORMAT_5));
-        }
-        self.budget.spend(KEY_STEPS)?;
-        let (probe, place) = (self.shard.prepare(&key), self.items.len());
-        let found = self.shard.pending().read_newest(probe, &key, self.now);
-        let found = found.ok_or(Abort::Pending)?;
+    fn load(&mut self, key: Key, probe: Option<Probe>) -> Result<usize, Abort> {
+        let ((probe, found), place) = (self.read(&key, probe)?, self.items.len());
         if place >= UNINDEXED_ITEMS {
             self.places.insert(key, place);
         }
         self.items.push(Item::new(key, probe, found));
         Ok(place)
+    }
+
+    /// The newest record of a key, without the writes of this program.
+    #[inline(always)]
+    fn read(
+        &mut self,
+        key: &Key,
+        probe: Option<Probe>,
+    ) -> Result<(Probe, Option<PatchedRecord<'s>>), Abort> {
+        let prepared = self
+            .prepared
+            .as_ref()
+            .filter(|it| it.0 == *key)
+            .map(|it| it.1);
+        if prepared.is_none() && key.slot() != self.slot {
+            return Err(Abort::Elsewhere(*key));
+        }
+        if key.database() >= proto::key::DATABASES && !self.has_format_5 {
+            return Err(Abort::limit(super::table::NEEDS_FORMAT_5));
+        }
+        let probe = probe.or(prepared);
+        let probe = probe.unwrap_or_else(|| self.shard.prepare(key));
+        let found = self.shard.pending().read_newest(probe, key, self.now);
+        let found = found.ok_or(Abort::Pending)?;
+        if self.is_query {
+            self.indexes.queried.push((*key, probe));
+            self.budget
+                .spend(query::steps_of_key(found.map(|it| it.value)))?;
+        } else {
+            self.budget.spend(KEY_STEPS)?;
+        }
+        Ok((probe, found))
     }
 }
 
@@ -404,6 +559,8 @@ const RECORD_BYTES: usize = 128;
 const DELTA_BYTES: usize = 32;
 /// Most programs have a few keys, for which a linear search is fastest.
 const UNINDEXED_ITEMS: usize = 8;
+/// The keys of a command that are prefetched together.
+const KEYS_AHEAD: usize = 16;
 /// The work for one step of a walk.
 const LISTING_STEPS: usize = 16 << 10;
 /// The work to find a key, and to end its use.
