@@ -250,6 +250,9 @@ pub enum Shortcut {
     /// A read visits a core that has not noticed its pause.
     #[doc(hidden)]
     VisitSkipsPause,
+    /// The fast path of a query looks for pending writes only of its first key.
+    #[doc(hidden)]
+    QueryChecksFirstKey,
     /// The founder of a ring that was voted for serves before its slots have a second host.
     #[doc(hidden)]
     FounderServesAlone,

@@ -21,6 +21,8 @@ mod lazy;
 mod mail_tests;
 mod paths;
 mod probation;
+#[cfg(test)]
+mod query_tests;
 #[doc(hidden)]
 pub mod room;
 mod seconding;
@@ -109,6 +111,8 @@ pub struct Core {
     handed_over: (usize, usize),
     /// For each core, the number of its last parcel that this one has handled.
     parcels_handled: Vec<u64>,
+    /// The buffer for the outcomes of the queries in this core's visits.
+    visit_outcomes: Vec<u8>,
     counters: Counters,
     now: Now,
 }
@@ -208,6 +212,7 @@ impl Core {
             ring_changed_at: Duration::ZERO,
             handed_over: (0, 0),
             parcels_handled: vec![0; config.cores.into()],
+            visit_outcomes: Vec::new(),
             counters: Counters::default(),
             now: Now::default(),
             config,

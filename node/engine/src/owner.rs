@@ -20,6 +20,7 @@ mod eviction;
 mod forming;
 mod lines;
 mod marks;
+pub(crate) mod queries;
 mod reads;
 mod recency;
 mod replies;
@@ -66,6 +67,7 @@ use self::disk_watch::DiskWatch;
 use self::eviction::Evictor;
 use self::forming::Forming;
 use self::marks::Marking;
+use self::queries::Queries;
 #[doc(hidden)]
 pub use self::reads::ReadCounts;
 use self::replies::Replies;
@@ -156,6 +158,7 @@ pub struct Owner {
     pub(crate) disk_watch: DiskWatch,
     peer_clocks: PeerClocks,
     pub(crate) programs: Programs,
+    queries: Queries,
     pub(crate) broker: Broker,
     absences: Absences,
     pub(crate) evictor: Evictor,
@@ -255,6 +258,7 @@ impl Owner {
             disk_watch: DiskWatch::default(),
             peer_clocks: PeerClocks::default(),
             programs: Programs::default(),
+            queries: Queries::default(),
             broker: Broker::default(),
             absences: Absences::default(),
             evictor: Evictor::default(),

@@ -11,6 +11,8 @@ use proto::message::{Action, Answer, FailureCode, Lookup, LookupMode, Message, R
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
+use redis_commands::program::Outcome;
+use redis_commands::query::{Cost, Query};
 use smallvec::SmallVec;
 use storage::store::Probe;
 
@@ -19,7 +21,7 @@ use super::mail::Mail;
 use crate::cluster::formats::Support;
 use crate::owner::admission::{Refusal, Source, Way};
 use crate::owner::answers::show;
-use crate::owner::{LocalRead, Located, Prepared};
+use crate::owner::{LocalRead, Located, Prepared, queries};
 use crate::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket, failure};
 
 type OnAnswer<'a> = &'a mut dyn FnMut(&Answer<&[u8]>);
@@ -77,6 +79,26 @@ impl Core {
         self.owner
             .without_effects()
             .read_located(located, key, None, now)
+    }
+
+    /// The fast path of a query, one of whose keys was located in this turn. Returns its reply, unless it has to
+    /// run as a program.
+    #[inline]
+    #[doc(hidden)]
+    pub fn query_located(
+        &mut self,
+        located: &Located,
+        key: &Key,
+        query: &Query<'_>,
+        now: Now,
+    ) -> Option<(&[u8], Cost)> {
+        if self.capabilities.names != Support::On || self.gateway.may_hold_own(now) {
+            return None;
+        }
+        self.now = now;
+        self.owner
+            .without_effects()
+            .query_located(located, key, query, now)
     }
 
     /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
@@ -174,9 +196,7 @@ impl Core {
                     // A pipeline that is passed on travels one request at a time, so a claim is quicker.
                     self.owner.hasten(entry.slot, self.now);
                     self.refuse_entry(terms.asker.with_id(entry.id));
-                } else if !(entry.kind == kind::GET
-                    && may_read
-                    && self.read_entry(entry, located, terms))
+                } else if !(may_read && self.read_entry(entry, located, terms))
                     && self.admit_entry(peer, entry, located, terms)? != Taker::Shard
                     && peer.is_some()
                 {
@@ -190,12 +210,37 @@ impl Core {
         }
     }
 
-    /// Answers a GET straight from the store, unless it has to wait. Its slot needs no check, because
+    /// Answers a GET or a query straight from the store, unless it has to wait. Its slot needs no check, because
     /// a wrong one changes nothing, and misleads only its sender.
+    #[inline(always)]
     fn read_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
-        if terms.asker.is_client() && self.gateway.may_hold_own(self.now) {
-            return false;
+        match entry.kind {
+            kind::GET => self.may_pass(terms) && self.get_entry(entry, located, terms),
+            kind::CHANGE => self.may_pass(terms) && self.query_entry(entry, located, terms),
+            _ => false,
         }
+    }
+
+    /// Whether a read may pass the gateway, which can hold an earlier write of a client of this node.
+    #[inline(always)]
+    fn may_pass(&self, terms: &Terms) -> bool {
+        !terms.asker.is_client() || !self.gateway.may_hold_own(self.now)
+    }
+
+    #[inline(never)]
+    fn query_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
+        let owner = self.owner.without_effects();
+        let Some(outcome) = queries::program_in(entry)
+            .and_then(|it| owner.query_for(terms, (located, &entry.key), it, self.now))
+        else {
+            return false;
+        };
+        self.outbox
+            .answer(terms.asker.with_id(entry.id), &Outcome::answer(outcome));
+        true
+    }
+
+    fn get_entry(&mut self, entry: &Entry<'_>, located: &Located, terms: &Terms) -> bool {
         let owner = self.owner.without_effects();
         let Some(found) = owner.read_for(terms, located, &entry.key, self.now) else {
             return false;

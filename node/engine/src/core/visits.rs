@@ -11,13 +11,15 @@ use proto::codec::{batch, kind};
 use proto::key::Key;
 use proto::planted::{self, Shortcut};
 use proto::time::Now;
+use redis_commands::program::{Outcome, only_command};
+use redis_commands::query::Cost;
 use smallvec::SmallVec;
 
 use super::Core;
 use super::mail::{Mail, Parcel};
 use crate::ids;
-use crate::owner::Located;
 use crate::owner::answers::show;
+use crate::owner::{Located, queries};
 use crate::request::{AHEAD_MAX, Asker, Terms};
 
 /// The mails at the start of a parcel that a visit can serve, all or none. Answers among them stay in the parcel.
@@ -35,13 +37,19 @@ pub struct VisitTime {
     pub mono: Duration,
 }
 
-struct Read {
+struct Read<'a> {
     located: Located,
     key: Key,
     terms: Terms,
     /// Whether it is in the frame of another node's gateway, and not in a run of the visitor.
     is_forwarded: bool,
+    /// The program of a query. A GET has none.
+    program: Option<&'a [u8]>,
+    /// The length of a query's outcome and its cost, once it has run.
+    outcome: (usize, Cost),
 }
+
+type Reads<'a> = SmallVec<[Read<'a>; AHEAD_MAX]>;
 
 impl Visit {
     /// The visit for a parcel, unless a write or other mail comes before its first read. This needs no lock.
@@ -85,11 +93,15 @@ impl Core {
         let Some(now) = owner.time_of_visit(time).filter(|_| is_next) else {
             return false;
         };
-        let mut reads = SmallVec::<[Read; AHEAD_MAX]>::new();
-        if !owner.admit_visit(visit, parcel, &mut reads, now) {
-            return false;
+        {
+            let mut reads = Reads::new();
+            if !owner.admit_visit(visit, parcel, &mut reads, now)
+                || !owner.try_visit(&mut reads, &mut self.visit_outcomes, now)
+            {
+                return false;
+            }
+            self.answer_visit(owner, &reads, now);
         }
-        self.answer_visit(owner, &reads, now);
 
         let mut places = 0..;
         parcel
@@ -118,12 +130,12 @@ impl Core {
         Some(self.clock.corrected(reading.advanced_to(mono)))
     }
 
-    /// Collects the reads of a visit. Returns whether this core can answer all of them without a turn.
-    fn admit_visit(
+    /// Collects the reads of a visit. Returns whether this core takes requests from their senders now.
+    fn admit_visit<'a>(
         &self,
         visit: Visit,
-        parcel: &Parcel,
-        reads: &mut SmallVec<[Read; AHEAD_MAX]>,
+        parcel: &'a Parcel,
+        reads: &mut Reads<'a>,
         now: Now,
     ) -> bool {
         if !self.shard().is_serving() {
@@ -146,30 +158,58 @@ impl Core {
                     key: entry.key,
                     terms: terms.with_id(entry.id),
                     is_forwarded: matches!(mail, Mail::Frame { .. }),
+                    program: queries::program_in(&entry),
+                    outcome: Default::default(),
                 });
             }
         }
         for read in reads.iter_mut() {
             self.warm(&mut read.located.prepared);
         }
-        // An answer cannot be taken back, so all records are checked before the first one is read.
-        let lengths = reads
-            .iter()
-            .map(|it| self.owner.quiet_read_bytes(&it.located, &it.key, now));
-        lengths
-            .sum::<Option<usize>>()
-            .is_some_and(|bytes| bytes <= VALUE_BYTES_MAX)
+        true
     }
 
-    fn answer_visit(&mut self, owner: &mut Self, reads: &[Read], now: Now) {
+    /// Returns whether this core can answer all reads without a turn. An answer cannot be taken back, and only a
+    /// query's run tells the length of its reply. So all queries run first, and their `outcomes` are kept.
+    fn try_visit(&mut self, reads: &mut Reads<'_>, outcomes: &mut Vec<u8>, now: Now) -> bool {
+        let (owner, mut work) = (self.owner.without_effects(), 0);
+        outcomes.clear();
+        reads.iter_mut().all(|read| {
+            let steps = match read.program {
+                None => owner.quiet_read_bytes(&read.located, &read.key, now),
+                Some(program) => owner
+                    .query_quietly((&read.located, &read.key), program, now)
+                    .map(|(outcome, cost)| {
+                        outcomes.extend_from_slice(outcome);
+                        read.outcome = (outcome.len(), cost);
+                        // A command can repeat a value.
+                        cost.steps.max(outcome.len())
+                    }),
+            };
+            work += steps.unwrap_or(0);
+            steps.is_some() && work <= STEPS_MAX
+        })
+    }
+
+    fn answer_visit(&mut self, owner: &mut Self, reads: &[Read<'_>], now: Now) {
         let visited = owner.owner.without_effects();
         let wanted_round = visited.replica.wants_round();
+        let buffer = std::mem::take(&mut self.visit_outcomes);
+        let mut outcomes = &buffer[..];
         for read in reads {
-            let found = visited.read_for(&read.terms, &read.located, &read.key, now);
-            self.outbox.answer(
-                read.terms.asker,
-                &show(found.expect("the owner has admitted the read")),
-            );
+            if read.program.is_some() {
+                let (bytes, cost) = read.outcome;
+                let outcome = outcomes.split_off(..bytes).expect("the query has run");
+                visited.count_query(Some(&read.terms), cost, now);
+                self.outbox
+                    .answer(read.terms.asker, &Outcome::answer(outcome));
+            } else {
+                let found = visited.read_for(&read.terms, &read.located, &read.key, now);
+                self.outbox.answer(
+                    read.terms.asker,
+                    &show(found.expect("the owner has admitted the read")),
+                );
+            }
             if read.is_forwarded {
                 owner.counters.owner_requests += 1;
             } else {
@@ -178,6 +218,7 @@ impl Core {
                 self.end_handed_over(read.terms.asker);
             }
         }
+        self.visit_outcomes = buffer;
         visited.read_counts.visited += reads.len() as u64;
         assert_eq!(
             visited.replica.wants_round(),
@@ -187,9 +228,11 @@ impl Core {
     }
 }
 
-/// The number of plain reads in a mail; `None` if it may change its receiver.
+/// The number of GETs and queries in a mail; `None` if it may change its receiver.
 fn count_reads(mail: &Mail, parcel: &Parcel) -> Option<usize> {
-    let is_read = |entry: Entry<'_>| entry.kind == kind::GET;
+    let is_read = |entry: Entry<'_>| {
+        entry.kind == kind::GET || queries::program_in(&entry).and_then(only_command).is_some()
+    };
     match mail {
         Mail::Run(run) => run.entries(&parcel.values).all(is_read).then_some(run.len),
         // The owner gets a malformed run as mail, and closes its link.
@@ -212,7 +255,8 @@ pub const READING_AGE_MAX: Duration = Duration::from_millis(50);
 
 /// An owner that wakes has to wait for the visit, which these bounds keep about as short as a wake.
 const READS_MAX: usize = 128;
-const VALUE_BYTES_MAX: usize = 32 * 1024;
+/// Each byte of a value counts as a step.
+const STEPS_MAX: usize = 32 * 1024;
 
 const _: () = assert!(READS_MAX <= batch::REQUESTS_MAX);
 

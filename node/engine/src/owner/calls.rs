@@ -3,16 +3,14 @@
 
 use std::time::Duration;
 
-use proto::message::{Action, Answer, Changed, Failed, FailureCode, Request, Route};
+use proto::message::{Action, Answer, Failed, FailureCode, Request};
 use proto::time::Now;
-use proto::version::Version;
 use redis_commands::abort::Abort;
 use redis_commands::budget::{Budget, Stopwatch};
 use redis_commands::bulks;
 use redis_commands::program::{Call, Outcome, first_command};
 use redis_commands::runner::{Absence, Runner};
 use redis_commands::view::{Indexes, Used, View};
-use storage::ShortValue;
 
 use super::eviction::RECORD_BYTES;
 use super::replies::Until;
@@ -23,7 +21,7 @@ use crate::request::{Terms, failure};
 #[derive(Debug, Default)]
 pub(crate) struct Programs {
     runner: Runner,
-    pub(super) indexes: Indexes,
+    pub(crate) indexes: Indexes,
     pub(crate) stopwatch: Option<Stopwatch>,
     /// Reads monotonic time, which also passes while the thread waits for a processor.
     pub(crate) clock: Option<fn() -> Duration>,
@@ -109,7 +107,11 @@ impl Owner {
                     .broker
                     .handle_call(request.key, words, is_ring_new, now.mono)
                 {
-                    Ok(bytes) => return Ok(Some(self.seen.insert(answer(bytes)).as_deref())),
+                    Ok(bytes) => {
+                        return Ok(Some(
+                            self.seen.insert(Outcome::answer(bytes.into())).as_deref(),
+                        ));
+                    }
                     Err(failed) => Err(failed),
                 }
             }
@@ -117,7 +119,7 @@ impl Owner {
         let is_write = request.is_write();
         match done {
             Ok((bytes, trace)) => {
-                let reply = &mut answer(bytes);
+                let reply = &mut Outcome::answer(bytes.into());
                 Ok(self.conclude((terms, request, is_write), reply, trace, now))
             }
             Err(failed) if failed.code == FailureCode::Overloaded => Err(NotNow),
@@ -158,7 +160,7 @@ impl Owner {
     ) -> Result<(Vec<u8>, Trace), Failed> {
         self.admit_call(request, now)?;
         let mut request = *request;
-        let slot = request.slot();
+        let (slot, probe) = (request.slot(), self.shard.prepare(&request.key));
         let programs = &mut self.programs;
         let script_time_max = programs.script_time_max.unwrap_or(programs.time_max);
         let start = programs.clock.map(|read| read()).unwrap_or_default();
@@ -174,6 +176,7 @@ impl Owner {
             now,
         );
         view.has_format_5 = self.has_format_5;
+        view.prepared = Some((request.key, probe));
         let absence = |key| Absence {
             process: self.tie,
             term: self.shard.standing(slot).term.counter,
@@ -186,7 +189,10 @@ impl Owner {
         let (mut used, has_moved) = (Vec::new(), view.has_moved);
         match outcome {
             Ok(_) => used = view.finish(),
-            Err(_) => view.abandon(),
+            Err(_) => {
+                view.abandon();
+                drop(view);
+            }
         }
         self.shard.set_moving(has_moved);
         let done = self.end_program(
@@ -283,18 +289,6 @@ impl Owner {
             failed
         }
     }
-}
-
-fn answer(bytes: Vec<u8>) -> Answer<ShortValue> {
-    Answer::Changed(Changed {
-        is_applied: true,
-        version: Version::default(),
-        expiry_ms: 0,
-        value_bytes: 0,
-        hosts: 1,
-        route: Route::default(),
-        value: Some(bytes.into()),
-    })
 }
 
 const SHORT_PROGRAM_TIME: Duration = Duration::from_micros(25);

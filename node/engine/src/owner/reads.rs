@@ -46,13 +46,10 @@ impl Owner {
             Prepared::Near(slot) => return LocalRead::Near(slot),
             Prepared::Elsewhere(slot) => return LocalRead::Elsewhere(slot),
         };
-        let needs_lease = self.must_confirm(false);
-        let slot = || located.slot.unwrap_or_else(|| key.slot());
-        if needs_lease && !self.replica.use_lease(slot(), now)
-            || self.is_read_held(probe, key, located.slot)
-        {
+        if !self.may_read_now(located, key, now) {
             return LocalRead::Pending;
         }
+        let is_leased = self.must_confirm(false);
         let found = self.shard.read(probe, key, now);
         if found.is_some_and(|it| match terms {
             Some(_) => it.value.len() > self.room.short_bytes,
@@ -61,7 +58,7 @@ impl Owner {
             return LocalRead::Pending;
         }
         self.evictor.recency.touch(probe, now);
-        self.read_counts.leased += u64::from(needs_lease);
+        self.read_counts.leased += u64::from(is_leased);
         self.counters.count_get(found.is_some());
         match terms {
             Some(terms) => self.counters.count_answer(terms, false, false, now),
@@ -90,16 +87,30 @@ impl Owner {
     /// The length of a value, if [`Owner::read_for`] would succeed and only count the read.
     #[inline]
     pub(crate) fn quiet_read_bytes(&self, located: &Located, key: &Key, now: Now) -> Option<usize> {
-        let (probe, slot) = (located.probe()?, located.slot?);
-        let lacks_lease = self.must_confirm(false) && !self.replica.has_fresh_lease(slot, now);
-        if lacks_lease || self.is_read_held(probe, key, located.slot) {
-            return None;
-        }
-        let bytes = self
-            .shard
-            .read(probe, key, now)
-            .map_or(0, |it| it.value.len());
-        (bytes <= self.room.short_bytes).then_some(bytes)
+        self.may_read_quietly(located, key, now).then_some(())?;
+        let found = self.shard.read(located.probe()?, key, now);
+        Some(found.map_or(0, |it| it.value.len())).filter(|it| *it <= self.room.short_bytes)
+    }
+
+    /// Whether this core serves a key, and its committed value may be shown at once. A round may become due.
+    #[inline(always)]
+    pub(super) fn may_read_now(&mut self, located: &Located, key: &Key, now: Now) -> bool {
+        let Some(probe) = located.probe() else {
+            return false;
+        };
+        let slot = || located.slot.unwrap_or_else(|| key.slot());
+        (!self.must_confirm(false) || self.replica.use_lease(slot(), now))
+            && !self.is_read_held(probe, key, located.slot)
+    }
+
+    /// Whether [`Owner::may_read_now`] would be true, and make no round due.
+    #[inline(always)]
+    pub(super) fn may_read_quietly(&self, located: &Located, key: &Key, now: Now) -> bool {
+        let (Some(probe), Some(slot)) = (located.probe(), located.slot) else {
+            return false;
+        };
+        (!self.must_confirm(false) || self.replica.has_fresh_lease(slot, now))
+            && !self.is_read_held(probe, key, located.slot)
     }
 
     /// Whether a read may have to wait for a write of its key, or for earlier reads of its slot.

@@ -128,7 +128,7 @@ fn an_expired_key_does_not_return_by_the_clock_of_the_visitor() {
 #[test]
 fn long_values_and_long_pipelines_are_mailed() {
     let (mut net, [key, other]) = ring(Reads::Local);
-    let fitting = VALUE_BYTES_MAX / SHORT_BYTES;
+    let fitting = STEPS_MAX / SHORT_BYTES;
     store(&mut net, key, 0, &[7; SHORT_BYTES]);
     for (key, count) in [(key, fitting), (other, READS_MAX)] {
         assert_eq!(visits(&mut net, VISITOR, &vec![key; count]), count as u64);

@@ -1,0 +1,139 @@
+//! The fast path of queries: single commands that read short values of one slot, such as HGET or MGET. It has the
+//! conditions of the fast path of a GET, for each of the keys. Any other query runs as a program (`calls`).
+
+use proto::codec::kind;
+use proto::codec::run::Entry;
+use proto::key::Key;
+use proto::message::{Action, Edit};
+use proto::planted::{self, Shortcut};
+use proto::time::Now;
+use redis_commands::program::Outcome;
+use redis_commands::query::{Cost, Query, Words};
+use redis_commands::view::View;
+use storage::store::Probe;
+
+use super::{Located, Owner};
+use crate::request::Terms;
+
+/// The buffers of the last query.
+#[derive(Debug, Default)]
+pub(super) struct Queries {
+    reply: Vec<u8>,
+    outcome: Vec<u8>,
+}
+
+/// The encoded program in the entry of a run, if it cannot write.
+#[inline]
+pub(crate) fn program_in<'a>(entry: &Entry<'a>) -> Option<&'a [u8]> {
+    if entry.kind != kind::CHANGE {
+        return None;
+    }
+    match entry.request()?.action {
+        Action::Change(it) if it.edit == Edit::Query => Some(it.operand),
+        _ => None,
+    }
+}
+
+impl Owner {
+    /// The reply to the query of a client of this core, unless it has to wait. `key` is one of its keys. Like
+    /// [`Owner::read_located`], it has no effect but that a round may become due.
+    #[inline]
+    pub(crate) fn query_located(
+        &mut self,
+        located: &Located,
+        key: &Key,
+        query: &Query<'_>,
+        now: Now,
+    ) -> Option<(&[u8], Cost)> {
+        self.may_read_now(located, key, now).then_some(())?;
+        let cost = self.run_query(located, key, query, now)?;
+        self.count_query(None, cost, now);
+        Some((&self.queries.reply, cost))
+    }
+
+    /// The same for the program of another core or node. Returns its encoded outcome.
+    pub(crate) fn query_for(
+        &mut self,
+        terms: &Terms,
+        (located, key): (&Located, &Key),
+        program: &[u8],
+        now: Now,
+    ) -> Option<&[u8]> {
+        self.may_read_now(located, key, now).then_some(())?;
+        let cost = self.run_encoded(located, key, program, now)?;
+        self.count_query(Some(terms), cost, now);
+        Some(&self.queries.outcome)
+    }
+
+    /// The same for a visit, which may still drop the outcome. It changes only the recency of the keys and of
+    /// their indexes, and [`Owner::count_query`] has to follow.
+    pub(crate) fn query_quietly(
+        &mut self,
+        (located, key): (&Located, &Key),
+        program: &[u8],
+        now: Now,
+    ) -> Option<(&[u8], Cost)> {
+        self.may_read_quietly(located, key, now).then_some(())?;
+        let cost = self.run_encoded(located, key, program, now)?;
+        Some((&self.queries.outcome, cost))
+    }
+
+    /// Counts a query that is answered. That of another core or node has `terms`.
+    #[inline]
+    pub(crate) fn count_query(&mut self, terms: Option<&Terms>, cost: Cost, now: Now) {
+        let [misses, hits] = cost.reads;
+        self.counters.gets += misses + hits;
+        self.counters.hits += hits;
+        self.read_counts.leased += u64::from(self.must_confirm(false));
+        match terms {
+            Some(terms) => self.counters.count_answer(terms, false, false, now),
+            None => self.counters.latencies.reads.record_at_once(),
+        }
+    }
+
+    fn run_encoded(
+        &mut self,
+        located: &Located,
+        key: &Key,
+        program: &[u8],
+        now: Now,
+    ) -> Option<Cost> {
+        let words = &mut Words::new();
+        let cost = self.run_query(located, key, &Query::decode(program, words)?, now)?;
+        let Queries { reply, outcome, .. } = &mut self.queries;
+        outcome.clear();
+        Outcome::encode_reply(reply, outcome);
+        (outcome.len() <= self.room.short_bytes).then_some(cost)
+    }
+
+    /// Runs a query whose `key` may be read now. It fails if another of its keys has to wait, or if its reply
+    /// needs room.
+    fn run_query(
+        &mut self,
+        located: &Located,
+        key: &Key,
+        query: &Query<'_>,
+        now: Now,
+    ) -> Option<Cost> {
+        let (probe, slot) = (located.probe()?, located.slot.unwrap_or_else(|| key.slot()));
+        let cost = {
+            let shard = (&self.shard, &mut self.programs.indexes);
+            let mut view = View::for_query(shard, slot, self.config.value_max as usize, now);
+            (view.has_format_5, view.prepared) = (self.has_format_5, Some((*key, probe)));
+            query.run(&mut view, &mut self.queries.reply)?
+        };
+        let (keys, reply) = (&self.programs.indexes.queried, &self.queries.reply);
+        let is_pending = |(other, probe): &(Key, Probe)| {
+            other != key
+                && self.pending(*probe, other, Some(slot)).is_some()
+                && !planted::takes(Shortcut::QueryChecksFirstKey)
+        };
+        if reply.len() > self.room.short_bytes || keys.iter().any(is_pending) {
+            return None;
+        }
+        for (_, probe) in keys {
+            self.evictor.recency.touch(*probe, now);
+        }
+        Some(cost)
+    }
+}
