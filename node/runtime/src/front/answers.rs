@@ -35,7 +35,6 @@ impl ApiConnections {
         if let Number::Task(number) = ticket.number {
             return self.asks.answer(number, answer);
         }
-        self.counts.refusals.note_answer(answer);
         if let Answer::Value(found) = answer {
             self.shell.spend(found.value.len() / BYTES_PER_WORK);
         }
@@ -48,17 +47,18 @@ impl ApiConnections {
             self.figures.set_time(self.shell.now());
             answered.0 = self.get(ticket.place);
         }
+        if let (Some(connection), Number::Asked(number)) = (&answered.0, ticket.number)
+            && let Answer::Changed(_) | Answer::Failed(_) = answer
+            && let Some(Form::Program(replies)) = connection.form(number)
+        {
+            return programs::answer((self, connection), number, replies, answer);
+        }
+        self.counts.refusals.note_answer(answer);
         let Some(connection) = &answered.0 else {
             return;
         };
         match ticket.number {
             Number::Asked(number) => {
-                if let Answer::Changed(_) = answer {
-                    let form = connection.queue.borrow().form(number);
-                    if let Some(Form::Program(replies)) = form {
-                        return programs::answer((self, connection), number, replies, answer);
-                    }
-                }
                 bump(
                     &self.counts.hits,
                     u64::from(matches!(answer, Answer::Value(_))),
@@ -108,5 +108,11 @@ impl ApiConnections {
             connection.queue.borrow_mut().wait(number);
             connection.writer.notify();
         }
+    }
+}
+
+impl ApiConnection {
+    fn form(&self, number: u32) -> Option<Form> {
+        self.queue.borrow().form(number)
     }
 }

@@ -50,7 +50,7 @@ pub(crate) struct ApiQueue {
     writes_waiting: usize,
     /// Requests among those that wait whose answers may contain a long value.
     values_waiting: usize,
-    /// GETs that other cores of this node will answer at once.
+    /// Reads that other cores of this node will answer at once.
     near: usize,
     /// The number of the last pipeline, which is the requests of one receive, and of the one whose
     /// answers begin the output.
@@ -145,6 +145,8 @@ struct Asked {
     answer: Option<Range<usize>>,
     /// The answers in [`ApiQueue::known`] that follow this one.
     known: Run,
+    /// The program of an MGET, which may be needed again. Otherwise it is empty.
+    program: Vec<u8>,
 }
 
 struct Write {
@@ -399,8 +401,21 @@ impl ApiQueue {
             is_near: false,
             answer: None,
             known: Run::default(),
+            program: Vec::new(),
         });
         number
+    }
+
+    /// Keeps the program of the request that was added last. Its bytes are the `held_bytes` of that request.
+    pub(crate) fn keep_program(&mut self, program: Vec<u8>) {
+        self.asked.back_mut().expect("it has started").program = program;
+    }
+
+    pub(crate) fn take_program(&mut self, number: u32) -> Vec<u8> {
+        let asked = self
+            .asked
+            .get_mut(number.wrapping_sub(self.first_asked) as usize);
+        asked.map_or_else(Vec::new, |it| std::mem::take(&mut it.program))
     }
 
     #[inline]
@@ -446,7 +461,7 @@ impl ApiQueue {
         });
     }
 
-    /// Notes that `taker` has the GET that was added last. If that is another core of this node,
+    /// Notes that `taker` has the read that was added last. If that is another core of this node,
     /// the writer waits for its answer, so that several answers leave in one send: a send costs
     /// more than the way to another core and back.
     pub(crate) fn hand(&mut self, taker: Taker) {
@@ -456,7 +471,7 @@ impl ApiQueue {
         }
     }
 
-    /// The answer to a GET has to wait for the disk, so the writer no longer waits for it.
+    /// The answer to a read has to wait for the disk or comes in parts, so the writer no longer waits for it.
     pub(crate) fn wait(&mut self, number: u32) {
         let index = number.wrapping_sub(self.first_asked) as usize;
         if let Some(asked) = self.asked.get_mut(index) {

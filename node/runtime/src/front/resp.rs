@@ -41,8 +41,8 @@ use proto::resp::Words;
 use proto::time::Now;
 use redis_commands::args::{Args, NOT_WHOLE};
 use redis_commands::program::Mode;
+use redis_commands::query;
 use redis_commands::reply::{self, Reply, Shape};
-use smallvec::SmallVec;
 
 use self::transaction::Step;
 use super::connection::{ApiConnection, Served};
@@ -99,10 +99,12 @@ impl<'a> Turn<'a> {
         }
     }
 
-    fn all_words(&self) -> SmallVec<[&'a [u8]; 8]> {
-        (0..self.words.len())
-            .map(|index| self.word(index))
-            .collect()
+    #[inline(always)]
+    fn all_words(&self) -> query::Words<'a> {
+        let mut words = query::Words::new();
+        words.reserve(self.words.len());
+        (0..self.words.len()).for_each(|index| words.push(self.word(index)));
+        words
     }
 
     const fn args<'w>(&self, words: &'w [&'w [u8]]) -> Args<'w> {

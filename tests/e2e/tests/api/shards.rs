@@ -90,19 +90,40 @@ async fn clients_of_a_ring_reach_the_shards_of_their_keys_without_mail() {
         },
         secs(30),
     );
-    deadline::until(
-        "reads visit at the gateway and at the other owners",
-        secs(60),
-        || {
-            for key in (0..100).map(|it| it.to_string()) {
-                assert_eq!(plain.ask(&[&["GET", &key]]).unwrap(), Reply::Text(key));
+    let mut check = |read: &[&str], key: &str, expected: Reply| {
+        let words = Vec::from_iter(read.iter().map(|it| it.replace('#', key)));
+        let words = Vec::from_iter(words.iter().map(String::as_str));
+        assert_eq!(plain.ask(&[&words]).unwrap(), expected, "{words:?}");
+    };
+    let keys = Vec::from_iter((0..100).map(|it| it.to_string()));
+    for key in &keys {
+        check(&["HSET", "{#}hash", "field", "#"], key, Reply::Integer(1));
+    }
+    let reads: [(&[&str], fn(Reply) -> Reply); 4] = [
+        (&["GET", "#"], |value| value),
+        (&["HGET", "{#}hash", "field"], |value| value),
+        (&["EXISTS", "{#}hash"], |_| Reply::Integer(1)),
+        (&["MGET", "{#}absent", "#"], |value| {
+            Reply::List(vec![Reply::Nil, value])
+        }),
+    ];
+    for (read, reply) in reads {
+        let visits = || Vec::from_iter(ring.nodes.iter().map(|it| it.metric(VISITED)));
+        let (before, what) = (
+            visits(),
+            format!("{} visits at the gateway and at the other owners", read[0]),
+        );
+        deadline::until(&what, secs(60), || {
+            for key in &keys {
+                check(read, key, reply(Reply::Text(key.clone())));
             }
-            ring.nodes
+            visits()
                 .iter()
-                .all(|it| it.metric(VISITED) > 0)
+                .zip(&before)
+                .all(|(now, before)| now > before)
                 .then_some(())
-        },
-    );
+        });
+    }
 }
 
 /// A node of an earlier release offers no further connections either.

@@ -6,6 +6,7 @@ use std::net::Shutdown;
 use harness::builder::RingBuilder;
 use harness::resp::{Client, OK, Pipeline, Reply, bulk};
 use harness::ring::Ring;
+use proto::key::Key;
 
 /// Regression: with `minority = refuse` these commands were refused, although a release had run them.
 pub(super) fn commands_beyond_one_step_run_key_by_key_and_in_order(ring: &Ring) {
@@ -56,6 +57,33 @@ fn a_connection_ends_after_a_reply_in_parts() {
         .read_to_end(&mut replies)
         .expect("the node closes the connection");
     assert!(replies == mget.replies);
+}
+
+/// One of the two keys is on another shard than the connection.
+#[test]
+fn a_reply_in_parts_waits_for_its_client_and_is_no_refusal() {
+    const COUNT: usize = 1_000;
+    let settings = ["minority=refuse", "shards=2", "buffers_max=32MiB"];
+    let ring = RingBuilder::new(1).set(&settings).dev();
+    let (node, value) = (&ring.nodes[0], "x".repeat(100_000));
+    let mut client = Client::dial(node.resp);
+    for shard in 0..2 {
+        let mut names = (0..).map(|it: u32| it.to_string());
+        let key = names.find(|it| Key::from_name(it).slot().core(2) == shard);
+        let (keys, mut mget) = (vec![key.unwrap(); COUNT], Pipeline::default());
+        assert!(client.ask(&[&["SET", &keys[0], &value]]).is_ok());
+        let before = node.metric("chordite_store_gets_total");
+        mget.add(&command("MGET", &keys, None), "");
+        client.send(&mget.commands).expect("it is open");
+        client.expect(format!("*{COUNT}\r\n").as_bytes());
+        let read = node.metric("chordite_store_gets_total") - before;
+        assert!(
+            read < COUNT as u64,
+            "all values were read before the reply began"
+        );
+        client.expect(bulk(&value).repeat(COUNT).as_bytes());
+    }
+    assert_eq!(node.metric("chordite_api_refused_sizes_total"), 0);
 }
 
 #[test]

@@ -1,23 +1,19 @@
 //! Commands on keys.
 
-use std::future::ready;
+use std::cell::LazyCell;
 
 use engine::owner::LocalRead;
-use futures_util::{StreamExt as _, stream};
 use proto::cause::Cause;
 use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Action, Change, Expiry, FailureCode, Request};
 use redis_commands::program::{CROSS_SLOT, Outcome, Program};
 use redis_commands::reply;
-use redis_commands::reply::{Reply, Shape};
+use redis_commands::reply::Shape;
 use redis_commands::simple::{Simple, increment};
 
 use super::commands::Command;
-use super::task::Task;
-use super::{Done, Served, Stop, Turn, error};
-use crate::front::ordered::Access;
-use crate::limits::REQUESTS_PER_SLICE;
+use super::{Done, Served, Stop, Turn, error, programs};
 
 pub(super) fn run(turn: &mut Turn<'_>, command: &Command) -> Done {
     if command.name == "set" && turn.words.len() == 3 {
@@ -28,29 +24,27 @@ pub(super) fn run(turn: &mut Turn<'_>, command: &Command) -> Done {
 
 #[inline(never)]
 fn parse_and_run(turn: &mut Turn<'_>, command: &Command) -> Done {
-    let (words, is_write) = (
-        turn.all_words(),
-        command.on_keys.is_some_and(|it| it.is_write),
-    );
-    match command
-        .on_keys
-        .and_then(|it| it.parse(turn.args(&words)))
-        .transpose()?
-    {
-        Some(Simple::Read(shape)) => turn.read(1, shape, !is_write),
-        Some(Simple::Add(number)) => change(
+    let on_keys = command.on_keys.expect("other commands have their own way");
+    let is_write = on_keys.is_write;
+    if !on_keys.is_simple() {
+        let mut keys = command.keys(turn.words.len()).peekable();
+        if !is_write && turn.query_here(keys.peek().copied().unwrap_or(0)) {
+            return Ok(());
+        }
+        return run_at_owner(turn, common_key(turn, keys)?, is_write);
+    }
+    let words = turn.all_words();
+    match on_keys.parse(turn.args(&words)).expect("it is simple")? {
+        Simple::Read(shape) => turn.read(1, shape, !is_write),
+        Simple::Add(number) => change(
             turn,
             increment(number.to_string().as_bytes()),
             Shape::Integer,
         ),
-        Some(Simple::Change(it, shape)) => match plain_ttl_s(&it) {
+        Simple::Change(it, shape) => match plain_ttl_s(&it) {
             Some(ttl_s) => put(turn, ttl_s, it.operand),
             None => change(turn, it, shape),
         },
-        None => {
-            let key = common_key(turn, command.keys(words.len()))?;
-            run_at_owner(turn, key, is_write)
-        }
     }
 }
 
@@ -81,16 +75,16 @@ pub(super) fn common_key(
     mut indices: impl Iterator<Item = usize>,
 ) -> Result<Key, String> {
     let first = turn.key(indices.next().unwrap_or(0));
+    let slot = LazyCell::new(|| first.slot());
     indices
-        .all(|index| turn.key(index).slot() == first.slot())
+        .all(|index| turn.key(index).slot() == *slot)
         .then_some(first)
         .ok_or_else(|| CROSS_SLOT.into())
 }
 
 fn program(turn: &Turn<'_>, key: Key, is_write: bool) -> Result<Request<Vec<u8>>, String> {
-    let mut program = Program::default();
-    program.push(turn.mode(is_write), &turn.all_words());
-    program.request_within(key, turn.connections.value_max)
+    let command = (turn.mode(is_write), &turn.all_words()[..]);
+    Program::of_command(command, key, turn.connections.value_max)
 }
 
 /// Runs a command on several keys of one slot as one step, so that it never meets half of a
@@ -104,6 +98,9 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
     if turn.session.next_word > 0 || keys.len() < 2 {
         return Ok(false);
     }
+    if !is_write && turn.query_here(1) {
+        return Ok(true);
+    }
     let fits = fits_step(turn, keys.len(), is_write);
     if !is_strict && !fits {
         return Ok(false);
@@ -115,56 +112,12 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
         return try_together(turn, key, step, is_write);
     }
     if turn.is(0, "MGET") {
-        return read_together(turn, key).map(|()| true);
+        let request = program(turn, key, false)?;
+        return programs::start_mget(turn, request).map(|()| true);
     }
     // Single writes after a failure could be seen one by one, and would repeat a step that may have
     // been applied.
     run_at_owner(turn, key, is_write).map(|()| true)
-}
-
-/// Runs an MGET as one step, beside the other commands. If its values are too long for a step, it reads
-/// them again key by key, so later writes of the slot have to wait as for a plain read.
-fn read_together(turn: &mut Turn<'_>, key: Key) -> Done {
-    let request = program(turn, key, false)?;
-    turn.admit(&request.borrowed())?;
-    let keys = Vec::from_iter((1..turn.words.len()).map(|index| turn.key(index)));
-    let (answer, listed) = (turn.start(&request), turn.reply(Shape::Listed));
-    let (task, form) = (turn.task(), turn.form(Shape::Program));
-    turn.queue.start(
-        (key, None),
-        form,
-        Access::Read,
-        request.borrowed().held_bytes(),
-    );
-    task.spawn(async move |task, out| {
-        let answer = answer.await;
-        match Outcome::of(&answer.borrowed()) {
-            Outcome::Failed(text) if may_split(Cause::of_reply(&text), true, 1) => {
-                read_each(task, &keys, listed).await;
-            }
-            outcome => {
-                task.connections
-                    .counts
-                    .refusals
-                    .note_answer(&answer.borrowed());
-                outcome.write(out);
-            }
-        }
-    });
-    Ok(())
-}
-
-/// Sends the values of some keys as they arrive.
-async fn read_each(task: &Task, keys: &[Key], listed: Reply) {
-    task.send_part(|out| reply::array(out, keys.len())).await;
-    let reads = stream::iter(keys).map(|key| task.ask(Request::get(*key)));
-    let reads = reads.take_while(|_| ready(!task.connection.has_ended()));
-    let mut answers = reads.buffered(REQUESTS_PER_SLICE);
-    while let Some(answer) = answers.next().await {
-        let wall_ms = task.connections.shell.now().wall_ms;
-        task.send_part(move |out| listed.write(&answer.borrowed(), wall_ms, out))
-            .await;
-    }
 }
 
 /// Whether a command on so many keys is within the limits of a step for certain, apart from its replies.
@@ -198,7 +151,7 @@ fn try_together(turn: &mut Turn<'_>, key: Key, step: usize, is_write: bool) -> R
 }
 
 /// Whether a command may succeed key by key after it has failed as one step.
-fn may_split(cause: Option<Cause>, is_strict: bool, step: usize) -> bool {
+pub(super) fn may_split(cause: Option<Cause>, is_strict: bool, step: usize) -> bool {
     match cause.map(Cause::code) {
         Some(FailureCode::Invalid) => cause.and_then(Cause::word).is_some(),
         // A gateway repeats only single writes after a failover.
@@ -261,14 +214,9 @@ pub(super) fn exists(turn: &mut Turn<'_>) -> Done {
             LocalRead::Value(_) => turn.queue.groups.count(group, 1),
             LocalRead::Absent => {}
             _ if may_ask => {
-                let mut program = Program::default();
-                program.push(turn.mode(false), &[b"exists", turn.word(index)]);
-                return turn.ask_part(
-                    group,
-                    program
-                        .request_within(key, turn.connections.value_max)?
-                        .borrowed(),
-                );
+                let command = (turn.mode(false), &[b"exists", turn.word(index)][..]);
+                let program = Program::of_command(command, key, turn.connections.value_max)?;
+                return turn.ask_part(group, program.borrowed());
             }
             _ => return turn.ask_part(group, Request::get(key)),
         }

@@ -1,18 +1,25 @@
-//! Scripts and transactions that are one program. They run beside the other commands of their
-//! connection like single requests, and get a task only if they have messages to publish.
+//! Scripts, transactions and MGETs that are one program. They run beside the other commands of their
+//! connection like single requests. They get a task only if they have messages to publish, or if the values of
+//! an MGET are too long for one step.
 
+use std::future::ready;
 use std::rc::Rc;
 
-use proto::message::{Answer, Request};
+use futures_util::{StreamExt as _, stream};
+use proto::cause::Cause;
+use proto::key::Key;
+use proto::message::{Action, Answer, Request};
 use redis_commands::bulks::Bulks;
-use redis_commands::program::Outcome;
-use redis_commands::reply;
+use redis_commands::program::{Outcome, only_command};
+use redis_commands::reply::{self, Reply, Shape};
 
-use super::Turn;
+use super::keys::may_split;
 use super::task::Task;
+use super::{Done, Turn};
 use crate::front::connection::ApiConnection;
 use crate::front::connections::ApiConnections;
 use crate::front::ordered::{Access, Form, Number, Replies};
+use crate::limits::REQUESTS_PER_SLICE;
 
 /// Starts a program that was admitted.
 pub(super) fn start(turn: &mut Turn<'_>, request: &Request<Vec<u8>>, replies: Replies) {
@@ -29,6 +36,18 @@ pub(super) fn start(turn: &mut Turn<'_>, request: &Request<Vec<u8>>, replies: Re
     turn.pass(Number::Asked(number), &mut request);
 }
 
+/// Starts an MGET of one slot. It may have to read again key by key, so later writes of the slot wait for it as
+/// for a plain read.
+pub(super) fn start_mget(turn: &mut Turn<'_>, request: Request<Vec<u8>>) -> Done {
+    let mut borrowed = request.borrowed();
+    turn.admit(&borrowed)?;
+    turn.start_read(&mut borrowed, Form::Program(Replies::One), Access::Read);
+    if let Action::Change(call) = request.action {
+        turn.queue.keep_program(call.operand);
+    }
+    Ok(())
+}
+
 /// Handles the answer to a program. The caller lets the connection go on.
 #[inline(never)]
 pub(crate) fn answer(
@@ -37,7 +56,27 @@ pub(crate) fn answer(
     replies: Replies,
     answer: &Answer<&[u8]>,
 ) {
+    let refusals = &connections.counts.refusals;
+    if let Answer::Changed(changed) = answer
+        && let Some(all) = changed.value.and_then(Outcome::plain_replies)
+        && !all.0.is_empty()
+    {
+        refusals.note_answer(answer);
+        let mut queue = connection.queue.borrow_mut();
+        return queue.end(number, |_, _, out| write_replies(all, replies, out));
+    }
     let outcome = Outcome::of(answer);
+    let mget = connection.queue.borrow_mut().take_program(number);
+    if let Outcome::Failed(text) = &outcome
+        && !mget.is_empty()
+        && may_split(Cause::of_reply(text), true, 1)
+    {
+        // The writer must not wait for the end of this reply, which may be longer than all buffers.
+        connection.queue.borrow_mut().wait(number);
+        let task = Task::new(connections, connection, number);
+        return task.spawn(async move |task, _| read_each(task, &mget).await);
+    }
+    refusals.note_answer(answer);
     if messages(&outcome).all(<[u8]>::is_empty) {
         let mut queue = connection.queue.borrow_mut();
         return queue.end(number, |_, _, out| write(&outcome, replies, out));
@@ -54,13 +93,43 @@ pub(crate) fn answer(
 pub(crate) fn write(outcome: &Outcome, form: Replies, out: &mut Vec<u8>) {
     match (form, outcome) {
         (Replies::All { .. }, Outcome::Done { replies, .. }) => {
-            reply::array(out, Bulks(replies).count());
-            Bulks(replies).for_each(|it| out.extend_from_slice(it));
+            write_replies(Bulks(replies), form, out);
         }
         (Replies::All { is_resp3 }, Outcome::Conflict) => {
             reply::nil_array(out, is_resp3);
         }
         _ => outcome.write(out),
+    }
+}
+
+fn write_replies(mut replies: Bulks<'_>, form: Replies, out: &mut Vec<u8>) {
+    match form {
+        Replies::One => out.extend_from_slice(replies.array::<1>()[0]),
+        Replies::All { .. } => {
+            reply::array(out, replies.clone().count());
+            replies.for_each(|it| out.extend_from_slice(it));
+        }
+    }
+}
+
+/// Reads the keys in the program of an MGET one by one, and sends their values as they arrive.
+async fn read_each(task: &Task, program: &[u8]) {
+    let (mode, mut names) = only_command(program).expect("this node has encoded it");
+    names.next();
+    let listed = Reply {
+        shape: Shape::Listed,
+        is_resp3: mode.is_resp3,
+    };
+    task.send_part(|out| reply::array(out, names.clone().count()))
+        .await;
+    let keys = names.map(|name| Key::in_database(mode.database, name));
+    let reads = stream::iter(keys).map(|key| task.ask(Request::get(key)));
+    let reads = reads.take_while(|_| ready(!task.connection.has_ended()));
+    let mut answers = reads.buffered(REQUESTS_PER_SLICE);
+    while let Some(answer) = answers.next().await {
+        let wall_ms = task.connections.shell.now().wall_ms;
+        task.send_part(move |out| listed.write(&answer.borrowed(), wall_ms, out))
+            .await;
     }
 }
 

@@ -5,6 +5,7 @@ use engine::request::{AtOnce, Taker};
 use proto::cause;
 use proto::message::{Answer, Request};
 use proto::slot::Slot;
+use redis_commands::query::Query;
 use redis_commands::reply::{self, Reply, Shape};
 
 use super::{Done, Stop, Turn, keys};
@@ -35,6 +36,10 @@ impl Turn<'_> {
             LocalRead::Pending => located.slot,
             LocalRead::Near(slot) | LocalRead::Elsewhere(slot) => Some(slot),
         };
+        // That path shows no collection and no long string, but a query can answer TTL or EXISTS for them.
+        if is_query && !reply.has_value() && self.query_here(index) {
+            return Ok(());
+        }
         // A plain read would make the next write of the slot wait for the disk of the last one.
         let follows_write = || {
             !self.is_last
@@ -52,6 +57,25 @@ impl Turn<'_> {
             },
             shape,
         )
+    }
+
+    /// Answers a command that only reads on the fast path, if this core has the key in a word and the command
+    /// need not wait. Returns whether it has.
+    pub(super) fn query_here(&mut self, index: usize) -> bool {
+        let (key, located) = self.locate(index);
+        if located.probe().is_none() {
+            return false;
+        }
+        let query = Query {
+            mode: self.mode(false),
+            words: &self.all_words(),
+        };
+        let Some((reply, cost)) = self.core.query_located(&located, &key, &query, self.now) else {
+            return false;
+        };
+        *self.work += cost.steps.max(reply.len()) / BYTES_PER_WORK;
+        self.queue.answer_now(|out| out.extend_from_slice(reply));
+        true
     }
 
     /// Whether a program can read wherever a plain read can.
@@ -90,18 +114,25 @@ impl Turn<'_> {
             } else {
                 ordered::Access::Read
             };
-            let number = self.queue.start(
-                (request.key, request.slot),
-                Form::Resp(reply),
-                access,
-                request.held_bytes(),
-            );
-            let taker = self.pass(Number::Asked(number), request);
-            if !self.core.confirms_reads() {
-                self.queue.hand(taker);
-            }
+            self.start_read(request, Form::Resp(reply), access);
         }
         Ok(())
+    }
+
+    /// Passes an admitted request that only reads to the core.
+    #[inline(always)]
+    pub(super) fn start_read(
+        &mut self,
+        request: &mut Request<&[u8]>,
+        form: Form,
+        access: ordered::Access,
+    ) {
+        let place = (request.key, request.slot);
+        let number = self.queue.start(place, form, access, request.held_bytes());
+        let taker = self.pass(Number::Asked(number), request);
+        if !self.core.confirms_reads() {
+            self.queue.hand(taker);
+        }
     }
 
     /// Passes a write to the core. Its answer is often known at once, for example without a log and
@@ -192,10 +223,9 @@ impl Turn<'_> {
     pub(super) fn pass(&mut self, number: Number, request: &mut Request<&[u8]>) -> Taker {
         self.connection.written.note(request);
         let ticket = number.ticket(self.connection.place);
-        let probe = self
-            .located
-            .probe()
-            .filter(|_| *self.first_key == request.key);
+        let located = Some(self.located).filter(|_| *self.first_key == request.key);
+        request.slot = request.slot.or(located.and_then(|it| it.slot));
+        let probe = located.and_then(Located::probe);
         self.core.handle_probed(ticket, request, probe, self.now)
     }
 }
