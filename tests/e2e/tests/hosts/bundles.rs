@@ -66,6 +66,18 @@ fn check(commands: &str) {
 }
 
 #[test]
+fn init_prints_the_urls_for_plain_and_for_cluster_clients() {
+    check(
+        r#"
+        urls() { chordite init "$@" | sed -n 's|^  rediss://default:[^@]*@\(.*\)?ssl_ca_certs=/.*|\1|p' | xargs; }
+        same "$(urls a b c)" 'a:7301 a:7701'
+        same "$(urls fd00::1 --dir other --set cluster_address=[::]:7000)" '[fd00::1]:7301 [fd00::1]:7000'
+        chordite init a b c --json | grep -F "\"cluster_url\":\"rediss://default:$(cat chordite-ring/password)@a:7701?"
+    "#,
+    );
+}
+
+#[test]
 fn all_bundles_follow_added_and_removed_hosts_and_keep_their_edits() {
     check(
         r#"

@@ -152,7 +152,7 @@ fn java_reads_the_file_for_applications_and_the_names_of_an_ipv6_host() {
         return;
     }
     Hosts::new("java", 1).sh(r#"
-        file=$(chordite init fd00::1 b | sed -n 's/.*ssl_ca_certs=.*chordite-ring.//p')
+        file=$(chordite init fd00::1 b | sed -n 's/.*ssl_ca_certs=.*chordite-ring.//p' | uniq)
         cd chordite-ring
         rm $file
         chordite ca revoke ca b

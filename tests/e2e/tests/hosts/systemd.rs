@@ -30,19 +30,21 @@ fn the_guide_leads_from_empty_hosts_to_a_ring_in_service() {
 
     package(&hosts, 1_700_000_000);
     let said = follow("## Three hosts");
-    let url = said
+    let urls = said
         .split_whitespace()
-        .find(|it| it.starts_with("rediss://"))
-        .expect("a URL");
+        .filter(|it| it.starts_with("rediss://"));
+    let [url, cluster_url] = Vec::from_iter(urls)[..] else {
+        panic!("two URLs are expected in: {said}");
+    };
     let python = |code: &str| {
         hosts.run(4, &hosts.dir, &format!("/usr/bin/python3 -c 'import redis; url = \"{url}\"; r = redis.from_url(url); {code}'"))
     };
     let has_all = || python("assert r.mget(range(500)) == [b\"%d\" % i for i in range(500)]");
     hosts
         .sh("for host in 1 2 3; do ssh root@10.77.0.$host chordite ready --level --wait 60s; done");
-    python(
-        "c = redis.RedisCluster.from_url(url.replace(\":7301?\", \":7701?\")); assert all(c.set(i, i) for i in range(500))",
-    );
+    python(&format!(
+        "c = redis.RedisCluster.from_url(\"{cluster_url}\"); assert all(c.set(i, i) for i in range(500))"
+    ));
     has_all();
     hosts.sh(AGAIN);
     hosts.sh(OUTSIDE);

@@ -1,6 +1,7 @@
 //! The output of `chordite init`: the commands for each host, warnings, the commands that measure
 //! the ring, and the URL for applications.
 
+use std::net::SocketAddr;
 use std::{fs, path};
 
 use engine::operators::layout::Layout;
@@ -36,11 +37,21 @@ impl Report<'_> {
                 .display()
                 .to_string()
         });
-        let url = url(&self.drafts[0].config, &change.passwords.current, &app_file);
+        let config = &self.drafts[0].config;
+        let url_of = |at: SocketAddr| url(config, at.port(), &change.passwords.current, &app_file);
+        let url = url_of(config.resp_address);
+        let cluster_url = Some(config.cluster_address)
+            .filter(|it| it.port() != 0)
+            .map(url_of);
+        let for_cluster = cluster_url.as_ref().map_or(String::new(), |url| {
+            format!(
+                "\n\nA client of Redis Cluster goes straight to the host of each key, which halves the cost of a read:\n\n  {url}"
+            )
+        });
         let tolerance = self.tolerance();
         let said = format!(
             "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{tolerance}{}\
-             Applications use any host, and need the authority's certificate:\n\n  {url}",
+             Applications use any host, and need the authority's certificate:\n\n  {url}{for_cluster}",
             change.folder.0.display(),
             self.installed_again(),
             self.installed_first(),
@@ -52,7 +63,7 @@ impl Report<'_> {
         let bundles: Vec<_> = change.named.iter().map(|it| self.bundle(it)).collect();
         let again: Vec<_> = self.changed.iter().map(|it| self.bundle(it)).collect();
         let fields = serde_json::json!({
-            "bundles": bundles, "install_again": again, "url": url, "ca_cert": ca_file,
+            "bundles": bundles, "install_again": again, "url": url, "cluster_url": cluster_url, "ca_cert": ca_file,
             "app_ca_cert": app_file, "tolerance": Vec::from_iter(tolerance.lines()),
         });
         print::done(&said, is_json, fields)
@@ -281,8 +292,8 @@ impl Report<'_> {
     }
 }
 
-fn url(config: &Config, password: &str, ca_file: &str) -> String {
-    let (host, port) = (bracketed(&config.advertise), config.resp_address.port());
+fn url(config: &Config, port: u16, password: &str, ca_file: &str) -> String {
+    let host = bracketed(&config.advertise);
     let secret = utf8_percent_encode(password, NON_ALPHANUMERIC);
     match config.client_cert {
         Some(_) => format!(
