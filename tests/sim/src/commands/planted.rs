@@ -93,6 +93,7 @@ impl Planted {
             .chain(stories::STORIES)
             .chain(stories::LATE_STORIES)
             .chain(visits::STORIES)
+            .chain(visits::QUERY_STORIES)
             .chain(founding::STORIES)
             .chain(filling::STORIES)
         {

@@ -4,8 +4,12 @@ use engine::core::Core;
 use engine::owner::LocalRead;
 use engine::request::{AtOnce, Ticket};
 use proto::codec;
-use proto::message::{Action, Answer, Message, Request, RequestId, Role, Route, Value};
+use proto::message::{
+    Action, Answer, Change, Edit, Message, Request, RequestId, Role, Route, Value,
+};
 use proto::time::Now;
+use redis_commands::program::Outcome;
+use redis_commands::query::{Query, Words};
 
 use super::host::{Asked, Place};
 use super::world::{Connection, World};
@@ -24,7 +28,9 @@ impl World {
         let request = request.borrowed();
         let connection = Connection::number_of(ticket);
         let entry = match connection {
-            _ if request.is_call() => 0,
+            // Only Redis clients send programs. A query takes the fast path unless a task sends it.
+            _ if request.is_call() && (request.is_write() || entry == 0) => 0,
+            _ if request.is_call() => 2,
             _ if is_native(connection) => 1,
             // The other pipelines are those of Redis clients.
             1.. if entry == 1 => 2,
@@ -103,6 +109,23 @@ fn ask_prepared(
             LocalRead::Absent => return Some(Answer::Absent(Route::default())),
             LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => {}
         }
+    }
+    if let Action::Change(Change {
+        edit: Edit::Query,
+        operand,
+        ..
+    }) = request.action
+    {
+        let words = &mut Words::new();
+        let query = Query::decode(operand, words);
+        let done = query.and_then(|it| core.query_located(&located, &request.key, &it, now));
+        let Some((reply, _)) = done else {
+            core.handle_probed(ticket, &mut request, located.probe(), now);
+            return None;
+        };
+        let mut outcome = Vec::new();
+        Outcome::encode_reply(reply, &mut outcome);
+        return Some(Outcome::answer(outcome));
     }
     let mut known = None;
     let at_once = AtOnce {

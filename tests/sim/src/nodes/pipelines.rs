@@ -1,6 +1,6 @@
 //! The clients that do not wait for answers. Each opens a connection to a random core, and sends a
 //! few requests on two new keys of one slot, which must take effect in their order. Half of them mostly
-//! read, while a rival writes the same keys.
+//! read, while a rival writes the same keys. The keys are strings or hashes.
 //!
 //! They run in every seed: at a steady rate, and just before each fault. `judge` has the promises.
 
@@ -112,10 +112,15 @@ fn connect(run: &mut Run, node: usize, first: usize, any_step: fn(&mut Dice) -> 
     let (pipelines, setup) = (&mut run.pipelines, &run.swarm.setup);
     let dice = &mut pipelines.dice;
     let number = u32::try_from(pipelines.clients.len() + 1).expect("few clients");
+    // Native clients have no hashes.
+    let has_hashes = pipelines
+        .clients
+        .get(first)
+        .map_or(number % 3 == 0, |it| it.pipeline.has_hashes);
     let connection = Connection {
         node,
         core: u8::try_from(dice.below(setup.cores.into())).expect("few cores"),
-        number: if dice.one_in(5) {
+        number: if dice.one_in(5) && !has_hashes {
             number | NATIVE
         } else {
             number
@@ -124,10 +129,18 @@ fn connect(run: &mut Run, node: usize, first: usize, any_step: fn(&mut Dice) -> 
     let count = 2 + dice.index(STEPS_MAX - 1);
     let steps = std::iter::repeat_with(|| any_step(dice));
     let steps = steps.filter(|it| !(it.is_program() && is_native(connection.number)));
-    let steps = steps.take(count).collect();
+    let steps = steps.take(count).map(|step| match step {
+        // A plain read shows no fields.
+        Step::Get(key) if has_hashes => Step::Peek(key),
+        step => step,
+    });
+    let steps = steps.collect();
     let pipeline = match pipelines.clients.get(first) {
         Some(first) => first.pipeline.rival(steps),
-        None => Pipeline::new(number, setup.slots[dice.index(setup.slots.len())], steps),
+        None => {
+            let slot = setup.slots[dice.index(setup.slots.len())];
+            Pipeline::new(number, slot, steps, has_hashes)
+        }
     };
     pipelines.keys.extend(pipeline.keys());
     pipelines.clients.push(Client {

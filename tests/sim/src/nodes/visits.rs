@@ -1,5 +1,5 @@
-//! Lends a core between its turns to the other cores of its node, as `runtime` does. Three stories show the
-//! stale reads that a visit could cause: `sim planted` runs them with the shortcuts that allow these.
+//! Lends a core between its turns to the other cores of its node, as `runtime` does. Its stories show the
+//! wrong reads that a visit could cause: `sim planted` runs them with the shortcuts that allow these.
 
 use std::time::Duration;
 
@@ -10,10 +10,12 @@ use proto::key::Key;
 use proto::message::{Answer, Request};
 use proto::planted::Shortcut;
 use proto::time::Now;
+use redis_commands::program::{Mode, Program};
 
 use super::host::Place;
 use super::setup::Setup;
 use super::swarm::Variant;
+use super::tags::tag_of;
 use super::world::{Connection, World};
 
 impl World {
@@ -65,6 +67,13 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 3] = [
     ),
 ];
 
+/// The story of the fast path of queries. The length of [`STORIES`] is part of its released type.
+#[doc(hidden)]
+pub const QUERY_STORIES: [(Shortcut, fn() -> Outcome); 1] = [(
+    Shortcut::QueryChecksFirstKey,
+    a_query_waits_for_the_write_of_each_key,
+)];
+
 type Outcome = Result<(), String>;
 
 /// A client of the DHT API sends its GET without waiting for its PUT.
@@ -108,6 +117,32 @@ fn a_replaced_core_is_not_visited_after_its_pause() -> Outcome {
         story.world.run_for(Duration::from_millis(10));
         story.world.heal_all();
         story.expect(read, Some(NEW))
+    })
+}
+
+/// The replicas never get the write, so a failover would take back a value that the query had shown.
+fn a_query_waits_for_the_write_of_each_key() -> Outcome {
+    play(Variant::LeasedReads, |story| {
+        let tag = tag_of(story.key.slot());
+        let names = ["first", "second"].map(|name| format!("{{{tag}}}{name}"));
+        let [first, second] = names.each_ref().map(Key::from_name);
+        for other in (0..NODES).filter(|it| *it != story.owner) {
+            story.world.partition(story.owner, other);
+        }
+        story.send(story.owner, HOME, Request::put(second, 0, NEW));
+        let mut mget = Program::default();
+        mget.push(
+            Mode::default(),
+            &[b"mget", names[0].as_bytes(), names[1].as_bytes()],
+        );
+        story.world.run_for(Duration::from_micros(200));
+        let read = story.send(story.owner, VISITOR, mget.request(first)?.borrowed());
+        match story.answer(read) {
+            Some(Answer::Failed(_)) => Ok(()),
+            other => Err(format!(
+                "a query has shown a write without a copy: {other:?}"
+            )),
+        }
     })
 }
 
@@ -242,7 +277,7 @@ mod tests {
 
     #[test]
     fn no_visit_reads_an_outdated_value() {
-        for (shortcut, story) in super::STORIES {
+        for (shortcut, story) in super::STORIES.into_iter().chain(super::QUERY_STORIES) {
             assert_eq!(story(), Ok(()), "the story of {shortcut:?}");
         }
     }

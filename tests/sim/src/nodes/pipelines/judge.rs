@@ -5,6 +5,7 @@
 //! they were applied.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// A request. The number in it is that of a key, 0 or 1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -64,6 +65,18 @@ impl Step {
 
     pub(super) const fn is_program(self) -> bool {
         matches!(self, Self::Run | Self::Query | Self::Peek(_))
+    }
+
+    /// The numbers of its keys.
+    pub(super) const fn keys(self) -> Range<usize> {
+        match self {
+            Self::Append(key)
+            | Self::Put(key)
+            | Self::Delete(key)
+            | Self::Get(key)
+            | Self::Peek(key) => key..key + 1,
+            Self::Run | Self::Query => 0..2,
+        }
     }
 
     fn apply(self, mark: u16, values: &mut [Value; 2]) {

@@ -21,6 +21,8 @@ use crate::nodes::world::Connection;
 pub(super) struct Pipeline {
     /// The names of its keys. They are so short that they are not hashed.
     names: [String; 2],
+    /// Whether its keys are hashes, whose fields are the marks and have no values. A string is a row of marks.
+    pub(super) has_hashes: bool,
     /// 1 for a rival, and otherwise 0.
     side: usize,
     steps: Vec<Step>,
@@ -32,10 +34,11 @@ pub(super) struct Pipeline {
 
 impl Pipeline {
     /// The keys follow from `number` and `slot`, and must be new.
-    pub(super) fn new(number: u32, slot: Slot, steps: Vec<Step>) -> Self {
+    pub(super) fn new(number: u32, slot: Slot, steps: Vec<Step>, has_hashes: bool) -> Self {
         let tag = tag_of(slot);
         Self {
             names: [0, 1].map(|key| format!("{{{tag}}}pipe-{number}.{key}")),
+            has_hashes,
             side: 0,
             steps,
             given: Vec::new(),
@@ -47,6 +50,7 @@ impl Pipeline {
     pub(super) fn rival(&self, steps: Vec<Step>) -> Self {
         Self {
             names: self.names.clone(),
+            has_hashes: self.has_hashes,
             side: 1,
             steps,
             given: Vec::new(),
@@ -87,7 +91,7 @@ impl Pipeline {
         answer: Option<&Answer<Vec<u8>>>,
     ) -> Result<(), String> {
         let position = self.open.remove(&ticket).expect("the request is open");
-        self.given[position].1 = end_of(self.steps[position], answer)?;
+        self.given[position].1 = end_of(self.steps[position], self.has_hashes, answer)?;
         Ok(())
     }
 
@@ -109,7 +113,7 @@ impl Pipeline {
         &self,
         answer: Option<&Answer<Vec<u8>>>,
     ) -> Result<Vec<(Step, End)>, String> {
-        let read = (Step::Query, end_of(Step::Query, answer)?);
+        let read = (Step::Query, end_of(Step::Query, self.has_hashes, answer)?);
         Ok([&self.given[..], &[read]].concat())
     }
 
@@ -119,6 +123,8 @@ impl Pipeline {
             mark(self.side, position).to_be_bytes().to_vec(),
         );
         match step {
+            Step::Delete(key) => Request::delete(keys[key]),
+            _ if self.has_hashes || step.is_program() => self.program(step, position, &mark),
             Step::Append(key) => {
                 let change = Change {
                     edit: Edit::Append,
@@ -128,28 +134,42 @@ impl Pipeline {
                 Request::new(keys[key], Action::Change(change))
             }
             Step::Put(key) => Request::put(keys[key], 0, mark),
-            Step::Delete(key) => Request::delete(keys[key]),
-            Step::Get(key) => Request::get(keys[key]),
-            Step::Peek(key) => {
-                let mut program = Program::default();
-                program.push(Mode::default(), &[b"get", self.names[key].as_bytes()]);
-                program.request(keys[key]).expect("a short program")
+            _ => Request::get(keys[step.keys().start]),
+        }
+    }
+
+    /// The writes of a step, and then the reads of its keys. A program of one read can take the fast path.
+    fn program(&self, step: Step, position: usize, mark: &[u8]) -> Request<Vec<u8>> {
+        let mode = Mode {
+            may_write: step.is_write(),
+            ..Mode::default()
+        };
+        let (mut program, is_even) = (Program::default(), position.is_multiple_of(2));
+        let mut push = |words: &[&[u8]]| program.push(mode, words);
+        let names = self.names[step.keys()].iter().map(String::as_bytes);
+        for name in names.clone().filter(|_| step.is_write()) {
+            if matches!(step, Step::Put(_)) {
+                push(&[b"del", name]);
             }
-            Step::Run | Step::Query => {
-                let mode = Mode {
-                    may_write: step.is_write(),
-                    ..Mode::default()
-                };
-                let mut program = Program::default();
-                for name in self.names.iter().filter(|_| step.is_write()) {
-                    program.push(mode, &[b"append", name.as_bytes(), &mark]);
-                }
-                for name in &self.names {
-                    program.push(mode, &[b"get", name.as_bytes()]);
-                }
-                program.request(keys[0]).expect("a short program")
+            match self.has_hashes {
+                true => push(&[b"hset", name, mark, b""]),
+                false => push(&[b"append", name, mark]),
             }
         }
+        match (step, self.has_hashes, is_even) {
+            (Step::Put(_), ..) => {}
+            (_, true, true) => names.for_each(|name| push(&[b"hgetall", name])),
+            (_, true, false) => names.for_each(|name| push(&[b"hkeys", name])),
+            (Step::Query, false, true) => {
+                push(&[&[&b"mget"[..]], &Vec::from_iter(names)[..]].concat())
+            }
+            (Step::Peek(_), false, true) => {
+                names.for_each(|name| push(&[b"getrange", name, b"0", b"-1"]))
+            }
+            (_, false, _) => names.for_each(|name| push(&[b"get", name])),
+        }
+        let key = self.keys()[step.keys().start];
+        program.request(key).expect("a short program")
     }
 }
 
@@ -177,7 +197,7 @@ pub(super) fn mostly_read(dice: &mut Dice) -> Step {
     }
 }
 
-fn end_of(step: Step, answer: Option<&Answer<Vec<u8>>>) -> Result<End, String> {
+fn end_of(step: Step, has_hashes: bool, answer: Option<&Answer<Vec<u8>>>) -> Result<End, String> {
     let Some(answer) = answer else {
         return Ok(End::Unknown);
     };
@@ -188,32 +208,62 @@ fn end_of(step: Step, answer: Option<&Answer<Vec<u8>>>) -> Result<End, String> {
         | (Step::Delete(_), Answer::Stored(_) | Answer::Absent(_)) => Some(Vec::new()),
         (Step::Get(key), Answer::Absent(_)) => Some(vec![(key, Value::new())]),
         (Step::Get(key), Answer::Value(it)) => Some(vec![(key, value_of(&it.value))]),
+        (_, Answer::Changed(_)) if has_hashes || step.is_program() => {
+            values_in(answer, step, has_hashes)
+        }
         (Step::Append(key), Answer::Changed(it)) => {
             it.value.as_ref().map(|it| vec![(key, value_of(it))])
         }
-        (Step::Run | Step::Query, _) => values_in(answer, &[0, 1]),
-        (Step::Peek(key), _) => values_in(answer, &[key]),
         _ => None,
     };
     let done = shown.map(End::Done);
     done.ok_or_else(|| format!("{step:?} of a pipeline is answered by {answer:?}"))
 }
 
-/// The values of these keys in the last replies of a program, unless any reply is an error.
-fn values_in(answer: &Answer<Vec<u8>>, keys: &[usize]) -> Option<Vec<(usize, Value)>> {
+/// The values of a step's keys in the last replies of its program, unless any reply is an error.
+fn values_in(
+    answer: &Answer<Vec<u8>>,
+    step: Step,
+    has_hashes: bool,
+) -> Option<Vec<(usize, Value)>> {
     let Outcome::Done { replies, .. } = Outcome::of(&answer.borrowed()) else {
         return None;
     };
-    let replies = Vec::from_iter(Bulks(&replies));
-    let has_error = replies.iter().any(|it| it.starts_with(b"-"));
-    let reads = replies
-        .rchunks_exact(keys.len())
-        .next()
-        .filter(|_| !has_error)?;
-    let values = reads
-        .iter()
-        .map(|it| value_of(Bulks(it).next().unwrap_or_default()));
-    Some(keys.iter().copied().zip(values).collect())
+    let mut values = Vec::new();
+    for reply in Bulks(&replies) {
+        match reply.first()? {
+            b'-' => return None,
+            b':' => {}
+            b'*' if has_hashes => values.push(value_of(&strings_in(reply).concat())),
+            _ => values.extend(strings_in(reply).into_iter().map(value_of)),
+        }
+    }
+    let keys = if matches!(step, Step::Put(_)) {
+        0..0
+    } else {
+        step.keys()
+    };
+    (values.len() == keys.len()).then(|| keys.zip(values).collect())
+}
+
+/// The string in a reply, or those in its array. Nil counts as empty.
+fn strings_in(mut reply: &[u8]) -> Vec<&[u8]> {
+    if reply.starts_with(b"*") {
+        reply = reply
+            .splitn(2, |it| *it == b'\n')
+            .nth(1)
+            .unwrap_or_default();
+    }
+    let mut rest = Bulks(reply);
+    Vec::from_iter(std::iter::from_fn(|| {
+        match rest.0.strip_prefix(b"$-1\r\n") {
+            Some(later) => {
+                rest.0 = later;
+                Some(&[][..])
+            }
+            None => rest.next(),
+        }
+    }))
 }
 
 fn value_of(bytes: &[u8]) -> Value {

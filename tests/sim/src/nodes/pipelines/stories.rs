@@ -307,7 +307,7 @@ impl Story {
     ) -> Result<Vec<(Step, End)>, String> {
         self.connection.number += 1;
         let (world, connection, count) = (&mut self.world, self.connection, steps.len());
-        let mut pipeline = Pipeline::new(connection.number, world.setup().slots[0], steps);
+        let mut pipeline = Pipeline::new(connection.number, world.setup().slots[0], steps, false);
         let (mut sent, limit) = (0, world.now() + PATIENCE);
         let mut rival = pipeline.rival(std::mem::take(&mut self.rival_steps));
         let of_rival = Connection {
