@@ -221,7 +221,9 @@ impl Recording {
 
     async fn connect<'a>(&self, node: &'a Node, object: usize) -> Option<Connection<'a>> {
         let tag = format!("{}-{object}", self.prefix);
-        let client = Client::connect(node.resp?, &tag).await.ok()?;
+        let mut client = Client::connect(node.resp?, &tag).await.ok()?;
+        // The number of kinds is no multiple of this, so each kind has hashes.
+        client.is_hash = object % 3 == 2;
         let mut books = self.books();
         books.connections += 1;
         let order = Order {

@@ -15,6 +15,9 @@ use tokio::time::timeout;
 pub struct Client {
     stream: BufReader<TcpStream>,
     keys: [String; KEYS],
+    /// Whether the object's values are fields of one hash, and not strings. The hash has the first key, and each
+    /// field has the name of its key.
+    pub(crate) is_hash: bool,
 }
 
 /// The way to send a call for which Redis has several.
@@ -41,6 +44,7 @@ impl Client {
         Ok(Self {
             stream: BufReader::new(stream),
             keys: std::array::from_fn(|key| format!("{{{tag}}}{key}")),
+            is_hash: false,
         })
     }
 
@@ -82,6 +86,42 @@ impl Client {
     }
 
     fn encode(&self, call: Call, form: Form) -> Commands {
+        match self.is_hash {
+            true => self.encode_on_fields(call, form),
+            false => self.encode_on_strings(call, form),
+        }
+    }
+
+    fn encode_on_fields(&self, call: Call, form: Form) -> Commands {
+        let [hash, second, third] = self.keys.each_ref().map(String::as_str);
+        let (field, one) = (hash, |words: &[&str]| Commands::of(&[words]));
+        let read = |name: &str| match form {
+            Form::Transaction => Commands::transaction(&[&[name, hash, field]]),
+            Form::Plain | Form::Script => one(&[name, hash, field]),
+        };
+        match call {
+            Call::Get => read("HGET"),
+            Call::Exists => read("HEXISTS"),
+            Call::GetAll => one(&["HMGET", hash, field, second, third]),
+            Call::Set(value) => one(&["HMSET", hash, field, &value.to_string()]),
+            Call::SetIfAbsent(value) => one(&["HSETNX", hash, field, &value.to_string()]),
+            Call::Delete => one(&["HDEL", hash, field]),
+            Call::DeleteIfEqual(value) => {
+                one(&["EVAL", UNLOCK_FIELD, "1", hash, field, &value.to_string()])
+            }
+            Call::Increment => one(&["HINCRBY", hash, field, "1"]),
+            Call::Transfer { from, amount } | Call::TransferIf { from, amount, .. } => {
+                let [from, to] = accounts(from).map(|key| self.keys[key].as_str());
+                Commands::transaction(&[
+                    &["HINCRBY", hash, from, &(-amount).to_string()],
+                    &["HINCRBY", hash, to, &amount.to_string()],
+                ])
+            }
+            _ => unreachable!("a recording makes no other calls"),
+        }
+    }
+
+    fn encode_on_strings(&self, call: Call, form: Form) -> Commands {
         let [key, second, third] = self.keys.each_ref().map(String::as_str);
         let one = |words: &[&str]| Commands::of(&[words]);
         let read = |name: &str| match form {
@@ -214,6 +254,8 @@ fn number(text: &str) -> io::Result<i64> {
 const READ: &str = "return redis.call(ARGV[1], unpack(KEYS))";
 const UNLOCK: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
+const UNLOCK_FIELD: &str = "if redis.call('HGET', KEYS[1], ARGV[1]) == ARGV[2] then \
+                            return redis.call('HDEL', KEYS[1], ARGV[1]) end return 0";
 const TRANSFER: &str =
     "return {redis.call('DECRBY', KEYS[1], ARGV[1]), redis.call('INCRBY', KEYS[2], ARGV[1])}";
 /// Longer than a node needs to hand over its values and end.
