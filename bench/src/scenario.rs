@@ -72,6 +72,8 @@
 //!                                # placeholders. `__remote__` is a hash tag of another node's slot.
 //!                                # `__key__` is one of `keys`, which are written before the first turn
 //! script = "return 1"            # loaded before a turn; `__script__` in a command is its digest
+//! fill = "HSET h:__rand_int__ a 1" # with commands: writes each of `keys` before the first turn
+//! seconds = 1.0                  # with valkey-benchmark: a shorter turn than the scenario's
 //! confirm = "turn"               # DHT API: one read confirms all writes sent together; or `each`
 //! lookups = 0.0                  # share of owner lookups (native)
 //! lookup_mode = "cached"         # `cached`, `recursive`, `iterative`, or several with commas
@@ -398,7 +400,7 @@ impl Scenario {
                 (LoadKind::Churn | LoadKind::Replace | LoadKind::Overload, kind) => {
                     kind == SubjectKind::Ring && subject.nodes > 1 && !subject.apart
                 }
-                (_, SubjectKind::Valkey) => (subject.nodes > 1) == (load.through == Through::Owner),
+                (_, SubjectKind::Valkey) => subject.nodes <= 1 || load.through == Through::Owner,
                 (_, SubjectKind::GatewayEcho) => load.connections == 1,
                 (_, SubjectKind::DurableFloor) => is_short_write && load.confirm == Confirm::Each,
                 (_, SubjectKind::DurableTlsFloor) => is_short_write,

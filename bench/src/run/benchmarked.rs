@@ -47,18 +47,31 @@ pub(super) fn can_send(scenario: &Scenario, load: &Load) -> bool {
 }
 
 impl Benchmarked<'_> {
-    /// Writes the keys of GET and SET. Commands without [`KEY`] create their own keys.
+    /// The command that writes a key of the load. Other commands than those with [`KEY`] create their own keys,
+    /// unless the load names one.
+    pub(super) fn fill(&self) -> Option<String> {
+        let commands = &self.extras.commands;
+        let has_strings = commands.is_empty() || commands.iter().any(|it| it.contains(KEY));
+        let set = || has_strings.then(|| self.on_random_key("SET", "__data__"));
+        self.extras.fill.clone().or_else(set)
+    }
+
     pub(super) fn preload(&self, folder: &Path) -> Result<()> {
-        if self.extras.commands.is_empty() || self.extras.commands.iter().any(|it| it.contains(KEY))
-        {
-            let set = words(&self.on_random_key("SET", "__data__"));
-            self.run(vec![set], End::AllKeys)?.carry_out(folder)?;
+        if let Some(fill) = self.fill() {
+            self.run(vec![words(&fill)], End::AllKeys)?
+                .carry_out(folder)?;
         }
         Ok(())
     }
 
+    /// The length of a turn.
+    pub(super) fn seconds(&self) -> f64 {
+        let most = self.extras.seconds.filter(|it| *it > 0.0);
+        most.map_or(self.scenario.seconds, |it| it.min(self.scenario.seconds))
+    }
+
     pub(super) fn take(&self, folder: &Path) -> Result<Findings> {
-        let length = Duration::from_secs_f64(self.scenario.seconds);
+        let length = Duration::from_secs_f64(self.seconds());
         let run = self.run(self.commands()?, End::After(length))?;
         let admins = self.running.admins();
         let (log_before, errors_before) = (LogCounters::read(&admins)?, self.errors()?);
@@ -95,7 +108,7 @@ impl Benchmarked<'_> {
         Ok(Run {
             target: self.targets()?[0].to_string(),
             login: self.running.login().clone(),
-            is_cluster: self.load.through == Through::Owner,
+            is_cluster: self.running.needs_slots(self.load.through),
             connections: self.load.connections,
             depth: self.load.depth,
             keys: self.load.keys,
@@ -118,7 +131,10 @@ impl Benchmarked<'_> {
         let mut client = self.running.login().client(self.targets()?[0])?;
         let mut digest = String::new();
         if let Some(script) = &self.extras.script {
-            digest = text(client.ask(&[&["SCRIPT", "LOAD", script]])?)?;
+            for target in self.targets()? {
+                let mut client = self.running.login().client(target)?;
+                digest = text(client.ask(&[&["SCRIPT", "LOAD", script]])?)?;
+            }
         }
         let (remote, key) = (self.remote_tag()?, self.on_random_key("", ""));
         let fill_in = |it: &String| {

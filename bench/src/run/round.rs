@@ -269,7 +269,7 @@ impl<'a> Round<'a> {
         let mut costs = Counts::new();
         if let Some(rate) = found.figures.get(&Measure::Rate) {
             let seconds = match self.benchmarked(running, load) {
-                Some(_) => self.plan.scenario.seconds.ceil(),
+                Some(turn) => turn.seconds().ceil(),
                 None => self.plan.scenario.seconds + load.warmup,
             };
             costs = volume_writes::of_requests(&written, rate * seconds);
@@ -363,11 +363,8 @@ impl<'a> Round<'a> {
                 .subjects_of(load)
                 .any(|other| other.name == subject.name);
             // Each client has its own keys, and those of valkey-benchmark depend on its mode.
-            let is_benchmarked = self.plan.benchmarked.contains(&load.name);
-            let mode = is_benchmarked.then(|| {
-                let has_commands = !self.plan.extras.of_load(load).commands.is_empty();
-                (has_commands, load.through, load.depth)
-            });
+            let benchmarked = self.benchmarked(running, load);
+            let mode = benchmarked.map(|it| (it.fill(), load.through, load.depth));
             let keys = (load.keys, load.value_bytes, mode);
             if !taken || !load.is_preloaded() || written.contains(&keys) {
                 continue;

@@ -23,7 +23,7 @@ use crate::run::log_watch::{LogCounters, watch_space};
 use crate::run::span::Span;
 use crate::run::stall::StallWatch;
 use crate::run::watch::Watch;
-use crate::scenario::{GeneratorKind, Load, LoadKind, Scenario, Through};
+use crate::scenario::{GeneratorKind, Load, LoadKind, Scenario};
 use crate::subjects::subject::{CpuTime, Running};
 
 mod churn;
@@ -179,7 +179,7 @@ impl Turns<'_> {
         Ok(Run {
             targets,
             language,
-            is_direct: load.through == Through::Owner,
+            is_direct: running.needs_slots(load.through),
             connections: load.connections,
             depth: load.depth,
             threads: load.threads,

@@ -59,6 +59,10 @@ pub(crate) struct LoadExtras {
     pub(crate) commands: Vec<String>,
     /// Lua that the server loads before a turn.
     pub(crate) script: Option<String>,
+    /// The command that writes a key for `commands`, before the first turn.
+    pub(crate) fill: Option<String>,
+    /// The most seconds of a turn of `valkey-benchmark`, if that is less than the scenario's.
+    pub(crate) seconds: Option<f64>,
     /// `connections` is the number for each shard of a ring.
     per_shard: bool,
 }
@@ -126,7 +130,11 @@ pub(super) fn split(text: &str) -> Result<(Scenario, Extras), Error> {
         top.remove(key);
     }
     remove_in_each(top, "subject", &["group", "unpinned", "per_core", "volume"]);
-    remove_in_each(top, "load", &["commands", "script", "per_shard"]);
+    remove_in_each(
+        top,
+        "load",
+        &["commands", "script", "fill", "seconds", "per_shard"],
+    );
     let scenario = Scenario::deserialize(Deserializer::from(file)).map_err(|mut error| {
         error.set_input(Some(text));
         error

@@ -409,6 +409,13 @@ impl Running {
         })
     }
 
+    /// Whether a client has to find the server of each key. A lone primary owns all keys, and knows no command of
+    /// a cluster.
+    pub(crate) fn needs_slots(&self, through: Through) -> bool {
+        let is_lone = matches!(&self.server, Server::Valkey(it) if it.primaries.len() == 1);
+        through == Through::Owner && !is_lone
+    }
+
     /// Stops a ring gracefully. Kills a floor program, which has no other way to end, and a server
     /// of another project, whose data is not needed any more.
     pub fn stop(self) -> Result<()> {
