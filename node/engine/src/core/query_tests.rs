@@ -164,6 +164,8 @@ fn any_read(command: &KeyCommand) -> impl Strategy<Value = String> {
     );
     let rest = match command.name {
         "getbit" => format!("{key} {number}"),
+        "sdiff" | "sinter" | "sunion" => format!("{key}( @(set|absent)){{0,3}}"),
+        "zrank" | "zrevrank" => format!("{key} {member}( WITHSCORE)?"),
         "zcount" | "zrangebyscore" | "zrevrangebyscore" => format!("{key} {number} {number}"),
         "memory" => format!("USAGE {key}"),
         "bitpos" => format!("{key} [01]( {number})?"),
