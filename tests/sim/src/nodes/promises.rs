@@ -202,6 +202,8 @@ impl Run {
     pub(super) fn begin_leave(&mut self, node: usize) {
         if self.is_sound() && self.world.leave_for_good(node) {
             self.promises.leaver = Some((node, self.disturbances()));
+            // A ring that has shrunk below three hosts may go on with one.
+            self.clients.needs_two_disks &= self.nodes.len() > 3;
         }
     }
 
