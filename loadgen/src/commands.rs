@@ -5,4 +5,12 @@ pub mod churn;
 pub mod cli;
 pub mod compare;
 pub mod find_max;
+mod fleet;
 pub mod merge;
+#[doc(hidden)]
+pub mod run;
+#[doc(hidden)]
+pub mod series;
+#[doc(hidden)]
+pub mod sweep;
+mod view;

@@ -1,6 +1,8 @@
 //! The binary `loadgen`: command line, signals and exit codes.
 
+use std::error::Error;
 use std::fs;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,17 +10,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use clap::{CommandFactory as _, Parser, Subcommand};
 use driver::console;
 use driver::console::say;
-use driver::run::{Outcome, RunError, run_and};
+use driver::run::{Outcome, RunError};
 use loadgen::commands::check::CheckArgs;
 use loadgen::commands::churn::{self, Stopped};
-use loadgen::commands::cli::{Command, CompareArgs, LoadArgs};
+use loadgen::commands::cli::{Command, CompareArgs};
 use loadgen::commands::compare;
-use loadgen::commands::find_max::{Found, find};
-use loadgen::commands::merge::merge;
+use loadgen::commands::find_max::find_on;
+use loadgen::commands::merge::merge_reviewed;
+use loadgen::commands::run::run;
+use loadgen::commands::series::Conclusion;
+use loadgen::commands::sweep::{SweepArgs, sweep};
 use reporting::folder::renew_page;
 use reporting::review::Review;
-use reporting::table;
 use reporting::verdict::Verdict;
+use reporting::{SUMMARY_FILE, Summary, table};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[global_allocator]
@@ -37,40 +42,54 @@ struct Cli {
 enum AnyCommand {
     #[command(flatten)]
     Released(Command),
+    /// Make one run for each rate, session or size of the ring, and draw latency and hops over that value
+    #[command(after_help = SWEEP)]
+    Sweep(SweepArgs),
     /// Check whether a history is linearizable. Exits with 1 if not, and with 3 if that is undecided
     Check(CheckArgs),
 }
 
+const SWEEP: &str = "\
+Exactly one of --rate, --session and --dev has a list:
+  loadgen sweep --dev 4 --session 8s,20s --duration 10s --out sweep
+
+Without a session, --ring needs neither the two commands nor the password. --shape only turns
+--half-life into a session. The file of --history lies in the folder of each run.
+";
+
 fn main() -> ExitCode {
     let command = match Cli::parse().command {
         AnyCommand::Released(command) => command,
+        AnyCommand::Sweep(arguments) => {
+            return start(None, |interrupt, stopped| {
+                let conclusion = sweep(&arguments, command_line(), interrupt, stopped)?;
+                Ok(conclude(arguments.is_quiet(), &conclusion))
+            });
+        }
         AnyCommand::Check(arguments) => return fail(EXIT_USAGE, &arguments.exec()),
     };
     match command {
         Command::Run(mut arguments) => start(arguments.advice(), |interrupt, _| {
-            arguments.find_nodes()?;
-            let plan = arguments.plan(command_line())?;
-            run_and(plan, interrupt, |outcome| {
-                show(&arguments.load, &outcome, &Review::default())
-            })
+            let is_quiet = arguments.load.quiet;
+            let show = |outcome, review| show(is_quiet, &outcome, &review);
+            run(&mut arguments, command_line(), interrupt, show)
         }),
         Command::Churn(arguments) => start(None, |interrupt, stopped| {
-            let show = |outcome, review| show(&arguments.load, &outcome, &review);
+            let show = |outcome, review| show(arguments.load.quiet, &outcome, &review);
             churn::run_watched(&arguments, command_line(), interrupt, stopped, show)
         }),
         Command::FindMax(mut arguments) => start(arguments.run.advice(), |interrupt, _| {
-            arguments.run.find_nodes()?;
-            find(&arguments.plan(command_line())?, arguments.slo, interrupt).map(show_found)
+            let census = arguments.run.find_nodes()?;
+            let plan = arguments.plan(command_line())?;
+            let (_, conclusion) = find_on(&plan, census, arguments.slo, interrupt)?;
+            Ok(conclude(false, &conclusion))
         }),
         Command::Compare(arguments) => compare(&arguments),
-        Command::Merge { out, runs } => match merge(&out, &runs, command_line()) {
-            Ok(outcome) => {
-                print!("{}", table::render(&outcome.summary, &outcome.latency));
-                ExitCode::SUCCESS
-            }
+        Command::Merge { out, runs } => match merge_reviewed(&out, &runs, command_line()) {
+            Ok((outcome, review)) => show(false, &outcome, &review),
             Err(error) => fail(EXIT_USAGE, &error.to_string()),
         },
-        Command::Report { runs } => match runs.iter().try_for_each(|run| renew_page(run)) {
+        Command::Report { runs } => match runs.iter().try_for_each(|run| report(run)) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => fail(EXIT_USAGE, &error.to_string()),
         },
@@ -90,37 +109,27 @@ fn main() -> ExitCode {
     }
 }
 
-fn show_found(found: Found) -> ExitCode {
-    let Some(rate) = found.rate else {
-        return print(
-            "no rate is possible with this limit\n",
-            EXIT_FINDINGS.into(),
-        );
+fn compare(arguments: &CompareArgs) -> ExitCode {
+    let comparison = match compare::compare(&arguments.builds(), arguments.anyway) {
+        Ok(comparison) => comparison,
+        Err(error) => return fail(EXIT_USAGE, &error.to_string()),
     };
-    let doubt = found.doubt.map(|doubt| format!(", perhaps more: {doubt}"));
-    let doubt = doubt.unwrap_or_default();
-    let line = format!("{rate:.0} requests a second are possible{doubt}\n");
-    print(&line, ExitCode::SUCCESS)
+    let verdict = comparison.closing().verdict;
+    let code = close(&comparison.to_string(), &verdict, EXIT_FINDINGS);
+    match comparison.is_worse() {
+        None if verdict.faults.is_empty() => fail(
+            EXIT_USAGE,
+            "the runs are too short for a verdict, or both have only lower bounds",
+        ),
+        _ => code,
+    }
 }
 
-fn compare(arguments: &CompareArgs) -> ExitCode {
-    match compare::compare(&arguments.builds(), arguments.anyway) {
-        Ok(comparison) => {
-            print!("{comparison}");
-            match comparison.is_worse() {
-                Some(false) => ExitCode::SUCCESS,
-                Some(true) => fail(
-                    EXIT_FINDINGS,
-                    "a build is slower than A, or fails more often",
-                ),
-                None => fail(
-                    EXIT_USAGE,
-                    "the runs are too short for a verdict, or both have only lower bounds",
-                ),
-            }
-        }
-        Err(error) => fail(EXIT_USAGE, &error.to_string()),
-    }
+/// The exit code only tells whether the page was written.
+fn report(run: &Path) -> Result<(), Box<dyn Error>> {
+    renew_page(run)?;
+    let verdict = Verdict::of(&Summary::read(&run.join(SUMMARY_FILE))?);
+    Ok(console::print(&format!("{}: {verdict}\n", run.display()))?)
 }
 
 /// The command line with the plain program name, not its path on this machine.
@@ -151,23 +160,39 @@ fn start(
     })
 }
 
-fn show(arguments: &LoadArgs, outcome: &Outcome, review: &Review) -> ExitCode {
+fn show(is_quiet: bool, outcome: &Outcome, review: &Review) -> ExitCode {
     let summary = &outcome.summary;
-    let printed = match arguments.quiet {
-        true => ExitCode::SUCCESS,
-        false => print(
-            &table::render_reviewed(summary, &outcome.latency, review),
-            ExitCode::SUCCESS,
-        ),
+    let text = (!is_quiet).then(|| table::render_reviewed(summary, &outcome.latency, review));
+    let code = if summary.has_only_failed() {
+        EXIT_NETWORK
+    } else {
+        EXIT_FINDINGS
     };
-    let code = match summary.failure.is_some() && summary.findings(false).is_empty() {
-        true => EXIT_NETWORK,
-        false => EXIT_FINDINGS,
+    close(&text.unwrap_or_default(), &Verdict::of(summary), code)
+}
+
+fn conclude(is_quiet: bool, conclusion: &Conclusion) -> ExitCode {
+    let Conclusion {
+        closing,
+        has_only_failures,
+        error,
+    } = conclusion;
+    let code = match error {
+        _ if !has_only_failures => EXIT_FINDINGS,
+        Some(error) => exit_code(error),
+        None => EXIT_NETWORK,
     };
-    let reasons = Verdict::of(summary).faults;
-    match reasons.is_empty() {
-        false => fail(code, &format!("the run failed: {}", reasons.join("; "))),
-        true => printed,
+    let text = (!is_quiet).then(|| closing.to_string());
+    close(&text.unwrap_or_default(), &closing.verdict, code)
+}
+
+/// Prints a result, and exits with `code` if it has failed.
+fn close(text: &str, verdict: &Verdict, code: u8) -> ExitCode {
+    let printed = console::print(text)
+        .map_err(|error| fail(EXIT_USAGE, &format!("standard output: {error}")));
+    match &verdict.faults[..] {
+        [] => printed.err().unwrap_or(ExitCode::SUCCESS),
+        faults => fail(code, &format!("the run failed: {}", faults.join("; "))),
     }
 }
 
@@ -177,14 +202,6 @@ fn exit_code(error: &RunError) -> u8 {
         RunError::Unreachable(_) | RunError::Preload { .. } | RunError::Ring(_) => EXIT_NETWORK,
         RunError::Interrupted => EXIT_FINDINGS,
         RunError::Runtime(_) => EXIT_BUG,
-    }
-}
-
-/// Prints a result. Returns `code`, unless that fails.
-fn print(text: &str, code: ExitCode) -> ExitCode {
-    match console::print(text) {
-        Ok(()) => code,
-        Err(error) => fail(EXIT_USAGE, &format!("standard output: {error}")),
     }
 }
 

@@ -7,6 +7,7 @@ mod node;
 mod outage;
 mod resp;
 mod scripted;
+mod verdicts;
 
 use std::collections::HashMap;
 use std::fs;
@@ -126,6 +127,21 @@ fn side_by_side<T: Send>(cases: impl IntoIterator<Item = T>, check: impl Fn(T) +
         for case in cases {
             scope.spawn(move || check(case));
         }
+    });
+}
+
+#[test]
+fn all_targets_get_equal_shares_of_an_open_loop() {
+    let targets = [(); 5].map(|()| echo_server()).join(",");
+    side_by_side([1, 3], |threads| {
+        let load = "--protocol echo -w 0 -n 1500 --rate 10k";
+        let summary = summary(&format!("-t {targets} {load} --threads {threads}"));
+        let sent = Vec::from_iter(summary.sent().map(|it| it.1));
+        assert_eq!((sent.len(), sent.iter().sum()), (5, 1_500));
+        assert!(
+            sent.iter().all(|it| it.abs_diff(300) <= 6),
+            "{threads}: {sent:?}"
+        );
     });
 }
 

@@ -5,6 +5,7 @@ pub mod credentials;
 pub(crate) mod homes;
 #[doc(hidden)]
 pub mod owners;
+mod shares;
 
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::path::PathBuf;
@@ -82,10 +83,13 @@ pub struct Plan {
     pub seed: u64,
     /// Folder for the report files; `None` writes none.
     pub out: Option<PathBuf>,
-    /// The owners of the keys while nodes come and go. If they are given, the answers to lookups
+    /// The view of a ring whose nodes may come and go. With it, new nodes get load, the answers to lookups
     /// are judged, and reads and lookups that fail are repeated.
     #[doc(hidden)]
     pub owners: Option<Arc<Owners>>,
+    /// Whether the run itself ends nodes, brings them back, and then checks all values.
+    #[doc(hidden)]
+    pub has_churn: bool,
     /// Whether any error fails the run.
     #[doc(hidden)]
     pub is_strict: bool,
@@ -231,6 +235,7 @@ impl Plan {
             seed: 0,
             out: None,
             owners: None,
+            has_churn: false,
             is_strict: false,
             quiet: false,
             command: Vec::new(),
@@ -274,26 +279,19 @@ impl Plan {
         (before(thread)..before(thread + 1)).map(|number| number % self.targets.len())
     }
 
-    /// The targets, without those that a run with churn knows to be away.
+    /// The targets, without those that the view knows to be away.
     pub(crate) fn present_targets(&self) -> impl Iterator<Item = &Target> {
-        let is_present = |number| self.owners.as_ref().is_none_or(|it| !it.is_away(number));
-        self.targets
-            .iter()
-            .enumerate()
-            .filter(move |it| is_present(it.0))
-            .map(|it| it.1)
+        let is_away = |target: &Target| {
+            self.owners
+                .as_ref()
+                .is_some_and(|it| it.is_away(&target.name))
+        };
+        self.targets.iter().filter(move |it| !is_away(it))
     }
 
     /// The connections that one thread has to each target, at least.
     pub(crate) fn connections_each(&self) -> usize {
         (self.connections / self.threads) as usize / self.targets.len()
-    }
-
-    /// How many of the requests thread `thread` sends.
-    pub(crate) fn requests_of(&self, thread: u32) -> Option<u64> {
-        let (threads, thread) = (u64::from(self.threads), u64::from(thread));
-        self.requests
-            .map(|all| all / threads + u64::from(thread < all % threads))
     }
 }
 

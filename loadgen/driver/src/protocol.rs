@@ -7,7 +7,7 @@ pub mod error_kind;
 pub(crate) mod homes;
 mod login;
 mod memcached;
-mod native;
+pub(crate) mod native;
 pub mod probe;
 pub(crate) mod resp;
 mod tls;

@@ -37,7 +37,7 @@ use hdrhistogram::Histogram;
 use latency::hlog::HistogramLog;
 use latency::{Latencies, hlog};
 use reporting::folder::write_page;
-use reporting::review::Review;
+use reporting::review::{Notes, Review};
 use reporting::verdict::{FOREIGN_VALUES, STRICT};
 use reporting::{HGRM_FILE, HLOG_FILE, HTML_FILE, RingMode, SUMMARY_FILE, Summary, hgrm};
 use thiserror::Error;
@@ -96,28 +96,17 @@ pub enum RunError {
 /// Executes `plan`. If `interrupt` becomes true, the run ends early with the figures measured so
 /// far. Afterwards the written keys get a lifetime, unless the command line keeps them.
 pub fn run(plan: Plan, interrupt: &Arc<AtomicBool>) -> Result<Outcome, RunError> {
-    run_and(plan, interrupt, |outcome| outcome)
-}
-
-/// Like [`run`], but gives the result to `show` first, because many keys need a while to get their
-/// lifetime.
-#[doc(hidden)]
-pub fn run_and<T>(
-    plan: Plan,
-    interrupt: &Arc<AtomicBool>,
-    show: impl FnOnce(Outcome) -> T,
-) -> Result<T, RunError> {
     let (data, same) = (dataset(&plan), plan.clone());
-    let shown = run_on(plan, &data, interrupt, |_| {}).map(show);
+    let outcome = run_on(plan, &data, interrupt, |_| {});
     expiry::expire_keys(&same, &data);
-    shown
+    outcome
 }
 
 /// The data of a run.
 pub fn dataset(plan: &Plan) -> Arc<Dataset> {
     let mut data = match plan.is_incr {
         true => Dataset::with_counters(&plan.data),
-        false if plan.owners.is_some() => Dataset::watching(&plan.data, plan.data.keys),
+        false if plan.has_churn => Dataset::watching(&plan.data, plan.data.keys),
         false if plan.mix.put_ratio > 0.0 => Dataset::watching(&plan.data, WATCHED_KEYS_MAX),
         false => Dataset::new(&plan.data),
     };
@@ -297,12 +286,14 @@ impl Outcome {
     /// Writes the summary, the percentiles and the page for browsers, beside the finished log.
     #[doc(hidden)]
     pub fn write(&self, out: Option<&Path>) -> Result<(), RunError> {
-        out.map_or(Ok(()), |dir| self.write_reviewed(dir, Vec::new()).map(drop))
+        out.map_or(Ok(()), |dir| {
+            self.write_reviewed(dir, Notes::default()).map(drop)
+        })
     }
 
-    /// Writes these files for a run in which nodes may have deviated from their plan.
+    /// Writes these files for a run with a view of its ring.
     #[doc(hidden)]
-    pub fn write_reviewed(&self, dir: &Path, deviations: Vec<String>) -> Result<Review, RunError> {
+    pub fn write_reviewed(&self, dir: &Path, notes: Notes) -> Result<Review, RunError> {
         let out = Some(dir);
         let latencies = self.latencies();
         if latencies.unanswered() > 0 {
@@ -312,7 +303,7 @@ impl Outcome {
         }
         // A run gets its other files even if its log cannot be read.
         let log = input::stored(&dir.join(HLOG_FILE)).unwrap_or_default();
-        let review = Review::new(&self.summary, &log, deviations);
+        let review = Review::new(&self.summary, &log, notes);
         let written = self
             .summary
             .write_reviewed(&dir.join(SUMMARY_FILE), &review);

@@ -51,6 +51,19 @@ pub fn can_simulate(hops: &Hops, churn: &Churn) -> bool {
     !has_caches || matches!(&*hops.way, "recursive" | "iterative")
 }
 
+/// The failures of Table III, if they apply to this ring: ends a minute, and the share of the lookups. The
+/// paper's nodes then end as often for each stabilisation as those of this ring.
+pub(crate) fn failures_over_churn(summary: &Summary) -> Vec<(f64, f64)> {
+    let ring = summary.churn.as_ref().and_then(plain_ring);
+    let Some(ring) = ring.filter(|ring| ring.successors == TABLE_3_SUCCESSORS) else {
+        return Vec::new();
+    };
+    let rounds_per_minute = 60e3 / ring.stabilize_interval_ms.max(1) as f64;
+    let scale = TABLE_3_ROUND_S / TABLE_3_NODES * summary.targets.len() as f64 * rounds_per_minute;
+    let row = |(leaves_per_s, _, _, failures)| (leaves_per_s * scale, failures / 1e4);
+    TABLE_3.map(row).into()
+}
+
 /// The ring's settings, if it has fingers at powers of 2 and no shortcuts.
 fn plain_ring(churn: &Churn) -> Option<&RingSettings> {
     let ring = churn.ring.as_ref()?;
@@ -180,9 +193,9 @@ fn rows<'a>(summary: &'a Summary, churn: &Churn, nodes: f64) -> Option<Vec<Row<'
     });
     let papers = TABLE_3.map(|(leaves_per_s, path, timeouts, failures)| Row {
         name: "paper",
-        nodes: 1_000.0,
+        nodes: TABLE_3_NODES,
         leaves_per_s,
-        round_s: 30.0,
+        round_s: TABLE_3_ROUND_S,
         hops: path + OWNER,
         timeouts,
         failures,
@@ -195,6 +208,8 @@ const OWNER: f64 = 1.0;
 
 const SHORT_LIST_MAX: u8 = 2;
 const TABLE_3_SUCCESSORS: u8 = 20;
+const TABLE_3_NODES: f64 = 1_000.0;
+const TABLE_3_ROUND_S: f64 = 30.0;
 
 #[cfg(test)]
 mod tests {

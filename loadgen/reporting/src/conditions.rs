@@ -56,7 +56,7 @@ fn conditions(summary: &Summary) -> [(&'static str, String); 19] {
         ("preload", yes_or_no(load.preload)),
         (
             "churn",
-            match &summary.churn {
+            match summary.churn.as_ref().filter(|it| it.is_planned()) {
                 Some(churn) => format!("({})", churn.course),
                 None => "no".to_owned(),
             },

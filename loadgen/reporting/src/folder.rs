@@ -9,7 +9,7 @@ use latency::hlog;
 use latency::hlog::Logged;
 use thiserror::Error;
 
-use crate::review::Review;
+use crate::review::{Notes, Review};
 use crate::{HLOG_FILE, HTML_FILE, SUMMARY_FILE, Summary, html};
 
 #[doc(hidden)]
@@ -27,10 +27,7 @@ pub fn renew_page(path: &Path) -> Result<(), FolderError> {
     let folder = Folder::open(path)?;
     let sums = hlog::sums(&folder.log).map_err(|error| folder.damaged(error))?;
     let latency = sums.get(&None).cloned().unwrap_or_default().ranked();
-    let stored = input::stored(&path.join(SUMMARY_FILE))
-        .and_then(|it| Ok(serde_json::from_slice::<Review>(&it)?));
-    let stored = stored.map_err(|error| FolderError::of(path, SUMMARY_FILE, error))?;
-    let review = Review::new(&folder.summary, &folder.log, stored.deviations);
+    let review = Review::new(&folder.summary, &folder.log, folder.notes()?);
     let page = html::render_with_log(&folder.summary, &latency, &folder.log, &review);
     let written = save_page(path, page);
     written.map_err(|error| FolderError::of(path, HTML_FILE, error))
@@ -93,6 +90,12 @@ impl Folder {
             "no kind of request has a histogram. Either there were no answers, or an earlier \
              version wrote the file. Repeat the run",
         ))
+    }
+
+    pub fn notes(&self) -> Result<Notes, FolderError> {
+        let notes = input::stored(&self.path.join(SUMMARY_FILE))
+            .and_then(|it| Ok(serde_json::from_slice(&it)?));
+        notes.map_err(|error| FolderError::of(&self.path, SUMMARY_FILE, error))
     }
 
     /// The error of a log with a wrong histogram.

@@ -14,6 +14,7 @@ use hdrhistogram::Histogram;
 use latency::Latencies;
 
 pub use self::document::{Document, percentile_rows};
+pub(crate) use self::hops::caption as hops_caption;
 use self::opening::Opening;
 pub use self::percentiles::{percentile_curve, percentile_plot};
 #[doc(hidden)]
@@ -28,8 +29,9 @@ use crate::outcomes::Outcomes;
 pub use crate::plot::text::escape;
 use crate::plot::{Plot, Series};
 use crate::review::Review;
+use crate::seen::{Seen, counted};
 use crate::verdict::Verdict;
-use crate::{Percentiles, Summary, overview, table};
+use crate::{Churn, Percentiles, Summary, command_line, overview, table};
 
 /// Renders the figures and plots of a run. `latency` is the histogram behind the summary, in
 /// nanoseconds. Without the histogram log, the page cannot show lookups on their own.
@@ -54,13 +56,16 @@ pub(super) fn render_with_log(
         true => Opening::of(summary, review, "Lookups", &lookups, &total),
         false => Opening::of(summary, review, "Requests", &all, &total),
     };
-    let mut page = Document::new(&summary.protocol_and_targets());
+    let mut page = Document::new(&title(summary, review));
     let (verdict, outcomes) = (Verdict::of(summary), Outcomes::of(summary));
     page.verdict(
         verdict.is_clean(&outcomes),
         &format!("{outcomes}. {verdict}."),
     );
     page.pictures(&opening.pictures)?;
+    if let Some(seen) = Seen::of(summary) {
+        page.element("p", &format!("This is {seen}."));
+    }
     for reason in overview::cautions(summary, review)
         .iter()
         .chain(&summary.bottleneck.reasons)
@@ -79,7 +84,7 @@ pub(super) fn render_with_log(
         ));
         page.table(&figure_rows(opening.rows.into_iter().chain(kinds)));
     }
-    page.element("code", &summary.command.join(" "));
+    page.element("code", &command_line(&summary.command));
     if let Some(mode) = super::RingMode::line(summary) {
         page.element("p", &mode);
     }
@@ -94,17 +99,61 @@ pub(super) fn render_with_log(
     for plot in plots {
         page.drawing(&plot.svg()?);
     }
-    distributions(&mut page, summary, &total)?;
+    distributions(&mut page, summary, review, &total)?;
     page.element("h2", "Figures");
     page.element("pre", &table::render_reviewed(summary, latency, review));
     Ok(page.finish())
 }
 
-/// The latency of all requests and of their phases, and the hops of each way.
-fn distributions(page: &mut Document, summary: &Summary, total: &Latencies) -> Result<()> {
+fn title(summary: &Summary, review: &Review) -> String {
+    let is_churn = summary.churn.as_ref().is_some_and(Churn::is_planned);
+    format!(
+        "{} on {}",
+        if is_churn { "Churn" } else { "Load" },
+        subject(summary, review)
+    )
+}
+
+/// Names the ring, or the targets if the run knows no ring.
+pub(crate) fn subject(summary: &Summary, review: &Review) -> String {
+    let settings = summary.churn.as_ref().and_then(|it| it.ring.as_ref());
+    let name = review
+        .notes
+        .ring_name
+        .as_ref()
+        .or(settings.map(|it| &it.name));
+    match name.zip(summary.targets.first()) {
+        Some((name, first)) => {
+            let nodes = counted(summary.targets.len(), "node");
+            format!("the ring {name} ({nodes}, the first at {first})")
+        }
+        None => format!(
+            "{} over {}",
+            table::targets(&summary.targets),
+            summary.protocol
+        ),
+    }
+}
+
+/// The latency of the lookups, of all requests and of their phases, and the hops of each way.
+fn distributions(
+    page: &mut Document,
+    summary: &Summary,
+    review: &Review,
+    total: &Latencies,
+) -> Result<()> {
     if !total.is_empty() {
         page.element("h2", "Histograms");
+        let lookups =
+            opening::samples(summary, review).filter(|_| summary.lookup_stats().is_some());
+        for (name, samples) in lookups.filter(|it| !it.1.latencies.is_empty()) {
+            page.latencies(&format!("Latency of lookups: {name}"), &samples.latencies);
+        }
         page.latencies("Latency of all requests", total);
+    }
+    // The opening has the hops of the parts in place of these, and the simulator's are for the whole run.
+    if let Some(whole) = opening::split_hops(summary, review).and_then(|_| opening::hops(summary)) {
+        page.drawing(&whole.plot.svg()?);
     }
     if let Some(plot) = phases(summary) {
         page.drawing(&plot.svg()?);

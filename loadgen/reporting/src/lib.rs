@@ -10,7 +10,8 @@
 //!
 //! The file has more objects, which are computed from the [`Summary`]: `outcomes` accounts for
 //! each request that was due, `lower_bounds` names the latencies that are only lower bounds, and
-//! `verdict` has the findings. A run with churn also has the `split` and the `deviations` of its [`review`].
+//! `verdict` has the findings. A run with a view of its ring has the ring as it was [`seen`], and the `split`, the
+//! `ring_name` and the `deviations` of its [`review`].
 //! The percentiles of a report without the metric `unanswered` cover only the timely answers.
 
 #![doc(hidden)]
@@ -18,7 +19,11 @@
 pub mod bottleneck;
 pub mod chord_paper;
 #[doc(hidden)]
+pub mod closing;
+#[doc(hidden)]
 pub mod conditions;
+#[doc(hidden)]
+pub mod curve;
 pub mod folder;
 pub mod hgrm;
 pub mod html;
@@ -34,6 +39,8 @@ pub mod plot;
 pub mod quantity;
 #[doc(hidden)]
 pub mod review;
+#[doc(hidden)]
+pub mod seen;
 pub mod stats;
 pub mod table;
 #[doc(hidden)]
@@ -53,6 +60,7 @@ pub use self::judged::Judged;
 pub use self::mode::RingMode;
 use self::outcomes::Outcomes;
 use self::review::Review;
+use self::seen::Seen;
 use self::verdict::Verdict;
 
 /// The version of the schema that this build writes.
@@ -106,7 +114,8 @@ pub struct Summary {
     pub errors: Vec<ErrorCount>,
     /// One entry for each second of the measured part.
     pub intervals: Vec<IntervalStats>,
-    /// The nodes that came and went, and what became of the values.
+    /// The nodes that came and went, and what became of the values. A run that causes no churn has it only
+    /// if it has seen an event, or has checked the values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub churn: Option<Churn>,
     /// Resources that the generator itself used.
@@ -119,7 +128,7 @@ pub struct Summary {
     /// Why the run as a whole failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// Without those of nodes that a run with churn has seen to be away.
+    /// Without those of nodes that the run has seen to be away.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outages: Vec<Outage>,
 }
@@ -344,7 +353,7 @@ pub struct IntervalStats {
     /// Values read that were never written to their key.
     #[serde(default)]
     pub wrong: u64,
-    /// With churn: how many nodes were members at the end of this second.
+    /// With a view of the ring: how many nodes were members at the end of this second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes: Option<u32>,
 }
@@ -352,7 +361,7 @@ pub struct IntervalStats {
 /// The nodes that came and went during a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Churn {
-    /// When nodes ended, and for how long. Reports of earlier builds lack it.
+    /// When nodes were to end, and for how long, or `none`. Reports of earlier builds lack it.
     #[serde(default)]
     pub course: String,
     pub events: Vec<ChurnEvent>,
@@ -421,7 +430,7 @@ pub struct ChurnEvent {
     /// The name of the node.
     pub node: String,
     /// `kill`, `stop`, `leave` or `pause`, then `start` or `resume`, then `ready`. A new node has
-    /// only `join` and `ready`.
+    /// only `join` and `ready`. `retired` says that the ring no longer waits for a node.
     pub what: String,
 }
 
@@ -507,6 +516,18 @@ impl Hops {
     pub fn parse_tag(tag: &str) -> Option<(&str, u64)> {
         let (way, rpcs) = tag.split_once("-rpcs-")?;
         Some((way, rpcs.parse().ok()?))
+    }
+
+    /// The tag for the waits of the lookups without an answer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn waits_tag(way: &str) -> String {
+        format!("{way}-waits")
+    }
+
+    #[doc(hidden)]
+    pub fn parse_waits_tag(tag: &str) -> Option<&str> {
+        tag.strip_suffix("-waits")
     }
 
     /// The number of answers.
@@ -659,6 +680,8 @@ impl Summary {
             review: &'a Review,
             verdict: Verdict,
             outcomes: Outcomes,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            seen: Option<Seen>,
             /// For `latency` and each kind of request.
             lower_bounds: BTreeMap<&'a str, Vec<&'static str>>,
         }
@@ -672,6 +695,7 @@ impl Summary {
             review,
             verdict: Verdict::of(self),
             outcomes: Outcomes::of(self),
+            seen: Seen::of(self),
             lower_bounds: all.map(|(name, it)| (name, it.lower_bounds())).collect(),
         })?;
         text.push(b'\n');
@@ -736,6 +760,15 @@ impl Metric {
             value,
         }
     }
+}
+
+/// The words of a command as a line that a shell reads as these words again.
+#[doc(hidden)]
+#[must_use]
+pub fn command_line(words: &[String]) -> String {
+    let quoter = shlex::Quoter::new().allow_nul(true);
+    let line = quoter.join(words.iter().map(String::as_str));
+    line.expect("only a NUL could fail")
 }
 
 /// The metric with the number of planned events that did not happen.

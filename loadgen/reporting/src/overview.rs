@@ -5,10 +5,11 @@ use std::fmt::Write as _;
 
 use latency::Figures;
 
-use crate::html::events::is_partition;
+use crate::closing::Closing;
 use crate::outcomes::Outcomes;
 use crate::plot::axis::time;
-use crate::review::Review;
+use crate::review::{Part, Review};
+use crate::seen::Seen;
 use crate::table::round;
 use crate::verdict::{FOREIGN_VALUES, Verdict};
 use crate::{Hops, Summary};
@@ -23,88 +24,110 @@ pub struct Column {
 /// A row has a name and a cell for each column.
 pub type Row = (&'static str, Vec<String>);
 
-/// The text has at most 20 lines.
-pub(crate) fn render(summary: &Summary, review: &Review) -> String {
+#[must_use]
+pub fn closing(summary: &Summary, review: &Review) -> Closing {
+    let mut figures = Vec::from_iter(table(&rows_of(summary, review)).lines().map(str::to_owned));
     let achieved = rate(summary.achieved_per_s());
-    let mut lines = vec![
-        match summary.workload.rate_per_s {
-            Some(offered) => format!("rate: {} req/s offered, {achieved} achieved", rate(offered)),
-            None => format!("rate: {achieved} req/s achieved in a closed loop"),
-        },
-        Outcomes::of(summary).to_string(),
-    ];
-    if let Some(churn) = &summary.churn {
-        let ends = churn.events.iter().filter(|it| it.is_end()).count();
-        let cuts = churn.events.iter().filter(|it| is_partition(it)).count();
+    figures.push(match summary.workload.rate_per_s {
+        Some(offered) => format!("rate: {} req/s offered, {achieved} achieved", rate(offered)),
+        None => format!("rate: {achieved} req/s achieved in a closed loop"),
+    });
+    figures.push(Outcomes::of(summary).to_string());
+    if let Some(seen) = Seen::of(summary) {
         let counts = &summary.counts;
-        lines.push(format!(
-            "nodes seen to end: {ends} · partitions: {cuts} · wrong owners: {} · repeats: {}",
+        figures.push(seen.to_string());
+        figures.push(format!(
+            "wrong owners: {} · repeats: {}",
             counts.misdirected, counts.repeated
         ));
     }
-    lines.extend(
-        cautions(summary, review)
-            .into_iter()
-            .map(|it| format!("caution: {it}")),
-    );
+    let mut cautions = cautions(summary, review);
     if summary.bottleneck.limited {
-        lines.push(
-            "caution: the generator itself has limited this run; the details say why".to_owned(),
-        );
+        cautions.push("the generator itself has limited this run; the details say why".to_owned());
     }
-    lines.push(format!("verdict: {}", Verdict::of(summary)));
-    format!("{}{}\n", table(&rows_of(summary, review)), lines.join("\n"))
+    Closing {
+        figures,
+        cautions,
+        verdict: Verdict::of(summary),
+        answer: None,
+    }
 }
 
 /// The circumstances that limit what the figures and the verdict say.
 pub(crate) fn cautions(summary: &Summary, review: &Review) -> Vec<String> {
-    let mut cautions =
-        Vec::from_iter(
-            review
-                .deviations
-                .split_first()
-                .map(|(first, rest)| match rest.len() {
-                    0 => first.clone(),
-                    more => format!("{first}; {more} more under NOT AS PLANNED"),
-                }),
-        );
+    let deviations = review.notes.deviations.split_first();
+    let mut cautions = Vec::from_iter(deviations.map(|(first, rest)| match rest.len() {
+        0 => first.clone(),
+        more => format!("{first}; {more} more under NOT AS PLANNED"),
+    }));
     if summary.metric(FOREIGN_VALUES) > Some(0.0) {
         cautions.push(
             "another run writes these keys, and its values are not judged; use another --data-seed"
                 .to_owned(),
         );
     }
+    let (load, targets) = (&summary.workload, summary.targets.len().max(1) as u32);
+    if load.rate_per_s.is_none() && !load.direct && !load.connections.is_multiple_of(targets) {
+        cautions.push(format!(
+            "the targets get unequal shares of a closed loop, unless --connections is a multiple of {targets}"
+        ));
+    }
     cautions
 }
 
-pub(crate) fn rows_of(summary: &Summary, review: &Review) -> Vec<Row> {
+pub(crate) fn rows_of<'a>(summary: &Summary, review: &'a Review) -> Vec<Row> {
     let lookups = summary.lookup_stats();
     let title = lookups.map_or("requests", |_| "lookups");
-    let Some(split) = &review.split else {
-        let ways = summary
-            .hops
-            .iter()
-            .filter(|it| lookups.is_none() || it.way != "requests");
-        let whole = Column {
-            name: "whole run".to_owned(),
-            figures: lookups.map_or_else(|| summary.figures(), |it| summary.figures_of(it)),
-            hops_mean: hops_mean(ways),
-        };
-        return rows(title, &[whole]);
+    let parts = match (&review.split, &review.whole) {
+        (Some(split), _) => {
+            let named =
+                |(name, part): (&str, &'a Part)| (format!("{name} ({} s)", part.seconds), part);
+            Vec::from_iter(split.parts().into_iter().map(named))
+        }
+        (None, Some(whole)) if whole.shown(summary).len() > 1 => vec![(WHOLE.to_owned(), whole)],
+        (None, _) => return rows(title, &[whole_run(summary)]),
     };
-    let parts = split.parts();
-    let columns = parts.map(|(name, part)| Column {
-        name: format!("{name} ({} s)", part.seconds),
-        figures: part.shown(summary).latencies.figures(),
-        hops_mean: part.shown(summary).hops_mean(),
-    });
+    let (mut columns, mut modes, mut all) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, part) in parts {
+        for (mode, samples) in part.shown(summary) {
+            columns.push(Column {
+                name: name.clone(),
+                figures: samples.latencies.figures(),
+                hops_mean: samples.hops_mean(),
+            });
+            modes.push(mode);
+            all.push(latency(&part.requests.latencies.figures(), P99));
+        }
+    }
     let mut rows = rows(title, &columns);
+    if modes.iter().any(Option::is_some) {
+        rows.insert(
+            1,
+            (
+                "  mode",
+                modes
+                    .iter()
+                    .map(|it| it.unwrap_or(NONE).to_owned())
+                    .collect(),
+            ),
+        );
+    }
     if lookups.is_some() {
         // Reads and writes may wait for longer than lookups, because the new owner has to claim their slot.
-        let all = parts.map(|(_, part)| latency(&part.requests.latencies.figures(), P99));
-        rows.push(("p99 of all requests", all.into()));
+        rows.push(("p99 of all requests", all));
     }
     rows
+}
+
+/// The lookups of a run, or all its requests if it has no lookups.
+fn whole_run(summary: &Summary) -> Column {
+    let lookups = summary.lookup_stats();
+    let ways = summary.hops.iter();
+    Column {
+        name: WHOLE.to_owned(),
+        figures: lookups.map_or_else(|| summary.figures(), |it| summary.figures_of(it)),
+        hops_mean: hops_mean(ways.filter(|it| lookups.is_none() || it.way != "requests")),
+    }
 }
 
 /// The mean hops of several ways together.
@@ -141,11 +164,17 @@ pub fn rows(title: &'static str, columns: &[Column]) -> Vec<Row> {
 
 #[must_use]
 pub fn table(rows: &[Row]) -> String {
+    let width = |at: usize| {
+        let cells = rows.iter().filter_map(|row| row.1.get(at));
+        cells
+            .map(|it| it.chars().count() + 1)
+            .fold(CELL_WIDTH_MIN, usize::max)
+    };
     let mut text = String::new();
     for (name, cells) in rows {
         let _ = write!(text, "{name:<20}");
-        for cell in cells {
-            let _ = write!(text, " {cell:>19}");
+        for (at, cell) in cells.iter().enumerate() {
+            let _ = write!(text, " {cell:>0$}", width(at));
         }
         text.push('\n');
     }
@@ -171,6 +200,8 @@ fn latency(figures: &Figures, index: usize) -> String {
 /// The index into [`Figures::times`].
 const P99: usize = 2;
 const NONE: &str = "-";
+const WHOLE: &str = "whole run";
+const CELL_WIDTH_MIN: usize = 12;
 
 #[cfg(test)]
 mod tests {

@@ -1,23 +1,37 @@
-//! The parts of a report with churn that the released [`Summary`] has no fields for: the split into rest and
-//! churn, and the deviations from the plan.
+//! The parts of a report that the released [`Summary`] has no fields for: the figures of each mode of lookups,
+//! their split into rest and churn, and the notes of the view of the ring.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use latency::{Latencies, hlog};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::json;
 
-use crate::html::events::Events;
+use crate::html::events::{Events, State};
+use crate::seen::Seen;
 use crate::{Hops, Summary};
 
-#[derive(Default, Serialize, Deserialize)]
+/// All but the notes is computed from the histogram log, so reports of earlier builds get it too.
+#[derive(Default, Serialize)]
 pub struct Review {
-    /// It is computed from the histogram log, so reports of earlier builds get it too.
-    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    /// All seconds in which the generator had contact with the ring.
+    #[serde(skip)]
+    pub(crate) whole: Option<Part>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) split: Option<Split>,
+    #[serde(flatten)]
+    pub(crate) notes: Notes,
+}
+
+/// The findings of the view that no other file of a run has.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Notes {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ring_name: Option<String>,
     /// The ways in which the nodes have not done what was planned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) deviations: Vec<String>,
+    pub deviations: Vec<String>,
 }
 
 #[derive(Default, Serialize)]
@@ -25,6 +39,9 @@ pub(crate) struct Split {
     /// The seconds in which the ring was whole, and nothing happened to it.
     pub(crate) at_rest: Part,
     pub(crate) under_churn: Part,
+    /// These seconds say nothing about the ring.
+    #[serde(skip_serializing_if = "Part::is_empty")]
+    pub(crate) without_contact: Part,
 }
 
 #[derive(Default, Serialize)]
@@ -33,89 +50,129 @@ pub(crate) struct Part {
     /// All requests, lookups included.
     pub(crate) requests: Samples,
     pub(crate) lookups: Samples,
+    /// The lookups by their mode. Earlier builds have not logged the modes of those without an answer.
+    pub(crate) modes: BTreeMap<String, Samples>,
 }
 
 #[derive(Default)]
 pub(crate) struct Samples {
     pub(crate) latencies: Latencies,
-    /// The answers that have told their hops, and the sum of these hops.
-    routed: u64,
-    hops: u64,
+    /// The number of answers, by their hops.
+    hops: Vec<u64>,
 }
 
 impl Review {
-    /// The review has no split if the histogram `log` is missing or damaged.
+    /// The review has no figures if the histogram `log` is missing or damaged.
     #[must_use]
-    pub fn new(summary: &Summary, log: &[u8], deviations: Vec<String>) -> Self {
-        let has_split = summary.churn.is_some() && !log.is_empty();
-        let split = has_split.then(|| Split::read(summary, log).ok()).flatten();
-        Self { split, deviations }
+    pub fn new(summary: &Summary, log: &[u8], notes: Notes) -> Self {
+        let read = read(summary, log).ok().filter(|_| !log.is_empty());
+        let (whole, split) = read.unzip();
+        let has_gaps = Seen::of(summary).is_some_and(|it| it.without_contact_s > 0.0);
+        let split = split.filter(|_| summary.churn.is_some() || has_gaps);
+        Self {
+            whole,
+            split,
+            notes,
+        }
     }
 }
 
-impl Split {
-    fn read(summary: &Summary, log: &[u8]) -> io::Result<Self> {
-        let (events, mut split, mut is_at_rest) = (Events::of(summary), Self::default(), true);
-        for entry in hlog::entries(log) {
-            let entry = entry?;
-            // Each second begins with the line of all its requests.
-            if entry.tag.is_none() {
-                // A request that ends in this second may have been due while a node was away.
-                let since_s = entry.start.as_secs_f64() - entry.latencies.at(1.0).us / 1e6;
-                is_at_rest = events.is_at_rest(since_s, (entry.start + entry.length).as_secs_f64());
-            }
-            let part = if is_at_rest {
-                &mut split.at_rest
-            } else {
-                &mut split.under_churn
-            };
-            part.add(entry.tag.as_deref(), &entry.latencies);
+fn read(summary: &Summary, log: &[u8]) -> io::Result<(Part, Split)> {
+    let (events, mut state) = (Events::of(summary), State::AtRest);
+    let (mut whole, mut split) = (Part::default(), Split::default());
+    for entry in hlog::entries(log) {
+        let entry = entry?;
+        let tag = entry.tag.as_deref();
+        // Each second begins with the line of all its requests.
+        if tag.is_none() {
+            // A request that ends in this second may have been due while a node was away.
+            let since_s = entry.start.as_secs_f64() - entry.latencies.at(1.0).us / 1e6;
+            state = events.state(since_s, (entry.start + entry.length).as_secs_f64());
         }
-        Ok(split)
+        let part = match state {
+            State::AtRest => &mut split.at_rest,
+            State::UnderChurn => &mut split.under_churn,
+            State::WithoutContact => &mut split.without_contact,
+        };
+        part.add(tag, &entry.latencies);
+        if state != State::WithoutContact {
+            whole.add(tag, &entry.latencies);
+        }
     }
+    Ok((whole, split))
+}
 
-    pub(crate) const fn parts(&self) -> [(&'static str, &Part); 2] {
-        [
+impl Split {
+    pub(crate) fn parts(&self) -> Vec<(&'static str, &Part)> {
+        let mut parts = vec![
             ("at rest", &self.at_rest),
             ("under churn", &self.under_churn),
-        ]
+        ];
+        if !self.without_contact.is_empty() {
+            parts.push(("without contact", &self.without_contact));
+        }
+        parts
     }
 }
 
 impl Part {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.seconds == 0
+    }
+
     fn add(&mut self, tag: Option<&str>, latencies: &Latencies) {
-        match (tag, tag.and_then(Hops::parse_tag)) {
-            (None, _) => {
-                self.seconds += 1;
-                self.requests.latencies.add(latencies);
+        let Some(tag) = tag else {
+            self.seconds += 1;
+            return self.requests.latencies.add(latencies);
+        };
+        if tag == "lookup" {
+            self.lookups.latencies.add(latencies);
+        } else if let Some(mode) = Hops::parse_waits_tag(tag) {
+            let waits = Latencies::split(latencies.answers(), latencies.len());
+            self.mode(mode).latencies.add(&waits);
+        } else if let Some((way, hops)) = Hops::parse_tag(tag) {
+            self.requests.add_hops(hops, latencies.len());
+            if way != "requests" {
+                self.lookups.add_hops(hops, latencies.len());
+                self.mode(way).add_hops(hops, latencies.len());
+                self.mode(way).latencies.add(latencies);
             }
-            (Some("lookup"), _) => self.lookups.latencies.add(latencies),
-            (_, Some((way, hops))) => {
-                self.requests.add_hops(hops, latencies.len());
-                if way != "requests" {
-                    self.lookups.add_hops(hops, latencies.len());
-                }
-            }
-            _ => {}
         }
     }
 
-    /// The lookups, or all requests if the run has no lookups.
-    pub(crate) fn shown(&self, summary: &Summary) -> &Samples {
-        summary
-            .lookup_stats()
-            .map_or(&self.requests, |_| &self.lookups)
+    fn mode(&mut self, mode: &str) -> &mut Samples {
+        self.modes.entry(mode.to_owned()).or_default()
+    }
+
+    /// The lookups, or all requests if the run has no lookups. A run with several modes of lookups has samples
+    /// for each one, because their mean would describe none of them.
+    pub(crate) fn shown<'a>(&'a self, summary: &Summary) -> Vec<(Option<&'a str>, &'a Samples)> {
+        let modes = summary.hops.iter().filter(|it| it.way != "requests");
+        match summary.lookup_stats() {
+            None => vec![(None, &self.requests)],
+            Some(_) if modes.count() < 2 || self.modes.is_empty() => vec![(None, &self.lookups)],
+            Some(_) => self
+                .modes
+                .iter()
+                .map(|(mode, it)| (Some(&**mode), it))
+                .collect(),
+        }
     }
 }
 
 impl Samples {
-    const fn add_hops(&mut self, hops: u64, answers: u64) {
-        self.routed = self.routed.saturating_add(answers);
-        self.hops = self.hops.saturating_add(hops.saturating_mul(answers));
+    fn add_hops(&mut self, hops: u64, answers: u64) {
+        let hops = usize::from(u8::try_from(hops).unwrap_or(u8::MAX));
+        self.hops.resize(self.hops.len().max(hops + 1), 0);
+        self.hops[hops] += answers.min(u32::MAX.into());
+    }
+
+    pub(crate) fn hops(&self) -> Option<Hops> {
+        Hops::of("", &self.hops, 0, 0)
     }
 
     pub(crate) fn hops_mean(&self) -> Option<f64> {
-        (self.routed > 0).then(|| self.hops as f64 / self.routed as f64)
+        self.hops().map(|it| it.rpcs_mean)
     }
 }
 
@@ -130,4 +187,9 @@ impl Serialize for Samples {
         })
         .serialize(to)
     }
+}
+
+/// The name of some samples: that of their part, with their mode if they have one.
+pub(crate) fn label(part: &str, mode: Option<&str>) -> String {
+    mode.map_or(part.to_owned(), |mode| format!("{mode}, {part}"))
 }

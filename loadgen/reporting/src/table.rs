@@ -16,13 +16,11 @@ pub fn render(summary: &Summary, latency: &Histogram<u64>) -> String {
     render_reviewed(summary, latency, &Review::default())
 }
 
-/// The overview, and then the details.
+/// The details, and then the last screen.
 #[doc(hidden)]
 #[must_use]
 pub fn render_reviewed(summary: &Summary, latency: &Histogram<u64>, review: &Review) -> String {
-    let mut page = Page {
-        text: overview::render(summary, review),
-    };
+    let mut page = Page::default();
     page.head(summary);
     page.figures(summary);
     page.latencies(&Latencies::split(latency, summary.figures().unanswered));
@@ -31,10 +29,19 @@ pub fn render_reviewed(summary: &Summary, latency: &Histogram<u64>, review: &Rev
     }
     page.faults(summary);
     if let Some(churn) = &summary.churn {
-        page.churn(summary, churn, &review.deviations);
+        page.churn(summary, churn);
+    }
+    for deviation in &review.notes.deviations {
+        let _ = writeln!(page.text, "NOT AS PLANNED: {deviation}");
+    }
+    if let Some(churn) = summary
+        .churn
+        .as_ref()
+        .filter(|it| it.is_planned() || it.ring.is_some())
+    {
         page.text += &chord_paper::render(summary, churn);
     }
-    page.text
+    format!("{}\n{}", page.text, overview::closing(summary, review))
 }
 
 #[derive(Default)]
@@ -59,7 +66,6 @@ impl Page {
             }
             _ => format!("closed loop, depth {}", load.depth),
         };
-        line!(self);
         line!(
             self,
             "{} · {} · {} connections to {} · {} threads · seed {}",
@@ -239,7 +245,7 @@ impl Page {
         line!(self);
     }
 
-    fn churn(&mut self, summary: &Summary, churn: &Churn, deviations: &[String]) {
+    fn churn(&mut self, summary: &Summary, churn: &Churn) {
         let counts = &summary.counts;
         let living = summary.intervals.iter().filter_map(|second| second.nodes);
         let was_ended = |at: usize, node: &str| {
@@ -269,16 +275,25 @@ impl Page {
             old,
             unread,
         } = churn.kept;
-        line!(
-            self,
-            "after the run: {read} values read, {lost} lost, {wrong} wrong, {old} old, \
-             {unread} unread"
-        );
+        if churn.is_planned() || read > 0 {
+            line!(
+                self,
+                "after the run: {read} values read, {lost} lost, {wrong} wrong, {old} old, \
+                 {unread} unread"
+            );
+        }
+        // Others have caused these events, so no plan tells of them.
+        for event in churn.events.iter().filter(|_| !churn.is_planned()) {
+            line!(
+                self,
+                "  at {:.1} s: {} {}",
+                event.at_s,
+                event.what,
+                event.node
+            );
+        }
         if let Some(judged) = &churn.judged {
             self.text += &judged.to_string();
-        }
-        for deviation in deviations {
-            line!(self, "NOT AS PLANNED: {deviation}");
         }
         if let count @ 1.. = summary.dropped_events() {
             line!(self, "DROPPED: {count} of the events of this plan");
@@ -328,6 +343,20 @@ impl Page {
                 None => String::new(),
             };
             line!(self, "  {} {}{example}", error.count, error.kind);
+        }
+        let sent = || summary.sent();
+        let ends = sent()
+            .min_by_key(|it| it.1)
+            .zip(sent().max_by_key(|it| it.1));
+        if let Some((least, most)) = ends.filter(|_| sent().count() > 1) {
+            line!(
+                self,
+                "requests to each target: from {} ({}) to {} ({})",
+                least.1,
+                least.0,
+                most.1,
+                most.0
+            );
         }
         if counts.redirected > 0 {
             line!(self, "{} redirections followed", counts.redirected);
@@ -436,7 +465,7 @@ fn edges() -> impl Iterator<Item = u64> {
     (3..15).flat_map(|decade| [1, 2, 5].map(|step| step * 10u64.pow(decade)))
 }
 
-fn targets(targets: &[String]) -> String {
+pub(crate) fn targets(targets: &[String]) -> String {
     match targets {
         [one] => one.clone(),
         [first, .., last] => format!("{} targets ({first} .. {last})", targets.len()),

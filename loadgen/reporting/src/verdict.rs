@@ -6,7 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::outcomes::Outcomes;
-use crate::{DROPPED_EVENTS, RingMode, Summary};
+use crate::seen::Seen;
+use crate::{Churn, DROPPED_EVENTS, RingMode, Summary};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Verdict {
@@ -14,6 +15,9 @@ pub struct Verdict {
     pub faults: Vec<String>,
     /// The findings that break no promise.
     pub tolerated: Vec<String>,
+    /// The reasons why a run that has passed shows less than it was meant to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reservations: Vec<String>,
 }
 
 impl Verdict {
@@ -25,7 +29,35 @@ impl Verdict {
             summary.metric(STRICT) > Some(0.0) || summary.command.iter().any(|it| it == "--strict");
         let mut verdict = Self::of_counts(summary, is_strict);
         verdict.faults.splice(..0, summary.failure.clone());
+        if let Some(seen) = Seen::of(summary) {
+            if summary.churn.as_ref().is_some_and(Churn::is_planned) && !seen.has_churn() {
+                verdict.reservations.push(NO_CHURN.to_owned());
+            }
+            if seen.without_contact_s > 0.0 {
+                let text = format!(
+                    "the generator lost contact for {:.1} s",
+                    seen.without_contact_s
+                );
+                verdict.reservations.push(text);
+            }
+        }
         verdict
+    }
+
+    /// Takes over the verdict on one of several runs, with its name.
+    pub fn add(&mut self, name: &str, run: &Self) {
+        let named = |it: &String| format!("{it} ({name})");
+        self.faults.extend(run.faults.iter().map(named));
+        self.tolerated.extend(run.tolerated.iter().map(named));
+        self.reservations.extend(run.reservations.iter().map(named));
+        // The rounds of one load have the same name.
+        self.reservations.dedup();
+    }
+
+    /// Whether churn was planned, but none was seen.
+    #[must_use]
+    pub fn lacks_churn(&self) -> bool {
+        self.reservations.iter().any(|it| it == NO_CHURN)
     }
 
     /// Leaves out the failure of the run as a whole.
@@ -53,15 +85,24 @@ impl Verdict {
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.faults[..], &self.tolerated[..]) {
-            ([], []) => f.write_str("PASSED"),
-            ([], tolerated) => write!(f, "PASSED, despite {}", tolerated.join("; ")),
-            (faults, _) => write!(f, "FAILED: {}", faults.join("; ")),
+        if !self.faults.is_empty() {
+            return write!(f, "FAILED: {}", self.faults.join("; "));
         }
+        f.write_str("PASSED")?;
+        let parts = [("despite", &self.tolerated), ("but", &self.reservations)];
+        let mut parts = parts.into_iter().filter(|it| !it.1.is_empty());
+        parts.try_for_each(|(word, all)| write!(f, ", {word} {}", all.join("; ")))
     }
 }
 
 impl Summary {
+    /// Whether the run as a whole has failed, and no answer has broken a promise.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_only_failed(&self) -> bool {
+        self.failure.is_some() && self.findings(false).is_empty()
+    }
+
     /// Counts reads that have missed values which the targets had a right to drop. These values `are_lost` if the
     /// targets have not used that right.
     #[doc(hidden)]
@@ -92,9 +133,9 @@ fn findings(summary: &Summary) -> Vec<(u64, Weight, &'static str)> {
     let is_linearizable =
         RingMode::of(summary).is_some_and(|it| it.refuses_minority && it.confirms_reads);
     // While nodes are away, they may also lack a value. The check after the run tells whether it is lost.
-    let was_whole = churn.is_none_or(|it| it.events.is_empty());
-    // Without churn, only a refusal causes a repeat.
-    let refused = if churn.is_none() {
+    let was_whole = churn.is_none_or(|it| it.events.is_empty() || !it.is_planned());
+    // Without a view of the ring, only a refusal causes a repeat.
+    let refused = if churn.is_none() && summary.metric(UNEXPLAINED_REFUSALS).is_none() {
         counts.repeated
     } else {
         metric(UNEXPLAINED_REFUSALS)
@@ -133,6 +174,11 @@ fn findings(summary: &Summary) -> Vec<(u64, Weight, &'static str)> {
         (summary.errors_total(), Strict, "errors"),
         (counts.unsent, Strict, "requests not sent"),
         (refused, Strict, "requests that had to go to another node"),
+        (
+            metric(UNEXPLAINED_REPEATS),
+            Strict,
+            "reads and lookups that failed at rest, and were repeated",
+        ),
         (metric(DROPPED_EVENTS), Strict, "events dropped"),
         (metric(UNPLANNED_ENDS), Strict, "nodes that ended unplanned"),
         (
@@ -155,10 +201,14 @@ pub const UNPLANNED_ENDS: &str = "unplanned_ends";
 pub const FOREIGN_VALUES: &str = "foreign_values";
 /// The metric with the number of requests that nodes have refused while they were ready.
 pub const UNEXPLAINED_REFUSALS: &str = "unexplained_refusals";
+/// The metric with the number of reads and lookups that were repeated after a failure which no event explains.
+pub const UNEXPLAINED_REPEATS: &str = "unexplained_repeats";
 /// The metric with the number of reads that have missed a value which the targets had a right to drop.
 pub const EXCUSED_ABSENCES: &str = "excused_absences";
 /// The metric that is 1 with `--strict`.
 pub const STRICT: &str = "strict";
+
+const NO_CHURN: &str = "there was no churn";
 
 #[cfg(test)]
 mod tests {

@@ -3,23 +3,14 @@
 //! The nodes are those of `chordite dev`, or those of a ring on other hosts. However the run ends,
 //! all nodes come back, and every value that was stored is read once more. `--judge` adds counters and locks.
 
-mod admin;
 mod calls;
 mod course;
-mod dev_ring;
-mod facts;
-mod fleet;
 mod forecast;
-mod journal;
 mod ledger;
 mod majority;
 pub(crate) mod partitions;
-mod remote;
 pub(crate) mod script;
 mod sessions;
-mod sight;
-mod stopped;
-mod watch;
 
 use std::panic::resume_unwind;
 use std::path::Path;
@@ -29,34 +20,35 @@ use std::time::{Duration, SystemTime};
 use std::{io, thread};
 
 use driver::console::say;
-use driver::plan::owners::Owners;
 use driver::plan::{Plan, Target};
 use driver::protocol::dialect::SetupError;
 use driver::recording::{HistoryPace, Recording};
 use driver::run::expiry::expire_keys;
-use driver::run::{Outcome, RunError, audit, dataset, run_on};
+use driver::run::{Outcome, RunError, audit, dataset, make_dir, run_on};
 use driver::workload::dataset::Dataset;
-use reporting::review::Review;
-use reporting::verdict::{FOREIGN_VALUES, UNEXPLAINED_REFUSALS, UNPLANNED_ENDS};
-use reporting::{Churn, DROPPED_EVENTS, Judged, Kept, RingSettings, Summary};
+use reporting::review::{Notes, Review};
+use reporting::verdict::FOREIGN_VALUES;
+use reporting::{Churn, DROPPED_EVENTS, Judged, Kept, RingSettings};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
-use crate::commands::cli::{ChurnArgs, Nodes};
-pub use course::{Course, End, Habits};
-use dev_ring::DevRing;
-use fleet::Fleet;
+use super::cli::{ChurnArgs, Nodes};
+pub use super::fleet::End;
+#[doc(hidden)]
+pub use super::fleet::Stopped;
+use super::fleet::dev_ring::DevRing;
+use super::fleet::{Fleet, facts};
+use super::view::View;
+use super::view::journal::{Fate, ORDER_FAILED};
+pub(crate) use course::Agenda;
+pub use course::{Course, Habits};
 use ledger::Ledger;
 pub(crate) use ledger::Promise;
 use majority::{Care, Majority};
-pub(crate) use remote::Remote;
 use sessions::{Sessions, Terms};
-#[doc(hidden)]
-pub use stopped::Stopped;
-use watch::Watch;
 
 /// Executes a run while nodes end and come back. Once the measurement has a result, a later failure
-/// is told in [`Summary::failure`].
+/// is told in [`reporting::Summary::failure`].
 pub fn run(
     arguments: &ChurnArgs,
     command: Vec<String>,
@@ -81,40 +73,55 @@ pub fn run_watched<T>(
     stopped: &Stopped,
     show: impl FnOnce(Outcome, Review) -> T,
 ) -> Result<T, RunError> {
-    let course = arguments.course()?;
+    // Mistakes are told before a ring is started.
+    arguments.course()?;
     http_client::password::Bearer::from_environment().map_err(|it| SetupError(it.to_string()))?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(RunError::Ring)?;
-    let timeout = arguments.timeout();
-    let found = find_nodes(arguments.nodes(), timeout, &runtime, stopped.clone());
-    let (fleet, dev) = found.map_err(RunError::Ring)?;
-    let fleet = Arc::new(fleet);
-    let length = arguments.load.length();
+    let dev = match arguments.nodes() {
+        Nodes::Dev(count, flags) => Some(DevRing::start(count, &flags, arguments.timeout())),
+        Nodes::Fleet(_) | Nodes::Elsewhere(_) => None,
+    };
+    let dev = dev.transpose().map_err(RunError::Ring)?;
+    run_at(arguments, dev.as_ref(), command, interrupt, stopped, show)
+}
+
+/// Like [`run_watched`]. The caller has started the ring of `--dev`.
+pub(super) fn run_at<T>(
+    arguments: &ChurnArgs,
+    dev: Option<&DevRing>,
+    command: Vec<String>,
+    interrupt: &Arc<AtomicBool>,
+    stopped: &Stopped,
+    show: impl FnOnce(Outcome, Review) -> T,
+) -> Result<T, RunError> {
+    let (runtime, timeout) = (super::run::runtime()?, arguments.timeout());
+    let fleet = runtime.block_on(find_fleet(arguments.nodes(), dev, stopped.clone()));
+    let fleet = Arc::new(fleet.map_err(RunError::Ring)?);
     let names: Vec<_> = fleet.nodes().into_iter().map(|node| node.p2p).collect();
-    course.check(&fleet, length).map_err(SetupError)?;
-    let identity = match &dev {
+    let agenda = arguments.agenda(fleet.sound_nodes().len())?;
+    agenda
+        .course
+        .check(&fleet, arguments.load.length())
+        .map_err(SetupError)?;
+    let identity = match dev {
         Some(dev) => dev.identity(),
         None => arguments.identity().unwrap_or(Path::new("")).to_owned(),
     };
     let mut plan = arguments.plan(&names, &identity, command)?;
     let settings = runtime.block_on(facts::settings(&fleet));
     let settings = settings.map_err(RunError::Ring)?;
-    let members = runtime.block_on(facts::members(&fleet));
-    let (members, copies) = members.map_err(RunError::Ring)?;
+    let census = runtime.block_on(facts::census(&fleet));
+    let (census, copies) = census.map_err(RunError::Ring)?;
     let majority = majority(arguments, copies)?;
-    let ring = settings.as_ref().map_or("", |ring| &ring.name);
-    let owners = Arc::new(Owners::new(ring, &members, names.len()));
-    plan.owners = Some(owners.clone());
+    let view = View::new(&census, Some(fleet.clone()), identity);
+    plan.owners = Some(view.owners.clone());
 
     // The split into rest and churn is read from the histogram log, so every run needs a folder.
     let scratch = plan.out.is_none().then(tempfile::tempdir).transpose();
     let scratch = scratch
         .map_err(|error| SetupError(format!("no temporary folder ({error}): give --out")))?;
     plan.out = plan.out.or(scratch.as_ref().map(|it| it.path().to_owned()));
-    if dev.is_none() {
-        announce(&fleet, &course, majority);
+    if dev.is_none() && arguments.causes_churn() {
+        announce(&fleet, &agenda, majority);
     }
 
     let data = dataset(&plan);
@@ -125,19 +132,19 @@ pub fn run_watched<T>(
         .map(open)
         .transpose()
         .map_err(RunError::Ring)?;
-    // A run that cannot begin leaves an earlier history as it is.
+    // The history may lie in this folder. A run that cannot begin leaves an earlier one as it is.
+    plan.out.as_deref().map(make_dir).transpose()?;
     let create = |path| record(path, arguments.history_pace());
     let recording = arguments.history().map(create).transpose()?;
-    let watch = Watch::new(fleet.clone(), owners, identity);
     let trial = Trial {
         plan: &plan,
         arguments,
         interrupt,
         sessions: Arc::new(Sessions::new(
-            course,
+            agenda,
             plan.seed,
             fleet.clone(),
-            watch,
+            view,
             majority,
         )),
         fleet,
@@ -169,8 +176,8 @@ fn majority(arguments: &ChurnArgs, copies: usize) -> Result<Majority, SetupError
 }
 
 /// Says what will happen to a ring that others may be using.
-fn announce(fleet: &Fleet, course: &Course, majority: Majority) {
-    let nodes = fleet.nodes();
+fn announce(fleet: &Fleet, agenda: &Agenda, majority: Majority) {
+    let (nodes, course) = (fleet.nodes(), &agenda.course);
     let names = Vec::from_iter(
         nodes
             .iter()
@@ -188,7 +195,7 @@ fn announce(fleet: &Fleet, course: &Course, majority: Majority) {
     };
     say(format!(
         "the plan{each}: {}",
-        course.to_string().trim_end_matches("; ")
+        agenda.describe(&[]).trim_end_matches("; ")
     ));
     if let Some(remote) = &fleet.remote {
         say(format!(
@@ -253,8 +260,8 @@ impl Trial<'_> {
                     failures: vec![UNFINISHED.to_owned()],
                     ..Ending::default()
                 };
-                let (outcome, deviations) = self.complete(outcome.clone(), ending);
-                let _ = outcome.write_reviewed(out, deviations);
+                let (outcome, notes) = self.complete(outcome.clone(), ending);
+                let _ = outcome.write_reviewed(out, notes);
             }
             let ending = driver.join();
             (outcome, ending.unwrap_or_else(|it| resume_unwind(it)))
@@ -275,12 +282,12 @@ impl Trial<'_> {
             judged.absent += outcome.summary.counts.lost;
             judged.broken += outcome.summary.counts.lost;
         }
-        let (mut outcome, deviations) = self.complete(outcome, ending);
+        let (mut outcome, notes) = self.complete(outcome, ending);
         // The simulator would begin with all nodes up.
         if self.fleet.nodes().iter().all(|it| !it.was_down) {
             forecast::add(&mut outcome.summary);
         }
-        let written = outcome.write_reviewed(out, deviations);
+        let written = outcome.write_reviewed(out, notes);
         let review = written.inspect_err(|_| self.tell(outcome.summary.failure.as_slice()))?;
         Ok((outcome, review))
     }
@@ -303,11 +310,9 @@ impl Trial<'_> {
             grace: self.arguments.timeout().unwrap_or(GRACE_MAX).min(GRACE_MAX),
             interrupt: self.interrupt,
         };
-        let churned = self.sessions.run(begun, ended, terms).await;
-        let has_begun = matches!(churned, Ok(true));
+        let has_begun = self.sessions.run(begun, ended, terms).await;
         drop(stop);
         let mut ending = Ending::default();
-        ending.note("the nodes could not be watched", churned.map(drop));
         ending.note("the partition could not end", partitions::heal());
         if let Some((clients, recording)) = clients.zip(self.recording.as_ref()) {
             let ended = clients.await.map_err(io::Error::from);
@@ -363,39 +368,33 @@ impl Trial<'_> {
     }
 
     /// Adds the events so far and the findings to the result of the measurement.
-    /// Also returns the deviations from the plan.
-    fn complete(&self, mut outcome: Outcome, mut ending: Ending) -> (Outcome, Vec<String>) {
-        let record = self.sessions.record();
-        if record.is_futile {
+    fn complete(&self, mut outcome: Outcome, mut ending: Ending) -> (Outcome, Notes) {
+        let (summary, agenda) = (&mut outcome.summary, &self.sessions.agenda);
+        let (notes, fates) = self.sessions.view.complete(summary, agenda.planned());
+        if fates.contains(&ORDER_FAILED) && !fates.contains(&Fate::Happened) {
             ending.failures.insert(
                 0,
                 "there was no churn, because every order to end a node failed".to_owned(),
             );
         }
-        let churn = Churn {
-            course: record.course,
-            events: record.events,
+        summary.churn = Some(Churn {
+            course: agenda.describe(&fates),
+            events: summary.churn.take().unwrap_or_default().events,
             ring: self.settings.clone(),
             kept: ending.kept,
             judged: ending.judged,
-        };
-        let summary = &mut outcome.summary;
-        let down = self.fleet.nodes().iter().filter(|it| it.was_down).count();
-        count_nodes(&churn, down, summary);
-        let refusals = self.sessions.unexplained_refusals();
-        summary.set_metric(UNEXPLAINED_REFUSALS, "requests", refusals);
-        summary.churn = Some(churn);
-        summary.set_metric(DROPPED_EVENTS, "events", record.dropped);
-        summary.set_metric(UNPLANNED_ENDS, "events", record.unplanned);
+        });
+        let dropped = fates.iter().filter(|it| matches!(it, Fate::Dropped(_)));
+        summary.set_metric(DROPPED_EVENTS, "events", dropped.count() as u64);
         summary.set_metric(FOREIGN_VALUES, "values", self.data.foreign_values());
         let failures = summary.failure.take().into_iter().chain(ending.failures);
         summary.failure = failures.reduce(|all, next| format!("{all}; {next}"));
-        (outcome, record.deviations)
+        (outcome, notes)
     }
 
     /// Tells the events and the failures of a run that gets no report.
     fn tell(&self, failures: &[String]) {
-        for event in self.sessions.record().events {
+        for event in self.sessions.view.record(0).events {
             say(format!(
                 "at {:.1} s: {} {}",
                 event.at_s, event.what, event.node
@@ -423,35 +422,12 @@ fn record(path: &Path, pace: HistoryPace) -> Result<Arc<Recording>, SetupError> 
     Recording::create(path, pace).map_err(|error| refuse(error.to_string()))
 }
 
-/// Finds the nodes of a run, after it has started a ring of its own if that is wanted.
-fn find_nodes(
-    nodes: Nodes,
-    timeout: Option<Duration>,
-    runtime: &Runtime,
-    stopped: Stopped,
-) -> io::Result<(Fleet, Option<DevRing>)> {
-    Ok(match nodes {
-        Nodes::Fleet(page) => (runtime.block_on(Fleet::find(page, stopped))?, None),
-        Nodes::Elsewhere(ring) => (runtime.block_on(Fleet::elsewhere(ring, stopped))?, None),
-        Nodes::Dev(count, arguments) => {
-            let dev = DevRing::start(count, &arguments, timeout)?;
-            // This ring ends with the process, so none of its nodes is left down.
-            let fleet = Fleet::find(dev.page, Stopped::default());
-            (runtime.block_on(fleet)?, Some(dev))
-        }
-    })
-}
-
-/// Notes for each second how many nodes were members at its end. The targets are all nodes, of which some
-/// may have been `down` at the start.
-fn count_nodes(churn: &Churn, down: usize, summary: &mut Summary) {
-    let all = (summary.targets.len() - down) as u32;
-    for second in &mut summary.intervals {
-        let end_s = second.start_s + second.length_s;
-        let until_now = || churn.events.iter().filter(|event| event.at_s < end_s);
-        let ended = until_now().filter(|event| event.is_end()).count() as u32;
-        let ready = until_now().filter(|event| event.what == "ready").count() as u32;
-        second.nodes = Some(all + ready - ended);
+async fn find_fleet(nodes: Nodes, dev: Option<&DevRing>, stopped: Stopped) -> io::Result<Fleet> {
+    match nodes {
+        Nodes::Fleet(page) => Fleet::find(page, stopped).await,
+        Nodes::Elsewhere(ring) => Fleet::elsewhere(ring, stopped).await,
+        // This ring ends with the process, so none of its nodes is left down.
+        Nodes::Dev(..) => Fleet::find(dev.expect("it is started").page, Stopped::default()).await,
     }
 }
 

@@ -7,7 +7,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use driver::plan::credentials::Credentials;
 use driver::plan::{Confirm, Data, Load, Mix, Plan, Protocol, Target};
 use driver::protocol::dialect::SetupError;
-use driver::run::{RunError, survey};
+use driver::run::RunError;
+use driver::run::survey::{self, Census};
 use driver::workload::keyspace::{KeyPicker, Popularity};
 use driver::workload::payload::ValueSizes;
 use driver::workload::prefix::KeyPrefix;
@@ -21,6 +22,7 @@ use crate::commands::find_max::Limit;
 
 mod churn;
 mod ring;
+pub(super) mod sweep;
 
 pub use churn::ChurnArgs;
 pub(crate) use churn::Nodes;
@@ -91,16 +93,17 @@ Words of the report:
   hop         a node that a request contacted, including the owner
   service     time from the actual send to the answer
   achieved    answers a second that arrived within the measured time
-  repeated    further attempts after a refusal by a node that starts or stops; with churn also of
+  repeated    further attempts after a refusal by a node that starts or stops; with --ring or churn also of
               reads and lookups that failed or named a wrong owner
-  wrong owner with churn: lookups that still named a wrong owner after one second of repeats
+  wrong owner with --ring or churn: lookups that still named a wrong owner after one second of repeats
 ";
 
 /// Explains what the options of a run mean in a search.
 const SEARCH: &str = "\
 The first run has 1000 requests a second and lasts 5 seconds, if --rate and --duration say nothing
 else.
-With --out, each run gets a folder of its own, and curve.svg shows the latency over the rate.
+With --out, each run gets a folder of its own, and report.html shows the latency over the rate.
+A wrong or lost value ends the search, and fails it. With --strict, a rate with any error is too high.
 ";
 
 #[derive(Debug, Args)]
@@ -134,8 +137,8 @@ The intervals come from the differences between the seconds of a run. On a machi
 whole runs differ, too. Then repeat both builds in turns, and compare all runs at once:
   loadgen compare old-1,old-2,old-3,old-4 new-1,new-2,new-3,new-4
 
-Exit status: 0 if nothing is slower, 1 if something is slower or fails more often, 2 if the runs
-cannot be compared, are too short, or both have only lower bounds
+Exit status: 0 if nothing is slower, 1 if something is slower or fails more often, or if a run has
+failed, 2 if the runs cannot be compared, are too short, or both have only lower bounds
 ";
 
 #[derive(Debug, Args)]
@@ -160,8 +163,8 @@ impl CompareArgs {
 
 #[derive(Debug, Args)]
 pub struct RunArgs {
-    /// One host of a ring, such as that of `chordite init`. The run finds all nodes through it, and
-    /// uses the native protocol over TLS. It sends 500 requests a second, half of them lookups,
+    /// One host of a ring, such as that of `chordite init`. The run finds all nodes through it, follows
+    /// those that come and go, and uses the native protocol over TLS. It sends 500 requests a second, half of them lookups,
     /// unless --rate and --lookups say otherwise. PORT is the p2p port [default: 7501]
     #[arg(long, value_parser = ring::Host::parse, value_name = "HOST[:PORT]")]
     #[arg(group = "over_tls", requires = "identity", conflicts_with = "targets")]
@@ -251,7 +254,8 @@ struct PaceArgs {
     /// Distribution of the arrivals of an open loop
     #[arg(long, value_enum, default_value_t = ArrivalArg::Poisson)]
     arrivals: ArrivalArg,
-    /// Number of connections, over all targets; each target gets at least one
+    /// Number of connections, over all targets; each target gets at least one. In an open loop, all
+    /// targets get equal shares of the requests
     #[arg(short, long, value_parser = count, default_value = "8")]
     connections: u64,
     /// Requests in flight on one connection: exactly this many in a closed loop [default: 1], at
@@ -393,11 +397,13 @@ enum ConfirmArg {
 impl RunArgs {
     /// Asks the host of `--ring` for all nodes, which become the targets of the plan.
     #[doc(hidden)]
-    pub fn find_nodes(&mut self) -> Result<(), RunError> {
-        if self.ring.is_some() {
-            self.native = survey::nodes(&self.plan(Vec::new())?)?;
+    pub fn find_nodes(&mut self) -> Result<Option<Census>, RunError> {
+        if self.ring.is_none() {
+            return Ok(None);
         }
-        Ok(())
+        let census = survey::census(&self.plan(Vec::new())?)?;
+        self.native = census.names();
+        Ok(Some(census))
     }
 
     /// Advice for a run that has reached no target.

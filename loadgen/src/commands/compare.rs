@@ -12,7 +12,8 @@ use latency::Time;
 use reporting::conditions::differences;
 use reporting::folder::{Folder, FolderError};
 use reporting::outcomes::Outcomes;
-use reporting::{RingMode, Summary};
+use reporting::seen::Seen;
+use reporting::{Churn, RingMode, Summary};
 use thiserror::Error;
 
 use change::Change;
@@ -26,6 +27,8 @@ pub struct Comparison {
     /// Differences between the loads, which the operator has accepted.
     differences: Vec<String>,
     kinds: Vec<Kind>,
+    /// The verdicts that the runs themselves have.
+    runs: reporting::verdict::Verdict,
 }
 
 /// The runs of one build.
@@ -95,12 +98,9 @@ pub fn compare(builds: &[Vec<PathBuf>], anyway: bool) -> Result<Comparison, Comp
     let builds: Vec<Vec<Run>> = builds.iter().map(read).collect::<Result<_, _>>()?;
     let first = &builds[0][0];
     // A build at rest is the baseline for those under churn, which all need the same course.
-    let churn = builds
-        .iter()
-        .flatten()
-        .find_map(|it| it.summary.churn.as_ref());
+    let churn = builds.iter().flatten().find_map(Run::planned_churn);
     let of_build = |runs: &Vec<Run>| {
-        let churn = runs[0].summary.churn.as_ref().and(churn).cloned();
+        let churn = runs[0].planned_churn().and(churn).cloned();
         let wanted = Summary {
             churn,
             ..first.summary.clone()
@@ -129,7 +129,15 @@ pub fn compare(builds: &[Vec<PathBuf>], anyway: bool) -> Result<Comparison, Comp
         let builds: Vec<Vec<_>> = builds.iter().map(|runs| figures(kind, runs)).collect();
         Kind::new(kind, &builds, shared.len())
     });
+    let mut runs = reporting::verdict::Verdict::default();
+    for run in builds.iter().flatten() {
+        runs.add(
+            &run.path.display().to_string(),
+            &reporting::verdict::Verdict::of(&run.summary),
+        );
+    }
     Ok(Comparison {
+        runs,
         kinds: kinds.collect(),
         differences,
         builds: builds.iter().map(|runs| Build::new(runs)).collect(),
@@ -178,6 +186,10 @@ impl Comparison {
 }
 
 impl Run {
+    fn planned_churn(&self) -> Option<&Churn> {
+        self.summary.churn.as_ref().filter(|it| it.is_planned())
+    }
+
     fn read(path: &Path) -> Result<Self, FolderError> {
         let folder = Folder::with_kinds(path)?;
         let seconds = folder.summary.intervals.len().max(1);
@@ -230,9 +242,14 @@ impl Build {
             modes: runs
                 .iter()
                 .filter_map(|run| RingMode::line(&run.summary))
-                .chain(runs.iter().filter_map(|run| {
-                    Some(format!("churn: {}", run.summary.churn.as_ref()?.course))
-                }))
+                .chain(
+                    runs.iter()
+                        .filter_map(|run| Some(format!("churn: {}", run.planned_churn()?.course))),
+                )
+                .chain(
+                    runs.iter()
+                        .filter_map(|run| Some(Seen::of(&run.summary)?.to_string())),
+                )
                 .collect(),
             rate_per_s: rates.sum::<f64>() / runs.len() as f64,
             errors,

@@ -2,23 +2,23 @@
 //! rate doubles until a run fails. Then the search closes in between the last good rate and the
 //! first bad one.
 
-use std::fs;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use driver::console;
-use driver::console::say;
+use driver::console::{self, say};
 use driver::plan::{Load, Plan};
 use driver::run::expiry::expire_keys;
-use driver::run::{Outcome, RunError, dataset, run_on};
+use driver::run::survey::{self, Census};
+use driver::run::{Outcome, RunError, dataset};
 use driver::workload::dataset::Dataset;
-use latency::Time;
-use reporting::RingMode;
-use reporting::outcomes::Outcomes;
-use reporting::plot::{Axis, Plot, Series};
+use reporting::curve::{Curve, Variable};
 use reporting::quantity::duration;
+use reporting::review::Review;
+use reporting::verdict::Verdict;
+
+use super::run::measure;
+use super::series::{Conclusion, Series};
 
 /// A limit of the latency, such as `p99<2ms`.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -34,16 +34,6 @@ struct Search {
     bad: Option<f64>,
 }
 
-/// The figures of one run.
-struct Step {
-    /// Answers a second.
-    answered: f64,
-    latency: Time,
-    /// The share of requests without an answer in time.
-    failed: f64,
-    is_good: bool,
-}
-
 impl Limit {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let wrong = || format!("`{text}` is not a limit such as p99<2ms or p99.9<10ms");
@@ -57,17 +47,15 @@ impl Limit {
         Ok(Self { percentile, below })
     }
 
-    /// Judges whether a run has kept the limit. A lower bound keeps none.
-    fn judge(&self, outcome: &Outcome) -> Step {
+    fn text(self) -> String {
+        format!("p{}<{:?}", self.percentile, self.below)
+    }
+
+    /// Whether a run has kept the limit, and has passed. A lower bound keeps none.
+    fn is_kept(self, outcome: &Outcome) -> bool {
         let latency = outcome.latencies().at(self.percentile / 100.0);
-        let summary = &outcome.summary;
         let is_below = !latency.is_lower_bound && latency.us < self.below.as_secs_f64() * 1e6;
-        Step {
-            answered: summary.achieved_per_s(),
-            latency,
-            failed: Outcomes::of(summary).failed_share(),
-            is_good: is_below && summary.failure.is_none(),
-        }
+        is_below && Verdict::of(&outcome.summary).faults.is_empty()
     }
 }
 
@@ -100,88 +88,178 @@ pub struct Found {
 
 /// Runs `plan` at one rate after the other, and prints a line for each. A bad rate gets a second
 /// chance, because other programs on the machine may have disturbed the first run.
+/// A wrong or lost value ends the search without a rate.
 pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Found, RunError> {
-    // The keys get their lifetime only after the last run.
-    let written = dataset(plan);
-    let found = search(plan, limit, interrupt, &written);
-    expire_keys(plan, &written);
-    found
+    find_on(plan, None, limit, interrupt).map(|(found, _)| found)
 }
 
-fn search(
+/// Like [`find`]. With a `census`, each run has a view of the ring.
+#[doc(hidden)]
+pub fn find_on(
     plan: &Plan,
+    census: Option<Census>,
     limit: Limit,
     interrupt: &Arc<AtomicBool>,
-    written: &Dataset,
-) -> Result<Found, RunError> {
-    let Load::Open {
-        rate_per_s: first,
-        arrivals,
-    } = plan.load
-    else {
-        unreachable!("the command line sets a rate");
+) -> Result<(Found, Conclusion), RunError> {
+    let title = format!("Search for the highest rate with {}", limit.text());
+    let mut curve = Curve::new(&title, plan.command.clone(), Variable::Rate);
+    if !curve.percentiles.contains(&limit.percentile) {
+        curve.percentiles.push(limit.percentile);
+        curve.percentiles.sort_by(f64::total_cmp);
+    }
+    let mut runs = Runs {
+        plan,
+        census,
+        interrupt,
+        written: dataset(plan),
+        series: Series {
+            curve,
+            out: plan.out.clone(),
+        },
     };
-    let (mut search, mut points, mut next) = (Search::default(), Vec::new(), Some(first));
-    let (mut doubt, mut was_bad, mut mode) = (None, None, None);
-    print_row(["rate", "answered", "latency", "failed"], "");
-    while let Some(rate) = next {
-        let mut plan = plan.clone();
-        plan.load = Load::Open {
-            rate_per_s: rate,
-            arrivals,
-        };
-        plan.preload &= points.is_empty();
-        plan.quiet = true;
-        plan.out = plan.out.map(|out| out.join(format!("rate-{rate:.0}")));
-        let data = dataset(&plan);
-        let outcome = run_on(plan, &data, interrupt, |_| {});
-        data.written_keys().for_each(|key| written.mark_stored(key));
-        let outcome = outcome?;
-        if interrupt.load(Ordering::Relaxed) {
-            doubt = Some("the search was interrupted");
-            break;
-        }
-        mode = mode.or_else(|| RingMode::line(&outcome.summary));
-        let step = limit.judge(&outcome);
-        let (answered, latency, is_good) = (step.answered, step.latency, step.is_good);
-        let (percent, verdict) = (step.failed * 100.0, if is_good { "good" } else { "bad" });
-        let time = latency.text(|us| format!("{:.1?}", Duration::from_secs_f64(us / 1e6)));
-        let cells = [
-            format!("{rate:.0}"),
-            format!("{answered:.0}"),
-            time,
-            format!("{percent:.1} %"),
-        ];
-        print_row(cells.each_ref().map(String::as_str), verdict);
-        outcome.summary.failure.iter().for_each(say);
-        if answered > 0.0 {
-            points.push((answered, latency));
-        }
-        if !is_good && was_bad != Some(rate) {
-            was_bad = Some(rate);
-            continue;
-        }
-        if !is_good {
-            let is_slow = outcome.summary.bottleneck.limited;
-            doubt = is_slow.then_some("the generator was too slow for a higher rate");
-        }
-        next = search.next(rate, is_good);
-    }
-    if let Some(out) = plan.out.as_ref().filter(|_| !points.is_empty()) {
-        let path = out.join(CURVE_FILE);
-        write_curve(&path, limit, points).map_err(|error| RunError::Output { path, error })?;
-    }
-    if let Some(mode) = mode {
-        print_line(&mode);
-    }
-    let rate = search.good;
-    Ok(Found { rate, doubt })
+    let searched = runs.search(limit);
+    // The keys get their lifetime only after the last run.
+    expire_keys(plan, &runs.written);
+    let (search, doubt) = searched?;
+    runs.conclude(limit, &search, doubt)
 }
 
-fn print_row([rate, answered, latency, failed]: [&str; 4], verdict: &str) {
-    print_line(
-        format!("{rate:>10} {answered:>10} {latency:>10} {failed:>11}  {verdict}").trim_end(),
-    );
+struct Runs<'a> {
+    plan: &'a Plan,
+    census: Option<Census>,
+    interrupt: &'a Arc<AtomicBool>,
+    /// Has the keys of all runs.
+    written: Arc<Dataset>,
+    series: Series,
+}
+
+impl Runs<'_> {
+    /// Also returns why a higher rate may be possible.
+    fn search(&mut self, limit: Limit) -> Result<(Search, Option<&'static str>), RunError> {
+        let Load::Open {
+            rate_per_s: first, ..
+        } = self.plan.load
+        else {
+            unreachable!("the command line sets a rate");
+        };
+        let (mut search, mut next) = (Search::default(), Some(first));
+        let (mut doubt, mut was_bad) = (None, None);
+        while let Some(rate) = next {
+            let (outcome, review) = self.measure(rate)?;
+            let (summary, value, curve) = (&outcome.summary, value(rate), &mut self.series.curve);
+            // A rate that is too high may cause errors, but none may cause these findings.
+            let findings = Verdict {
+                faults: summary.findings(false),
+                ..Verdict::default()
+            };
+            curve.verdict.add(&curve.variable.folder(&value), &findings);
+            if self.interrupt.load(Ordering::Relaxed) {
+                doubt = Some("the search was interrupted");
+                break;
+            }
+            let is_good = limit.is_kept(&outcome);
+            let mut point = curve.point_of_requests(&value, summary, &review, &outcome.latencies());
+            point.remark =
+                findings
+                    .faults
+                    .is_empty()
+                    .then_some(if is_good { "good" } else { "bad" });
+            let rows = curve.table([&point]).into_iter();
+            rows.skip(usize::from(!curve.points.is_empty()))
+                .for_each(|it| print_line(&it));
+            summary.failure.iter().for_each(say);
+            self.series.add(point);
+            self.series.write()?;
+            if !findings.faults.is_empty() {
+                break;
+            }
+            if !is_good && was_bad.replace(rate) != Some(rate) {
+                continue;
+            }
+            if !is_good {
+                doubt = summary
+                    .bottleneck
+                    .limited
+                    .then_some("the generator was too slow for a higher rate");
+            }
+            next = search.next(rate, is_good);
+        }
+        Ok((search, doubt))
+    }
+
+    fn measure(&mut self, rate: f64) -> Result<(Outcome, Review), RunError> {
+        let (mut plan, is_first) = (self.plan.clone(), self.series.curve.points.is_empty());
+        if let Load::Open { rate_per_s, .. } = &mut plan.load {
+            *rate_per_s = rate;
+        }
+        (plan.quiet, plan.out) = (true, self.series.folder(&value(rate)));
+        plan.preload &= is_first;
+        if let Some(census) = self.census.as_mut().filter(|_| !is_first) {
+            *census = survey::census(&plan)?;
+        }
+        let data = dataset(&plan);
+        let measured = measure(plan, self.census.as_ref(), &data, self.interrupt);
+        data.written_keys()
+            .for_each(|key| self.written.mark_stored(key));
+        measured
+    }
+
+    fn conclude(
+        mut self,
+        limit: Limit,
+        search: &Search,
+        doubt: Option<&'static str>,
+    ) -> Result<(Found, Conclusion), RunError> {
+        let (curve, limit) = (&mut self.series.curve, limit.text());
+        let has_failed = !curve.verdict.faults.is_empty();
+        let rate = search.good.filter(|_| !has_failed);
+        let perhaps = doubt.map(|doubt| format!(", perhaps more: {doubt}"));
+        curve.answer = Some(match rate {
+            Some(rate) => format!(
+                "{rate:.0} requests a second are possible with {limit}{}",
+                perhaps.unwrap_or_default()
+            ),
+            None if has_failed => "no rate is possible, because a run has failed".to_owned(),
+            None => format!("no rate is possible with the limit {limit}, which --slo sets"),
+        });
+        let point = |rate: Option<f64>| {
+            curve
+                .points
+                .iter()
+                .position(|it| Some(&it.value) == rate.map(value).as_ref())
+        };
+        let deciding = match has_failed {
+            true => [None, curve.points.len().checked_sub(1)],
+            false => [point(search.good), point(search.bad)],
+        };
+        // Without a good rate, the lowest one tells why.
+        if let Some(at) = deciding[0].or(deciding[1]).filter(|_| !has_failed) {
+            let point = &curve.points[at];
+            curve
+                .verdict
+                .add(&curve.variable.folder(&point.value), &point.verdict);
+        }
+        if rate.is_none() && !has_failed {
+            curve
+                .verdict
+                .faults
+                .insert(0, format!("no rate has kept {limit}"));
+        }
+        self.series.write()?;
+        let curve = &self.series.curve;
+        let conclusion = Conclusion {
+            closing: curve.closing(deciding.into_iter().flatten().map(|at| &curve.points[at])),
+            has_only_failures: false,
+            error: None,
+        };
+        print_line("");
+        Ok((Found { rate, doubt }, conclusion))
+    }
+}
+
+/// A rate as it stands in the table and in the name of its folder.
+fn value(rate: f64) -> String {
+    format!("{rate:.0}")
 }
 
 /// The search goes on if its progress cannot be shown. Printing the result then fails too.
@@ -189,37 +267,11 @@ fn print_line(line: &str) {
     let _ = console::print(&format!("{line}\n"));
 }
 
-/// Draws the latency in microseconds over the rate that the targets have answered.
-fn write_curve(path: &Path, limit: Limit, mut points: Vec<(f64, Time)>) -> std::io::Result<()> {
-    points.sort_by(|a, b| a.0.total_cmp(&b.0));
-    let latency = format!("p{} in microseconds", limit.percentile);
-    let across = Axis::linear("answered requests a second");
-    let plot = Plot::new(
-        "curve",
-        "Latency over rate",
-        across,
-        Axis::logarithmic(&latency),
-    );
-    let part = |is_lower_bound: bool| {
-        let part = points
-            .iter()
-            .filter(move |it| it.1.is_lower_bound == is_lower_bound);
-        part.map(|(rate, latency)| (*rate, latency.us))
-    };
-    let mut plot = plot.with(Series::measured("measured", part(false)));
-    if part(true).next().is_some() {
-        plot = plot.with(Series::points("lower bound", part(true)));
-    }
-    fs::write(path, plot.svg().map_err(std::io::Error::other)?)
-}
-
 /// The search ends when the bad rate is at most this many times the good one.
 const CLOSE: f64 = 1.05;
 
 /// The lowest rate that is tried.
 const RATE_MIN: f64 = 4.0;
-
-const CURVE_FILE: &str = "curve.svg";
 
 #[cfg(test)]
 mod tests {
@@ -249,7 +301,7 @@ mod tests {
             .push(Metric::new(UNANSWERED, "requests", 2.0));
         let latency = latencies.ranked();
         let outcome = Outcome { summary, latency };
-        let is_good = |limit| Limit::parse(limit).unwrap().judge(&outcome).is_good;
+        let is_good = |limit| Limit::parse(limit).unwrap().is_kept(&outcome);
         assert_eq!(["p98<1s", "p99<1s"].map(is_good), [true, false]);
     }
 

@@ -12,9 +12,13 @@ use driver::run::timeline::Timeline;
 use driver::run::{Outcome, RunError, begin_log, digest, make_dir, outages, output};
 use reporting::conditions::differences;
 use reporting::folder::{Folder, FolderError};
-use reporting::verdict::{EXCUSED_ABSENCES, FOREIGN_VALUES, STRICT};
+use reporting::review::{Notes, Review};
+use reporting::verdict::{
+    EXCUSED_ABSENCES, FOREIGN_VALUES, STRICT, UNEXPLAINED_REFUSALS, UNEXPLAINED_REPEATS,
+    UNPLANNED_ENDS,
+};
 use reporting::{
-    Bottleneck, Generator, HLOG_FILE, IntervalStats, Outage, Percentiles, RingMode, SCHEMA,
+    Bottleneck, Churn, Generator, HLOG_FILE, IntervalStats, Outage, Percentiles, RingMode, SCHEMA,
     SUMMARY_FILE, Summary, Workload,
 };
 use thiserror::Error;
@@ -51,6 +55,16 @@ struct Part {
 /// # Errors
 /// If the runs do not belong together, or if a file cannot be read or written.
 pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outcome, MergeError> {
+    merge_reviewed(out, runs, command).map(|(outcome, _)| outcome)
+}
+
+/// Like [`merge`].
+#[doc(hidden)]
+pub fn merge_reviewed(
+    out: &Path,
+    runs: &[PathBuf],
+    command: Vec<String>,
+) -> Result<(Outcome, Review), MergeError> {
     if out.join(SUMMARY_FILE).exists() {
         return Err(MergeError::Taken(out.to_owned()));
     }
@@ -127,16 +141,56 @@ pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outco
     summary
         .metrics
         .extend(mode.into_iter().flat_map(RingMode::metrics));
+    for (target, requests) in summaries.iter().flat_map(|it| it.sent()) {
+        summary.count_sent(target, requests);
+    }
+    for name in [UNEXPLAINED_REFUSALS, UNEXPLAINED_REPEATS] {
+        if summaries.iter().all(|it| it.metric(name).is_some()) {
+            summary.set_metric(name, "requests", sum(name));
+        }
+    }
+    let notes = add_view(&parts, &mut summary)?;
     let outcome = Outcome { summary, latency };
-    outcome.write(Some(out))?;
-    Ok(outcome)
+    let review = outcome.write_reviewed(out, notes)?;
+    Ok((outcome, review))
+}
+
+/// The runs have seen the same events, so the result gets those of the run that has seen most.
+fn add_view(parts: &[Part], summary: &mut Summary) -> Result<Notes, FolderError> {
+    let events = |it: &&Part| {
+        it.folder
+            .summary
+            .churn
+            .as_ref()
+            .map_or(0, |it| it.events.len())
+    };
+    let witness = parts.iter().max_by_key(events).expect("there are runs");
+    let own = &witness.folder.summary;
+    summary.churn = own.churn.clone().map(|churn| Churn {
+        events: churn.events,
+        course: churn.course,
+        ..Churn::default()
+    });
+    for event in summary.churn.iter_mut().flat_map(|it| &mut it.events) {
+        event.at_s += witness.delay_s as f64;
+    }
+    if let Some(ends) = own.metric(UNPLANNED_ENDS) {
+        summary.set_metric(UNPLANNED_ENDS, "events", ends as u64);
+    }
+    witness.folder.notes()
 }
 
 /// Refuses runs that do not belong together.
 fn check(folders: &[Folder]) -> Result<(), MergeError> {
     let first = &folders[0];
     for other in folders {
-        if other.summary.churn.is_some() {
+        // The result has no place for the last checks of several runs either.
+        if other
+            .summary
+            .churn
+            .as_ref()
+            .is_some_and(|it| it.is_planned() || it.kept.read > 0)
+        {
             return Err(MergeError::Churn);
         }
         let found = differences(&first.summary, &other.summary);
@@ -262,6 +316,7 @@ fn add_counts(sum: &mut IntervalStats, second: &IntervalStats) {
     sum.dead_met += second.dead_met;
     sum.misdirected += second.misdirected;
     sum.unanswered_lookups += second.unanswered_lookups;
+    sum.nodes = sum.nodes.or(second.nodes);
     sum.lost += second.lost;
     sum.old += second.old;
     sum.wrong += second.wrong;

@@ -3,9 +3,8 @@
 
 use std::net::IpAddr;
 
-use driver::plan::owners::Owners;
+use driver::plan::owners::{Life, Owners};
 use proto::copy_rules::CopyRules;
-use proto::id::Id;
 use proto::link::{Link, LinkConfig, LinkPems};
 use proto::message::{
     Action, Answer, Failed, FailureCode, Hello, LookupAnswer, LookupMode, Message, RequestId, Role,
@@ -223,6 +222,52 @@ fn native_runs_verify_values_and_count_hops() {
 }
 
 #[test]
+fn each_mode_of_lookups_has_a_column_with_its_failures() {
+    let authority = Authority::new();
+    let identity = authority.client_dir();
+    let plan = plan(&format!(
+        "--native {} --identity {} -c 1 -w 0 -n 200 --lookups 1 --lookup-modes cached,recursive",
+        gateway(&authority, SULKY),
+        identity.path().display(),
+    ));
+    let data = driver::run::dataset(&plan);
+    let (outcome, review) =
+        crate::commands::run::measure(plan, None, &data, &Arc::default()).unwrap();
+    let rows = reporting::overview::closing(&outcome.summary, &review).figures;
+    let row = |name: &str| {
+        let cells = rows
+            .iter()
+            .find_map(|it| it.trim().strip_prefix(name))
+            .unwrap();
+        Vec::from_iter(cells.split_whitespace())
+    };
+    assert_eq!(
+        (row("mode"), row("mean hops")),
+        (vec!["cached", "recursive"], vec!["1.00", "3.00"])
+    );
+    assert_eq!(row("count"), ["100", "100"]);
+    let unanswered = row("without an answer")
+        .into_iter()
+        .map(|it| it.parse::<u64>().unwrap());
+    assert_eq!(unanswered.sum::<u64>(), 20);
+}
+
+#[test]
+fn an_owner_that_never_serves_was_a_wrong_answer() {
+    let authority = Authority::new();
+    let identity = authority.client_dir();
+    let mut plan = plan(&format!(
+        "--native {} --identity {} -c 1 -w 0 -n 50 --rate 1k --lookups 1",
+        gateway(&authority, None),
+        identity.path().display()
+    ));
+    let owners = Arc::new(Owners::new("test", &[]));
+    plan.owners = Some(owners.clone());
+    let counts = run(plan, &Arc::default()).unwrap().summary.counts;
+    assert_eq!((counts.repeated, owners.unproven_answers()), (0, 50));
+}
+
+#[test]
 fn failures_are_counted_by_kind_with_their_reason() {
     let authority = Authority::new();
     let identity = authority.client_dir();
@@ -325,7 +370,11 @@ fn repeats_back_off_and_hide_neither_an_outage_nor_a_wrong_owner() {
             "--native {target} --identity {} -c 1 -w 0 -n 50 --rate 1k --lookups 1",
             identity.path().display()
         ));
-        plan.owners = Some(Arc::new(Owners::new("test", &[(Id::from_high(1), 0)], 1)));
+        // The gateway names itself, although the view has seen it end.
+        let names = ["127.0.0.1:1", &target].map(|it| (NodeName::parse(it).unwrap(), 1));
+        let owners = Owners::new("test", &names);
+        owners.set(1, Life::Gone(std::time::Instant::now()), false);
+        plan.owners = Some(Arc::new(owners));
         let mut summary = run(plan, &Arc::default()).unwrap().summary;
         summary.churn = Some(reporting::Churn::default());
         assert_eq!(Verdict::of(&summary).tolerated, [finding]);

@@ -35,8 +35,9 @@ fn failing_server(down: Range<u64>) -> String {
 fn dials_to_a_node_that_churn_has_ended_are_counted_apart() {
     for (life, wanted) in [(Life::Changing, (3, 0)), (Life::Up(None), (0, 3))] {
         let mut plan = writes(&format!("-t {} -c 1 -n 50", failing_server(10..14)));
-        let owners = Owners::new("test", &[], 1);
-        owners.set(0, life);
+        let name = proto::peer::NodeName::parse(&plan.targets[0].name).unwrap();
+        let owners = Owners::new("test", &[(name, 1)]);
+        owners.set(0, life, false);
         plan.owners = Some(owners.into());
         let summary = carry_out(plan);
         assert_eq!(

@@ -532,7 +532,7 @@ fn answers_after_the_end_do_not_count_as_achieved() {
     assert_eq!(outcomes(&outcome, dir.path()).due, 100);
     assert!(outcome.summary.metric("throughput").unwrap() <= 100.0);
     let text = table::render(&outcome.summary, &outcome.latency);
-    let overview = text.split("\n\n").next().unwrap();
+    let overview = text.rsplit("\n\n").next().unwrap();
     for part in [
         "p99",
         "rate: 200 req/s offered",

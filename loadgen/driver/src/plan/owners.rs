@@ -1,31 +1,50 @@
-//! Judges whether an answer names the owner of a key while nodes come and go.
+//! The part of the view of a ring that the load uses: the nodes, which of them take requests, and whether an
+//! answer names the owner of a key while they come and go.
 //!
 //! An answer is right if its node was the owner at some time since the lookup was due. While a node
 //! starts or ends, both it and its successor count as the owner.
+//!
+//! The ring's own answers tell of new nodes. Such a node counts as one that starts, so that its first lookups are
+//! not repeated. If it never serves, these answers were wrong after all.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Instant;
 
 use proto::id::Id;
 use proto::peer::{NodeName, Peer, RingParams};
 
+use super::Target;
+
 #[derive(Debug)]
 pub struct Owners {
-    /// The name of the ring.
-    name: String,
+    /// Of these, only the ring's name decides about the ids of its members.
+    params: RingParams,
     ring: RwLock<Ring>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Ring {
-    /// The ids of all members with the indexes of their nodes, in the order of the ids.
+    /// The ids of all members with the numbers of their nodes, in the order of the ids.
     members: Vec<(Id, usize)>,
-    lives: Vec<Life>,
-    /// The nodes that are seen to take no requests.
-    shunned: BTreeSet<usize>,
-    /// The nodes that have refused requests as no members, with the times.
-    refusals: Vec<(usize, Instant)>,
+    /// New nodes are appended, so that a node keeps its number.
+    nodes: Vec<Node>,
+    numbers: BTreeMap<String, usize>,
+    /// The nodes that have been seen to serve, in that order.
+    targets: Vec<Target>,
+    retries: Vec<(Retry, Instant)>,
+}
+
+#[derive(Debug)]
+struct Node {
+    name: NodeName,
+    /// The ids of the members that are known, by their indexes.
+    ids: Vec<Id>,
+    life: Life,
+    /// Whether it is seen to take no requests.
+    is_shunned: bool,
+    /// The measured answers that have named it, for as long as only answers tell of it.
+    unproven: Option<u64>,
 }
 
 /// The state of a node.
@@ -39,20 +58,31 @@ pub enum Life {
     Gone(Instant),
 }
 
+/// The reason why a request was sent again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Retry {
+    /// The node with this number has answered that it is no member.
+    Refused(usize),
+    Failed,
+}
+
 impl Owners {
-    pub fn new(name: &str, members: &[(Id, usize)], nodes: usize) -> Self {
-        let mut members = members.to_vec();
-        members.sort_unstable();
-        let lives = vec![Life::Up(None); nodes];
-        Self {
-            name: name.to_owned(),
-            ring: RwLock::new(Ring {
-                members,
-                lives,
-                shunned: BTreeSet::new(),
-                refusals: Vec::new(),
-            }),
+    /// The `nodes` of the ring at the start, each with the number of its members that are known.
+    pub fn new(ring: &str, nodes: &[(NodeName, u16)]) -> Self {
+        let params = RingParams {
+            ring: ring.into(),
+            successors: 0,
+            virtual_nodes_max: u16::MAX,
+            value_max: 0,
+        };
+        let mut ring = Ring::default();
+        for (name, members) in nodes {
+            let node = ring.learn(&params, name, *members);
+            ring.nodes[node].life = Life::Up(None);
+            ring.nodes[node].unproven = None;
         }
+        let ring = RwLock::new(ring);
+        Self { params, ring }
     }
 
     fn ring(&self) -> RwLockReadGuard<'_, Ring> {
@@ -63,92 +93,152 @@ impl Owners {
         self.ring.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn set(&self, node: usize, life: Life) {
-        self.ring_mut().lives[node] = life;
+    pub fn ring_name(&self) -> &str {
+        &self.params.ring
     }
 
-    /// Sets whether new requests go to other nodes.
-    pub fn set_shunned(&self, node: usize, is_shunned: bool) {
-        match is_shunned {
-            true => self.ring_mut().shunned.insert(node),
-            false => self.ring_mut().shunned.remove(&node),
-        };
+    /// Notes that a node has the member with this index, and returns the number of the node.
+    pub fn learn(&self, name: &NodeName, index: u16) -> usize {
+        let members = index.saturating_add(1);
+        let known = self.ring().with_members(name, members);
+        known.unwrap_or_else(|| self.ring_mut().learn(&self.params, name, members))
     }
 
-    pub(crate) fn note_refusal(&self, node: usize) {
-        let refusals = &mut self.ring_mut().refusals;
-        if refusals.len() < REFUSALS_MAX {
-            refusals.push((node, Instant::now()));
+    /// The number of nodes that are known, including those that have ended.
+    pub fn node_count(&self) -> usize {
+        self.ring().nodes.len()
+    }
+
+    pub fn name(&self, node: usize) -> NodeName {
+        self.ring().nodes[node].name.clone()
+    }
+
+    /// The ids of the members of a node. There is at least one.
+    pub fn ids(&self, node: usize) -> Vec<Id> {
+        self.ring().nodes[node].ids.clone()
+    }
+
+    /// `is_shunned` sends new requests to other nodes.
+    pub fn set(&self, node: usize, life: Life, is_shunned: bool) {
+        let node = &mut self.ring_mut().nodes[node];
+        (node.life, node.is_shunned) = (life, is_shunned);
+    }
+
+    /// Notes that a node serves at this address. It gets load if it has none yet.
+    pub fn confirm(&self, node: usize, target: &Target) {
+        let mut ring = self.ring_mut();
+        ring.nodes[node].unproven = None;
+        if !ring.targets.contains(target) {
+            ring.targets.push(target.clone());
         }
     }
 
-    pub fn refusals(&self) -> Vec<(usize, Instant)> {
-        self.ring().refusals.clone()
+    /// The confirmed nodes, without the first `seen` ones.
+    pub(crate) fn targets_after(&self, seen: usize) -> Vec<Target> {
+        self.ring().targets[seen..].to_vec()
     }
 
-    pub(crate) fn is_shunned(&self, node: usize) -> bool {
-        self.ring().shunned.contains(&node)
+    /// The number of answers that have named a node which was never seen to serve.
+    pub fn unproven_answers(&self) -> u64 {
+        self.ring().nodes.iter().filter_map(|it| it.unproven).sum()
     }
 
-    /// Notes that a node is about to join the ring, and returns its index.
-    pub fn join(&self, name: &NodeName) -> usize {
-        let mut ring = self.ring_mut();
-        let node = ring.lives.len();
-        ring.lives.push(Life::Changing);
-        drop(ring);
-        self.member_of(node, name);
-        node
+    pub(crate) fn note_refusal(&self, name: &str) {
+        let node = self.ring().numbers.get(name).copied();
+        self.note_retry(node.map_or(Retry::Failed, Retry::Refused));
     }
 
-    /// The id of one member of a node. A node that the ring has not listed gets as many members as another one has.
-    pub fn member_of(&self, node: usize, name: &NodeName) -> Id {
-        let mut ring = self.ring_mut();
-        let find = |ring: &Ring| ring.members.iter().find(|it| it.1 == node).map(|it| it.0);
-        if let Some(id) = find(&ring) {
-            return id;
+    pub(crate) fn note_retry(&self, why: Retry) {
+        let retries = &mut self.ring_mut().retries;
+        if retries.len() < RETRIES_MAX {
+            retries.push((why, Instant::now()));
         }
-        let of_first = ring
-            .members
-            .iter()
-            .filter(|it| it.1 == ring.members[0].1)
-            .count()
-            .max(1);
-        let params = RingParams {
-            ring: self.name.as_str().into(),
-            successors: 0,
-            virtual_nodes_max: u16::try_from(of_first).unwrap_or(u16::MAX),
-            value_max: 0,
-        };
-        let members =
-            (0..params.virtual_nodes_max).filter_map(|it| Peer::derive(&params, name, it));
-        ring.members.extend(members.map(|peer| (peer.id(), node)));
-        ring.members.sort_unstable();
-        find(&ring).expect("it has got members")
     }
 
-    /// The nodes that are members.
-    pub fn living(&self) -> Vec<usize> {
-        let ring = self.ring();
-        let living = ring.lives.iter().enumerate();
-        let living = living.filter(|(_, life)| matches!(life, Life::Up(_)));
-        living.map(|(node, _)| node).collect()
+    pub fn retries(&self) -> Vec<(Retry, Instant)> {
+        self.ring().retries.clone()
+    }
+
+    pub(crate) fn is_shunned(&self, name: &str) -> bool {
+        self.ring().node(name).is_some_and(|it| it.is_shunned)
     }
 
     /// Whether this node was seen to end, and is not ready again yet.
-    pub(crate) fn is_away(&self, node: usize) -> bool {
-        matches!(
-            self.ring().lives.get(node),
-            Some(Life::Changing | Life::Gone(_))
-        )
+    pub(crate) fn is_away(&self, name: &str) -> bool {
+        let life = self.ring().node(name).map(|it| it.life);
+        matches!(life, Some(Life::Changing | Life::Gone(_)))
+    }
+
+    /// The names of the nodes that are members.
+    pub fn living(&self) -> Vec<NodeName> {
+        let nodes = &self.ring().nodes;
+        let living = nodes.iter().filter(|it| matches!(it.life, Life::Up(_)));
+        living.map(|it| it.name.clone()).collect()
     }
 
     /// Whether the member `named` owned the key at `position` at some time since `asked`.
-    pub(crate) fn is_owner(&self, position: &Id, named: &Id, asked: Instant) -> bool {
-        let Ring { members, lives, .. } = &*self.ring();
-        let first = members.partition_point(|(id, _)| id < position);
-        let (before, after) = members.split_at(first);
+    pub(crate) fn judge(
+        &self,
+        position: &Id,
+        named: &Peer,
+        asked: Instant,
+        is_measured: bool,
+    ) -> bool {
+        let node = self.learn(named.name(), named.vnode());
+        let (is_right, is_proven) = {
+            let ring = self.ring();
+            let is_right = ring.is_owner(position, &named.id(), asked);
+            (is_right, ring.nodes[node].unproven.is_none())
+        };
+        if is_right
+            && !is_proven
+            && let Some(answers) = &mut self.ring_mut().nodes[node].unproven
+        {
+            *answers += u64::from(is_measured);
+        }
+        is_right
+    }
+}
+
+impl Ring {
+    fn node(&self, name: &str) -> Option<&Node> {
+        Some(&self.nodes[*self.numbers.get(name)?])
+    }
+
+    /// The number of a node, if so many of its members are known.
+    fn with_members(&self, name: &NodeName, members: u16) -> Option<usize> {
+        let node = *self.numbers.get(name.as_str())?;
+        (self.nodes[node].ids.len() >= members.into()).then_some(node)
+    }
+
+    /// The indexes of a node's members have no gaps, so each member tells of those before it.
+    fn learn(&mut self, params: &RingParams, name: &NodeName, members: u16) -> usize {
+        let next = self.nodes.len();
+        let node = *self.numbers.entry(name.to_string()).or_insert(next);
+        if node == next {
+            self.nodes.push(Node {
+                name: name.clone(),
+                ids: Vec::new(),
+                life: Life::Changing,
+                is_shunned: false,
+                unproven: Some(0),
+            });
+        }
+        let ids = &mut self.nodes[node].ids;
+        let new = ids.len() as u16..members.max(1);
+        for member in new.filter_map(|index| Peer::derive(params, name, index)) {
+            ids.push(member.id());
+            self.members.push((member.id(), node));
+        }
+        self.members.sort_unstable();
+        node
+    }
+
+    fn is_owner(&self, position: &Id, named: &Id, asked: Instant) -> bool {
+        let first = self.members.partition_point(|(id, _)| id < position);
+        let (before, after) = self.members.split_at(first);
         for (id, node) in after.iter().chain(before) {
-            let life = lives[*node];
+            let life = self.nodes[*node].life;
             if id == named {
                 return !matches!(life, Life::Gone(since) if since <= asked);
             }
@@ -164,7 +254,7 @@ impl Owners {
     }
 }
 
-const REFUSALS_MAX: usize = 100_000;
+const RETRIES_MAX: usize = 100_000;
 
 #[cfg(test)]
 mod tests {
@@ -174,46 +264,59 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    #[test]
-    fn the_owner_is_the_next_member_that_lives() {
-        let ids = [10, 20, 30].map(Id::from_high);
-        let members: Vec<_> = ids.into_iter().zip(0..).collect();
-        let owners = Owners::new("ring", &members, 3);
-        let begin = Instant::now();
-        let named = |high: u64, after_ms: u64| -> Vec<usize> {
-            let now = begin + Duration::from_millis(after_ms);
-            let is_owner = |node: &usize| owners.is_owner(&Id::from_high(high), &ids[*node], now);
-            (0..3).filter(is_owner).collect()
-        };
-        assert_eq!([named(15, 0), named(20, 0), named(31, 0)], [[1], [1], [0]]);
-        owners.set(1, Life::Changing);
-        assert_eq!(named(15, 0), [1, 2]);
-        owners.set(1, Life::Gone(begin + SECOND));
-        assert_eq!(named(15, 999), [1, 2]);
-        assert_eq!(named(15, 1_000), [2]);
-        owners.set(1, Life::Up(Some(begin + SECOND)));
-        assert_eq!(named(15, 500), [1, 2]);
-        assert_eq!(named(15, 1_000), [1]);
-        assert_eq!(owners.living().len(), 3);
-        assert!(!owners.is_owner(&Id::from_high(15), &Id::from_high(99), begin));
+    /// The first members of four nodes in the order of their ids, and a ring of those at these places.
+    fn ring(known: &[usize]) -> (Vec<Peer>, Owners) {
+        let params = Owners::new("ring", &[]).params;
+        let names = (1..=4).map(|port| NodeName::parse(&format!("127.0.0.1:{port}")).unwrap());
+        let mut peers = Vec::from_iter(names.map(|it| Peer::derive(&params, &it, 0).unwrap()));
+        peers.sort_by_key(Peer::id);
+        let nodes = Vec::from_iter(known.iter().map(|it| (peers[*it].name().clone(), 1)));
+        (peers, Owners::new("ring", &nodes))
     }
 
     #[test]
-    fn a_node_that_joins_may_own_keys_at_once_and_must_when_it_is_ready() {
-        let owners = Owners::new("ring", &[(Id::from_high(10), 0)], 1);
-        let name = NodeName::parse("127.0.0.1:7").unwrap();
-        assert_eq!(owners.join(&name), 1);
-        let params = RingParams {
-            ring: "ring".into(),
-            successors: 8,
-            virtual_nodes_max: 1,
-            value_max: 0,
+    fn the_owner_is_the_next_member_that_lives() {
+        let ((peers, owners), begin) = (ring(&[0, 1, 2, 3]), Instant::now());
+        let named = |place: usize, after_ms: u64| -> Vec<usize> {
+            let now = begin + Duration::from_millis(after_ms);
+            let is_owner =
+                |node: &usize| owners.judge(&peers[place].id(), &peers[*node], now, true);
+            (0..4).filter(is_owner).collect()
         };
-        let new = Peer::derive(&params, &name, 0).unwrap().id();
-        let now = Instant::now();
-        let may_own = |id: &Id, now| owners.is_owner(&new, id, now);
-        assert!(may_own(&new, now) && may_own(&Id::from_high(10), now));
-        owners.set(1, Life::Up(Some(now + SECOND)));
-        assert!(may_own(&new, now + SECOND) && !may_own(&Id::from_high(10), now + SECOND));
+        assert_eq!([named(1, 0), named(3, 0)], [[1], [3]]);
+        owners.set(1, Life::Changing, false);
+        owners.set(3, Life::Gone(begin), false);
+        assert_eq!((named(1, 0), named(3, 0)), (vec![1, 2], vec![0]));
+        owners.set(1, Life::Gone(begin + SECOND), false);
+        assert_eq!(named(1, 999), [1, 2]);
+        assert_eq!(named(1, 1_000), [2]);
+        owners.set(1, Life::Up(Some(begin + SECOND)), false);
+        assert_eq!(named(1, 500), [1, 2]);
+        assert_eq!(named(1, 1_000), [1]);
+        assert_eq!((owners.living().len(), owners.unproven_answers()), (3, 0));
+    }
+
+    #[test]
+    fn a_node_that_joins_may_own_its_keys_at_once_and_must_when_it_is_ready() {
+        let ((peers, owners), now) = (ring(&[0, 2, 3]), Instant::now());
+        let may_own = |place: usize, named: usize, now| {
+            owners.judge(&peers[place].id(), &peers[named], now, true)
+        };
+        assert!(may_own(1, 1, now) && may_own(1, 2, now));
+        assert!(!may_own(1, 3, now) && !may_own(0, 1, now) && !may_own(2, 1, now));
+        assert_eq!((owners.node_count(), owners.unproven_answers()), (4, 1));
+        let target = Target::parse(peers[1].name().as_str(), true).unwrap();
+        owners.confirm(3, &target);
+        owners.set(3, Life::Up(Some(now + SECOND)), false);
+        assert!(may_own(1, 1, now + SECOND) && !may_own(1, 2, now + SECOND));
+        assert_eq!(owners.unproven_answers(), 0);
+        assert_eq!(owners.targets_after(0), [target]);
+    }
+
+    #[test]
+    fn a_member_tells_of_those_with_lower_indexes() {
+        let (peers, owners) = ring(&[0]);
+        assert_eq!(owners.learn(peers[0].name(), 40), 0);
+        assert_eq!(owners.ids(0).len(), 41);
     }
 }

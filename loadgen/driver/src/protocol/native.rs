@@ -15,7 +15,7 @@ use proto::message::{
     self, Action, Change, Condition, Edit, Expiry, Failed, FailureCode, Lookup, LookupMode,
     Message, RequestId,
 };
-use proto::peer::RingParams;
+use proto::peer::{Peer, RingParams};
 use proto::slot::Slot;
 use reporting::RingMode;
 
@@ -27,6 +27,8 @@ use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{Call, HostOfSlots};
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
+
+type MemberOfSlots = (Peer, Vec<Slot>);
 
 struct Native {
     setup: NativeSetup,
@@ -55,28 +57,16 @@ impl NativeSetup {
             ttl_s: plan.data.ttl_s.into(),
         })
     }
-}
-
-impl Setup for NativeSetup {
-    fn open(&self, target: &Target) -> Result<Box<dyn Dialect>, Fault> {
-        Ok(Box::new(Native::open(self, target)?))
-    }
-
-    fn open_at(&self, target: &Target, shard: u8) -> Result<Box<dyn Dialect>, Fault> {
-        let mut node = Native::open(self, target)?;
-        node.link = node.link.with_core(shard);
-        Ok(Box::new(node))
-    }
-
-    fn shards(&self, target: &Target) -> Result<Option<u8>, Fault> {
-        Ok(Native::features(self, target, Call::dial(target)?)?.and_then(offered_shards))
-    }
 
     /// Looks up the owner of the first slot, then that of the first slot after its own ones, and so
-    /// on.
-    fn hosts(&self, target: &Target, mut call: Call) -> Result<Vec<HostOfSlots>, Fault> {
+    /// on. Also returns the parameters of the ring.
+    pub(crate) fn walk(
+        &self,
+        target: &Target,
+        mut call: Call,
+    ) -> Result<(RingParams, Vec<MemberOfSlots>), Fault> {
         let mut node = Native::greet(self, target, &mut call)?;
-        let mut hosts = BTreeMap::<String, Vec<Slot>>::new();
+        let mut members = Vec::new();
         let mut slots = Slot::all().peekable();
         while let Some(first) = slots.peek().map(|slot| slot.position()) {
             let lookup = Message::Lookup(Lookup {
@@ -97,11 +87,34 @@ impl Setup for NativeSetup {
             }
             let owner = owner.expect("the loop has ended");
             // The positions after the last member belong to the first one.
-            let is_last = owner.id() < first;
+            let is_own = |slot: &Slot| owner.id() < first || slot.position() <= owner.id();
+            let own = Vec::from_iter(std::iter::from_fn(|| slots.next_if(is_own)));
+            members.push((owner, own));
+        }
+        Ok((node.params.expect("the link is ready"), members))
+    }
+}
+
+impl Setup for NativeSetup {
+    fn open(&self, target: &Target) -> Result<Box<dyn Dialect>, Fault> {
+        Ok(Box::new(Native::open(self, target)?))
+    }
+
+    fn open_at(&self, target: &Target, shard: u8) -> Result<Box<dyn Dialect>, Fault> {
+        let mut node = Native::open(self, target)?;
+        node.link = node.link.with_core(shard);
+        Ok(Box::new(node))
+    }
+
+    fn shards(&self, target: &Target) -> Result<Option<u8>, Fault> {
+        Ok(Native::features(self, target, Call::dial(target)?)?.and_then(offered_shards))
+    }
+
+    fn hosts(&self, target: &Target, call: Call) -> Result<Vec<HostOfSlots>, Fault> {
+        let mut hosts = BTreeMap::<String, Vec<Slot>>::new();
+        for (owner, slots) in self.walk(target, call)?.1 {
             let of_host = hosts.entry(owner.name().to_string()).or_default();
-            while let Some(slot) = slots.next_if(|it| is_last || it.position() <= owner.id()) {
-                of_host.push(slot);
-            }
+            of_host.extend(slots);
         }
         Ok(hosts.into_iter().collect())
     }

@@ -1,6 +1,8 @@
 //! Asks a node whether it serves, on a link of its own.
 //!
 //! A request of the load cannot tell that, because it may be waiting for another host. A ping waits for none.
+//! With it goes a lookup of one of the node's own members, which the node finds without asking others. Its answer
+//! names that member's predecessor, and so tells of nodes that have joined.
 
 use std::io;
 use std::path::Path;
@@ -11,6 +13,7 @@ use proto::codec;
 use proto::id::Id;
 use proto::link::{Link, LinkConfig};
 use proto::message::{Answer, FailureCode, Lookup, LookupMode, Message, RequestId};
+use proto::peer::Peer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -22,9 +25,8 @@ use crate::plan::Target;
 pub struct Probe {
     config: Arc<LinkConfig>,
     target: Target,
-    /// The id of one of the node's own members, which it finds without asking others.
-    member: Id,
     line: Option<Line>,
+    news: News,
     /// The shortest time that a ping has taken.
     round_trip: Option<Duration>,
 }
@@ -40,24 +42,71 @@ pub enum Sign {
     Closed,
 }
 
+/// The things that the node has told besides its signs.
+#[derive(Default)]
+pub struct News {
+    /// The members that its answers have named, until the caller takes them.
+    pub named: Vec<Peer>,
+    /// The number of its latest lookups that have found the member which was asked for.
+    pub found_in_a_row: usize,
+    /// Whether it has closed the last link in good order, which a killed node cannot do.
+    pub has_said_goodbye: bool,
+}
+
+/// The reaction of a node's host to a dial. The kernel answers it even while the node stands still.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Knock {
+    Answered,
+    Unanswered,
+    /// This machine has no way to the host's network.
+    NoRoute,
+}
+
 struct Line {
     stream: TcpStream,
     link: Link,
     awaits_pong: bool,
-    awaits_lookup: bool,
+    /// The member whose lookup has no answer yet.
+    awaited: Option<Id>,
     /// Whether the node has taken the last lookup, once one has been answered.
     is_member: Option<bool>,
 }
 
 impl Probe {
-    pub fn new(identity: &Path, name: &str, member: Id) -> Result<Self, SetupError> {
+    pub fn new(identity: &Path, name: &str) -> Result<Self, SetupError> {
         Ok(Self {
             config: link_config(identity)?,
             target: Target::parse(name, true)?,
-            member,
             line: None,
+            news: News::default(),
             round_trip: None,
         })
+    }
+
+    pub const fn target(&self) -> &Target {
+        &self.target
+    }
+
+    pub const fn news(&mut self) -> &mut News {
+        &mut self.news
+    }
+
+    /// Dials the host when the future is awaited, which may be while a probe waits.
+    pub fn knock(&self) -> impl Future<Output = Knock> + use<> {
+        let (address, limit) = (self.target.address, self.dial_limit());
+        async move {
+            match timeout(limit, TcpStream::connect(address)).await {
+                Ok(Ok(_)) => Knock::Answered,
+                Ok(Err(error)) => match error.kind() {
+                    io::ErrorKind::ConnectionRefused => Knock::Answered,
+                    io::ErrorKind::NetworkUnreachable | io::ErrorKind::NetworkDown => {
+                        Knock::NoRoute
+                    }
+                    _ => Knock::Unanswered,
+                },
+                Err(_) => Knock::Unanswered,
+            }
+        }
     }
 
     /// The usual time for the next probe, unless that needs a handshake.
@@ -65,7 +114,8 @@ impl Probe {
         self.round_trip.filter(|_| self.line.is_some())
     }
 
-    pub async fn ask(&mut self) -> Sign {
+    /// `member` has to be one of the node's own.
+    pub async fn ask(&mut self, member: Id) -> Sign {
         loop {
             let was_linked = self.line.is_some();
             // The kernel's pauses between retransmissions double, so an old link would show a return late.
@@ -74,7 +124,7 @@ impl Probe {
             } else {
                 HANDSHAKE_MAX
             };
-            let asked = timeout(limit, self.exchange()).await;
+            let asked = timeout(limit, self.exchange(member)).await;
             return match asked
                 .map_err(io::Error::from)
                 .flatten()
@@ -95,17 +145,18 @@ impl Probe {
         let Some(line) = &mut self.line else {
             return std::future::pending().await;
         };
-        while line.receive().await.is_ok() {}
+        while line.receive(&mut self.news).await.is_ok() {}
         self.line = None;
     }
 
-    async fn exchange(&mut self) -> io::Result<Sign> {
+    async fn exchange(&mut self, member: Id) -> io::Result<Sign> {
         let mut line = match self.line.take() {
             Some(line) => line,
             None => self.dial().await?,
         };
         let began = Instant::now();
-        let sign = line.ask(self.member).await?;
+        let sign = line.ask(member, &mut self.news).await?;
+        self.news.has_said_goodbye = false;
         self.round_trip = Some(
             began
                 .elapsed()
@@ -115,27 +166,30 @@ impl Probe {
         Ok(sign)
     }
 
+    /// The kernel would repeat a lost dial only after a second.
+    fn dial_limit(&self) -> Duration {
+        self.round_trip
+            .map_or(SILENCE_MAX, |it| DIAL_SLACK + 2 * it)
+    }
+
     async fn dial(&self) -> io::Result<Line> {
-        // The kernel would repeat a lost dial only after a second.
-        let limit = self
-            .round_trip
-            .map_or(SILENCE_MAX, |it| DIAL_SLACK + 2 * it);
-        let stream = timeout(limit, TcpStream::connect(self.target.address)).await??;
+        let stream = timeout(self.dial_limit(), TcpStream::connect(self.target.address)).await??;
         stream.set_nodelay(true)?;
         let link = Link::dial(&self.config, self.target.node.as_ref()).map_err(io::Error::other)?;
         Ok(Line {
             stream,
             link,
             awaits_pong: false,
-            awaits_lookup: false,
+            awaited: None,
             is_member: None,
         })
     }
 }
 
 impl Line {
-    async fn ask(&mut self, target: Id) -> io::Result<Sign> {
-        if !std::mem::replace(&mut self.awaits_lookup, true) {
+    async fn ask(&mut self, target: Id, news: &mut News) -> io::Result<Sign> {
+        if self.awaited.is_none() {
+            self.awaited = Some(target);
             let lookup = Message::Lookup(Lookup {
                 target,
                 mode: LookupMode::Cached,
@@ -148,7 +202,7 @@ impl Line {
             let mut out = Vec::new();
             self.link.transmit(&mut out);
             self.stream.write_all(&out).await?;
-            self.receive().await?;
+            self.receive(news).await?;
         }
         Ok(if self.is_member == Some(true) {
             Sign::Serves
@@ -157,21 +211,21 @@ impl Line {
         })
     }
 
-    async fn receive(&mut self) -> io::Result<()> {
+    async fn receive(&mut self, news: &mut News) -> io::Result<()> {
         let mut bytes = [0; 2_048];
         let count @ 1.. = self.stream.read(&mut bytes).await? else {
             return Err(io::ErrorKind::UnexpectedEof.into());
         };
-        self.link
-            .receive(&bytes[..count])
-            .map_err(io::Error::other)?;
+        let received = self.link.receive(&bytes[..count]);
+        news.has_said_goodbye |= self.link.peer_has_closed();
+        received.map_err(io::Error::other)?;
         let Some(params) = self.link.peer_hello().map(|it| it.params.clone()) else {
             return Ok(());
         };
         while let Some(frame) = self.link.poll_frame() {
             match codec::decode(&params, frame.header.kind, frame.body).map_err(io::Error::other)? {
                 Message::Answer(answer) => {
-                    self.awaits_lookup = false;
+                    news.note(self.awaited.take(), &answer);
                     self.is_member = Some(
                         !matches!(answer, Answer::Failed(it) if it.code == FailureCode::NotMember),
                     );
@@ -181,6 +235,19 @@ impl Line {
             }
         }
         Ok(())
+    }
+}
+
+impl News {
+    fn note(&mut self, asked: Option<Id>, answer: &Answer<&[u8]>) {
+        let streak = std::mem::take(&mut self.found_in_a_row);
+        if let Answer::Owner(found) = answer {
+            self.named.push(found.owner.clone());
+            self.named.extend(found.predecessor.clone());
+            if Some(found.owner.id()) == asked {
+                self.found_in_a_row = streak + 1;
+            }
+        }
     }
 }
 

@@ -66,6 +66,9 @@ pub(crate) struct Connection {
     down_since_ns: Cell<Option<u64>>,
     /// Other connections take the new requests until this time, and until this one has had an answer or owes none.
     shunned_until_ns: Cell<Option<u64>>,
+    /// The share of its turns in an open loop that it uses, and how much of a request it has saved up.
+    weight: Cell<f64>,
+    credit: Cell<f64>,
 }
 
 /// State that exists only while the socket is open.
@@ -93,11 +96,28 @@ impl Connection {
             answered_ns: Cell::new(0),
             down_since_ns: Cell::new(Some(now_ns)),
             shunned_until_ns: Cell::new(None),
+            weight: Cell::new(1.0),
+            credit: Cell::new(0.0),
         }
     }
 
     pub(crate) const fn place(&self) -> Place {
         (self.number, self.shard)
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.target.name
+    }
+
+    pub(crate) fn set_weight(&self, weight: f64) {
+        self.weight.set(weight);
+    }
+
+    /// Whether it uses this turn of the round robin.
+    pub(crate) fn uses_turn(&self) -> bool {
+        let credit = self.credit.get() + self.weight.get();
+        self.credit.set(credit.fract());
+        credit >= 1.0
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -128,7 +148,7 @@ impl Connection {
             .plan
             .owners
             .as_ref()
-            .is_some_and(|it| it.is_shunned(self.number))
+            .is_some_and(|it| it.is_shunned(self.name()))
         {
             self.shunned_until_ns.set(Some(now_ns));
             // The wait for a node that is seen to be away is no outage besides.
@@ -249,10 +269,10 @@ impl Connection {
         }
     }
 
-    /// Whether a run with churn has seen the target end.
+    /// Whether the view has seen the target end.
     fn is_ended(&self, lane: &Lane) -> bool {
         let owners = lane.plan.owners.as_ref();
-        owners.is_some_and(|owners| owners.is_away(self.number))
+        owners.is_some_and(|owners| owners.is_away(self.name()))
     }
 
     /// Sends as many requests as the window has room for. Called whenever there may be room or
@@ -270,13 +290,16 @@ impl Connection {
         };
         let mut source = lane.source.borrow_mut();
         let (mut asked, since_ns) = (false, self.down_since_ns.take().unwrap_or(now_ns));
+        let mut measured = 0;
         while wire.window.live() < source.depth()
             && let Some(due) = source.take(now_ns, since_ns, self.place())
         {
             wire.ask(lane, &due, source.is_held(self.place()));
             asked = true;
+            measured += u64::from(due.measured && !due.is_repeat);
         }
         if asked {
+            lane.count_sent(self.number, measured);
             lane.recorder.borrow_mut().counts().intended += std::mem::take(&mut source.drawn);
             self.to_write.raise();
         }
@@ -319,7 +342,7 @@ impl Connection {
                 oldest_ns.get_or_insert(pending.sent_ns);
             });
         }
-        // A run with churn has recorded the silence of a shunned target as an event.
+        // The view has recorded the silence of a shunned target as an event.
         let is_known = lane.plan.owners.is_some() && self.shunned_until_ns.get().is_some();
         if let Some(sent_ns) = oldest_ns.filter(|_| !is_known) {
             let fault = Fault::Io("the target is silent".to_owned());

@@ -90,6 +90,9 @@ impl Digest<'_> {
         summary.failure = abandoned.or_else(|| unanswered(&summary));
         let achieved = self.findings.iter().map(|it| it.achieved as f64).sum();
         summary.metrics = metrics(&summary, self.totals, achieved);
+        for (target, requests) in self.findings.iter().flat_map(|it| &it.sent) {
+            summary.count_sent(target, *requests);
+        }
         summary
     }
 }

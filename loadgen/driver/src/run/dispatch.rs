@@ -1,6 +1,6 @@
 //! The open loop of one thread: sends requests at their scheduled times.
 //!
-//! Due requests go into the backlog and from there to the connections, round-robin. The thread
+//! Due requests go into the backlog and from there to the connections, by a weighted round robin. The thread
 //! sleeps until shortly before the next arrival and then spins. Each spin is one turn of the event
 //! loop, so that the operations of the connections are submitted and completed as well. Spins
 //! during which nothing else happened are counted as idle time.
@@ -73,13 +73,18 @@ fn hand_over(lane: &Lane, turn: &mut usize, target: Option<Place>, now_ns: u64) 
         return;
     }
     let connections = lane.connections.borrow();
-    for _ in 0..connections.len() {
+    let mut left = connections.len();
+    while left > 0 {
+        left -= 1;
         *turn = (*turn + 1) % connections.len();
         let connection = &connections[*turn];
         let is_suitable = target.is_none_or(|target| connection.place() == target);
         if is_suitable && connection.has_room(lane, depth) {
-            connection.fill(lane, now_ns);
-            return;
+            if connection.uses_turn() {
+                return connection.fill(lane, now_ns);
+            }
+            // It may be the only one with room.
+            left = connections.len();
         }
     }
     // An answer or the next sweep resets this. Connections to other targets may have room.

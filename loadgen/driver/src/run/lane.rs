@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use proto::id::Id;
+use proto::peer::Peer;
 
 use super::connection::{Connection, Status};
 use super::outages::Outages;
@@ -17,6 +17,7 @@ use super::slot_map::Tracker;
 use super::source::{Due, Source};
 use super::window::{Match, Pending, Window};
 use crate::plan::Plan;
+use crate::plan::owners::Retry;
 use crate::protocol::dialect::{Answer, Body, Fault, Setup};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::resp::redirection;
@@ -52,6 +53,10 @@ pub(crate) struct Lane {
     pub(crate) recorder: RefCell<Recorder>,
     pub(crate) outages: RefCell<Outages>,
     pub(crate) connections: RefCell<Vec<Rc<Connection>>>,
+    /// For each target of the plan, the number of threads that share its requests.
+    pub(crate) threads_of_targets: Vec<u32>,
+    /// The measured requests that each target has got, by its number.
+    pub(crate) sent: RefCell<Vec<u64>>,
     /// The run is over or was interrupted: start nothing new.
     pub(crate) halted: Cell<bool>,
     /// The thread is about to end: do not reopen connections.
@@ -95,6 +100,34 @@ impl Lane {
             .set_reached(up.map(|it| it.place()));
     }
 
+    /// Weighs the connections so that all targets get equal shares of an open loop.
+    pub(crate) fn weigh_connections(&self) {
+        // With a slot map, the keys decide.
+        if self.plan.is_direct {
+            return;
+        }
+        let connections = self.connections.borrow();
+        let up = || connections.iter().filter(|it| it.status() == Status::Up);
+        let mut sharers = vec![0; up().map(|it| it.number + 1).max().unwrap_or(0)];
+        for connection in up() {
+            // All threads reach a node that has joined.
+            let threads = self.threads_of_targets.get(connection.number);
+            sharers[connection.number] += threads.unwrap_or(&self.plan.threads);
+        }
+        let fewest = up().map(|it| sharers[it.number]).min().unwrap_or(1);
+        for connection in up() {
+            connection.set_weight(f64::from(fewest) / f64::from(sharers[connection.number]));
+        }
+    }
+
+    pub(crate) fn count_sent(&self, target: usize, requests: u64) {
+        let mut sent = self.sent.borrow_mut();
+        if sent.len() <= target {
+            sent.resize(target + 1, 0);
+        }
+        sent[target] += requests;
+    }
+
     /// Finds the request that an answer belongs to and checks the answer.
     pub(crate) fn settle(
         &self,
@@ -119,18 +152,19 @@ impl Lane {
         }
     }
 
-    /// Whether a node was the owner of a key. Only judged with churn.
-    fn is_owner(&self, lookup: &Pending, named: &Id) -> bool {
+    /// Whether a node was the owner of a key. Only a run with a view judges that.
+    fn is_owner(&self, lookup: &Pending, named: &Peer) -> bool {
         let Some(owners) = &self.plan.owners else {
             return true;
         };
         let position = self.data.key(lookup.request.key).position();
         let now = Instant::now();
         let age_ns = self.clock.now_ns().saturating_sub(lookup.intended_ns);
-        owners.is_owner(&position, named, now - Duration::from_nanos(age_ns))
+        let asked = now - Duration::from_nanos(age_ns);
+        owners.judge(&position, named, asked, lookup.measured)
     }
 
-    /// Sends a read or lookup again, as a client would whose node has died. Only with churn, and
+    /// Sends a read or lookup again, as a client would whose node has died. Only with a view, and
     /// for a second at most.
     fn repeat(&self, pending: &Pending, now_ns: u64) -> bool {
         let age_ns = now_ns.saturating_sub(pending.intended_ns);
@@ -169,7 +203,7 @@ impl Lane {
             return false;
         };
         if let Some(owners) = &self.plan.owners {
-            owners.note_refusal(from.number);
+            owners.note_refusal(from.name());
         }
         if let Some(tracker) = &self.tracker {
             tracker.refresh(None);
@@ -235,6 +269,12 @@ impl Lane {
             tracker.refresh(None);
         }
         if self.repeat(pending, now_ns) {
+            let owners = self
+                .plan
+                .owners
+                .iter()
+                .filter(|_| pending.measured && !pending.is_repeat);
+            owners.for_each(|it| it.note_retry(Retry::Failed));
             return true;
         }
         if pending.measured {
@@ -324,7 +364,7 @@ impl Lane {
                 self.record(pending, now_ns, None);
             }
             (Kind::Lookup(_), Body::Owner(route, owner)) => {
-                if !self.is_owner(pending, &owner.id()) {
+                if !self.is_owner(pending, owner) {
                     if self.repeat(pending, now_ns) {
                         return Ok(());
                     }

@@ -16,7 +16,7 @@ pub fn raise_limit() -> rustix::io::Result<()> {
 pub(crate) fn reserve(plan: &Plan) -> Result<(), SetupError> {
     // If this fails, the old limit decides.
     let _ = raise_limit();
-    // A run with churn watches each node on a link, and asks its admin port.
+    // The view of a ring watches each node on a link, and asks its admin port.
     let watches = plan
         .owners
         .as_ref()

@@ -56,11 +56,17 @@ pub struct HopTable {
     pub dead_met: u64,
     /// By the number of nodes contacted.
     pub(crate) latency: BTreeMap<u64, Histogram<u64>>,
+    /// How long the lookups without an answer have waited, if there are any.
+    waits: Option<Histogram<u64>>,
 }
 
 impl HopTable {
     fn latency_mut(&mut self, rpcs: u64) -> &mut Histogram<u64> {
         self.latency.entry(rpcs).or_insert_with(histogram)
+    }
+
+    fn waits_mut(&mut self) -> &mut Histogram<u64> {
+        self.waits.get_or_insert_with(histogram)
     }
 }
 
@@ -71,6 +77,7 @@ impl Default for HopTable {
             cached: 0,
             dead_met: 0,
             latency: BTreeMap::new(),
+            waits: None,
         }
     }
 }
@@ -128,6 +135,10 @@ impl Interval {
                 .for_each(|(a, b)| *a += b);
             mine.cached += theirs.cached;
             mine.dead_met += theirs.dead_met;
+            if let Some(waits) = &theirs.waits {
+                let added = mine.waits_mut().add(waits);
+                added.expect("all histograms have the same bounds");
+            }
             for (rpcs, latency) in &theirs.latency {
                 mine.latency_mut(*rpcs)
                     .add(latency)
@@ -159,9 +170,13 @@ impl Interval {
         let hops = tag
             .and_then(Hops::parse_tag)
             .and_then(|(way, rpcs)| Some((Way::NAMES.iter().position(|name| *name == way)?, rpcs)));
-        let times = match (kind, hops, tag) {
+        let waiting = Way::NAMES
+            .iter()
+            .position(|it| tag.and_then(Hops::parse_waits_tag) == Some(it));
+        let times = match (kind, hops, waiting, tag) {
             (Some(kind), ..) => return self.latency[kind].add(logged),
-            (_, Some((way, rpcs)), _) => self.hops[way].latency_mut(rpcs),
+            (_, Some((way, rpcs)), ..) => self.hops[way].latency_mut(rpcs),
+            (_, _, Some(way), _) => self.hops[way].waits_mut(),
             (.., Some(SERVICE)) => &mut self.service,
             (.., Some(SEND_LAG)) => &mut self.lag,
             _ => return,
@@ -184,10 +199,9 @@ impl Interval {
             .into_iter()
             .zip(&self.hops)
             .flat_map(|(way, table)| {
-                table
-                    .latency
-                    .iter()
-                    .map(|(rpcs, times)| (Hops::tag(way, *rpcs), times))
+                let answers = table.latency.iter();
+                let answers = answers.map(|(rpcs, times)| (Hops::tag(way, *rpcs), times));
+                answers.chain(table.waits.iter().map(|it| (Hops::waits_tag(way), it)))
             });
         let named = more.into_iter().map(|(tag, times)| (tag.to_owned(), times));
         named.chain(hops).filter(|(_, times)| !times.is_empty())
@@ -305,7 +319,11 @@ impl Recorder {
 
     fn unanswered(&mut self, kind: Kind, waited_ns: u64) {
         self.current.latency[kind.index()].record_waits(waited_ns, 1);
-        self.current.counts.unanswered_lookups += u64::from(matches!(kind, Kind::Lookup(_)));
+        if let Kind::Lookup(_) = kind {
+            self.current.counts.unanswered_lookups += 1;
+            let table = &mut self.current.hops[Way::of(kind) as usize];
+            table.waits_mut().saturating_record(waited_ns);
+        }
     }
 
     /// Records that a request was answered at `now_ns`.

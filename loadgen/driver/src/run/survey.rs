@@ -6,28 +6,71 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use proto::peer::{NodeName, Peer};
+
 use super::RunError;
 use crate::plan::homes::{Homes, Served};
-use crate::plan::{Data, Plan, Target};
-use crate::protocol;
+use crate::plan::{Data, Plan, Protocol, Target};
 use crate::protocol::dialect::Setup;
-use crate::protocol::homes::ask;
+use crate::protocol::homes::{Call, ask};
+use crate::protocol::native::NativeSetup;
 use crate::workload::dataset::Dataset;
 
-/// The names of all nodes that serve slots in the ring of the plan's first target.
-pub fn nodes(plan: &Plan) -> Result<Vec<String>, RunError> {
+/// A ring, as its lookups show it.
+#[derive(Clone, Debug)]
+pub struct Census {
+    pub ring: String,
+    /// The nodes that serve slots, in the order of their names. Each has at least so many members.
+    pub nodes: Vec<(NodeName, u16)>,
+}
+
+/// Asks the first target that answers for its ring. The plan has to be one for the native protocol.
+pub fn census(plan: &Plan) -> Result<Census, RunError> {
+    let Protocol::Native { identity } = &plan.protocol else {
+        unreachable!("only the native protocol has lookups");
+    };
     let unused = Data {
         keys: 1,
         ..plan.data.clone()
     };
-    let setup = protocol::prepare(plan, &Arc::new(Dataset::new(&unused)))?;
-    // Any node of the ring will do, so the user need not know the name that it advertises.
-    let entry = Target {
-        node: None,
-        ..plan.targets[0].clone()
-    };
-    let hosts = ask(&*setup, &entry).map_err(RunError::Unreachable)?;
-    Ok(hosts.into_iter().map(|(name, _)| name).collect())
+    let setup = NativeSetup::new(identity, plan, &Arc::new(Dataset::new(&unused)))?;
+    let mut errors = Vec::new();
+    for target in &plan.targets {
+        // Any node of the ring will do, so the user need not know the name that it advertises.
+        let entry = Target {
+            node: None,
+            ..target.clone()
+        };
+        match Call::dial(&entry).and_then(|call| setup.walk(&entry, call)) {
+            Ok((params, members)) => {
+                return Ok(Census::of(&params.ring, members.iter().map(|it| &it.0)));
+            }
+            Err(fault) => errors.push(format!("{}: {fault}", target.name)),
+        }
+    }
+    Err(RunError::Unreachable(errors.join("; ")))
+}
+
+impl Census {
+    fn of<'a>(ring: &str, members: impl Iterator<Item = &'a Peer>) -> Self {
+        let mut nodes = BTreeMap::new();
+        for member in members {
+            let name = member.name();
+            let (_, count) = nodes
+                .entry(name.as_str())
+                .or_insert_with(|| (name.clone(), 0));
+            *count = (member.vnode() + 1).max(*count);
+        }
+        Self {
+            ring: ring.to_owned(),
+            nodes: nodes.into_values().collect(),
+        }
+    }
+
+    #[must_use]
+    pub fn names(&self) -> Vec<String> {
+        self.nodes.iter().map(|it| it.0.to_string()).collect()
+    }
 }
 
 /// Asks the targets of `plan` for all hosts of their rings, and makes these the targets.

@@ -4,6 +4,7 @@
 //! close. Every task ends before the runtime is dropped; otherwise the kernel would go on writing
 //! into freed memory.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use super::recorder::{INTERVAL_NS, Interval, Recorder};
 use super::runtime::{IoDriver, Runtime};
 use super::slot_map::{SlotMap, Tracker};
 use super::source::{Due, Source, Span};
-use crate::plan::{Load, Plan};
+use crate::plan::{Load, Plan, Target};
 use crate::protocol::dialect::Setup;
 use crate::workload::dataset::Dataset;
 use crate::workload::schedule::Schedule;
@@ -68,6 +69,8 @@ pub(crate) struct Finding {
     pub(crate) achieved: u64,
     pub(crate) io_driver: IoDriver,
     pub(crate) outages: Vec<Outage>,
+    /// The requests that each target has got, without repeats.
+    pub(crate) sent: BTreeMap<String, u64>,
     /// Requests that were never sent because of these outages.
     pub(crate) unsent_held: u64,
     /// Why the thread gave up before its last request.
@@ -115,6 +118,8 @@ impl Worker {
             source: Source::new(&self.plan, &self.data, self.thread).into(),
             recorder: Recorder::new(self.intervals.clone(), is_open).into(),
             connections: connections.collect::<Vec<_>>().into(),
+            threads_of_targets: self.plan.threads_of_targets(),
+            sent: Vec::new().into(),
             outages: Outages::default().into(),
             halted: false.into(),
             closing: false.into(),
@@ -244,6 +249,7 @@ async fn measure(lane: &Rc<Lane>, thread: u32, start_ns: u64) -> Result<Finding,
             rate_per_s,
             arrivals,
         } => {
+            let rate_per_s = rate_per_s * plan.pace_of(thread);
             let schedule = Schedule::new(arrivals, rate_per_s, plan.seed, thread, plan.threads);
             Some(spawn_local(dispatch(
                 lane.clone(),
@@ -253,6 +259,7 @@ async fn measure(lane: &Rc<Lane>, thread: u32, start_ns: u64) -> Result<Finding,
             )))
         }
     };
+    lane.weigh_connections();
     lane.fill_all();
     sleep_until(lane, begin_ns).await;
     lane.spun_ns.set(0);
@@ -287,9 +294,19 @@ async fn measure(lane: &Rc<Lane>, thread: u32, start_ns: u64) -> Result<Finding,
         achieved,
         io_driver: lane.io_driver,
         outages: lane.outages.borrow().within(begin_ns, ended_ns),
+        sent: sent_by_name(lane),
         unsent_held: lane.source.borrow().unsent_held,
         abandoned,
     })
+}
+
+fn sent_by_name(lane: &Lane) -> BTreeMap<String, u64> {
+    let (connections, sent) = (lane.connections.borrow(), lane.sent.borrow());
+    let count = |number: usize| sent.get(number).copied().unwrap_or(0);
+    let named = connections
+        .iter()
+        .map(|it| (it.name().to_owned(), count(it.number)));
+    named.collect()
 }
 
 /// Sends what the targets still take within `grace`, and waits a deadline for the last answers.
@@ -302,7 +319,7 @@ async fn drain(lane: &Lane, grace: Duration) {
     }
     lane.source.borrow_mut().begin_drain(unsent(now_ns));
     let is_drained = || !awaits_answer(lane) && lane.source.borrow().is_sent();
-    // With churn, the last attempt of a request may be yet to come.
+    // With a view, the last attempt of a request may be yet to come.
     let repeats = lane.plan.owners.as_ref().map_or(0, |_| REPEAT_NS_MAX);
     pause_until(
         lane.plan.deadline + Duration::from_nanos(repeats) + SWEEP * 5,
@@ -317,7 +334,7 @@ async fn drain(lane: &Lane, grace: Duration) {
 async fn await_end(lane: &Lane, end_ns: u64) -> Result<(), String> {
     let patience = (lane.plan.deadline * 2).max(PATIENCE_MIN);
     // The nodes of a run with churn come back.
-    let may_give_up = lane.plan.duration.is_none() && lane.plan.owners.is_none();
+    let may_give_up = lane.plan.duration.is_none() && !lane.plan.has_churn;
     let mut alive_ns = lane.clock.now_ns();
     let by_number = lane.plan.requests.is_some();
     loop {
@@ -350,10 +367,22 @@ fn is_stalled(lane: &Lane) -> bool {
 }
 
 /// Runs every few milliseconds: times out old requests, hands over completed seconds and checks for
-/// an interrupt and for a new slot map.
+/// an interrupt, new nodes and a new slot map.
 async fn sweep(lane: Rc<Lane>, interrupt: Arc<AtomicBool>) {
     let (mut tracker, mut added) = (lane.tracker.clone(), Vec::new());
+    let (mut confirmed, mut next_number) = (0, lane.plan.targets.len());
     while !lane.closing.get() {
+        let owners = lane.plan.owners.as_ref();
+        for target in owners
+            .map(|it| it.targets_after(confirmed))
+            .unwrap_or_default()
+        {
+            confirmed += 1;
+            if lane.plan.targets.iter().all(|it| it.name != target.name) {
+                welcome(&lane, next_number, &target, &mut added);
+                next_number += 1;
+            }
+        }
         if let Some(map) = tracker.as_mut().and_then(Tracker::poll_map) {
             adopt(&lane, &map, &mut added);
         }
@@ -374,9 +403,23 @@ async fn sweep(lane: Rc<Lane>, interrupt: Arc<AtomicBool>) {
         connections.extend(successors.into_iter().map(|it| open(&lane, it, &mut added)));
         drop(connections);
         lane.note_connections();
+        lane.weigh_connections();
         lane.recorder.borrow_mut().advance(now_ns);
     }
     join_all(added).await;
+}
+
+/// Gives load to a node that has joined. It gets as many connections as each of the first ones has.
+fn welcome(lane: &Rc<Lane>, number: usize, target: &Target, tasks: &mut Vec<JoinHandle<()>>) {
+    if lane.plan.is_direct {
+        // The next slot map has the node.
+        return lane.tracker.iter().for_each(|it| it.refresh(None));
+    }
+    for _ in 0..lane.plan.connections_each().max(1) {
+        let connection = Connection::new((number, 0), target.clone(), lane.clock.now_ns());
+        let connection = open(lane, connection, tasks);
+        lane.connections.borrow_mut().push(connection);
+    }
 }
 
 /// Routes by a new slot map. A new host gets as many connections as each of the first ones has.

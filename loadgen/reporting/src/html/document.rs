@@ -38,6 +38,22 @@ impl Document {
         let _ = writeln!(self.html, "<{tag}>{}</{tag}>", escape(text));
     }
 
+    /// Appends links, each with a relative address and a text.
+    pub(crate) fn links(&mut self, links: impl Iterator<Item = (String, String)>) {
+        let link = |(to, text): (String, String)| {
+            format!(
+                "<a href=\"{}\">{}</a>",
+                escape(&to).replace('"', "&quot;"),
+                escape(&text)
+            )
+        };
+        let _ = writeln!(
+            self.html,
+            "<p>{}</p>",
+            Vec::from_iter(links.map(link)).join(" · ")
+        );
+    }
+
     pub fn drawing(&mut self, svg: &str) {
         let _ = writeln!(self.html, "<figure>{svg}</figure>");
     }

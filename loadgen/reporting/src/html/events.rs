@@ -12,6 +12,16 @@ pub(crate) struct Events {
     list: Vec<ChurnEvent>,
     /// From when to when a node was no member, a partition lasted, or a target was unreachable.
     unrest_s: Vec<(f64, f64)>,
+    /// From when to when the generator had lost contact.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    gaps_s: Vec<(f64, f64)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum State {
+    AtRest,
+    UnderChurn,
+    WithoutContact,
 }
 
 impl Events {
@@ -23,16 +33,24 @@ impl Events {
         let span = |(index, event): (usize, &ChurnEvent)| {
             let last = last_step(event)?;
             let mut later = list[index..].iter();
-            let end = later.find(|it| it.node == event.node && it.what == last);
+            let end = later.find(|it| it.node == event.node && last.contains(&&*it.what));
             Some((event.at_s, end.map_or(length_s, |it| it.at_s)))
         };
         let mut unrest_s = Vec::from_iter(list.iter().enumerate().filter_map(span));
+        let mut gaps_s = Vec::new();
         for outage in &summary.outages {
-            unrest_s.push((outage.start_s, outage.start_s + outage.length_s));
+            let span = (outage.start_s, outage.start_s + outage.length_s);
+            unrest_s.push(span);
+            gaps_s.extend(outage.is_lost_contact().then_some(span));
             list.push(ChurnEvent {
                 at_s: outage.start_s.max(0.0),
                 node: outage.target.clone(),
-                what: OUTAGE.to_owned(),
+                what: if outage.is_lost_contact() {
+                    NO_CONTACT
+                } else {
+                    OUTAGE
+                }
+                .to_owned(),
             });
         }
         list.retain(|it| (0.0..=length_s).contains(&it.at_s));
@@ -42,10 +60,21 @@ impl Events {
             length_s,
             list,
             unrest_s: unrest_s.collect(),
+            gaps_s,
         }
     }
 
-    pub(crate) fn is_at_rest(&self, start_s: f64, end_s: f64) -> bool {
+    pub(crate) fn state(&self, start_s: f64, end_s: f64) -> State {
+        if self.gaps_s.iter().any(|it| start_s < it.1 && it.0 < end_s) {
+            State::WithoutContact
+        } else if self.is_at_rest(start_s, end_s) {
+            State::AtRest
+        } else {
+            State::UnderChurn
+        }
+    }
+
+    fn is_at_rest(&self, start_s: f64, end_s: f64) -> bool {
         let mut events = self.list.iter();
         self.unrest_s
             .iter()
@@ -62,7 +91,7 @@ impl Events {
             },
             at: it.at_s,
             note: format!("{:.2} s: {} {}", it.at_s, it.what, it.node),
-            is_fault: it.is_end() || is_partition(it) || it.what == OUTAGE,
+            is_fault: it.is_end() || is_partition(it) || [OUTAGE, NO_CONTACT].contains(&&*it.what),
         };
         let plot = plot.small().until(self.length_s);
         let plot = plot.shaded("not at rest", self.unrest_s.clone());
@@ -77,12 +106,12 @@ impl Events {
     }
 }
 
-/// The event that ends the unrest which this one begins.
-fn last_step(event: &ChurnEvent) -> Option<&'static str> {
+/// The events that end the unrest which this one begins.
+fn last_step(event: &ChurnEvent) -> Option<&'static [&'static str]> {
     if is_partition(event) {
-        return Some("heal");
+        return Some(&["heal"]);
     }
-    (event.is_end() || event.what == "join").then_some("ready")
+    (event.is_end() || event.what == "join").then_some(&["ready", "retired"])
 }
 
 pub(crate) fn is_partition(event: &ChurnEvent) -> bool {
@@ -90,6 +119,7 @@ pub(crate) fn is_partition(event: &ChurnEvent) -> bool {
 }
 
 const OUTAGE: &str = "outage";
+const NO_CONTACT: &str = "no contact";
 
 #[cfg(test)]
 mod tests {
@@ -107,7 +137,9 @@ mod tests {
             (3.1, "a", "ready"),
             (5.9, "b", "cut link"),
             (7.2, "b", "heal"),
-            (11.5, "c", "join"),
+            (10.1, "a", "leave"),
+            (10.9, "a", "retired"),
+            (12.5, "c", "join"),
         ];
         let events = events.map(|(at_s, node, what)| ChurnEvent {
             at_s,
@@ -115,7 +147,7 @@ mod tests {
             what: what.to_owned(),
         });
         let summary = Summary {
-            wall_s: 13.0,
+            wall_s: 14.0,
             churn: Some(Churn {
                 events: events.to_vec(),
                 ..Churn::default()
@@ -128,7 +160,7 @@ mod tests {
             ..Summary::default()
         };
         let events = Events::of(&summary);
-        let at_rest = (0..13u8).filter(|it| events.is_at_rest((*it).into(), (it + 1).into()));
-        assert_eq!(Vec::from_iter(at_rest), [0, 4, 8, 10]);
+        let at_rest = (0..14u8).filter(|it| events.is_at_rest((*it).into(), (it + 1).into()));
+        assert_eq!(Vec::from_iter(at_rest), [0, 4, 8, 11]);
     }
 }

@@ -24,18 +24,22 @@ impl Reference {
     }
 
     /// The paper's path ends before the owner.
-    fn hops(self) -> f64 {
+    pub(crate) fn hops(self) -> f64 {
         chord_paper::path_expected(self.nodes) + 1.0
+    }
+
+    pub(crate) fn formula(self) -> String {
+        let who = match self.is_plain {
+            true => "the paper expects",
+            false => "plain Chord would need",
+        };
+        format!("{who} ½·log2 N + 1")
     }
 }
 
 impl fmt::Display for Reference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let who = match self.is_plain {
-            true => "the paper expects",
-            false => "plain Chord would need",
-        };
-        write!(f, "{who} ½·log2 N + 1 = {:.2}", self.hops())
+        write!(f, "{} = {:.2}", self.formula(), self.hops())
     }
 }
 
@@ -66,7 +70,7 @@ pub fn hop_picture(title: &str, rows: &[(String, &Hops, Option<Reference>)]) -> 
     Some(Picture { plot, caption })
 }
 
-fn caption(references: &[Reference]) -> String {
+pub(crate) fn caption(references: &[Reference]) -> String {
     let mut text = "A hop is one node on the way to a key, including its owner. ".to_owned();
     if references.is_empty() {
         return text + "The size N of the ring is unknown, so ½·log2 N + 1 is not shown.";

@@ -8,7 +8,7 @@ use super::timeline::Tagged;
 use super::{percentile_plot, percentile_series};
 use crate::Summary;
 use crate::plot::Plot;
-use crate::review::{Review, Split};
+use crate::review::{Review, Samples, Split, label};
 
 /// A plot, and the sentences below it.
 #[derive(Debug)]
@@ -45,28 +45,21 @@ impl Opening {
         tagged: &Tagged,
         total: &Latencies,
     ) -> Self {
-        let is_split = review.split.is_some();
-        let (curves, caption) = if let Some(split) = &review.split {
-            let curves = split
-                .parts()
-                .map(|(name, it)| (name.to_owned(), &it.shown(summary).latencies));
-            (curves.to_vec(), split_caption(split))
-        } else {
-            let all = if tagged.sum.is_empty() {
-                total
-            } else {
-                &tagged.sum
-            };
-            let caption = "All that were due in the measured part.".to_owned();
-            (vec![("whole run".to_owned(), all)], caption)
-        };
+        let mut curves =
+            Vec::from_iter(samples(summary, review).map(|(name, it)| (name, &it.latencies)));
+        if curves.is_empty() {
+            let all = Some(&tagged.sum).filter(|it| !it.is_empty());
+            curves.push((WHOLE.to_owned(), all.unwrap_or(total)));
+        }
+        let caption = review.split.as_ref().map(split_caption);
+        let caption = caption.unwrap_or("All that were due in the measured part.".to_owned());
         let timeline = &tagged.timeline;
         let pictures = [
             Picture::percentiles(&format!("{what} by percentile"), &curves, &caption),
-            hops(summary),
+            split_hops(summary, review).or_else(|| hops(summary)),
             timeline.picture(&format!("{what} in each second"), ""),
         ];
-        let rows = curves.iter().filter(|it| is_split && !it.1.is_empty());
+        let rows = curves.iter().filter(|it| it.0 != WHOLE && !it.1.is_empty());
         let row = |it: &(String, &Latencies)| {
             (format!("{} {}", what.to_lowercase(), it.0), it.1.figures())
         };
@@ -75,6 +68,34 @@ impl Opening {
             rows: rows.map(row).collect(),
         }
     }
+}
+
+/// The lookups of each part and mode with their names, or else all requests. There are none without a log.
+pub(super) fn samples<'a>(
+    summary: &'a Summary,
+    review: &'a Review,
+) -> impl Iterator<Item = (String, &'a Samples)> {
+    let whole = || Vec::from_iter(review.whole.iter().map(|it| (WHOLE, it)));
+    let parts = review.split.as_ref().map_or_else(whole, Split::parts);
+    parts.into_iter().flat_map(|(name, part)| {
+        let shown = part.shown(summary).into_iter();
+        shown.map(move |(mode, it)| (label(name, mode), it))
+    })
+}
+
+/// The hops at rest beside those under churn, if the run has seconds under churn.
+pub(super) fn split_hops(summary: &Summary, review: &Review) -> Option<Picture> {
+    review
+        .split
+        .as_ref()
+        .filter(|it| !it.under_churn.is_empty())?;
+    let all =
+        Vec::from_iter(samples(summary, review).filter_map(|(name, it)| Some((name, it.hops()?))));
+    let rows = all
+        .iter()
+        .map(|(name, it)| (name.clone(), it, Reference::of(summary)));
+    let what = summary.lookup_stats().map_or("requests", |_| "lookups");
+    hop_picture(&format!("Hops of {what}"), &Vec::from_iter(rows))
 }
 
 /// The hops of each way of looking up, or else those of reads and writes.
@@ -89,7 +110,11 @@ pub(super) fn hops(summary: &Summary) -> Option<Picture> {
 
 fn split_caption(split: &Split) -> String {
     let rest = "no ended node was still away, and no partition was under way";
-    match (split.at_rest.seconds, split.under_churn.seconds) {
+    let gaps = match split.without_contact.seconds {
+        0 => String::new(),
+        seconds => format!(" Apart from these, the generator had lost contact in {seconds} s."),
+    };
+    let caption = match (split.at_rest.seconds, split.under_churn.seconds) {
         (0, _) => format!("There are no samples at rest, which needs a second in which {rest}."),
         (_, 0) => format!("There are no samples under churn: in each second {rest}."),
         (calm, other) => {
@@ -98,5 +123,8 @@ fn split_caption(split: &Split) -> String {
                  Under churn ({other} s): the others."
             )
         }
-    }
+    };
+    caption + &gaps
 }
+
+const WHOLE: &str = "whole run";

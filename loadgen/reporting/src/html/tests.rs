@@ -6,14 +6,20 @@ use latency::hlog;
 use latency::hlog::HistogramLog;
 
 use super::*;
-use crate::{
-    Churn, ChurnEvent, HopCount, Hops, IntervalStats, Metric, OperationStats, RingSettings,
-};
+use crate::review::Notes;
+use crate::{ChurnEvent, HopCount, Hops, IntervalStats, Metric, OperationStats, RingSettings};
 
 /// Six seconds of lookups among 16 nodes. No lookup of the fourth second has an answer.
 fn page_of(events: &[(f64, &str)], ring: Option<RingSettings>) -> String {
     let mut log = HistogramLog::begin(Vec::new(), SystemTime::UNIX_EPOCH).unwrap();
-    let mut summary = Summary::default();
+    let mut summary = Summary {
+        command: ["loadgen", "churn", "--end-command", "ssh {host} halt"]
+            .map(str::to_owned)
+            .into(),
+        targets: vec!["db1:7501".to_owned(); 16],
+        wall_s: 6.0,
+        ..Summary::default()
+    };
     for (second, ns) in (0..).zip([1_000, 1_000, 9_000, 0, 1_000, 1_000]) {
         let mut latencies = Latencies::default();
         match ns {
@@ -25,6 +31,9 @@ fn page_of(events: &[(f64, &str)], ring: Option<RingSettings>) -> String {
             log.append_latencies(tag, &latencies, start, length)
                 .unwrap();
         }
+        let hops = Hops::tag("recursive", if second == 2 { 2 } else { 1 });
+        log.append(Some(&hops), latencies.answers(), start, length)
+            .unwrap();
         summary.intervals.push(IntervalStats {
             start_s: start.as_secs_f64(),
             length_s: 1.0,
@@ -57,7 +66,14 @@ fn page_of(events: &[(f64, &str)], ring: Option<RingSettings>) -> String {
         &summary,
         &total.ranked(),
         &log,
-        &Review::new(&summary, &log, Vec::new()),
+        &Review::new(
+            &summary,
+            &log,
+            Notes {
+                ring_name: Some("shop".to_owned()),
+                ..Notes::default()
+            },
+        ),
     )
     .unwrap()
 }
@@ -68,6 +84,7 @@ const KILL: [(f64, &str); 3] = [(2.2, "kill"), (3.1, "start"), (3.8, "ready")];
 fn the_page_opens_with_percentiles_hops_and_the_timeline() {
     let page = page_of(&KILL, None);
     let parts = [
+        "<h1>Churn on the ring shop (16 nodes, the first at db1:7501)</h1>",
         "<p class=\"bad\">600 requests due: 500 answered, 0 late, 100 failed",
         ">Lookups by percentile<",
         ">at rest<",
@@ -77,7 +94,8 @@ fn the_page_opens_with_percentiles_hops_and_the_timeline() {
         "At rest (4 s): the seconds in which",
         "Under churn (2 s): the others.",
         ">Hops of lookups<",
-        ">recursive: mean 1.50<",
+        ">at rest: mean 1.00<",
+        ">under churn: mean 2.00<",
         ">plain Chord would need ½·log2 N + 1 = 3.00<",
         ">Lookups in each second<",
         ">kill<",
@@ -85,13 +103,18 @@ fn the_page_opens_with_percentiles_hops_and_the_timeline() {
         ">return<",
         ">ready<",
         "100 of 100 without an answer",
+        "the ring as seen: 16 nodes, 1 end (10.0 ends a minute)",
         "<th>at rest (4 s)</th>\n<th>under churn (2 s)</th>",
         "<td>p99</td>\n<td>1 µs</td>\n<td>≥20 µs</td>",
         "<td>lookups at rest</td>\n<td>400</td>\n<td>1</td>\n<td>1</td>\n<td>1</td>",
         "<td>lookups under churn</td>\n<td>200</td>\n<td>9</td>\n<td>≥20</td>",
         "<td>lookup</td>\n<td>600</td>\n<td>1</td>\n<td>≥20</td>",
+        "<code>loadgen churn --end-command 'ssh {host} halt'</code>",
         "<h2>",
+        "<caption>Latency of lookups: at rest<",
+        "<caption>Latency of lookups: under churn<",
         "<td>no answer</td><td>100</td>",
+        ">recursive: mean 1.50<",
     ];
     let places = parts.map(|part| page.find(part).expect(part));
     assert!(places.is_sorted(), "{places:?}");
@@ -115,6 +138,7 @@ fn no_line_crosses_a_second_without_an_answer() {
 fn a_missing_curve_is_named() {
     let page = page_of(&[], None);
     assert!(page.contains("no samples under churn") && !page.contains(">under churn<"));
+    assert!(page.contains("PASSED, but there was no churn."));
     let page = page_of(&[(0.5, "kill")], None);
     assert!(page.contains("no samples at rest") && !page.contains(">at rest<"));
 }
@@ -164,7 +188,7 @@ fn the_page_has_a_plot_for_what_was_measured() {
         page.contains("<td>1 hop</td><td>3</td><td>100.00 %</td>"),
         "{page}"
     );
-    assert!(page.contains("loadgen &lt;run&gt;"));
+    assert!(page.contains("loadgen '&lt;run&gt;'"));
     assert!(page.contains("<title>p99: 0 s, 1.98 ms<"), "{page}");
     let idle = render(&Summary::default(), &Histogram::new(3).unwrap()).unwrap();
     assert!(idle.contains("</h1>\n<p class=\"bad\">0 requests due"));

@@ -10,7 +10,7 @@ use http_client::header::{ETAG, HeaderValue};
 use http_client::{Bytes, Method, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::admin::Server;
+use crate::commands::fleet::admin::Server;
 
 /// A request over HTTP, which needs the value to have `tag` if there is one. Returns the tag in the
 /// answer as well.

@@ -3,10 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use clap::ValueEnum;
+use reporting::seen::NO_COURSE;
 
-use super::fleet::Fleet;
-use super::script::{self, Event};
+use super::script::{self, Event, What};
+use crate::commands::fleet::{End, Fleet};
+use crate::commands::view::journal::Fate;
 
 /// When nodes end.
 #[derive(Clone, Debug)]
@@ -62,27 +63,134 @@ pub struct Habits {
     pub end: End,
 }
 
-/// How nodes end.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum End {
-    /// At once, as in a crash
-    Kill,
-    /// After handing over their values
-    Stop,
-    /// For good; another node without any data comes in its place
-    Leave,
-    /// Not at all: the process stands still
-    Pause,
+/// A course, with the words for it in a report.
+pub(crate) struct Agenda {
+    pub(super) course: Course,
+    /// For a script that the user has not written.
+    words: Option<String>,
 }
 
-impl End {
-    /// The orders to `chordite dev` that end a node and let it come back.
-    pub(super) const fn orders(self) -> [&'static str; 2] {
-        match self {
-            Self::Kill => ["kill", "start"],
-            Self::Stop => ["stop", "start"],
-            Self::Leave => ["leave", "start"],
-            Self::Pause => ["pause", "resume"],
+impl From<Course> for Agenda {
+    fn from(course: Course) -> Self {
+        Self {
+            course,
+            words: None,
         }
+    }
+}
+
+impl Agenda {
+    /// No node ends. The run may still have partitions.
+    pub(crate) fn empty(has_partitions: bool) -> Self {
+        let words = if has_partitions { "no ends" } else { NO_COURSE };
+        Self {
+            course: Course::Script(Vec::new()),
+            words: Some(words.to_owned()),
+        }
+    }
+
+    /// As many ends as these habits give on average, at equal intervals. Each one comes early in its interval,
+    /// so that the run also sees the effects of the last one.
+    pub(crate) fn even(habits: Habits, nodes: usize, length: Duration) -> Result<Self, String> {
+        let Habits {
+            session,
+            absence,
+            end,
+            ..
+        } = habits;
+        let ends = (length.div_duration_f64(session + absence) * nodes as f64).round();
+        if ends > f64::from(ENDS_MAX) {
+            return Err(format!(
+                "a session of {session:?} makes {ends} ends, and a run has at most {ENDS_MAX}"
+            ));
+        }
+        let every = length.div_f64(ends.max(1.0));
+        let event = |number| Event {
+            at: every / 5 + every * number,
+            what: What::End {
+                node: None,
+                end,
+                absence,
+            },
+        };
+        let [word, _] = end.orders();
+        Ok(Self {
+            course: Course::Script((0..ends as u32).map(event).collect()),
+            words: Some(format!(
+                "{ends} times {word}, every {every:.1?}, back after {absence:?}"
+            )),
+        })
+    }
+
+    /// The number of events, if a script has them.
+    pub(super) const fn planned(&self) -> usize {
+        match &self.course {
+            Course::Habits(_) => 0,
+            Course::Script(events) => events.len(),
+        }
+    }
+
+    /// Each event of the user's script that did not happen is marked with its reason.
+    pub(super) fn describe(&self, fates: &[Fate]) -> String {
+        let (Course::Script(events), None) = (&self.course, &self.words) else {
+            return self
+                .words
+                .clone()
+                .unwrap_or_else(|| self.course.to_string());
+        };
+        String::from_iter(events.iter().enumerate().map(
+            |(number, event)| match fates.get(number) {
+                Some(Fate::Dropped(why)) => format!("dropped ({why}): {}; ", event.describe()),
+                Some(Fate::Spared) => format!("skipped: {}; ", event.describe()),
+                Some(Fate::Happened) | None => format!("{}; ", event.describe()),
+            },
+        ))
+    }
+}
+
+/// Each event has a task.
+const ENDS_MAX: u32 = 100_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::view::journal::{ORDER_FAILED, TOO_LATE};
+
+    #[test]
+    fn an_event_that_did_not_happen_is_marked_with_its_reason() {
+        let events = [1, 2, 3].map(|seconds| Event {
+            at: Duration::from_secs(seconds),
+            what: What::Join,
+        });
+        let agenda = Agenda::from(Course::Script(events.to_vec()));
+        assert_eq!(
+            agenda.describe(&[Fate::Happened, ORDER_FAILED, TOO_LATE]),
+            "join at 1s; dropped (its order failed): join at 2s; dropped (the run ended first): join at 3s; "
+        );
+    }
+
+    #[test]
+    fn even_ends_are_as_many_as_random_ones_on_average() {
+        let times_ms = |session_ms, length_s| {
+            let habits = Habits {
+                session: Duration::from_millis(session_ms),
+                shape: 1.0,
+                absence: Duration::from_secs(2),
+                end: End::Kill,
+            };
+            match Agenda::even(habits, 4, Duration::from_secs(length_s))
+                .ok()?
+                .course
+            {
+                Course::Script(events) => {
+                    Some(Vec::from_iter(events.iter().map(|it| it.at.as_millis())))
+                }
+                Course::Habits(_) => None,
+            }
+        };
+        assert_eq!(times_ms(8_000, 10), Some(vec![500, 3_000, 5_500, 8_000]));
+        assert_eq!(times_ms(18_000, 10), Some(vec![1_000, 6_000]));
+        assert_eq!(times_ms(300_000, 10), Some(Vec::new()));
+        assert_eq!(times_ms(1, 1_000_000), None);
     }
 }

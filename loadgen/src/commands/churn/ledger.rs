@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::calls::{http, incr};
-use super::fleet::{Fleet, Node, POLL};
+use crate::commands::fleet::{Fleet, Node, POLL};
 
 /// The promise that a ring has to keep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -98,7 +98,13 @@ impl Ledger {
         loop {
             pace.tick().await;
             while turns.try_join_next().is_some() {}
-            let node = owners.living().choose(&mut rng).copied();
+            let living = Vec::from_iter(
+                owners
+                    .living()
+                    .iter()
+                    .filter_map(|it| self.fleet.number_of(it)),
+            );
+            let node = living.choose(&mut rng).copied();
             let Some(node) = node.filter(|_| turns.len() < TURNS_MAX) else {
                 continue;
             };

@@ -6,9 +6,9 @@ use std::time::Instant;
 use driver::protocol::probe::Sign;
 
 use super::course::Course;
-use super::journal::Fate;
 use super::script::{Event, What};
-use super::sight::{Sight, Stage};
+use crate::commands::view::journal::Fate;
+use crate::commands::view::sight::{Sight, Stage};
 
 #[derive(Clone, Copy)]
 pub(super) struct Majority {
@@ -38,7 +38,11 @@ impl Majority {
     /// The fate of the end of a `node`, if it has to be left out.
     pub(super) fn objection(self, sights: &[Sight], node: usize, now: Instant) -> Option<Fate> {
         let (mut ordered, mut others) = (0, 0);
-        for (_, sight) in sights.iter().enumerate().filter(|it| it.0 != node) {
+        for (_, sight) in sights
+            .iter()
+            .enumerate()
+            .filter(|it| it.0 != node && it.1.is_in_ring())
+        {
             // A command that has shown no effect may still have one.
             if sight.is_joining || sight.order.is_some() && !sight.is_overdue(now) {
                 ordered += 1;
@@ -94,9 +98,9 @@ const FEW_COPIES: &str =
 mod tests {
     use std::time::Duration;
 
-    use super::super::course::End;
-    use super::super::sight::Order;
     use super::*;
+    use crate::commands::fleet::End;
+    use crate::commands::view::sight::Order;
 
     #[test]
     fn an_end_is_left_out_for_a_dead_host_or_for_the_flag() {
@@ -128,6 +132,12 @@ mod tests {
             [[false, true, true]; 2]
         );
         assert_eq!(objects(3, 1, 0), [false, false, true]);
+        let sights = [Stage::Member, Stage::Retired, Stage::Rumoured]
+            .map(|it| Sight::new(it, Instant::now()));
+        assert_eq!(
+            Majority::new(3, Care::Keep).objection(&sights, 0, Instant::now()),
+            None
+        );
     }
 
     #[test]

@@ -62,5 +62,5 @@ pub(super) fn heal() -> io::Result<()> {
 
 /// The file, in the folder of the ring that this process starts.
 pub(crate) fn file() -> PathBuf {
-    super::dev_ring::dev_folder().join("partitions")
+    crate::commands::fleet::dev_ring::dev_folder().join("partitions")
 }

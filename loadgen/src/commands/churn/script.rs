@@ -19,7 +19,7 @@ use clap::ValueEnum as _;
 use reporting::quantity;
 use serde::{Deserialize, Deserializer, de};
 
-use super::course::End;
+use crate::commands::fleet::End;
 
 /// An event in a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,9 +1,9 @@
 //! Lets nodes end and come back: by a script, or after times that follow a Weibull distribution, of
-//! which the exponential one is a case. This module gives the orders, and the watch finds out their effects.
+//! which the exponential one is a case. This module gives the orders, and the view finds out their effects.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
 use driver::console::say;
@@ -15,24 +15,23 @@ use tokio::sync::{RwLock, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::course::{Course, End, Habits};
-use super::fleet::{Fleet, POLL};
-use super::journal::{Fate, Journal, NO_EFFECT, ORDER_FAILED, Record, TOO_LATE};
+use super::course::{Agenda, Course, Habits};
 use super::ledger::Ledger;
 use super::majority::Majority;
 use super::partitions::{self, Partitions};
 use super::script::{Event, What};
-use super::sight::{AILING_MAX, Order, Sight, Stage};
-use super::watch::{SHORT_PAUSE, Watch};
+use crate::commands::fleet::{End, Fleet, POLL};
+use crate::commands::view::journal::{Fate, Journal, NO_EFFECT, ORDER_FAILED, TOO_LATE};
+use crate::commands::view::sight::{AILING_MAX, Order, Stage};
+use crate::commands::view::{SHORT_PAUSE, View};
 
+/// The numbers of nodes are those of the view. It has the fleet's first nodes in the fleet's order.
 pub(super) struct Sessions {
-    course: Course,
+    pub(super) agenda: Agenda,
     seed: u64,
     fleet: Arc<Fleet>,
-    watch: Arc<Watch>,
+    pub(super) view: Arc<View>,
     majority: Majority,
-    /// The end of the watch.
-    ended_at: OnceLock<Instant>,
     /// Each order that is under way holds this for reading.
     orders: Arc<RwLock<()>>,
 }
@@ -48,42 +47,20 @@ pub(super) struct Terms<'a> {
 
 impl Sessions {
     pub(super) fn new(
-        course: Course,
+        agenda: Agenda,
         seed: u64,
         fleet: Arc<Fleet>,
-        watch: Arc<Watch>,
+        view: Arc<View>,
         majority: Majority,
     ) -> Self {
         Self {
-            course,
+            agenda,
             seed,
             fleet,
-            watch,
+            view,
             majority,
-            ended_at: OnceLock::new(),
             orders: Arc::default(),
         }
-    }
-
-    /// The course and the events so far.
-    pub(super) fn record(&self) -> Record {
-        // The journal is locked first, so that it has no node without a name.
-        let journal = self.journal();
-        let names = Vec::from_iter(self.fleet.nodes().into_iter().map(|it| it.p2p));
-        journal.record(
-            &self.course,
-            &names,
-            self.ended_at.get().copied().unwrap_or_else(Instant::now),
-        )
-    }
-
-    /// The number of requests that nodes have refused while they were ready.
-    pub(super) fn unexplained_refusals(&self) -> u64 {
-        let (refusals, journal) = (self.watch.owners.refusals(), self.journal());
-        refusals
-            .into_iter()
-            .filter(|(node, at)| !journal.was_away(*node, *at))
-            .count() as u64
     }
 
     /// Begins when the measured part does, at the time that `begun` tells. Ends when the sender of
@@ -93,28 +70,28 @@ impl Sessions {
         begun: oneshot::Receiver<SystemTime>,
         mut ended: oneshot::Receiver<()>,
         terms: Terms<'_>,
-    ) -> io::Result<bool> {
+    ) -> bool {
         let Ok(begin) = begun.await else {
-            return Ok(false);
+            return false;
         };
         let warmup = begin.duration_since(SystemTime::now()).unwrap_or_default();
-        self.journal().begin = Some(Instant::now() + warmup);
-        for node in 0..self.fleet.nodes().len() {
-            self.watch.follow(node).map_err(io::Error::other)?;
-        }
+        self.view.start(begin);
         tokio::select! {
             biased;
             () = sleep(warmup) => {}
-            _ = &mut ended => return Ok(false),
+            _ = &mut ended => {
+                self.view.finish().await;
+                return false;
+            }
         }
         let (mut tasks, mut strikes) = (JoinSet::new(), Vec::new());
         if let Some(ledger) = terms.ledger {
-            tasks.spawn(ledger.work(Arc::clone(&self.watch.owners), self.seed));
+            tasks.spawn(ledger.work(Arc::clone(&self.view.owners), self.seed));
         }
         if let Some(partitions) = terms.partitions {
             tasks.spawn(Arc::clone(self).partition(partitions));
         }
-        match &self.course {
+        match &self.agenda.course {
             Course::Habits(habits) => {
                 for node in 0..self.fleet.nodes().len() {
                     tasks.spawn(Arc::clone(self).live(node, *habits));
@@ -139,9 +116,9 @@ impl Sessions {
         }
         strikes.iter().for_each(|(_, task)| task.abort());
         drop(self.orders.write().await);
-        self.watch.stop();
-        self.ended_at.get_or_init(Instant::now);
-        Ok(true)
+        self.view.finish().await;
+        self.excuse_absent();
+        true
     }
 
     async fn live(self: Arc<Self>, node: usize, habits: Habits) {
@@ -164,10 +141,11 @@ impl Sessions {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(!self.seed);
         while let Some(kind) = plan.kinds.choose(&mut rng) {
             sleep(plan.pause).await;
-            let nodes = self.fleet.nodes();
-            let node = rng.random_range(0..nodes.len());
-            let other = (node + rng.random_range(1..nodes.len())) % nodes.len();
-            match kind.begin(&nodes[node].p2p, &nodes[other].p2p, rng.random_range(0..3)) {
+            let nodes = self.journal().sights.len();
+            let node = rng.random_range(0..nodes);
+            let other = (node + rng.random_range(1..nodes)) % nodes;
+            let [host, other] = [node, other].map(|it| self.view.owners.name(it));
+            match kind.begin(host.as_str(), other.as_str(), rng.random_range(0..3)) {
                 Ok(()) => self.journal().note(node, (Instant::now(), kind.event())),
                 Err(error) => say(format!("a partition could not begin: {error}")),
             }
@@ -209,31 +187,45 @@ impl Sessions {
             } else {
                 ORDER_FAILED
             };
-            let (mut journal, now) = (sessions.journal(), Instant::now());
-            journal.settle(event, None, fate);
-            let node = sessions.watch.owners.join(&added?);
-            assert_eq!(
-                node,
-                journal.sights.len(),
-                "a node has one number everywhere"
-            );
-            journal.sights.push(Sight::new(Stage::Starting, now));
-            journal.note(node, (now, "join"));
-            Ok(node)
+            sessions.journal().settle(event, None, fate);
+            Ok(sessions.view.expect(&added?))
         };
         let node = self.insist("add a node", add).await;
-        match self.watch.follow(node) {
-            Ok(()) => self.await_member(node).await,
-            Err(error) => say(format!("the new node cannot be watched: {error}")),
-        }
+        self.await_member(node).await;
     }
 
-    /// The members without an order.
+    /// The members without an order. Those that others have added during the run get none.
     fn idle_nodes(&self) -> Vec<usize> {
         let sights = &self.journal().sights;
         (0..sights.len())
             .filter(|it| sights[*it].stage == Stage::Member && sights[*it].order.is_none())
+            .filter(|it| self.fleet.number_of(&self.view.owners.name(*it)).is_some())
             .collect()
+    }
+
+    /// The number in the fleet of a node that gets orders.
+    fn in_fleet(&self, node: usize) -> usize {
+        let number = self.fleet.number_of(&self.view.owners.name(node));
+        number.expect("only the fleet's nodes are idle")
+    }
+
+    /// The end of the run does not wait for the nodes that others have taken away. `chordite dev` starts those
+    /// again that have merely died.
+    fn excuse_absent(&self) {
+        let sights = &self.journal().sights;
+        // The last check needs a node.
+        if sights.iter().all(|it| it.stage != Stage::Member) {
+            return;
+        }
+        for (node, sight) in sights.iter().enumerate() {
+            let is_absent =
+                sight.stage == Stage::Retired || sight.has_gone_alone() && !self.fleet.is_dev();
+            let number = self.fleet.number_of(&self.view.owners.name(node));
+            number
+                .filter(|_| is_absent)
+                .into_iter()
+                .for_each(|it| self.fleet.excuse(it));
+        }
     }
 
     /// Ends a node, and lets it come back later.
@@ -262,13 +254,15 @@ impl Sessions {
             recalled_at: Some(Instant::now()),
             ..order
         });
-        self.watch.alert.notify_waiters();
-        let give = move |sessions: Arc<Self>| async move { sessions.fleet.order(node, back).await };
+        self.view.alert.notify_waiters();
+        let give = move |sessions: Arc<Self>| async move {
+            sessions.fleet.order(sessions.in_fleet(node), back).await
+        };
         self.insist(&format!("{back} node {node}"), give).await;
         self.await_member(node).await;
         // If the command has its effect only now, the end of the run has to bring the node back.
         if self.journal().has_happened(event) {
-            self.fleet.note_ready(node);
+            self.fleet.note_ready(self.in_fleet(node));
         }
         self.journal().sights[node].order = None;
     }
@@ -283,11 +277,11 @@ impl Sessions {
         if let Some(Fate::Dropped(why)) = objection {
             say(format!(
                 "dropped: the end of {}, because {why}",
-                self.fleet.node(node).p2p
+                self.view.owners.name(node)
             ));
         }
         journal.sights[node].order = objection.is_none().then_some(order);
-        self.watch.alert.notify_waiters();
+        self.view.alert.notify_waiters();
         objection.is_none()
     }
 
@@ -305,15 +299,18 @@ impl Sessions {
             return Err(io::Error::other("keys would lose their majority now"));
         }
         self.journal().sights[node].is_end_near = true;
-        let given = self.fleet.order(node, order.end.orders()[0]).await;
+        let given = self
+            .fleet
+            .order(self.in_fleet(node), order.end.orders()[0])
+            .await;
         let given_at = Instant::now();
         if given.is_ok() && self.fleet.is_dev() {
-            self.watch
+            self.view
                 .observe(node, |it| it.handle_witness(order.end, given_at));
         }
         while !has_happened() && given_at.elapsed() < EFFECT_WITHIN {
             // A planned absence may be shorter than the silence that otherwise counts as an end.
-            self.watch.observe(node, |it| {
+            self.view.observe(node, |it| {
                 it.end_if_ailing(absence.max(ABSENCE_MIN), Instant::now())
             });
             sleep(SHORT_PAUSE).await;
@@ -363,7 +360,7 @@ impl Sessions {
     }
 
     fn journal(&self) -> MutexGuard<'_, Journal> {
-        self.watch.journal()
+        self.view.journal()
     }
 }
 

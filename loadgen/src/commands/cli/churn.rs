@@ -11,25 +11,26 @@ use driver::recording::HistoryPace;
 use proto::message::LookupMode;
 use reporting::quantity::duration;
 
-use super::LoadArgs;
 use super::ring::{self, Host};
+use super::{LoadArgs, RunArgs, TargetProtocol};
 use crate::commands::churn::partitions::{self, Partition, Partitions};
-use crate::commands::churn::{Course, End, Habits, Promise, Remote, script};
+use crate::commands::churn::{Agenda, Course, End, Habits, Promise, script};
+use crate::commands::fleet::Remote;
 
 #[derive(Debug, Args)]
 pub struct ChurnArgs {
     #[command(flatten)]
-    nodes: NodeArgs,
+    pub(super) nodes: NodeArgs,
     #[command(flatten)]
     pub load: LoadArgs,
 }
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Churn")]
-struct NodeArgs {
+pub(super) struct NodeArgs {
     /// Start a local ring of this many nodes for the run
     #[arg(long, value_name = "NODES", conflicts_with_all = ["fleet", "identity"])]
-    dev: Option<u16>,
+    pub(super) dev: Option<u16>,
     /// Set a configuration key of these nodes, such as `finger_bits=1`
     #[arg(long = "set", value_name = "KEY=VALUE", requires = "dev")]
     settings: Vec<String>,
@@ -77,7 +78,7 @@ struct NodeArgs {
     script: Option<PathBuf>,
     /// Mean time for which a node stays
     #[arg(long, value_parser = duration, default_value = "60s", value_name = "TIME")]
-    session: Duration,
+    pub(super) session: Duration,
     /// Time after which half of the nodes have ended, in place of --session
     #[arg(long, value_parser = duration, value_name = "TIME")]
     #[arg(conflicts_with_all = ["session", "script"])]
@@ -107,7 +108,7 @@ struct NodeArgs {
     /// Also use registers, counters, locks and accounts, and write these calls to a file for
     /// `loadgen check`. The nodes must be those of `chordite dev`, without a password
     #[arg(long, value_name = "FILE", conflicts_with = "ring")]
-    history: Option<PathBuf>,
+    pub(super) history: Option<PathBuf>,
     /// Calls a second in that history
     #[arg(
         long,
@@ -139,6 +140,18 @@ struct NodeArgs {
     #[arg(long, value_parser = duration, default_value = "5s", value_name = "TIME")]
     #[arg(requires = "partition")]
     partition_pause: Duration,
+    #[arg(skip)]
+    pub(super) spacing: Spacing,
+}
+
+/// How sessions end.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Spacing {
+    #[default]
+    Random,
+    /// At equal intervals, so that short runs can be compared.
+    Even,
+    Never,
 }
 
 /// The nodes of a run with churn.
@@ -233,6 +246,11 @@ impl ChurnArgs {
         if self.nodes.dev < Some(2) && self.partitions().is_some() {
             return Err(SetupError("--partition needs two nodes or more".to_owned()));
         }
+        let has_commands = self.nodes.end_command.is_some() && self.nodes.return_command.is_some();
+        if self.nodes.ring.is_some() && self.causes_churn() && !has_commands {
+            let why = "to end nodes of --ring, give --end-command and --return-command";
+            return Err(SetupError(why.to_owned()));
+        }
         if let Some(path) = &self.nodes.script {
             let events = script::read(path, self.nodes.absence).map_err(SetupError)?;
             return Ok(Course::Script(events));
@@ -247,12 +265,59 @@ impl ChurnArgs {
                 "--session and --half-life must be above zero".to_owned(),
             ));
         }
+        if self.nodes.spacing == Spacing::Even && self.load.length().is_none() {
+            let why = "evenly spaced ends need --duration, also with --requests";
+            return Err(SetupError(why.to_owned()));
+        }
         Ok(Course::Habits(Habits {
             session,
             shape,
             absence: self.nodes.absence,
             end: self.nodes.end,
         }))
+    }
+
+    pub(crate) fn causes_churn(&self) -> bool {
+        let nodes = &self.nodes;
+        nodes.spacing != Spacing::Never || nodes.script.is_some() || !nodes.partition.is_empty()
+    }
+
+    /// The course for a ring of so many nodes.
+    pub(crate) fn agenda(&self, nodes: usize) -> Result<Agenda, SetupError> {
+        Ok(
+            match (self.course()?, self.nodes.spacing, self.load.length()) {
+                (Course::Habits(habits), Spacing::Even, Some(length)) => {
+                    Agenda::even(habits, nodes, length)?
+                }
+                (Course::Habits(_), Spacing::Never, _) => Agenda::empty(self.causes_churn()),
+                (course, ..) => Agenda::from(course),
+            },
+        )
+    }
+
+    /// The same load for `loadgen run`, if it needs neither the admin pages nor the password of a deployed ring.
+    pub(crate) fn into_run(mut self) -> Result<RunArgs, Box<Self>> {
+        let nodes = &self.nodes;
+        let has_usual_ports =
+            nodes.ring.as_ref().is_some_and(|it| it.port.is_none()) && nodes.admin_port.is_none();
+        if self.causes_churn() || !has_usual_ports || nodes.judge.is_some() {
+            return Err(Box::new(self));
+        }
+        self.load.data.preload = true;
+        Ok(RunArgs {
+            ring: self.nodes.ring,
+            targets: Vec::new(),
+            native: Vec::new(),
+            identity: self.nodes.identity,
+            protocol: TargetProtocol::Dht,
+            tls_ca: None,
+            user: None,
+            direct: false,
+            incr: false,
+            admin: None,
+            frame_bytes: 0,
+            load: self.load,
+        })
     }
 
     /// The plan for a run on the nodes `names`.
@@ -266,7 +331,7 @@ impl ChurnArgs {
         let mut plan = self
             .load
             .plan(Protocol::Native { identity }, names, command)?;
-        plan.preload = true;
+        (plan.preload, plan.has_churn) = (true, true);
         ring::apply_defaults(&self.load, &mut plan);
         let may_cache = self
             .nodes

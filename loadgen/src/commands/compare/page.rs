@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use reporting::closing::Closing;
 use reporting::table::{micros, round};
 
 use super::samples::MEASURES;
@@ -44,24 +45,47 @@ impl fmt::Display for Comparison {
         for difference in &self.differences {
             writeln!(f, "DIFFERENT LOAD: {difference}")?;
         }
-        for (build, letter) in self.builds.iter().zip(LETTERS) {
-            if build.is_limited {
-                writeln!(f, "BOTTLENECK: the generator has limited a run of {letter}")?;
-            }
-            for failures in self.failures(build) {
-                writeln!(f, "errors: {letter} has more than A: {failures}")?;
-            }
-        }
-        for kind in &self.kinds {
-            for (verdict, letter) in kind.verdicts.iter().zip(LETTERS.skip(1)) {
-                writeln!(f, "{}: {}", kind.name, verdict.sentence('A', letter))?;
-            }
-        }
-        Ok(())
+        self.closing().fmt(f)
     }
 }
 
 impl Comparison {
+    /// The last screen. The comparison has failed if a build is worse, or if one of its runs has failed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn closing(&self) -> Closing {
+        let mut closing = Closing {
+            verdict: self.runs.clone(),
+            ..Closing::default()
+        };
+        for (build, letter) in self.builds.iter().zip(LETTERS) {
+            let limited = format!("the generator has limited a run of {letter}");
+            closing.cautions.extend(build.is_limited.then_some(limited));
+            let failures = self.failures(build).into_iter();
+            closing
+                .figures
+                .extend(failures.map(|it| format!("errors: {letter} has more than A: {it}")));
+        }
+        for kind in &self.kinds {
+            let verdicts = kind.verdicts.iter().zip(LETTERS.skip(1));
+            let sentences = verdicts.map(|(verdict, letter)| verdict.sentence('A', letter));
+            closing
+                .figures
+                .extend(sentences.map(|it| format!("{}: {it}", kind.name)));
+        }
+        if !self.differences.is_empty() {
+            closing
+                .cautions
+                .push("the runs had different loads".to_owned());
+        }
+        match self.is_worse() {
+            Some(false) => {}
+            Some(true) => closing.verdict.faults.insert(0, WORSE.to_owned()),
+            None => closing.verdict.reservations.insert(0, UNDECIDED.to_owned()),
+        }
+        closing
+    }
+
     /// A row with a figure for each build, below the figures of the tables.
     fn row(
         &self,
@@ -107,6 +131,9 @@ impl Kind {
         Ok(())
     }
 }
+
+const WORSE: &str = "a build is slower than A, or fails more often";
+const UNDECIDED: &str = "the runs are too short to tell, or both have only lower bounds";
 
 /// The names of the builds.
 const LETTERS: std::ops::RangeInclusive<char> = 'A'..='Z';

@@ -7,13 +7,14 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use driver::console;
+use http_client::Tls;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::Node;
 use super::admin::{self, ANSWER_MAX, Server};
-use super::fleet::Node;
 
 #[derive(Debug)]
 pub(crate) struct Remote {
@@ -38,12 +39,25 @@ struct Door {
     admin_port: u16,
 }
 
+/// The door that has led to the admin pages of all nodes.
+#[derive(Clone)]
+pub(super) struct Access {
+    tls: Option<Tls>,
+    admin_port: u16,
+}
+
+impl Access {
+    pub(super) fn admin_of(&self, name: &str) -> io::Result<Server> {
+        let place = format!("{}:{}", host_of(name), self.admin_port);
+        Server::at(&place, self.tls.as_ref())
+    }
+}
+
 /// The server that lists the nodes, and all nodes in the order of their names.
-type Found = (Server, Vec<Node>);
+type Found = (Server, Access, Vec<Node>);
 
 #[derive(Deserialize)]
 pub(super) struct Member {
-    pub(super) id: String,
     pub(super) node: String,
     #[serde(default)]
     phase: String,
@@ -57,7 +71,8 @@ pub(super) struct HostStatus {
     pub(super) replication: Option<usize>,
     pub(super) store_bytes: u64,
     pub(super) memory_max: u64,
-    down: Vec<String>,
+    /// Early releases do not tell it.
+    pub(super) down: Option<Vec<String>>,
 }
 
 impl Remote {
@@ -105,8 +120,11 @@ impl Remote {
     async fn enter(&self, door: Door) -> io::Result<Found> {
         let tls = door.has_tls.then(|| admin::tls(&self.identity));
         let tls = tls.transpose()?;
-        let at = |host: &str, port| Server::at(&format!("{host}:{port}"), tls.as_ref());
-        let first = at(&self.host, door.port)?;
+        let first = Server::at(&format!("{}:{}", self.host, door.port), tls.as_ref())?;
+        let access = Access {
+            tls,
+            admin_port: door.admin_port,
+        };
         let members: Vec<Member> = first.json("/ring").await?;
         let answering = members.iter().filter(|it| it.phase != "unreachable");
         let up = BTreeSet::from_iter(answering.map(|it| &it.node));
@@ -114,16 +132,16 @@ impl Remote {
         let missed = members
             .iter()
             .flat_map(|it| &it.host)
-            .flat_map(|it| &it.down);
+            .flat_map(|it| it.down.iter().flatten());
         let mut nodes = Vec::new();
         for name in BTreeSet::from_iter(members.iter().map(|it| &it.node).chain(missed)) {
-            let (admin, was_down) = (at(host_of(name), door.admin_port)?, !up.contains(name));
+            let (admin, was_down) = (access.admin_of(name)?, !up.contains(name));
             if !was_down {
                 admin.check_access().await?;
             }
             nodes.push(Node::elsewhere(nodes.len(), name, admin, was_down));
         }
-        Ok((first, nodes))
+        Ok((first, access, nodes))
     }
 
     /// Runs the command for an order to the node with this name and number.

@@ -1,4 +1,4 @@
-//! The HTTP servers of a run with churn: the admin pages of the nodes, with TLS or without, and the
+//! The HTTP servers of a ring: the admin pages of the nodes, with TLS or without, and the
 //! page of `chordite dev`.
 
 use std::net::SocketAddr;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{env, io};
 
 use driver::plan::Target;
-pub(super) use driver::recording::redis::ANSWER_MAX;
+pub(crate) use driver::recording::redis::ANSWER_MAX;
 use http_client::header::{HeaderValue, IF_MATCH};
 use http_client::password::Bearer;
 use http_client::{Bytes, Client, Method, Request, Response, StatusCode, Tls};
@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "SocketAddr")]
-pub(super) struct Server {
+pub(crate) struct Server {
     client: Client,
     url: String,
 }
@@ -33,7 +33,7 @@ impl From<SocketAddr> for Server {
 
 impl Server {
     /// The server at `HOST:PORT`. With TLS, its certificate has to name the host.
-    pub(super) fn at(place: &str, tls: Option<&Tls>) -> io::Result<Self> {
+    pub(crate) fn at(place: &str, tls: Option<&Tls>) -> io::Result<Self> {
         let name = NodeName::parse(place).map_err(io::Error::other)?;
         let target = Target::parse(place, false).map_err(io::Error::other)?;
         let client = Client::new(target.address, ANSWER_MAX).with_host(name.host());
@@ -47,7 +47,7 @@ impl Server {
 
     /// Whether the port serves HTTP without TLS. The request has no password, because the port may
     /// be one for TLS, which a node tells with status 400.
-    pub(super) async fn is_plain(&self) -> bool {
+    pub(crate) async fn is_plain(&self) -> bool {
         let client = Client::new(self.client.server(), PROBE_MAX);
         let answer = client.send(Request::builder().uri("/livez"), Bytes::new());
         let answer = answer.await;
@@ -55,7 +55,7 @@ impl Server {
     }
 
     /// Checks that a node answers, and that it lets this client read values.
-    pub(super) async fn check_access(&self) -> io::Result<()> {
+    pub(crate) async fn check_access(&self) -> io::Result<()> {
         let path = "/kv/loadgen";
         match self.ask(Method::GET, path).await? {
             (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, body) => {
@@ -65,7 +65,13 @@ impl Server {
         }
     }
 
-    pub(super) async fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
+    /// Whether the node says that it is ready, if it answers. `query` may ask for something else.
+    pub(crate) async fn readiness(&self, query: &str) -> Option<bool> {
+        let answer = self.ask(Method::GET, &format!("/readyz{query}")).await;
+        answer.ok().map(|(status, _)| status == StatusCode::OK)
+    }
+
+    pub(crate) async fn json<T: DeserializeOwned>(&self, path: &str) -> io::Result<T> {
         let (status, body) = self.ask(Method::GET, path).await?;
         if !status.is_success() {
             return Err(self.refusal(path, &body));
@@ -75,13 +81,13 @@ impl Server {
     }
 
     /// Sends a request and returns the status and the body of the answer.
-    pub(super) async fn ask(&self, method: Method, path: &str) -> io::Result<(StatusCode, Bytes)> {
+    pub(crate) async fn ask(&self, method: Method, path: &str) -> io::Result<(StatusCode, Bytes)> {
         let answer = self.send(method, path, None, Bytes::new()).await?;
         Ok((answer.status(), answer.into_body()))
     }
 
     /// Sends a request with a body, and with `tag` in `If-Match`.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         method: Method,
         path: &str,
@@ -108,7 +114,7 @@ impl Server {
 
 /// TLS with the files of a client's identity. As for `chordite`, a variable can name other
 /// authorities.
-pub(super) fn tls(identity: &Path) -> io::Result<Tls> {
+pub(crate) fn tls(identity: &Path) -> io::Result<Tls> {
     let named = env::var_os(CA_VARIABLE).filter(|it| !it.is_empty());
     let ca = named.map_or_else(|| identity.join("ca.pem"), PathBuf::from);
     let own = ["cert.pem", "key.pem"].map(|file| identity.join(file));
@@ -116,6 +122,6 @@ pub(super) fn tls(identity: &Path) -> io::Result<Tls> {
 }
 
 /// A firewall may drop the packets to a closed port.
-pub(super) const PROBE_MAX: Duration = Duration::from_secs(5);
+pub(crate) const PROBE_MAX: Duration = Duration::from_secs(5);
 
 const CA_VARIABLE: &str = "CHORDITE_TLS_CA";

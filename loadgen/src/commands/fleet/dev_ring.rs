@@ -11,15 +11,15 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A ring that was started for the run. It ends when this is dropped.
-pub(super) struct DevRing {
+pub(crate) struct DevRing {
     process: Child,
     dir: PathBuf,
-    pub(super) page: SocketAddr,
+    pub(crate) page: SocketAddr,
 }
 
 impl DevRing {
     /// Starts `chordite dev`, which has to lie beside this program, and waits until it is ready.
-    pub(super) fn start(
+    pub(crate) fn start(
         nodes: u16,
         arguments: &[String],
         limit: Option<Duration>,
@@ -65,13 +65,13 @@ impl DevRing {
     }
 
     /// The folder with the identity of a client.
-    pub(super) fn identity(&self) -> PathBuf {
+    pub(crate) fn identity(&self) -> PathBuf {
         self.dir.join("client")
     }
 }
 
 /// The folder of the ring that this process starts.
-pub(super) fn dev_folder() -> PathBuf {
+pub(crate) fn dev_folder() -> PathBuf {
     std::env::temp_dir().join(format!("loadgen-churn-{}", std::process::id()))
 }
 

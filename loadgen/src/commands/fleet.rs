@@ -1,5 +1,12 @@
-//! The nodes of a run with churn. `chordite dev` ends and starts its own nodes over HTTP; nodes on
+//! The nodes of a ring as its operator reaches them. `chordite dev` ends and starts its own nodes over HTTP; nodes on
 //! other hosts end and start by commands that the user gives.
+
+pub(super) mod admin;
+pub(super) mod dev_ring;
+mod end;
+pub(super) mod facts;
+mod remote;
+mod stopped;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,23 +15,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use driver::recording;
-use http_client::{Bytes, Method, StatusCode, password};
+use http_client::{Bytes, Method, password};
 use proto::peer::NodeName;
 use serde::Deserialize;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use super::admin::{PROBE_MAX, Server};
-use super::remote::{Remote, is_return};
-use super::stopped::Stopped;
+use self::admin::{PROBE_MAX, Server};
+pub use self::end::End;
+pub(crate) use self::remote::Remote;
+use self::remote::{Access, is_return};
+pub use self::stopped::Stopped;
 
 /// The nodes, and the way in which they are told to end and to start.
-pub(super) struct Fleet {
+pub(crate) struct Fleet {
     /// The server that knows the ring: the page of `chordite dev`, or one of the nodes.
-    pub(super) server: Server,
+    server: Server,
     /// How nodes on other hosts end and start; `None` for those of `chordite dev`.
-    pub(super) remote: Option<Remote>,
-    /// More nodes may join during the run.
+    pub(crate) remote: Option<Remote>,
+    /// The way to the admin pages of nodes on other hosts.
+    access: Option<Access>,
+    /// The run may add nodes. Those that others add are not among them, and get no orders.
     nodes: RwLock<Vec<Node>>,
     /// The nodes that were told to end, until they are told to return and are seen ready.
     away: Mutex<BTreeMap<usize, Absence>>,
@@ -38,22 +49,25 @@ struct Absence {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Node {
+pub(crate) struct Node {
     /// Its number in the orders to `chordite dev`.
     index: usize,
-    pub(super) p2p: String,
-    pub(super) admin: Server,
+    pub(crate) p2p: String,
+    pub(crate) admin: Server,
     /// The address for Redis clients. Only `chordite dev` tells it.
     #[serde(default)]
     resp: String,
     state: String,
     /// Whether it was down before the run, which then does not wait for it.
     #[serde(skip)]
-    pub(super) was_down: bool,
+    pub(crate) was_down: bool,
+    /// Whether it has gone without an order, so that the run does not wait for it either.
+    #[serde(skip)]
+    is_excused: bool,
 }
 
 impl Node {
-    pub(super) fn elsewhere(index: usize, name: &str, admin: Server, was_down: bool) -> Self {
+    pub(crate) fn elsewhere(index: usize, name: &str, admin: Server, was_down: bool) -> Self {
         Self {
             index,
             p2p: name.to_owned(),
@@ -61,11 +75,16 @@ impl Node {
             resp: String::new(),
             state: String::new(),
             was_down,
+            is_excused: false,
         }
     }
 
+    const fn is_sound(&self) -> bool {
+        !self.was_down && !self.is_excused
+    }
+
     /// The address for Redis clients, if it is known and needs no password.
-    pub(super) fn open_resp(&self) -> Option<SocketAddr> {
+    pub(crate) fn open_resp(&self) -> Option<SocketAddr> {
         self.resp
             .parse()
             .ok()
@@ -74,7 +93,7 @@ impl Node {
 }
 
 impl Fleet {
-    pub(super) async fn find(page: SocketAddr, stopped: Stopped) -> io::Result<Self> {
+    pub(crate) async fn find(page: SocketAddr, stopped: Stopped) -> io::Result<Self> {
         let server = Server::from(page);
         let nodes: Vec<Node> = server.json("/fleet").await?;
         if let Some(node) = nodes.iter().find(|node| node.state != "running") {
@@ -85,15 +104,22 @@ impl Fleet {
     }
 
     /// Finds the nodes on other hosts through one of them.
-    pub(super) async fn elsewhere(remote: Remote, stopped: Stopped) -> io::Result<Self> {
-        let (server, nodes) = remote.find().await?;
-        Ok(Self::new(server, Some(remote), nodes, stopped))
+    pub(crate) async fn elsewhere(remote: Remote, stopped: Stopped) -> io::Result<Self> {
+        let (server, access, nodes) = remote.find().await?;
+        Ok(Self::new(server, Some((remote, access)), nodes, stopped))
     }
 
-    fn new(server: Server, remote: Option<Remote>, nodes: Vec<Node>, stopped: Stopped) -> Self {
+    fn new(
+        server: Server,
+        remote: Option<(Remote, Access)>,
+        nodes: Vec<Node>,
+        stopped: Stopped,
+    ) -> Self {
+        let (remote, access) = remote.unzip();
         Self {
             server,
             remote,
+            access,
             nodes: RwLock::new(nodes),
             away: Mutex::default(),
             stopped,
@@ -101,17 +127,45 @@ impl Fleet {
     }
 
     /// All nodes of the run.
-    pub(super) fn nodes(&self) -> Vec<Node> {
+    pub(crate) fn nodes(&self) -> Vec<Node> {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         nodes.clone()
     }
 
     /// The nodes that run before and after the churn.
-    pub(super) fn sound_nodes(&self) -> Vec<Node> {
-        self.nodes().into_iter().filter(|it| !it.was_down).collect()
+    pub(crate) fn sound_nodes(&self) -> Vec<Node> {
+        self.nodes().into_iter().filter(Node::is_sound).collect()
     }
 
-    pub(super) fn history_nodes(&self) -> Vec<recording::Node> {
+    pub(crate) fn number_of(&self, name: &NodeName) -> Option<usize> {
+        let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
+        nodes.iter().position(|it| it.p2p == name.as_str())
+    }
+
+    /// The admin pages of any node of the ring, if there is a way to them.
+    pub(crate) async fn admin_of(&self, name: &NodeName) -> Option<Server> {
+        if let Some(number) = self.number_of(name) {
+            return Some(self.node(number).admin);
+        }
+        let name = name.to_string();
+        if let Some(access) = self.access.clone() {
+            // The host's name has to be resolved.
+            return spawn_blocking(move || access.admin_of(&name))
+                .await
+                .ok()?
+                .ok();
+        }
+        let nodes: Vec<Node> = self.server.json("/fleet").await.ok()?;
+        Some(nodes.into_iter().find(|it| it.p2p == name)?.admin)
+    }
+
+    /// The end of the run neither starts this node nor waits for it.
+    pub(crate) fn excuse(&self, node: usize) {
+        let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
+        nodes[node].is_excused = true;
+    }
+
+    pub(crate) fn history_nodes(&self) -> Vec<recording::Node> {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         let node = |node: &Node| recording::Node {
             name: node.p2p.clone(),
@@ -121,17 +175,17 @@ impl Fleet {
     }
 
     /// Whether the nodes are those of `chordite dev`.
-    pub(super) const fn is_dev(&self) -> bool {
+    pub(crate) const fn is_dev(&self) -> bool {
         self.remote.is_none()
     }
 
-    pub(super) fn node(&self, node: usize) -> Node {
+    pub(crate) fn node(&self, node: usize) -> Node {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         nodes[node].clone()
     }
 
     /// Ends a node, or lets it come back.
-    pub(super) async fn order(&self, number: usize, order: &str) -> io::Result<()> {
+    pub(crate) async fn order(&self, number: usize, order: &str) -> io::Result<()> {
         let node = self.node(number);
         if !is_return(order) {
             // Even an order that fails may have ended the node.
@@ -165,7 +219,7 @@ impl Fleet {
     }
 
     /// Starts one more node of `chordite dev`, and returns its name.
-    pub(super) async fn add(&self) -> io::Result<NodeName> {
+    pub(crate) async fn add(&self) -> io::Result<NodeName> {
         let node: Node = serde_json::from_slice(&self.post("/fleet").await?)?;
         let name = NodeName::parse(&node.p2p).map_err(io::Error::other)?;
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
@@ -183,18 +237,12 @@ impl Fleet {
         ))
     }
 
-    /// Whether a node says that it is ready, if it answers. `query` may ask for something else.
-    pub(super) async fn readiness(&self, node: usize, query: &str) -> Option<bool> {
-        let answer = self
-            .node(node)
-            .admin
-            .ask(Method::GET, &format!("/readyz{query}"))
-            .await;
-        answer.ok().map(|(status, _)| status == StatusCode::OK)
+    async fn readiness(&self, node: usize, query: &str) -> Option<bool> {
+        self.node(node).admin.readiness(query).await
     }
 
     /// A node is back if it is ready after its order to return.
-    pub(super) fn note_ready(&self, node: usize) {
+    pub(crate) fn note_ready(&self, node: usize) {
         let mut away = self.away();
         if self.is_dev() || away.get(&node).is_some_and(|it| it.recalled_at.is_some()) {
             away.remove(&node);
@@ -203,7 +251,7 @@ impl Fleet {
     }
 
     /// Starts all nodes that are not running, and waits until all values have their copies.
-    pub(super) async fn bring_back(self: &Arc<Self>, limit: Option<Duration>) -> io::Result<()> {
+    pub(crate) async fn bring_back(self: &Arc<Self>, limit: Option<Duration>) -> io::Result<()> {
         let limit = limit.unwrap_or(BACK_MAX);
         let mut errors = BTreeMap::new();
         // A second order needs a silence that this wait has seen itself.
@@ -263,6 +311,7 @@ impl Fleet {
             .nodes()
             .into_iter()
             .enumerate()
+            .filter(|(_, node)| !node.is_excused)
             .filter_map(order)
             .collect())
     }
@@ -271,7 +320,7 @@ impl Fleet {
     /// same time, so that a silent one does not hide the return of the others.
     async fn are_all_back(self: &Arc<Self>) -> bool {
         let is_awaited =
-            |node: &usize| !self.node(*node).was_down || self.away().contains_key(node);
+            |node: &usize| self.node(*node).is_sound() || self.away().contains_key(node);
         let awaited = Vec::from_iter((0..self.nodes().len()).filter(is_awaited));
         let mut answers = JoinSet::new();
         for &node in &awaited {
@@ -309,7 +358,7 @@ impl Fleet {
     }
 }
 
-pub(super) const POLL: Duration = Duration::from_millis(100);
+pub(crate) const POLL: Duration = Duration::from_millis(100);
 
 /// The pause before an order to come back is given again.
 const RETRY: Duration = Duration::from_secs(1);

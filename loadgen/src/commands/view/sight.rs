@@ -1,64 +1,84 @@
-//! The life of one node, as its signs show it. An order only names an end, and makes the watch less patient.
+//! The life of one node, as its signs show it. An order only names an end, and makes the view less patient.
 //!
 //! ```text
 //! Member -> Ended -> Starting -> Member
+//!             |       ^     ^
+//!             v       |     |
+//!           Retired --+   Rumoured
 //! ```
 
 use std::time::{Duration, Instant};
 
 use driver::plan::owners::Life;
-use driver::protocol::probe::Sign;
+use driver::protocol::probe::{Knock, Sign};
 
-use super::course::End;
+use crate::commands::fleet::End;
 
-pub(super) struct Sight {
-    pub(super) stage: Stage,
-    pub(super) sign: Sign,
-    pub(super) life: Life,
+pub(crate) struct Sight {
+    pub(crate) stage: Stage,
+    pub(crate) sign: Sign,
+    /// The time of the first of these signs, and of the last one that was no silence.
+    pub(crate) sign_since: Instant,
+    pub(crate) heard_at: Option<Instant>,
+    /// The reaction of its host to a dial during its last silence.
+    pub(crate) knock: Option<Knock>,
+    pub(crate) life: Life,
     /// The start of the signs that it does not serve.
     ailing_since: Option<Instant>,
     /// The answer to a probe from before this time is out of date.
     known_at: Option<Instant>,
-    pub(super) order: Option<Order>,
-    /// Whether the plan has added it, and it has not been ready yet.
-    pub(super) is_joining: bool,
+    pub(crate) order: Option<Order>,
+    /// Whether it is new in the ring, and it has not been ready yet.
+    pub(crate) is_joining: bool,
     /// Whether a command to end it runs, or has only just run.
-    pub(super) is_end_near: bool,
+    pub(crate) is_end_near: bool,
     /// The last planned event that has ended it.
     ended_by: Option<usize>,
     /// The number of its starts that have ended before it was ready.
-    pub(super) failed_starts: u64,
+    pub(crate) failed_starts: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     Member,
     Ended(End),
     /// It runs again, and is not ready yet.
     Starting,
+    /// Answers have named it, but it has not been seen to serve.
+    Rumoured,
+    /// It has ended, and the ring no longer waits for it.
+    Retired,
 }
 
 /// An order to end. It lasts until the node has been told to return, and is a member.
 #[derive(Clone, Copy)]
-pub(super) struct Order {
-    pub(super) end: End,
+pub(crate) struct Order {
+    pub(crate) end: End,
     /// The number of the planned event.
-    pub(super) event: usize,
-    pub(super) recalled_at: Option<Instant>,
+    pub(crate) event: usize,
+    pub(crate) recalled_at: Option<Instant>,
 }
 
 /// A node has entered its present stage at this time. The word is that of a report.
-pub(super) type Change = (Instant, &'static str);
+pub(crate) type Change = (Instant, &'static str);
 
 impl Sight {
-    pub(super) const fn new(stage: Stage, now: Instant) -> Self {
+    pub(crate) const fn new(stage: Stage, now: Instant) -> Self {
         let (sign, life) = match stage {
             Stage::Member => (Sign::Serves, Life::Up(None)),
-            Stage::Ended(_) | Stage::Starting => (Sign::Closed, Life::Gone(now)),
+            Stage::Rumoured => (Sign::Refuses, Life::Changing),
+            Stage::Ended(_) | Stage::Starting | Stage::Retired => (Sign::Closed, Life::Gone(now)),
         };
         Self {
             stage,
             sign,
+            sign_since: now,
+            heard_at: if matches!(stage, Stage::Member) {
+                Some(now)
+            } else {
+                None
+            },
+            knock: None,
             life,
             ailing_since: None,
             known_at: None,
@@ -70,26 +90,36 @@ impl Sight {
         }
     }
 
+    /// Whether the ring has it or waits for it.
+    pub(crate) const fn is_in_ring(&self) -> bool {
+        !matches!(self.stage, Stage::Rumoured | Stage::Retired)
+    }
+
+    /// Whether it has ended without an order, and its process is gone or out of reach.
+    pub(crate) fn has_gone_alone(&self) -> bool {
+        matches!(self.stage, Stage::Ended(_)) && self.order.is_none() && self.sign != Sign::Refuses
+    }
+
     /// The time after which a probe without an answer is a sign.
-    pub(super) fn patience(&self) -> Duration {
+    pub(crate) fn patience(&self) -> Duration {
         match self.awaits_end() && self.is_end_near {
             true => ORDERED_PATIENCE,
             false => PATIENCE,
         }
     }
 
-    pub(super) fn awaits_end(&self) -> bool {
+    pub(crate) fn awaits_end(&self) -> bool {
         self.stage == Stage::Member && self.order.is_some_and(|it| Some(it.event) != self.ended_by)
     }
 
     /// Whether it should have been ready by now, after its order to return.
-    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+    pub(crate) fn is_overdue(&self, now: Instant) -> bool {
         let recalled_at = self.order.and_then(|it| it.recalled_at);
         self.stage != Stage::Member && recalled_at.is_some_and(|at| now > at + RETURN_USUAL)
     }
 
     /// Takes the result of a probe that began at `asked`.
-    pub(super) fn handle_sign(
+    pub(crate) fn handle_sign(
         &mut self,
         sign: Sign,
         asked: Instant,
@@ -99,6 +129,15 @@ impl Sight {
             return None;
         }
         let before = std::mem::replace(&mut self.sign, sign);
+        let since = self.sign_since;
+        if sign != before {
+            self.sign_since = now;
+        }
+        match sign {
+            Sign::Silent if before != sign => self.knock = None,
+            Sign::Silent => {}
+            Sign::Serves | Sign::Refuses | Sign::Closed => self.heard_at = Some(now),
+        }
         self.life = match (sign, self.life) {
             (Sign::Silent | Sign::Closed, Life::Gone(_)) | (Sign::Serves, Life::Up(_)) => self.life,
             (Sign::Silent | Sign::Closed, _) => Life::Gone(asked),
@@ -119,18 +158,27 @@ impl Sight {
                 self.stage = Stage::Starting;
                 Some((now, end.orders()[1]))
             }
+            Stage::Rumoured | Stage::Retired if sign == Sign::Serves => {
+                // The ring has changed when it first named the node.
+                Some(self.join(if before == Sign::Refuses { since } else { now }))
+            }
             Stage::Starting
                 if sign == Sign::Closed && matches!(before, Sign::Serves | Sign::Refuses) =>
             {
                 self.failed_starts += 1;
                 None
             }
-            Stage::Ended(_) | Stage::Starting => None,
+            Stage::Ended(_) | Stage::Starting | Stage::Rumoured | Stage::Retired => None,
         }
     }
 
+    pub(crate) const fn join(&mut self, at: Instant) -> Change {
+        (self.stage, self.is_joining) = (Stage::Starting, true);
+        (at, "join")
+    }
+
     /// The parent of the node's process has ended or paused it.
-    pub(super) fn handle_witness(&mut self, end: End, now: Instant) -> Option<Change> {
+    pub(crate) fn handle_witness(&mut self, end: End, now: Instant) -> Option<Change> {
         self.known_at = Some(now);
         let sign = if end == End::Pause {
             Sign::Silent
@@ -141,7 +189,7 @@ impl Sight {
     }
 
     /// Counts a member as ended if it has not served for so long.
-    pub(super) fn end_if_ailing(&mut self, time: Duration, now: Instant) -> Option<Change> {
+    pub(crate) fn end_if_ailing(&mut self, time: Duration, now: Instant) -> Option<Change> {
         self.ailing_since.filter(|since| now >= *since + time)?;
         self.end(if self.sign == Sign::Refuses {
             End::Stop
@@ -150,7 +198,7 @@ impl Sight {
         })
     }
 
-    pub(super) fn handle_ready(&mut self, now: Instant) -> Option<Change> {
+    pub(crate) fn handle_ready(&mut self, now: Instant) -> Option<Change> {
         ((self.stage, self.sign) == (Stage::Starting, Sign::Serves)).then(|| {
             self.is_joining = false;
             self.stage = Stage::Member;
@@ -179,7 +227,7 @@ const ORDERED_PATIENCE: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// A node that is silent or refuses requests for so long has ended.
-pub(super) const AILING_MAX: Duration = Duration::from_secs(1);
+pub(crate) const AILING_MAX: Duration = Duration::from_secs(1);
 
 const RETURN_USUAL: Duration = Duration::from_secs(10);
 
@@ -233,6 +281,24 @@ mod tests {
         );
         assert_eq!(events(Some(End::Kill), &[Silent; 3]), [(0, "kill")]);
         assert_eq!(events(Some(End::Pause), &[Closed]), [(0, "kill")]);
+    }
+
+    #[test]
+    fn a_rumoured_node_has_joined_only_if_it_serves() {
+        let begin = Instant::now();
+        let later = begin + AILING_MAX;
+        let mut sight = Sight::new(Stage::Rumoured, begin);
+        assert_eq!(
+            sight.handle_sign(Serves, later, later),
+            Some((begin, "join"))
+        );
+        let mut sight = Sight::new(Stage::Rumoured, begin);
+        assert_eq!(sight.handle_sign(Closed, begin, begin), None);
+        assert_eq!(sight.life, Life::Gone(begin));
+        assert_eq!(
+            sight.handle_sign(Serves, later, later),
+            Some((later, "join"))
+        );
     }
 
     #[test]

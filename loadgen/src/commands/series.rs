@@ -1,0 +1,45 @@
+//! The part that `sweep` and `find-max` share: several runs become the points of one curve, with one verdict.
+
+use std::path::PathBuf;
+
+use driver::run::RunError;
+use reporting::closing::Closing;
+use reporting::curve::{Curve, Point};
+
+/// The result of several runs.
+pub struct Conclusion {
+    pub closing: Closing,
+    /// Whether the only faults are those of runs as a whole, such as a node that has not come back.
+    pub has_only_failures: bool,
+    /// Why later runs could not take place.
+    pub error: Option<RunError>,
+}
+
+pub(super) struct Series {
+    pub(super) curve: Curve,
+    /// The folder of the page, which has a folder for each run.
+    pub(super) out: Option<PathBuf>,
+}
+
+impl Series {
+    pub(super) fn folder(&self, value: &str) -> Option<PathBuf> {
+        Some(self.out.as_ref()?.join(self.curve.variable.folder(value)))
+    }
+
+    /// Adds a point, or replaces that of the same value as its run has replaced the folder.
+    pub(super) fn add(&mut self, point: Point) {
+        self.curve.points.retain(|it| it.value != point.value);
+        self.curve.points.push(point);
+    }
+
+    /// Writes the page. Each point is followed by this, so that no way of ending the process loses one.
+    pub(super) fn write(&self) -> Result<(), RunError> {
+        let Some(out) = self.out.as_ref().filter(|_| !self.curve.points.is_empty()) else {
+            return Ok(());
+        };
+        let path = out.clone();
+        self.curve
+            .write(out)
+            .map_err(|error| RunError::Output { path, error })
+    }
+}

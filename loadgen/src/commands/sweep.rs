@@ -1,0 +1,169 @@
+//! `loadgen sweep`: one run for each rate, session or size of the ring, and a curve through them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use driver::console::say;
+use driver::protocol::dialect::SetupError;
+use driver::run::{Outcome, RunError};
+use reporting::Summary;
+use reporting::curve::{Curve, Variable};
+use reporting::review::Review;
+use reporting::verdict::Verdict;
+
+use super::churn::{self, Stopped};
+pub use super::cli::sweep::SweepArgs;
+use super::cli::{ChurnArgs, Nodes};
+use super::fleet::dev_ring::DevRing;
+use super::run;
+use super::series::{Conclusion, Series};
+
+/// Meanwhile `stopped` has the nodes that would stay down if the process ended.
+pub fn sweep(
+    arguments: &SweepArgs,
+    command: Vec<String>,
+    interrupt: &Arc<AtomicBool>,
+    stopped: &Stopped,
+) -> Result<Conclusion, RunError> {
+    let (variable, values) = arguments.list()?;
+    let title = match variable {
+        Variable::Rate => "Sweep over the rate",
+        Variable::Session => "Sweep over churn",
+        Variable::Nodes => "Sweep over the size of a local ring",
+    };
+    let mut sweep = Sweep {
+        series: Series {
+            curve: Curve::new(title, command, variable),
+            out: arguments.out(),
+        },
+        interrupt,
+        stopped,
+        dev: None,
+        has_findings: false,
+    };
+    // The figures of a point are read from the files of its run.
+    let scratch = sweep
+        .series
+        .out
+        .is_none()
+        .then(tempfile::tempdir)
+        .transpose();
+    let scratch = scratch
+        .map_err(|error| SetupError(format!("no temporary folder ({error}): give --out")))?;
+    let point = |(place, value): (usize, &String)| {
+        let scratch = || scratch.as_ref().map(|it| it.path().to_owned());
+        arguments.point(variable, place, sweep.series.folder(value).or_else(scratch))
+    };
+    let points: Vec<_> = values
+        .iter()
+        .enumerate()
+        .map(point)
+        .collect::<Result<_, _>>()?;
+    let error = sweep.measure_all(values.iter().zip(points).collect()).err();
+    sweep.conclude(values.len(), error)
+}
+
+struct Sweep<'a> {
+    series: Series,
+    interrupt: &'a Arc<AtomicBool>,
+    stopped: &'a Stopped,
+    /// The local ring and its size. It serves all points that have that size.
+    dev: Option<(u16, DevRing)>,
+    /// Whether a run has found a fault, rather than failed as a whole.
+    has_findings: bool,
+}
+
+impl Sweep<'_> {
+    fn measure_all(&mut self, points: Vec<(&String, ChurnArgs)>) -> Result<(), RunError> {
+        let (count, flag) = (points.len(), self.series.curve.variable.name());
+        for (place, (value, arguments)) in points.into_iter().enumerate() {
+            if self.interrupt.load(Ordering::Relaxed) {
+                break;
+            }
+            let (is_quiet, length) = (arguments.load.quiet, arguments.load.length());
+            if !is_quiet {
+                say(format!("point {} of {count}: --{flag} {value}", place + 1));
+            }
+            let (Outcome { summary, .. }, review) = self.measure(arguments)?;
+            self.judge(value, &summary, &review);
+            let is_whole = length.is_some_and(|it| summary.wall_s >= it.as_secs_f64());
+            if is_whole || !self.interrupt.load(Ordering::Relaxed) {
+                let point = self.series.curve.point(value, &summary, &review);
+                // The answer follows on standard output.
+                let rows = self.series.curve.table([&point]).into_iter();
+                rows.filter(|_| !is_quiet && place + 1 < count)
+                    .for_each(say);
+                self.series.add(point);
+            }
+            self.series.write()?;
+            // The next point needs a ring that is whole again.
+            if summary.failure.is_some() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn measure(&mut self, arguments: ChurnArgs) -> Result<(Outcome, Review), RunError> {
+        let (command, keep) = (self.series.curve.command.clone(), |outcome, review| {
+            (outcome, review)
+        });
+        let arguments = match arguments.into_run() {
+            Ok(mut arguments) => return run::run(&mut arguments, command, self.interrupt, keep),
+            Err(arguments) => arguments,
+        };
+        if let Nodes::Dev(count, flags) = arguments.nodes()
+            && self.dev.as_ref().is_none_or(|it| it.0 != count)
+        {
+            // The new ring gets the folder of the old one.
+            self.dev = None;
+            let ring = DevRing::start(count, &flags, arguments.timeout());
+            self.dev = Some((count, ring.map_err(RunError::Ring)?));
+        }
+        let dev = self.dev.as_ref().map(|it| &it.1);
+        churn::run_at(&arguments, dev, command, self.interrupt, self.stopped, keep)
+    }
+
+    /// A run counts for the verdict even if it was too short for a point.
+    fn judge(&mut self, value: &str, summary: &Summary, review: &Review) {
+        let (curve, verdict) = (&mut self.series.curve, Verdict::of(summary));
+        let name = curve.variable.folder(value);
+        curve.verdict.add(&name, &verdict);
+        self.has_findings |= !verdict.faults.is_empty() && !summary.has_only_failed();
+        let cautions = reporting::overview::closing(summary, review)
+            .cautions
+            .into_iter();
+        curve
+            .cautions
+            .extend(cautions.map(|it| format!("{name}: {it}")));
+    }
+
+    fn conclude(mut self, planned: usize, error: Option<RunError>) -> Result<Conclusion, RunError> {
+        let curve = &mut self.series.curve;
+        let measured = curve.points.len();
+        if measured == 0 && curve.verdict.faults.is_empty() {
+            return Err(error.unwrap_or(RunError::Interrupted));
+        }
+        if measured < planned {
+            let text = format!("only {measured} of {planned} points were measured");
+            curve.verdict.reservations.insert(0, text);
+        }
+        let error = error.filter(|it| !matches!(it, RunError::Interrupted));
+        curve
+            .verdict
+            .faults
+            .extend(error.as_ref().map(ToString::to_string));
+        let unwritten = self.series.write().err();
+        self.series
+            .curve
+            .verdict
+            .faults
+            .extend(unwritten.as_ref().map(ToString::to_string));
+        let error = error.or(unwritten);
+        Ok(Conclusion {
+            closing: self.series.curve.closing(&self.series.curve.points),
+            has_only_failures: !self.has_findings,
+            error,
+        })
+    }
+}
