@@ -426,10 +426,8 @@ fn told(error: &anyhow::Error) -> String {
 /// The command line as a person would type it.
 fn own_command() -> String {
     let words = std::env::args().skip(1);
-    std::iter::once("bench".to_owned())
-        .chain(words)
-        .collect::<Vec<_>>()
-        .join(" ")
+    let words = std::iter::once("bench".to_owned()).chain(words);
+    reporting::command_line(&Vec::from_iter(words))
 }
 
 /// The first thing that people run, so the terminal gets only a summary of its result.

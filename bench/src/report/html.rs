@@ -88,7 +88,9 @@ fn verdict(page: &mut Document, result: &ResultFile, records: &Records) {
     if !result.skipped.is_empty() {
         text += &format!(" Skipped: {}.", result.skipped.join("; "));
     }
-    let failed = records.verdict().filter(|it| !it.faults.is_empty());
+    let failed = records
+        .verdict()
+        .filter(|it| !it.faults.is_empty() || !it.reservations.is_empty());
     text.extend(failed.iter().map(|it| format!(" {it}.")));
     page.verdict(
         failed.is_none() && result.misses() == 0 && result.skipped.is_empty(),

@@ -27,7 +27,10 @@ pub(super) fn pictures(
     });
     let cells = Vec::from_iter(lookups.iter().map(|it| &it.cell));
     let pictures = [
-        ("lookups-by-percentile.svg", percentiles(result, &lookups)),
+        (
+            "lookups-by-percentile.svg",
+            percentiles(result, records, &lookups),
+        ),
         ("hops-of-lookups.svg", hops(result, records, &cells)),
         (
             "lookups-in-each-second.svg",
@@ -40,10 +43,10 @@ pub(super) fn pictures(
         .collect()
 }
 
-fn percentiles(result: &ResultFile, lookups: &[&Latency]) -> Option<Picture> {
+fn percentiles(result: &ResultFile, records: &Records, lookups: &[&Latency]) -> Option<Picture> {
     let curves = lookups.iter().map(|it| {
         let size = ring_size(result, &it.cell).map(|nodes| format!("{nodes} nodes"));
-        let state = state(result, &it.cell).map(str::to_owned);
+        let state = state(result, records, &it.cell).map(str::to_owned);
         let facts = Vec::from_iter(state.into_iter().chain(size)).join(", ");
         let label = match String::from(it.cell.clone()) {
             name if facts.is_empty() => name,
@@ -52,7 +55,10 @@ fn percentiles(result: &ResultFile, lookups: &[&Latency]) -> Option<Picture> {
         (label, &it.latencies)
     });
     let mut caption = "All lookups that were due, with all rounds merged.".to_owned();
-    if lookups.iter().any(|it| has_churn(result, &it.cell)) {
+    if lookups
+        .iter()
+        .any(|it| has_churn(result, records, &it.cell))
+    {
         caption += " Under churn: every second of the turns in which nodes end and return.";
     }
     Picture::percentiles("Lookups by percentile", &Vec::from_iter(curves), &caption)
@@ -81,19 +87,20 @@ fn timeline(records: &Records, cell: &Cell) -> Option<Picture> {
 }
 
 /// A ring under a flood or in repair is neither at rest nor under churn.
-pub(super) fn state(result: &ResultFile, cell: &Cell) -> Option<&'static str> {
+pub(super) fn state(result: &ResultFile, records: &Records, cell: &Cell) -> Option<&'static str> {
     let disturbances = [Measure::Faults, Measure::RepairSeconds];
     if disturbances.iter().any(|it| has(result, cell, *it)) {
         return None;
     }
-    Some(match has_churn(result, cell) {
+    Some(match has_churn(result, records, cell) {
         true => "under churn",
         false => "at rest",
     })
 }
 
-fn has_churn(result: &ResultFile, cell: &Cell) -> bool {
-    has(result, cell, Measure::WrongReads)
+/// A short turn with long sessions may have seen no event.
+fn has_churn(result: &ResultFile, records: &Records, cell: &Cell) -> bool {
+    has(result, cell, Measure::WrongReads) && !records.lacks_churn(cell)
 }
 
 fn has(result: &ResultFile, cell: &Cell, measure: Measure) -> bool {

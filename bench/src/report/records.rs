@@ -91,14 +91,19 @@ impl Records {
         let mut all = None;
         for (cell, record) in &self.cells {
             for turn in &record.verdicts {
-                let (all, name) = (all.get_or_insert_with(Verdict::default), |it| {
-                    format!("{it} ({cell})")
-                });
-                all.faults.extend(turn.faults.iter().map(name));
-                all.tolerated.extend(turn.tolerated.iter().map(name));
+                all.get_or_insert_with(Verdict::default).add(cell, turn);
             }
         }
         all
+    }
+
+    /// Whether the generator has seen no event in any round.
+    pub(super) fn lacks_churn(&self, cell: &Cell) -> bool {
+        let verdicts = self
+            .of(cell)
+            .map(|it| &it.verdicts)
+            .filter(|it| !it.is_empty());
+        verdicts.is_some_and(|all| all.iter().all(Verdict::lacks_churn))
     }
 
     pub(super) fn rates(&self, cell: &Cell) -> Option<[f64; 2]> {

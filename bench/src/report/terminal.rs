@@ -65,7 +65,7 @@ fn lookups(result: &ResultFile, latencies: &[Latency], records: &Records) -> Str
     lookups.sort_by_key(|it| {
         (
             ring_size(result, &it.cell),
-            opening::state(result, &it.cell),
+            opening::state(result, records, &it.cell),
         )
     });
     let column = |it: &&Latency| {
@@ -74,7 +74,7 @@ fn lookups(result: &ResultFile, latencies: &[Latency], records: &Records) -> Str
             .iter()
             .filter(|way| way.cell == it.cell && way.hops.way != "requests");
         Column {
-            name: opening::state(result, &it.cell)
+            name: opening::state(result, records, &it.cell)
                 .unwrap_or(&it.cell.load)
                 .to_owned(),
             figures: it.latencies.figures(),
@@ -150,6 +150,14 @@ mod tests {
         assert!(
             parts.map(|it| end.find(it).expect(end)).is_sorted() && end.lines().count() <= 20,
             "{end}"
+        );
+        let stored = std::fs::read_to_string(&file).unwrap();
+        let calm = r#""reservations":["there was no churn"],"faults""#;
+        std::fs::write(&file, stored.replace(r#""faults""#, calm)).unwrap();
+        let text = render(&result, folder).unwrap();
+        assert!(
+            text.contains("but there was no churn (bad/ask)") && !text.contains("under churn"),
+            "{text}"
         );
         let failed = std::fs::read_to_string(&file).unwrap().replacen(
             r#""faults":[]"#,
