@@ -8,6 +8,7 @@ mod disk_speed;
 mod doctor;
 mod exclusion;
 mod failover;
+mod following;
 mod kubernetes;
 mod measuring;
 mod memory;

@@ -12,6 +12,7 @@ mod offered;
 mod released;
 mod revision;
 mod source;
+mod sweep;
 mod testnet;
 mod tidy;
 mod tuned_build;

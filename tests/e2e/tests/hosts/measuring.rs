@@ -90,8 +90,8 @@ const UNPLUGGED: &str = r#"
     event 1500ms kill 1 1h > unplugged.toml
     churn unplugged --ring 10.77.0.1 --duration 7s --deadline 2s \
       --end-command "ip -n $second link set eth0 down" --return-command "ip -n $second link set eth0 up" > unplugged.said
-    head -1 unplugged.said | grep 'lookups.*at rest.*under churn'
-    head -20 unplugged.said | grep '^verdict: PASSED'
+    tail -20 unplugged.said | grep '^lookups.*at rest.*under churn'
+    tail -1 unplugged.said | grep '^verdict: PASSED'
 "#;
 
 /// The first host has died before.

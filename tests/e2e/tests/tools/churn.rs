@@ -83,7 +83,7 @@ fn the_hops_are_those_of_the_simulator() {
     for part in ["the paper expects", "Table III"] {
         assert!(!page.contains(part), "{part} is for another routing");
     }
-    look_at(&out);
+    look_at(&out, 4);
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn with_the_preset_paper_the_mean_path_is_half_of_log2_n() {
 }
 
 /// Opens the page of a result in a browser, as its reader does.
-fn look_at(out: &Path) {
+pub(super) fn look_at(out: &Path, plots_min: usize) {
     let Some(browser) = Browser::start() else {
         return;
     };
@@ -120,7 +120,7 @@ fn look_at(out: &Path) {
     browser.picture(&out.join("report.png"));
     let plots = browser.run(PLOTS);
     let names = plots.as_object().expect("plots with their faults");
-    assert!(names.len() >= 4, "{plots}");
+    assert!(names.len() >= plots_min, "{plots}");
     for (plot, faults) in names {
         assert_eq!(faults, &Value::Array(Vec::new()), "{plot}");
     }

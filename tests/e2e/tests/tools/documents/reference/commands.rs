@@ -156,7 +156,7 @@ const LOADGEN: &[(&str, &str)] = &[
     (
         "FINDINGS",
         "A value was wrong or lost, a promise was broken, or with `--strict` any request failed. \
-         Also: `compare` found a slower run, `find-max` found no rate, or a signal aborted the \
+         Also: `compare` found a slower or a failed run, `find-max` found no rate, or a signal aborted the \
          command.",
     ),
     (

@@ -1,0 +1,151 @@
+//! `loadgen sweep` on local rings with the settings of `init`.
+
+use std::fs;
+use std::path::Path;
+
+use harness::browser::Browser;
+use harness::deadline::{self, secs};
+use harness::process::{Finished, Process};
+use harness::test_slots::Permit;
+use harness::{binaries, workdir};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::churn::look_at;
+
+fn start(arguments: &str, out: &Path) -> Process {
+    let line = format!(
+        "sweep --set minority=refuse --set reads=leased --keys 50 --warmup 0s {arguments} --out"
+    );
+    Process::start(
+        &binaries::loadgen(),
+        &Vec::from_iter(line.split(' ').chain(out.to_str())),
+    )
+}
+
+fn passed(sweep: Process) -> Finished {
+    let ended = sweep.wait(secs(300));
+    assert_eq!(ended.code, Some(0), "{}{}", ended.stderr, ended.stdout);
+    ended
+}
+
+fn json(file: &Path) -> Value {
+    serde_json::from_slice(&fs::read(file).expect("the file")).expect("JSON")
+}
+
+#[test]
+fn each_session_is_a_run_and_a_point_and_ctrl_c_keeps_the_finished_ones() {
+    let _permit = Permit::take(3);
+    let out = workdir::create("sweep");
+    let sweep = start(
+        "--dev 3 --session 1000h,5s,6s --return 1s --duration 2s --rate 100",
+        &out,
+    );
+    deadline::until("the third point begins", secs(200), || {
+        sweep.stderr().contains("point 3 of 3").then_some(())
+    });
+    sweep.signal(Signal::INT);
+    let said = passed(sweep).stdout;
+    let screen = Vec::from_iter(said.rsplit("\n\n").next().expect("a screen").lines());
+    assert!(
+        screen.len() <= 20 && screen[0].contains("ends/min"),
+        "{said}"
+    );
+    assert!(
+        screen[1].contains("1000h") && screen[2].contains("5s"),
+        "{said}"
+    );
+    let verdict = screen.last().expect("a verdict");
+    assert!(verdict.starts_with("verdict: PASSED"), "{said}");
+
+    let curve = json(&out.join("curve.json"));
+    let points = curve["points"].as_array().expect("points");
+    // The last point may have been over when the signal came.
+    assert_eq!(
+        verdict.contains("only 2 of 3 points"),
+        points.len() == 2,
+        "{said}"
+    );
+    for (point, kills) in points.iter().zip([0, 1]) {
+        let folder = out.join(format!(
+            "session-{}",
+            point["value"].as_str().expect("text")
+        ));
+        let run = json(&folder.join("summary.json"));
+        let events = run["churn"]["events"].as_array().expect("events");
+        assert_eq!(
+            events.iter().filter(|it| it["what"] == "kill").count(),
+            kills,
+            "{run}"
+        );
+        assert_eq!(run["churn"]["kept"]["read"], 50, "{run}");
+        assert_eq!(point["at"], run["seen"]["ends_per_minute"]);
+        // A busy machine may add pauses of its own.
+        let page = fs::read_to_string(folder.join("report.html")).expect("a page");
+        assert_eq!(
+            page.contains("but there was no churn"),
+            events.is_empty(),
+            "{run}"
+        );
+    }
+    let page = fs::read_to_string(out.join("report.html")).expect("a page");
+    for part in [
+        "ends a minute, as seen",
+        "½·log2 N + 1",
+        "href=\"session-5s/report.html\"",
+    ] {
+        assert!(page.contains(part), "{part} is missing in {page}");
+    }
+}
+
+#[test]
+fn a_sweep_with_a_mistake_says_so_before_it_starts_a_ring() {
+    for (arguments, why) in [
+        ("--dev 3 --rate 5", "a list for exactly one of"),
+        ("--dev 3,4 --rate 5,6", "a list for exactly one of"),
+        ("--dev 3 --session 5s,5s", "--session has 5s twice"),
+        ("--dev 3 --session 5s,soon", "`soon` is not a duration"),
+        ("--dev 3 --session 5s,0s", "must be above zero"),
+        ("--dev 3 --session 5s,6s -n 100", "need --duration"),
+        (
+            "--ring 127.0.0.1:1 --identity x --session 5s,6s",
+            "give --end-command",
+        ),
+    ] {
+        let arguments = Vec::from_iter(["sweep"].into_iter().chain(arguments.split(' ')));
+        let ended = Process::finish(&binaries::loadgen(), &arguments, secs(60));
+        assert_eq!(ended.code, Some(2), "{arguments:?}: {}", ended.stderr);
+        assert!(
+            ended.stderr.contains(why) && !ended.stderr.contains("point 1"),
+            "{}",
+            ended.stderr
+        );
+    }
+}
+
+#[test]
+#[ignore = "long: a browser"]
+fn the_page_of_a_sweep_over_sizes_leads_to_its_runs() {
+    let _permit = Permit::whole_machine();
+    let out = workdir::create("sweep-sizes");
+    let arguments = "--dev 3,8 --preset paper --lookup-modes recursive,iterative --session 12s --return 1s --duration 6s";
+    let said = passed(start(arguments, &out)).stdout;
+    assert_eq!(said.matches("iterative").count(), 2, "{said}");
+    let curve = json(&out.join("curve.json"));
+    let hops = |point: usize| curve["points"][point]["lines"][0]["hops_mean"].as_f64();
+    assert!(hops(0) < hops(1), "{curve}");
+    look_at(&out, 3);
+    look_at(&out.join("dev-8"), 4);
+    if let Some(browser) = Browser::start() {
+        browser.open(&format!("file://{}", out.join("report.html").display()));
+        let link = browser.run("return document.links[1].href");
+        browser.open(link.as_str().expect("an address"));
+        let title = browser.run("return document.querySelector('h1').textContent");
+        assert!(
+            title
+                .as_str()
+                .is_some_and(|it| it.starts_with("Churn on the ring") && it.contains("8 nodes")),
+            "{title}"
+        );
+    }
+}
