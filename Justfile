@@ -80,6 +80,10 @@ fuzz target="recovery" seconds="600":
 bench scenario="default" *options:
     cargo run --release --bin bench -- run {{scenario}} {{options}}
 
+# Lookups over `churn` on 16 nodes, or over `sizes` of the ring, into results/
+sweep name="churn" *options:
+    bench/sweep {{name}} {{options}}
+
 # The fastest chordite, into target/tuned (needs llvm-profdata)
 tuned:
     deploy/build-tuned
