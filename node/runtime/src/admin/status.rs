@@ -44,6 +44,7 @@ pub(super) struct NodeStatus {
     /// The way to format 4, while a ring with `minority = refuse` lacks it.
     format_advice: Option<&'static str>,
     stabilize_interval_ms: u128,
+    reach_timeout_ms: u128,
     replication: u8,
     virtual_nodes_max: u16,
     value_max: u32,
@@ -175,6 +176,7 @@ impl NodeStatus {
                 "the ring is not linearizable before format 4: install this version on all \
                      hosts, then run `chordite upgrade`").or_else(|| reports.iter().all(|core| core.lacks_format_5).then_some("the ring has no sets and deltas before format 5: install this version on all hosts, then run `chordite upgrade`")),
             stabilize_interval_ms: config.stabilize_interval.as_millis(),
+            reach_timeout_ms: config.reach_timeout.as_millis(),
             replication: config.replication,
             virtual_nodes_max: config.virtual_nodes_max,
             value_max: config.value_max,
