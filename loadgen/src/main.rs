@@ -20,6 +20,7 @@ use loadgen::commands::merge::merge_reviewed;
 use loadgen::commands::run::run;
 use loadgen::commands::series::Conclusion;
 use loadgen::commands::sweep::{SweepArgs, sweep};
+use reporting::curve::FIGURES_FILE;
 use reporting::folder::renew_page;
 use reporting::review::Review;
 use reporting::verdict::Verdict;
@@ -53,7 +54,8 @@ const SWEEP: &str = "\
 Exactly one of --rate, --session and --dev has a list:
   loadgen sweep --dev 4 --session 8s,20s --duration 10s --out sweep
 
-Without a session, --ring needs neither the two commands nor the password. --shape only turns
+Without a session, --ring needs no commands. With the usual ports and without --judge, each point is
+then a `loadgen run`, which needs no password and has no last check of the values. --shape only turns
 --half-life into a session. The file of --history lies in the folder of each run.
 ";
 
@@ -127,6 +129,13 @@ fn compare(arguments: &CompareArgs) -> ExitCode {
 
 /// The exit code only tells whether the page was written.
 fn report(run: &Path) -> Result<(), Box<dyn Error>> {
+    if run.join(FIGURES_FILE).exists() && !run.join(SUMMARY_FILE).exists() {
+        return Err(format!(
+            "{} has a curve and no run: name the folders inside it",
+            run.display()
+        )
+        .into());
+    }
     renew_page(run)?;
     let verdict = Verdict::of(&Summary::read(&run.join(SUMMARY_FILE))?);
     Ok(console::print(&format!("{}: {verdict}\n", run.display()))?)

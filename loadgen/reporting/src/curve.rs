@@ -2,9 +2,12 @@
 
 mod page;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use latency::{Latencies, Time};
 use serde::Serialize;
 
+pub use self::page::FIGURES_FILE;
 use crate::chord_paper;
 use crate::closing::Closing;
 use crate::html::{self, Reference};
@@ -25,7 +28,6 @@ pub struct Curve {
     pub points: Vec<Point>,
     /// The verdict on all runs, including those that are no points.
     pub verdict: Verdict,
-    pub cautions: Vec<String>,
     /// The sentence that a search ends with.
     pub answer: Option<String>,
 }
@@ -45,6 +47,7 @@ pub struct Point {
     pub value: String,
     /// The place on the axis. For a session, it is the number of ends a minute that were seen.
     pub at: f64,
+    pub nodes_at_start: Option<u32>,
     pub seen: Option<Seen>,
     pub answered_per_s: f64,
     /// `lookups`, or `requests` if the run has no lookups or a limit is about all of them.
@@ -56,6 +59,7 @@ pub struct Point {
     /// The share of the lookups that had no answer, or named a wrong owner.
     pub failed_lookups_share: Option<f64>,
     pub verdict: Verdict,
+    pub cautions: Vec<String>,
     /// A word for the end of its row, in place of the verdict's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remark: Option<&'static str>,
@@ -108,7 +112,6 @@ impl Curve {
             percentiles: vec![50.0, 99.0],
             points: Vec::new(),
             verdict: Verdict::default(),
-            cautions: Vec::new(),
             answer: None,
         }
     }
@@ -132,6 +135,7 @@ impl Curve {
                 Variable::Session => seen.map_or(0.0, |it| it.ends_per_minute),
                 Variable::Nodes => summary.targets.len() as f64,
             },
+            nodes_at_start: review.notes.nodes_at_start,
             seen,
             answered_per_s: summary.achieved_per_s(),
             measured: if lookups > 0 { "lookups" } else { "requests" },
@@ -139,6 +143,7 @@ impl Curve {
             failed_share: Outcomes::of(summary).failed_share(),
             failed_lookups_share: (lookups > 0).then(|| missed as f64 / lookups as f64),
             verdict: Verdict::of(summary),
+            cautions: overview::closing(summary, review).cautions,
             remark: None,
             reference: Reference::of(summary),
             paper_failures: chord_paper::failures_over_churn(summary),
@@ -177,6 +182,8 @@ impl Curve {
     /// The head, and then the rows of these points. Columns that no run has a figure for are left out.
     fn rows<'a>(&self, points: impl IntoIterator<Item = &'a Point>) -> Vec<Vec<String>> {
         let percent = |share: f64| format!("{:.2} %", share * 100.0);
+        let sizes = BTreeSet::from_iter(self.points.iter().map(|it| it.nodes_at_start));
+        let has_sizes = sizes.len() > 1 && self.variable != Variable::Nodes;
         let mut rows = vec![Vec::new()];
         for (point, line) in points
             .into_iter()
@@ -195,6 +202,13 @@ impl Curve {
             };
             let cells = [
                 (self.variable.name().to_owned(), Some(point.value.clone())),
+                (
+                    "nodes".to_owned(),
+                    point
+                        .nodes_at_start
+                        .filter(|_| has_sizes)
+                        .map(|it| it.to_string()),
+                ),
                 (
                     "ends/min".to_owned(),
                     point.seen.map(|it| format!("{:.1}", it.ends_per_minute)),
@@ -249,9 +263,25 @@ impl Curve {
         rows.iter().filter(|it| !it.is_empty()).map(line).collect()
     }
 
+    /// Each caution of these points once, with the runs that have it.
+    fn cautions<'a>(&self, points: impl IntoIterator<Item = &'a Point>) -> Vec<String> {
+        let mut runs = BTreeMap::<_, Vec<_>>::new();
+        for point in points {
+            for caution in &point.cautions {
+                runs.entry(caution)
+                    .or_default()
+                    .push(self.variable.folder(&point.value));
+            }
+        }
+        runs.into_iter()
+            .map(|(caution, runs)| format!("{}: {caution}", runs.join(", ")))
+            .collect()
+    }
+
     /// The last screen, with the rows of these points.
     pub fn closing<'a>(&self, points: impl IntoIterator<Item = &'a Point>) -> Closing {
-        let mut figures = self.table(points);
+        let points = Vec::from_iter(points);
+        let mut figures = self.table(points.iter().copied());
         if let Some(first) = self.points.first() {
             figures.push(format!(
                 "latencies and hops are those of the {}",
@@ -261,7 +291,7 @@ impl Curve {
         }
         Closing {
             figures,
-            cautions: self.cautions.clone(),
+            cautions: self.cautions(points),
             verdict: self.verdict.clone(),
             answer: self.answer.clone(),
         }

@@ -425,7 +425,7 @@ pub struct Delays {
 /// A node ended, came back or joined the ring for the first time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ChurnEvent {
-    /// Seconds since the measured part began.
+    /// Seconds since the measured part began. They are negative in the warm-up.
     pub at_s: f64,
     /// The name of the node.
     pub node: String,

@@ -21,7 +21,7 @@ pub struct Review {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) split: Option<Split>,
     #[serde(flatten)]
-    pub(crate) notes: Notes,
+    pub notes: Notes,
 }
 
 /// The findings of the view that no other file of a run has.
@@ -29,6 +29,9 @@ pub struct Review {
 pub struct Notes {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ring_name: Option<String>,
+    /// The number of nodes that were up when the run began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes_at_start: Option<u32>,
     /// The ways in which the nodes have not done what was planned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub deviations: Vec<String>,

@@ -27,7 +27,7 @@ impl Seen {
     pub fn of(summary: &Summary) -> Option<Self> {
         let sizes = summary.intervals.iter().filter_map(|second| second.nodes);
         let events = summary.churn.iter().flat_map(|churn| &churn.events);
-        let events = events.filter(|it| it.at_s <= summary.wall_s);
+        let events = events.filter(|it| (0.0..=summary.wall_s).contains(&it.at_s));
         let count = |is: fn(&ChurnEvent) -> bool| events.clone().filter(|it| is(it)).count();
         let gaps = summary.outages.iter().filter(|it| it.is_lost_contact());
         let ends = count(ChurnEvent::is_end);

@@ -90,7 +90,8 @@ pub struct Found {
 /// chance, because other programs on the machine may have disturbed the first run.
 /// A wrong or lost value ends the search without a rate.
 pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Found, RunError> {
-    find_on(plan, None, limit, interrupt).map(|(found, _)| found)
+    let (found, conclusion) = find_on(plan, None, limit, interrupt)?;
+    conclusion.error.map_or(Ok(found), Err)
 }
 
 /// Like [`find`]. With a `census`, each run has a view of the ring.
@@ -112,16 +113,17 @@ pub fn find_on(
         census,
         interrupt,
         written: dataset(plan),
+        search: Search::default(),
+        doubt: None,
         series: Series {
             curve,
             out: plan.out.clone(),
         },
     };
-    let searched = runs.search(limit);
+    let error = runs.search(limit).err();
     // The keys get their lifetime only after the last run.
     expire_keys(plan, &runs.written);
-    let (search, doubt) = searched?;
-    runs.conclude(limit, &search, doubt)
+    runs.conclude(limit, error)
 }
 
 struct Runs<'a> {
@@ -131,19 +133,20 @@ struct Runs<'a> {
     /// Has the keys of all runs.
     written: Arc<Dataset>,
     series: Series,
+    search: Search,
+    /// Why a higher rate may be possible.
+    doubt: Option<&'static str>,
 }
 
 impl Runs<'_> {
-    /// Also returns why a higher rate may be possible.
-    fn search(&mut self, limit: Limit) -> Result<(Search, Option<&'static str>), RunError> {
+    fn search(&mut self, limit: Limit) -> Result<(), RunError> {
         let Load::Open {
             rate_per_s: first, ..
         } = self.plan.load
         else {
             unreachable!("the command line sets a rate");
         };
-        let (mut search, mut next) = (Search::default(), Some(first));
-        let (mut doubt, mut was_bad) = (None, None);
+        let (mut next, mut was_bad) = (Some(first), None);
         while let Some(rate) = next {
             let (outcome, review) = self.measure(rate)?;
             let (summary, value, curve) = (&outcome.summary, value(rate), &mut self.series.curve);
@@ -154,8 +157,7 @@ impl Runs<'_> {
             };
             curve.verdict.add(&curve.variable.folder(&value), &findings);
             if self.interrupt.load(Ordering::Relaxed) {
-                doubt = Some("the search was interrupted");
-                break;
+                return Err(RunError::Interrupted);
             }
             let is_good = limit.is_kept(&outcome);
             let mut point = curve.point_of_requests(&value, summary, &review, &outcome.latencies());
@@ -169,7 +171,7 @@ impl Runs<'_> {
                 .for_each(|it| print_line(&it));
             summary.failure.iter().for_each(say);
             self.series.add(point);
-            self.series.write()?;
+            self.series.save()?;
             if !findings.faults.is_empty() {
                 break;
             }
@@ -177,14 +179,14 @@ impl Runs<'_> {
                 continue;
             }
             if !is_good {
-                doubt = summary
+                self.doubt = summary
                     .bottleneck
                     .limited
                     .then_some("the generator was too slow for a higher rate");
             }
-            next = search.next(rate, is_good);
+            next = self.search.next(rate, is_good);
         }
-        Ok((search, doubt))
+        Ok(())
     }
 
     fn measure(&mut self, rate: f64) -> Result<(Outcome, Review), RunError> {
@@ -207,20 +209,33 @@ impl Runs<'_> {
     fn conclude(
         mut self,
         limit: Limit,
-        search: &Search,
-        doubt: Option<&'static str>,
+        error: Option<RunError>,
     ) -> Result<(Found, Conclusion), RunError> {
         let (curve, limit) = (&mut self.series.curve, limit.text());
-        let has_failed = !curve.verdict.faults.is_empty();
-        let rate = search.good.filter(|_| !has_failed);
-        let perhaps = doubt.map(|doubt| format!(", perhaps more: {doubt}"));
-        curve.answer = Some(match rate {
-            Some(rate) => format!(
-                "{rate:.0} requests a second are possible with {limit}{}",
-                perhaps.unwrap_or_default()
+        let has_findings = !curve.verdict.faults.is_empty();
+        let is_unfinished = error.is_some();
+        let error = match error {
+            Some(error) if curve.points.is_empty() && !has_findings => return Err(error),
+            Some(error) => {
+                self.doubt = Some("the search was interrupted");
+                Some(error).filter(|it| !matches!(it, RunError::Interrupted))
+            }
+            None => None,
+        };
+        let found = Found {
+            rate: self.search.good.filter(|_| !has_findings),
+            doubt: self.doubt,
+        };
+        curve.answer = Some(match (found.rate, found.doubt) {
+            (Some(rate), None) => format!("{rate:.0} requests a second are possible with {limit}"),
+            (Some(rate), Some(doubt)) => format!(
+                "{rate:.0} requests a second are possible with {limit}, perhaps more: {doubt}"
             ),
-            None if has_failed => "no rate is possible, because a run has failed".to_owned(),
-            None => format!("no rate is possible with the limit {limit}, which --slo sets"),
+            (None, _) if has_findings => "no rate is possible, because a run has failed".to_owned(),
+            (None, _) if is_unfinished => {
+                format!("the search ended before it had found a rate with {limit}")
+            }
+            (None, _) => format!("no rate is possible with the limit {limit}, which --slo sets"),
         });
         let point = |rate: Option<f64>| {
             curve
@@ -228,32 +243,33 @@ impl Runs<'_> {
                 .iter()
                 .position(|it| Some(&it.value) == rate.map(value).as_ref())
         };
-        let deciding = match has_failed {
-            true => [None, curve.points.len().checked_sub(1)],
-            false => [point(search.good), point(search.bad)],
+        let deciding = match found.rate {
+            Some(_) => [point(self.search.good), point(self.search.bad)],
+            // The last run tells why there is none.
+            None => [curve.points.len().checked_sub(1), None],
         };
-        // Without a good rate, the lowest one tells why.
-        if let Some(at) = deciding[0].or(deciding[1]).filter(|_| !has_failed) {
-            let point = &curve.points[at];
+        if let Some(point) = deciding[0]
+            .filter(|_| !has_findings)
+            .map(|at| &curve.points[at])
+        {
             curve
                 .verdict
                 .add(&curve.variable.folder(&point.value), &point.verdict);
         }
-        if rate.is_none() && !has_failed {
+        if found.rate.is_none() && !has_findings {
             curve
                 .verdict
                 .faults
-                .insert(0, format!("no rate has kept {limit}"));
+                .insert(0, format!("no run has kept {limit}"));
         }
-        self.series.write()?;
-        let curve = &self.series.curve;
+        let (error, curve) = (self.series.finish(error), &self.series.curve);
         let conclusion = Conclusion {
             closing: curve.closing(deciding.into_iter().flatten().map(|at| &curve.points[at])),
-            has_only_failures: false,
-            error: None,
+            has_only_failures: error.is_some() && !has_findings,
+            error,
         };
         print_line("");
-        Ok((Found { rate, doubt }, conclusion))
+        Ok((found, conclusion))
     }
 }
 

@@ -364,7 +364,7 @@ pub(crate) const POLL: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Time for all nodes to come back and to compare their copies.
-const BACK_MAX: Duration = Duration::from_secs(120);
+pub(crate) const BACK_MAX: Duration = Duration::from_secs(120);
 
 /// After the run, a node that stays silent for so long after its order to return gets another one.
 const RECALL_PAUSE: Duration = Duration::from_secs(30);

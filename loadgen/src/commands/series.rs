@@ -32,8 +32,32 @@ impl Series {
         self.curve.points.push(point);
     }
 
-    /// Writes the page. Each point is followed by this, so that no way of ending the process loses one.
-    pub(super) fn write(&self) -> Result<(), RunError> {
+    /// Writes the page after a point, so that no way of ending the process loses one.
+    pub(super) fn save(&mut self) -> Result<(), RunError> {
+        self.curve
+            .verdict
+            .reservations
+            .insert(0, UNFINISHED.to_owned());
+        let written = self.write();
+        self.curve.verdict.reservations.remove(0);
+        written
+    }
+
+    /// Writes the last page. The `error` that has ended the runs is a fault, and so is a failure to write.
+    pub(super) fn finish(&mut self, error: Option<RunError>) -> Option<RunError> {
+        self.curve
+            .verdict
+            .faults
+            .extend(error.as_ref().map(ToString::to_string));
+        let unwritten = self.write().err();
+        self.curve
+            .verdict
+            .faults
+            .extend(unwritten.as_ref().map(ToString::to_string));
+        error.or(unwritten)
+    }
+
+    fn write(&self) -> Result<(), RunError> {
         let Some(out) = self.out.as_ref().filter(|_| !self.curve.points.is_empty()) else {
             return Ok(());
         };
@@ -43,3 +67,5 @@ impl Series {
             .map_err(|error| RunError::Output { path, error })
     }
 }
+
+const UNFINISHED: &str = "the generator had not finished its runs";

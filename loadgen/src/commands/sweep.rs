@@ -2,18 +2,22 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use driver::console::say;
 use driver::protocol::dialect::SetupError;
-use driver::run::{Outcome, RunError};
+use driver::run::{Outcome, RunError, survey};
 use reporting::Summary;
 use reporting::curve::{Curve, Variable};
 use reporting::review::Review;
+use reporting::seen::Seen;
 use reporting::verdict::Verdict;
 
 use super::churn::{self, Stopped};
 pub use super::cli::sweep::SweepArgs;
 use super::cli::{ChurnArgs, Nodes};
+use super::fleet::BACK_MAX;
 use super::fleet::dev_ring::DevRing;
 use super::run;
 use super::series::{Conclusion, Series};
@@ -76,6 +80,7 @@ struct Sweep<'a> {
 impl Sweep<'_> {
     fn measure_all(&mut self, points: Vec<(&String, ChurnArgs)>) -> Result<(), RunError> {
         let (count, flag) = (points.len(), self.series.curve.variable.name());
+        let mut targets = Vec::new();
         for (place, (value, arguments)) in points.into_iter().enumerate() {
             if self.interrupt.load(Ordering::Relaxed) {
                 break;
@@ -84,10 +89,11 @@ impl Sweep<'_> {
             if !is_quiet {
                 say(format!("point {} of {count}: --{flag} {value}", place + 1));
             }
+            self.await_whole(&arguments, &targets)?;
             let (Outcome { summary, .. }, review) = self.measure(arguments)?;
-            self.judge(value, &summary, &review);
-            let is_whole = length.is_some_and(|it| summary.wall_s >= it.as_secs_f64());
-            if is_whole || !self.interrupt.load(Ordering::Relaxed) {
+            self.judge(value, &summary);
+            let is_complete = length.is_some_and(|it| summary.wall_s >= it.as_secs_f64());
+            if is_complete || !self.interrupt.load(Ordering::Relaxed) {
                 let point = self.series.curve.point(value, &summary, &review);
                 // The answer follows on standard output.
                 let rows = self.series.curve.table([&point]).into_iter();
@@ -95,11 +101,15 @@ impl Sweep<'_> {
                     .for_each(say);
                 self.series.add(point);
             }
-            self.series.write()?;
+            self.series.save()?;
             // The next point needs a ring that is whole again.
             if summary.failure.is_some() {
                 break;
             }
+            if Seen::of(&summary).is_some_and(|it| it.joins > 0) {
+                self.dev = None;
+            }
+            targets = summary.targets;
         }
         Ok(())
     }
@@ -125,17 +135,44 @@ impl Sweep<'_> {
     }
 
     /// A run counts for the verdict even if it was too short for a point.
-    fn judge(&mut self, value: &str, summary: &Summary, review: &Review) {
+    fn judge(&mut self, value: &str, summary: &Summary) {
         let (curve, verdict) = (&mut self.series.curve, Verdict::of(summary));
         let name = curve.variable.folder(value);
         curve.verdict.add(&name, &verdict);
         self.has_findings |= !verdict.faults.is_empty() && !summary.has_only_failed();
-        let cautions = reporting::overview::closing(summary, review)
-            .cautions
-            .into_iter();
-        curve
-            .cautions
-            .extend(cautions.map(|it| format!("{name}: {it}")));
+    }
+
+    /// Waits until a deployed ring has as many nodes as before the first point. The generator has brought back
+    /// its own ones, but others may have died by themselves.
+    fn await_whole(&self, arguments: &ChurnArgs, targets: &[String]) -> Result<(), RunError> {
+        let wanted = self
+            .series
+            .curve
+            .points
+            .first()
+            .and_then(|it| it.nodes_at_start);
+        let (Some(wanted), Nodes::Elsewhere(ring)) = (wanted, arguments.nodes()) else {
+            return Ok(());
+        };
+        let plan = arguments.plan(targets, &ring.identity, Vec::new())?;
+        let (limit, began) = (arguments.timeout().unwrap_or(BACK_MAX), Instant::now());
+        for attempt in 0_u32.. {
+            let nodes = survey::census(&plan).map_or(0, |it| it.nodes.len());
+            let lack = format!("only {nodes} of {wanted} nodes are up");
+            if nodes >= wanted as usize {
+                break;
+            } else if self.interrupt.load(Ordering::Relaxed) {
+                return Err(RunError::Interrupted);
+            } else if began.elapsed() > limit {
+                return Err(RunError::Ring(io::Error::other(format!(
+                    "{lack} after {limit:?} (see --timeout)"
+                ))));
+            } else if attempt == 0 {
+                say(format!("waiting, because {lack}"));
+            }
+            thread::sleep(CENSUS_PAUSE);
+        }
+        Ok(())
     }
 
     fn conclude(mut self, planned: usize, error: Option<RunError>) -> Result<Conclusion, RunError> {
@@ -148,18 +185,9 @@ impl Sweep<'_> {
             let text = format!("only {measured} of {planned} points were measured");
             curve.verdict.reservations.insert(0, text);
         }
-        let error = error.filter(|it| !matches!(it, RunError::Interrupted));
-        curve
-            .verdict
-            .faults
-            .extend(error.as_ref().map(ToString::to_string));
-        let unwritten = self.series.write().err();
-        self.series
-            .curve
-            .verdict
-            .faults
-            .extend(unwritten.as_ref().map(ToString::to_string));
-        let error = error.or(unwritten);
+        let error = self
+            .series
+            .finish(error.filter(|it| !matches!(it, RunError::Interrupted)));
         Ok(Conclusion {
             closing: self.series.curve.closing(&self.series.curve.points),
             has_only_failures: !self.has_findings,
@@ -167,3 +195,5 @@ impl Sweep<'_> {
         })
     }
 }
+
+const CENSUS_PAUSE: Duration = Duration::from_secs(1);

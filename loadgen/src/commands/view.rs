@@ -202,6 +202,7 @@ impl View {
         });
         let notes = Notes {
             ring_name: Some(self.owners.ring_name().to_owned()),
+            nodes_at_start: Some(self.members_at_start),
             deviations: record.deviations,
         };
         (notes, record.fates)

@@ -38,10 +38,7 @@ fn a_search_fails_at_the_first_wrong_value() {
 #[test]
 fn a_search_without_a_rate_names_its_limit() {
     let (rate, verdict, last) = search(honest, "--rate 4 -n 1 --arrivals constant", "p50<1us");
-    assert_eq!(
-        (rate, &*verdict),
-        (None, "FAILED: no rate has kept p50<1µs")
-    );
+    assert_eq!((rate, &*verdict), (None, "FAILED: no run has kept p50<1µs"));
     assert_eq!(
         last,
         "no rate is possible with the limit p50<1µs, which --slo sets"

@@ -39,7 +39,7 @@ fn run(summary: &Summary, seed: u64) -> Result<Replay> {
     ensure!(!nodes.is_empty(), "the run had no nodes");
     let mut replay = Replay::new(summary, settings, nodes.clone(), seed);
     for event in &churn.events {
-        replay.ask_until(replay.begin + Duration::from_secs_f64(event.at_s));
+        replay.ask_until(replay.begin + Duration::from_secs_f64(event.at_s.max(0.0)));
         replay.carry_out(event, &nodes)?;
     }
     replay.ask_until(replay.begin + Duration::from_secs_f64(summary.wall_s));

@@ -54,7 +54,7 @@ impl Curve {
         let text = format!("{}.{}", self.verdict, String::from_iter(answer));
         page.verdict(self.verdict == Verdict::default(), &text);
         page.pictures(pictures)?;
-        for caution in &self.cautions {
+        for caution in self.cautions(&self.points) {
             page.element("p", &format!("Caution: {caution}"));
         }
         page.table(&self.rows(self.sorted()));
@@ -172,4 +172,4 @@ pub(super) fn serialize_times<S: Serializer>(times: &[Time], to: S) -> Result<S:
     )
 }
 
-const FIGURES_FILE: &str = "curve.json";
+pub const FIGURES_FILE: &str = "curve.json";

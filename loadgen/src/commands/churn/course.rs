@@ -122,6 +122,11 @@ impl Agenda {
         })
     }
 
+    /// Only the user's own script may end the last node.
+    pub(super) const fn spares_last_node(&self) -> bool {
+        self.words.is_some()
+    }
+
     /// The number of events, if a script has them.
     pub(super) const fn planned(&self) -> usize {
         match &self.course {

@@ -165,11 +165,13 @@ impl Sessions {
             return self.join(number).await;
         };
         let mut living = self.idle_nodes();
-        living.retain(|it| node.is_none_or(|meant| meant == *it));
+        let is_last = living.len() == 1 && self.agenda.spares_last_node();
+        living.retain(|it| !is_last && node.is_none_or(|meant| meant == *it));
         if let Some(node) = living.choose(&mut rng).copied() {
             return self.end(node, end, absence, number).await;
         }
         let why = match node.map(|it| self.journal().sights[it].stage) {
+            None if is_last => "only one node was up",
             None => "all nodes were down",
             Some(Stage::Member) => "the node still had an earlier order",
             Some(_) => "the node was down",

@@ -103,7 +103,7 @@ impl SweepArgs {
         match variable {
             Variable::Rate => run.load.pace.rate = self.value(variable, place),
             Variable::Session => {
-                run.nodes.session = self.value::<Duration>(variable, place).unwrap_or_default()
+                run.nodes.session = self.value::<Duration>(variable, place).unwrap_or_default();
             }
             Variable::Nodes => run.nodes.dev = self.value(variable, place),
         }

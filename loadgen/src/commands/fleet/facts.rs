@@ -29,6 +29,7 @@ struct Status {
     finger_bits: Option<u8>,
     lookup_shortcuts: Option<bool>,
     stabilize_interval_ms: Option<u64>,
+    reach_timeout_ms: Option<u64>,
     uptime_s: u64,
     doubt: Option<Doubt>,
     kademlia: Option<KademliaSettings>,
@@ -96,6 +97,11 @@ pub(crate) async fn losses(admin: &Server) -> Option<(Losses, Duration)> {
     };
     let lateness_s = metric(&page, "chordite_lateness_seconds").reduce(f64::max)?;
     Some((losses, Duration::try_from_secs_f64(lateness_s).ok()?))
+}
+
+pub(crate) async fn reach_timeout(admin: &Server) -> Option<Duration> {
+    let status: Status = admin.json("/status").await.ok()?;
+    status.reach_timeout_ms.map(Duration::from_millis)
 }
 
 /// The values of a metric, one for each set of labels.

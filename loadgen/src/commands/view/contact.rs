@@ -3,7 +3,7 @@
 //! If a host's kernel has answered meanwhile, the fault is not in the network. Otherwise only the nodes can tell
 //! whether they have kept each other, so the silence is *doubtful* until the view has asked them.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use driver::protocol::probe::{Knock, Sign};
 
@@ -92,11 +92,13 @@ impl Contact {
         !self.doubtful.is_empty()
     }
 
-    /// Settles the doubt by whether the nodes have kept each other, if they could tell.
-    pub(super) fn handle_evidence(&mut self, have_kept_each_other: Option<bool>) {
+    /// Settles the doubt by whether the nodes have kept each other, if they could tell. That proves something only
+    /// if there are several, and the silence was `long` enough for them to notice a loss.
+    pub(super) fn handle_evidence(&mut self, have_kept_each_other: Option<bool>, long: Duration) {
         for silence in self.doubtful.drain(..) {
             let span = (silence.from, silence.until.expect("it is closed"));
-            match have_kept_each_other {
+            let is_telling = silence.nodes.len() > 1 && span.1 - span.0 >= long;
+            match have_kept_each_other.filter(|have_kept| is_telling || !have_kept) {
                 Some(false) => {}
                 None if !silence.has_no_route => self.unexplained.push(span),
                 Some(true) | None => self.lost.push(span),

@@ -53,13 +53,21 @@ impl View {
             return;
         }
         let (witnesses, mut have_kept) = (self.witnesses().clone(), None);
+        let mut reach_timeout = Duration::ZERO;
         for Witness(admin, before) in witnesses {
+            reach_timeout = reach_timeout.max(
+                in_time(facts::reach_timeout(&admin))
+                    .await
+                    .unwrap_or(REACH_TIMEOUT),
+            );
             if let Some((losses, lateness)) = in_time(facts::losses(&admin)).await {
                 let has_kept = losses == before && lateness < LATENESS_MAX;
                 have_kept = Some(have_kept != Some(false) && has_kept);
             }
         }
-        self.journal().contact.handle_evidence(have_kept);
+        self.journal()
+            .contact
+            .handle_evidence(have_kept, reach_timeout * REACH_TIMEOUTS_TO_NOTICE);
     }
 
     /// Retires the nodes that have been gone for so long without an order, and that the ring does not miss.
@@ -113,6 +121,10 @@ async fn in_time<T>(answer: impl Future<Output = Option<T>>) -> Option<T> {
 const PAUSE: Duration = Duration::from_secs(1);
 /// By this time, the nodes have given up a peer that fell silent.
 const SETTLING: Duration = Duration::from_secs(2);
+/// The default, which earlier releases do not tell.
+const REACH_TIMEOUT: Duration = Duration::from_millis(500);
+/// A node gives up a peer after one and a half of them, and a silence looks longer than it was.
+const REACH_TIMEOUTS_TO_NOTICE: u32 = 4;
 const WITNESSES_MAX: usize = 3;
 /// A node whose timers were so late has stood still, as on a frozen machine. It counts such a stop as 500 ms, and
 /// halves that every two seconds.

@@ -30,7 +30,9 @@ struct Entry {
     node: usize,
     /// The word of a report.
     what: &'static str,
-    /// Whether it is an end without an order.
+    /// Whether the node had an order.
+    is_ordered: bool,
+    /// Whether it is an end that no order and no leave explains.
     is_unplanned: bool,
 }
 
@@ -67,6 +69,7 @@ impl Journal {
             at,
             node,
             what,
+            is_ordered: false,
             is_unplanned: false,
         });
     }
@@ -98,6 +101,7 @@ impl Journal {
             at,
             node,
             what,
+            is_ordered: self.sights[node].order.is_some(),
             is_unplanned,
         });
     }
@@ -198,7 +202,11 @@ impl Journal {
     pub(super) fn record(&self, planned: usize, names: &[String], now: Instant) -> Record {
         let entries = self.real_entries(now);
         let event = |it: &Entry| ChurnEvent {
-            at_s: self.seconds(it.at),
+            // The first sign of an ordered end may be that of a probe from the warm-up.
+            at_s: match self.begin.filter(|begin| it.at < *begin && !it.is_ordered) {
+                Some(begin) => -(begin - it.at).as_secs_f64(),
+                None => self.seconds(it.at),
+            },
             node: names[it.node].clone(),
             what: it.what.to_owned(),
         };
@@ -309,7 +317,7 @@ impl Journal {
         let unexplained = self.contact.unexplained.iter().map(|(from, until)| {
             format!(
                 "no host could be reached from second {:.1} to {:.1}. That counts against the ring, because \
-                 only its admin pages can tell whether the nodes kept each other",
+                 nothing shows that the nodes kept each other",
                 self.seconds(*from),
                 self.seconds(*until)
             )

@@ -34,6 +34,8 @@ pub(crate) struct Sight {
     pub(crate) is_end_near: bool,
     /// The last planned event that has ended it.
     ended_by: Option<usize>,
+    /// Whether its process has ever been seen to run.
+    has_run: bool,
     /// The number of its starts that have ended before it was ready.
     pub(crate) failed_starts: u64,
 }
@@ -86,6 +88,7 @@ impl Sight {
             is_joining: matches!(stage, Stage::Starting),
             is_end_near: false,
             ended_by: None,
+            has_run: matches!(stage, Stage::Member),
             failed_starts: 0,
         }
     }
@@ -97,7 +100,9 @@ impl Sight {
 
     /// Whether it has ended without an order, and its process is gone or out of reach.
     pub(crate) fn has_gone_alone(&self) -> bool {
-        matches!(self.stage, Stage::Ended(_)) && self.order.is_none() && self.sign != Sign::Refuses
+        let has_ended =
+            matches!(self.stage, Stage::Ended(_)) || self.stage == Stage::Starting && self.has_run;
+        has_ended && self.order.is_none() && matches!(self.sign, Sign::Closed | Sign::Silent)
     }
 
     /// The time after which a probe without an answer is a sign.
@@ -130,6 +135,7 @@ impl Sight {
         }
         let before = std::mem::replace(&mut self.sign, sign);
         let since = self.sign_since;
+        self.has_run |= matches!(sign, Sign::Serves | Sign::Refuses);
         if sign != before {
             self.sign_since = now;
         }
@@ -163,7 +169,9 @@ impl Sight {
                 Some(self.join(if before == Sign::Refuses { since } else { now }))
             }
             Stage::Starting
-                if sign == Sign::Closed && matches!(before, Sign::Serves | Sign::Refuses) =>
+                if sign == Sign::Closed
+                    && self.has_run
+                    && matches!(before, Sign::Serves | Sign::Refuses) =>
             {
                 self.failed_starts += 1;
                 None
@@ -299,6 +307,20 @@ mod tests {
             sight.handle_sign(Serves, later, later),
             Some((later, "join"))
         );
+    }
+
+    #[test]
+    fn a_joining_node_has_failed_only_if_it_has_run() {
+        let now = Instant::now();
+        let mut sight = Sight::new(Stage::Rumoured, now);
+        sight.join(now);
+        for (sign, has_failed) in [(Closed, false), (Serves, false), (Closed, true)] {
+            sight.handle_sign(sign, now, now);
+            assert_eq!(
+                (sight.failed_starts, sight.has_gone_alone()),
+                (has_failed.into(), has_failed)
+            );
+        }
     }
 
     #[test]

@@ -197,6 +197,24 @@ fn a_dead_host_is_replaced_and_its_failover_still_shows() {
         let slowest = &summary["split"]["under_churn"]["lookups"]["latency"]["max_us"];
         assert!(slowest.as_f64() > Some(5e5), "{said}");
     }
+    let flags =
+        "--ring 10.77.0.1 --identity client --keys 50 -w 0 --duration 8s --rate 50,60 --timeout 1s";
+    let sweep = site.hosts.shell(
+        OUTSIDE,
+        &site.hosts.dir,
+        &format!("exec loadgen sweep {flags}"),
+    );
+    deadline::until("the sweep measures", secs(90), || {
+        sweep.stderr().contains("req/s").then_some(())
+    });
+    site.nodes[3].signal(Signal::KILL);
+    let ended = sweep.wait(secs(150));
+    assert_eq!(ended.code, Some(5), "{}{}", ended.stderr, ended.stdout);
+    assert!(
+        ended.stdout.contains("only 2 of 3 nodes are up"),
+        "{}",
+        ended.stdout
+    );
 }
 
 #[test]
@@ -245,7 +263,7 @@ fn a_loss_of_contact_is_told_from_a_stop_of_all_hosts() {
     let paused = silence("paused", &stop);
     let cut = silence("cut", &|it| site.set_links(&[0, 1, 2], link(it)));
     assert!(
-        cut[1].0.contains("only its admin pages can tell"),
+        cut[1].0.contains("nothing shows that the nodes"),
         "{}",
         cut[1].0
     );

@@ -124,6 +124,31 @@ fn a_sweep_with_a_mistake_says_so_before_it_starts_a_ring() {
 }
 
 #[test]
+#[ignore = "long: four rings"]
+fn a_sweep_leaves_a_node_up_and_gives_each_point_the_same_ring() {
+    let _permit = Permit::take(3);
+    let out = workdir::create("sweep-limits");
+    let said = passed(start(
+        "--dev 1 --session 1s,2s --return 1s --duration 2s --rate 50",
+        &out,
+    ))
+    .stdout;
+    assert!(said.contains("because only one node was up"), "{said}");
+    let script = out.join("join.toml");
+    fs::write(&script, "[[event]]\nat = 0.5\nwhat = 'join'").expect("the folder is ours");
+    let arguments = format!(
+        "--dev 2 --script {} --duration 3s --rate 50,60",
+        script.display()
+    );
+    let said = passed(start(&arguments, &out)).stdout;
+    assert!(!said.contains("during its start"), "{said}");
+    assert_eq!(
+        json(&out.join("curve.json"))["points"][1]["nodes_at_start"],
+        2
+    );
+}
+
+#[test]
 #[ignore = "long: a browser"]
 fn the_page_of_a_sweep_over_sizes_leads_to_its_runs() {
     let _permit = Permit::whole_machine();

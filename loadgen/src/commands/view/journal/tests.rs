@@ -159,7 +159,9 @@ fn a_silence_of_all_nodes_counts_against_the_ring_unless_contact_was_lost() {
     ] {
         let mut ring = Ring::new();
         ring.fall_silent(knock, &[0, 1, 2]);
-        ring.journal.contact.handle_evidence(have_kept_each_other);
+        ring.journal
+            .contact
+            .handle_evidence(have_kept_each_other, Duration::from_secs(2));
         let record = ring.record(0);
         let gaps = Vec::from_iter((ends == 0).then(|| Outage::lost_contact(9.0, 4.0)));
         assert_eq!(
@@ -175,10 +177,29 @@ fn a_silence_of_all_nodes_counts_against_the_ring_unless_contact_was_lost() {
 }
 
 #[test]
+fn an_end_in_the_warm_up_lies_before_the_measured_part() {
+    let mut ring = Ring::new();
+    ring.journal.begin = Some(ring.at(3));
+    ring.see(1, &[0], Sign::Closed);
+    assert!(ring.record(0).events[0].at_s < 0.0);
+}
+
+#[test]
+fn a_silence_that_the_nodes_would_not_have_noticed_proves_nothing() {
+    let mut ring = Ring::new();
+    ring.fall_silent(Knock::Unanswered, &[0, 1, 2]);
+    ring.journal
+        .contact
+        .handle_evidence(Some(true), Duration::from_secs(12));
+    let record = ring.record(0);
+    assert_eq!((record.unplanned, record.lost_contact.len()), (3, 0));
+}
+
+#[test]
 fn a_node_that_stays_silent_after_a_loss_of_contact_has_ended() {
     let mut ring = Ring::new();
     ring.fall_silent(Knock::NoRoute, &[0, 1]);
-    ring.journal.contact.handle_evidence(None);
+    ring.journal.contact.handle_evidence(None, Duration::ZERO);
     assert_eq!(ring.events(), "pause c");
     assert_eq!(ring.journal.life(2), Life::Gone(ring.at(10)));
 }
