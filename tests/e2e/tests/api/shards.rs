@@ -99,7 +99,7 @@ async fn clients_of_a_ring_reach_the_shards_of_their_keys_without_mail() {
     for key in &keys {
         check(&["HSET", "{#}hash", "field", "#"], key, Reply::Integer(1));
     }
-    let reads: [(&[&str], fn(Reply) -> Reply); 4] = [
+    let reads: [(&[&str], ReplyOfValue); 4] = [
         (&["GET", "#"], |value| value),
         (&["HGET", "{#}hash", "field"], |value| value),
         (&["EXISTS", "{#}hash"], |_| Reply::Integer(1)),
@@ -165,6 +165,8 @@ async fn connections_to_further_shards_leave_room_for_other_clients() {
     let links = node.handle().metric("chordite_links_accepted_open");
     assert!((CLIENTS as u64..60).contains(&links), "{links} links");
 }
+
+type ReplyOfValue = fn(Reply) -> Reply;
 
 #[test]
 fn the_reads_of_every_front_visit_unless_that_is_turned_off() {

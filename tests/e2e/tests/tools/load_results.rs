@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
@@ -133,12 +133,9 @@ fn generators_that_ran_together_become_one_result() {
 /// --duration 2s`. `one` and `two` ran together, and the only node of `died` was killed.
 #[test]
 fn reports_of_the_release_are_compared_merged_and_drawn() {
-    let dir = workdir::create("old-reports");
-    let archive = binaries::workspace_dir().join("tests/e2e/fixtures/reports-98e1817.tar.gz");
-    let [archive, to] = [&archive, &dir].map(|path| path.display().to_string());
-    if skip::program("tar", &["-xzf", &archive, "-C", &to]).is_none() {
+    let Some(dir) = old_reports("98e1817") else {
         return;
-    }
+    };
     let worse = results(&dir, &["compare", "one", "died"]);
     assert_eq!(worse.code, Some(1), "{}{}", worse.stdout, worse.stderr);
     for text in ["30.5 % of its requests failed", "hops, mean\nc"] {
@@ -151,6 +148,42 @@ fn reports_of_the_release_are_compared_merged_and_drawn() {
     assert_eq!(drawn.code, Some(0), "{}", drawn.stderr);
     let page = fs::read_to_string(dir.join("died/report.html")).expect("a page");
     assert!(page.contains("278 answered, 0 late, 7 failed, 0 timed out, 115 never sent"));
+}
+
+/// Both runs had three nodes and `--keys 50 --rate 100 --duration 5s --lookup-modes cached,iterative`. One node
+/// of `churn` was killed.
+#[test]
+fn reports_of_2bee55f5_are_compared_and_drawn() {
+    let Some(dir) = old_reports("2bee55f") else {
+        return;
+    };
+    let compared = results(&dir, &["compare", "rest", "churn"]);
+    for text in ["lookup: ", "1 end (12.0 ends a minute)", "verdict: "] {
+        assert!(
+            compared.stdout.contains(text),
+            "no {text}: {}{}",
+            compared.stdout,
+            compared.stderr
+        );
+    }
+    let drawn = results(&dir, &["report", "rest", "churn"]);
+    assert_eq!(drawn.code, Some(0), "{}", drawn.stderr);
+    assert!(
+        drawn.stdout.starts_with("rest: PASSED\nchurn: PASSED"),
+        "{}",
+        drawn.stdout
+    );
+    let page = fs::read_to_string(dir.join("churn/report.html")).expect("a page");
+    assert!(page.contains("iterative, under churn: mean"), "{page}");
+}
+
+/// The folder with the runs that a release has written.
+fn old_reports(release: &str) -> Option<PathBuf> {
+    let dir = workdir::create("old-reports");
+    let archive =
+        binaries::workspace_dir().join(format!("tests/e2e/fixtures/reports-{release}.tar.gz"));
+    let [archive, to] = [&archive, &dir].map(|path| path.display().to_string());
+    skip::program("tar", &["-xzf", &archive, "-C", &to]).map(|_| dir)
 }
 
 fn summary(run: &Path) -> Value {

@@ -161,10 +161,10 @@ impl Pipeline {
             (_, true, true) => names.for_each(|name| push(&[b"hgetall", name])),
             (_, true, false) => names.for_each(|name| push(&[b"hkeys", name])),
             (Step::Query, false, true) => {
-                push(&[&[&b"mget"[..]], &Vec::from_iter(names)[..]].concat())
+                push(&[&[&b"mget"[..]], &Vec::from_iter(names)[..]].concat());
             }
             (Step::Peek(_), false, true) => {
-                names.for_each(|name| push(&[b"getrange", name, b"0", b"-1"]))
+                names.for_each(|name| push(&[b"getrange", name, b"0", b"-1"]));
             }
             (_, false, _) => names.for_each(|name| push(&[b"get", name])),
         }
