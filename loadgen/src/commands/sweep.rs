@@ -7,6 +7,7 @@ use std::{io, thread};
 
 use driver::console::say;
 use driver::protocol::dialect::SetupError;
+use driver::run::digest::NOTHING_SENT;
 use driver::run::{Outcome, RunError, survey};
 use reporting::Summary;
 use reporting::curve::{Curve, Variable};
@@ -90,10 +91,15 @@ impl Sweep<'_> {
                 say(format!("point {} of {count}: --{flag} {value}", place + 1));
             }
             self.await_whole(&arguments, &targets)?;
-            let (Outcome { summary, .. }, review) = self.measure(arguments)?;
-            self.judge(value, &summary);
+            let (Outcome { mut summary, .. }, review) = self.measure(arguments)?;
             let is_complete = length.is_some_and(|it| summary.wall_s >= it.as_secs_f64());
-            if is_complete || !self.interrupt.load(Ordering::Relaxed) {
+            let is_cut_off = !is_complete && self.interrupt.load(Ordering::Relaxed);
+            // The signal may have come before the first request was due.
+            summary
+                .failure
+                .take_if(|it| is_cut_off && it == NOTHING_SENT);
+            self.judge(value, &summary);
+            if !is_cut_off {
                 let point = self.series.curve.point(value, &summary, &review);
                 // The answer follows on standard output.
                 let rows = self.series.curve.table([&point]).into_iter();

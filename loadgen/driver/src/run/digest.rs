@@ -109,7 +109,7 @@ fn unanswered(summary: &Summary) -> Option<String> {
         return None;
     }
     let Some(error) = summary.errors.iter().max_by_key(|error| error.count) else {
-        return Some("no request was sent in the measured part".to_owned());
+        return Some(NOTHING_SENT.to_owned());
     };
     let mut why = format!("no request succeeded: {} {}", error.count, error.kind);
     if let Some(example) = &error.example {
@@ -257,6 +257,8 @@ pub fn metrics(summary: &Summary, totals: &Interval, achieved: f64) -> Vec<Metri
     }
     metrics
 }
+
+pub const NOTHING_SENT: &str = "no request was sent in the measured part";
 
 #[cfg(test)]
 mod tests {
