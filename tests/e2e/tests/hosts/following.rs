@@ -243,12 +243,9 @@ fn a_loss_of_contact_is_told_from_a_stop_of_all_hosts() {
         site.end(runs)
     };
     let link = |is_cut| if is_cut { "down" } else { "up" };
-    let stop = |is_stopped| {
-        signal_all(if is_stopped {
-            Signal::STOP
-        } else {
-            Signal::CONT
-        })
+    let stop = |is_stopped| match is_stopped {
+        true => signal_all(Signal::STOP),
+        false => signal_all(Signal::CONT),
     };
     for (said, summary) in silence("own", &|it| site.set_links(&[OUTSIDE], link(it))) {
         assert_eq!(summary["seen"]["ends"], 0, "{said}");
