@@ -268,6 +268,18 @@ fn an_owner_that_never_serves_was_a_wrong_answer() {
 }
 
 #[test]
+fn a_signal_during_the_handshake_is_no_fault_of_the_target() {
+    let identity = Authority::new().client_dir();
+    let silent = serve(|mut stream| while let Ok(1..) = stream.read(&mut [0; 1_000]) {});
+    let plan = plan(&format!(
+        "--native {silent} --identity {}",
+        identity.path().display()
+    ));
+    let error = run(plan, &Arc::new(AtomicBool::new(true))).unwrap_err();
+    assert!(matches!(error, RunError::Interrupted), "{error}");
+}
+
+#[test]
 fn failures_are_counted_by_kind_with_their_reason() {
     let authority = Authority::new();
     let identity = authority.client_dir();

@@ -217,6 +217,9 @@ async fn await_connections(lane: &Lane) -> Result<(), RunError> {
     if is_open() {
         return Ok(());
     }
+    if lane.halted.get() {
+        return Err(RunError::Interrupted);
+    }
     let why = lane.recorder.borrow().last_disconnect();
     Err(RunError::Unreachable(
         why.unwrap_or_else(|| "no target answers".to_owned()),
