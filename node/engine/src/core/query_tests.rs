@@ -261,7 +261,7 @@ fn a_collection_without_its_index_is_mailed_and_then_visited() {
         pairs(200, |it| format!("m{it} {it}"))
     ));
     ring.net.on(OWNER, |core, _| {
-        core.owner.programs.indexes = Default::default()
+        core.owner.programs.indexes = Default::default();
     });
     assert_eq!(ring.ask_fast("HGET @wide m7"), None);
     for visited in [0, 1] {
@@ -337,7 +337,7 @@ fn a_ring_that_takes_no_programs_takes_no_queries() {
 fn a_query_counts_as_a_use_of_each_cached_key() {
     let mut ring = Ring::new(Reads::Local);
     ring.net.on(OWNER, |core, _| {
-        core.owner.set_eviction(Eviction::AllKeysLru)
+        core.owner.set_eviction(Eviction::AllKeysLru);
     });
     ring.ask(OWNER, &["MGET @string @hash @absent"]);
     ring.net.skip(std::time::Duration::from_millis(40));
