@@ -212,7 +212,7 @@ impl<'s> Call<'_, 's> {
         Ok((found.ok_or(WRONG_TYPE)?, &mut self.out))
     }
 
-    /// The same for the first key of a command that makes so many `passes` over its members, or fewer.
+    /// The collection at the first key, for a command that only reads it, in at most `passes` over its members.
     #[inline]
     pub(super) fn look_up(
         &mut self,

@@ -217,7 +217,7 @@ pub fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     bulk_with(out, bytes.len(), |out| out.extend_from_slice(bytes));
 }
 
-/// The same for so many bytes, which `write` adds.
+/// A bulk string with a length of `bytes`, whose content `write` adds.
 #[inline(always)]
 pub(super) fn bulk_with(out: &mut Vec<u8>, bytes: usize, write: impl FnOnce(&mut Vec<u8>)) {
     // The room for a further head lets a nested string do without a second allocation.

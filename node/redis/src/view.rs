@@ -175,7 +175,7 @@ impl<'s> View<'s> {
         Ok(self.items[place].see())
     }
 
-    /// The same for several keys, whose cache misses overlap.
+    /// The present command reads the values of several keys at once, so that their cache misses overlap.
     #[inline]
     pub(super) fn see_each(
         &mut self,

@@ -51,7 +51,7 @@ impl Owner {
         Some((&self.queries.reply, cost))
     }
 
-    /// The same for the program of another core or node. Returns its encoded outcome.
+    /// The encoded outcome of a query that another core or node has sent as a program, unless it has to wait.
     pub(crate) fn query_for(
         &mut self,
         terms: &Terms,
@@ -65,8 +65,8 @@ impl Owner {
         Some(&self.queries.outcome)
     }
 
-    /// The same for a visit, which may still drop the outcome. It changes only the recency of the keys and of
-    /// their indexes, and [`Owner::count_query`] has to follow.
+    /// The encoded outcome of a query for a visit, which may still drop it. The query changes only the recency of
+    /// the keys and of their indexes, and [`Owner::count_query`] has to follow.
     pub(crate) fn query_quietly(
         &mut self,
         (located, key): (&Located, &Key),
