@@ -116,9 +116,7 @@ pub(super) fn run_at<T>(
     plan.owners = Some(view.owners.clone());
 
     // The split into rest and churn is read from the histogram log, so every run needs a folder.
-    let scratch = plan.out.is_none().then(tempfile::tempdir).transpose();
-    let scratch = scratch
-        .map_err(|error| SetupError(format!("no temporary folder ({error}): give --out")))?;
+    let scratch = super::run::scratch_folder(plan.out.as_deref())?;
     plan.out = plan.out.or(scratch.as_ref().map(|it| it.path().to_owned()));
     if dev.is_none() && arguments.causes_churn() {
         announce(&fleet, &agenda, majority);

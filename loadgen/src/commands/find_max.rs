@@ -216,12 +216,11 @@ impl Runs<'_> {
         let is_unfinished = error.is_some();
         let error = match error {
             Some(error) if curve.points.is_empty() && !has_findings => return Err(error),
-            Some(error) => {
-                self.doubt = Some("the search was interrupted");
-                Some(error).filter(|it| !matches!(it, RunError::Interrupted))
-            }
-            None => None,
+            error => error,
         };
+        if is_unfinished {
+            self.doubt = Some("the search was interrupted");
+        }
         let found = Found {
             rate: self.search.good.filter(|_| !has_findings),
             doubt: self.doubt,

@@ -13,6 +13,7 @@ use driver::run::survey::Census;
 use driver::run::{Outcome, RunError, dataset, run_on};
 use driver::workload::dataset::Dataset;
 use reporting::review::{Notes, Review};
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -49,11 +50,7 @@ pub(crate) fn measure(
         return Ok((run_on(plan, data, interrupt, |_| {})?, Review::default()));
     }
     // The review is read from the histogram log. Without any folder, the report has only the whole run.
-    let scratch = plan
-        .out
-        .is_none()
-        .then(|| tempfile::tempdir().ok())
-        .flatten();
+    let scratch = scratch_folder(plan.out.as_deref()).unwrap_or(None);
     plan.out = plan.out.or(scratch.as_ref().map(|it| it.path().to_owned()));
     let out = plan.out.clone();
     let (outcome, notes) = match census {
@@ -134,4 +131,10 @@ async fn find_fleet(census: &Census, identity: &Path) -> Option<Fleet> {
 pub(super) fn runtime() -> Result<Runtime, RunError> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all().build().map_err(RunError::Runtime)
+}
+
+/// A temporary folder for the files of a run, unless the user has named the folder `out`.
+pub(super) fn scratch_folder(out: Option<&Path>) -> Result<Option<TempDir>, SetupError> {
+    let scratch = out.is_none().then(tempfile::tempdir).transpose();
+    scratch.map_err(|error| SetupError(format!("no temporary folder ({error}): give --out")))
 }

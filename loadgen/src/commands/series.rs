@@ -43,8 +43,10 @@ impl Series {
         written
     }
 
-    /// Writes the last page. The `error` that has ended the runs is a fault, and so is a failure to write.
+    /// Writes the last page. The `error` that has ended the runs is a fault, unless the user has interrupted them.
+    /// A failure to write is a fault too.
     pub(super) fn finish(&mut self, error: Option<RunError>) -> Option<RunError> {
+        let error = error.filter(|it| !matches!(it, RunError::Interrupted));
         self.curve
             .verdict
             .faults

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use driver::console::say;
-use driver::protocol::dialect::SetupError;
 use driver::run::digest::NOTHING_SENT;
 use driver::run::{Outcome, RunError, survey};
 use reporting::Summary;
@@ -47,14 +46,7 @@ pub fn sweep(
         has_findings: false,
     };
     // The figures of a point are read from the files of its run.
-    let scratch = sweep
-        .series
-        .out
-        .is_none()
-        .then(tempfile::tempdir)
-        .transpose();
-    let scratch = scratch
-        .map_err(|error| SetupError(format!("no temporary folder ({error}): give --out")))?;
+    let scratch = super::run::scratch_folder(sweep.series.out.as_deref())?;
     let point = |(place, value): (usize, &String)| {
         let scratch = || scratch.as_ref().map(|it| it.path().to_owned());
         arguments.point(variable, place, sweep.series.folder(value).or_else(scratch))
@@ -191,9 +183,7 @@ impl Sweep<'_> {
             let text = format!("only {measured} of {planned} points were measured");
             curve.verdict.reservations.insert(0, text);
         }
-        let error = self
-            .series
-            .finish(error.filter(|it| !matches!(it, RunError::Interrupted)));
+        let error = self.series.finish(error);
         Ok(Conclusion {
             closing: self.series.curve.closing(&self.series.curve.points),
             has_only_failures: !self.has_findings,

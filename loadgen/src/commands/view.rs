@@ -213,5 +213,13 @@ impl View {
     }
 }
 
+/// The answer of an admin page, unless the page takes too long.
+async fn in_time<T>(answer: impl Future<Output = Option<T>>) -> Option<T> {
+    tokio::time::timeout(ADMIN_PATIENCE, answer)
+        .await
+        .ok()
+        .flatten()
+}
+
 pub(super) const SHORT_PAUSE: Duration = Duration::from_millis(20);
 const ADMIN_PATIENCE: Duration = Duration::from_secs(5);

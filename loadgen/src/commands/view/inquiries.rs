@@ -5,10 +5,10 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use driver::protocol::probe::Sign;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::sight::{AILING_MAX, Sight, Stage};
-use super::{ADMIN_PATIENCE, View};
+use super::{View, in_time};
 use crate::commands::fleet::admin::Server;
 use crate::commands::fleet::facts::{self, Losses};
 
@@ -111,10 +111,6 @@ impl View {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-async fn in_time<T>(answer: impl Future<Output = Option<T>>) -> Option<T> {
-    timeout(ADMIN_PATIENCE, answer).await.ok().flatten()
 }
 
 /// A node asks the whole ring for each roster.

@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::sight::{AILING_MAX, Stage};
-use super::{ADMIN_PATIENCE, SHORT_PAUSE, View};
+use super::{SHORT_PAUSE, View, in_time};
 use crate::commands::fleet::POLL;
 use crate::commands::fleet::admin::Server;
 
@@ -142,12 +142,7 @@ impl View {
 
     /// Asks whether a starting node is ready, and whether the user's command has cut a node off from its peers alone.
     async fn ask_admin(&self, node: usize, admin: &Server, has_commands: bool, hints: &Hints) {
-        let ask = async |query| {
-            timeout(ADMIN_PATIENCE, admin.readiness(query))
-                .await
-                .ok()
-                .flatten()
-        };
+        let ask = async |query| in_time(admin.readiness(query)).await;
         loop {
             sleep(self.pause(node, hints).max(POLL)).await;
             let (is_starting, awaits_end) = {
