@@ -32,7 +32,7 @@ sim-many seeds="1000" *options:
 sim-failover seeds="200" *options:
     cargo run --release -p chordite-sim --bin sim -- failover {{seeds}} {{options}}
 
-# The proof: 50,000 seeds, every mark hit, every kind of fault 10,000 times
+# 50,000 seeds, which must reach every counted rare path and inject every kind of fault 10,000 times
 sim-proof seeds="50000" *options:
     cargo run --release -p chordite-sim --bin sim -- many {{seeds}} --faults-least 10000 {{options}}
 
