@@ -286,6 +286,16 @@ impl Core {
         self.roster.as_deref_mut()
     }
 
+    /// Notes that a host is gone for good, so that other hosts get its copies without `repair_delay`.
+    /// Only core 0 has the roster, and it tells the other cores.
+    #[doc(hidden)]
+    pub fn forget(&mut self, host: &NodeName, now: Now) {
+        self.now = now;
+        if let Some(roster) = &mut self.roster {
+            roster.forget(host, now);
+        }
+    }
+
     /// All slots of all cores are known and have their copies, so missing hosts may be replaced.
     pub fn handle_in_sync(&mut self, now: Now) {
         let (copies, delay) = (

@@ -237,6 +237,14 @@ impl Replica {
         }
     }
 
+    /// Notes all hosts that are gone for good. Other hosts get their copies without `repair_delay`.
+    #[doc(hidden)]
+    pub fn handle_gone(&mut self, hosts: BTreeSet<NodeName>, copies: &mut impl Copies, now: Now) {
+        if self.host.placement.set_forgotten(hosts) {
+            self.advance_all(copies, now);
+        }
+    }
+
     /// Handles a request of another host about a slot.
     #[doc(hidden)]
     pub fn handle_request(

@@ -10,8 +10,9 @@ use crate::print;
 
 /// Stop showing a host as down, because it will not come back
 ///
-/// This ends the warnings and the alarm on all hosts. It moves no data and changes no majority: a
-/// ring of three still needs both other hosts until you add a third. The host may join again.
+/// This ends the warnings and the alarm on all hosts. Other hosts get its copies at once, without
+/// waiting for `repair_delay`. It lowers no majority: a ring of three still needs both other hosts
+/// until you add a third. The host may join again.
 #[derive(Args, Debug)]
 pub(crate) struct Forget {
     /// The host, as `chordite ring` shows it

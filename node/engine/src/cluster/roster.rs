@@ -1,5 +1,6 @@
 //! The hosts that a node remembers, and those of them that are down. The roster serves operators
-//! and restarts: the ring and the copies never ask it whether a host is alive.
+//! and restarts: the ring and the copies never ask it whether a host is alive. It only tells the
+//! copies which hosts are gone for good, so that their repair does not wait for these.
 //!
 //! A neighbour in the ring is remembered once it has answered as a member. While the ring does not
 //! list it, or it cannot be dialled, it gets a probe in each round. It stays until it leaves for
@@ -61,6 +62,8 @@ pub(crate) enum RosterOutput {
     Probe(NodeName),
     /// Send [`Roster::report`] to a host, and pass its answer to [`Roster::handle_answer`].
     Report(NodeName),
+    /// Tell the copies of all cores that these hosts, and no others, are gone for good.
+    Gone(BTreeSet<NodeName>),
 }
 
 impl Roster {
@@ -68,7 +71,7 @@ impl Roster {
         let others = remembered.members.into_iter().filter(|it| it.0 != name);
         remembered.members = others.take(HOSTS_MAX).collect();
         remembered.gone.remove(&name);
-        Self {
+        let mut roster = Self {
             name,
             is_open,
             remembered,
@@ -83,7 +86,11 @@ impl Roster {
             round_at: None,
             rounds: 0,
             outputs: VecDeque::new(),
+        };
+        if !roster.remembered.gone.is_empty() {
+            roster.tell_gone();
         }
+        roster
     }
 
     /// The state to store for the next process.
@@ -290,11 +297,15 @@ impl Roster {
         {
             self.missing.remove(host);
             let Remembered { members, gone, .. } = &mut self.remembered;
-            let after_ms = gone.remove(host).map_or(0, |it| it.saturating_add(1));
+            let gone_ms = gone.remove(host);
+            let after_ms = gone_ms.map_or(0, |it| it.saturating_add(1));
             if members.len() < HOSTS_MAX {
                 members
                     .entry(host.clone())
                     .or_insert(now.wall_ms.max(after_ms));
+            }
+            if gone_ms.is_some() {
+                self.tell_gone();
             }
         } else if let Some(missing) = self.missing.get_mut(host) {
             match (
@@ -452,12 +463,20 @@ impl Roster {
         drop_member(&mut self.remembered, host);
         self.missing.remove(host);
         let gone = &mut self.remembered.gone;
-        gone.insert(host.clone(), at_ms);
+        let is_new = gone.insert(host.clone(), at_ms).is_none();
         if gone.len() > GONE_MAX
             && let Some((oldest, _)) = gone.iter().min_by_key(|(_, at_ms)| **at_ms)
         {
             gone.remove(&oldest.clone());
         }
+        if is_new {
+            self.tell_gone();
+        }
+    }
+
+    fn tell_gone(&mut self) {
+        let hosts = self.remembered.gone.keys().cloned().collect();
+        self.outputs.push_back(RosterOutput::Gone(hosts));
     }
 }
 
@@ -479,6 +498,21 @@ const JOIN_ROUNDS: u32 = 10;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_copies_learn_of_the_stored_gone_hosts_and_of_each_new_one_once() {
+        let [own, old, dead] = ["a:1", "b:1", "c:1"].map(|it| NodeName::parse(it).unwrap());
+        let mut remembered = Remembered::default();
+        remembered.gone.insert(old.clone(), 0);
+        let mut roster = Roster::new(own, remembered, false);
+        roster.forget(&dead, Now::default());
+        roster.forget(&dead, Now::default());
+        let told = std::iter::from_fn(|| match roster.poll_output()? {
+            RosterOutput::Gone(hosts) => Some(Vec::from_iter(hosts)),
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(Vec::from_iter(told), [vec![old.clone()], vec![old, dead]]);
+    }
 
     #[test]
     fn loans_wait_for_the_hello_of_every_remembered_host_and_the_roster_asks_for_it() {

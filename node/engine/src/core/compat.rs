@@ -185,8 +185,12 @@ impl Core {
             ..released::Parcel::default()
         };
         for mut mail in parcel.mail {
-            // The released mail cannot tell this. The other cores then claim and serve early, as in that release.
-            if matches!(mail, Mail::Joiners(_) | Mail::Voted | Mail::Seconded) {
+            // The released mail cannot tell this. The other cores then claim and serve early, and wait for a
+            // forgotten host, as in that release.
+            if matches!(
+                mail,
+                Mail::Joiners(_) | Mail::Voted | Mail::Seconded | Mail::Gone(_)
+            ) {
                 continue;
             }
             if let Mail::Answer { answer, .. } = &mut mail {
@@ -267,7 +271,7 @@ impl Core {
             Mail::View(view) => return Old::View(view),
             Mail::Close { link, reason } => return Old::Close { link, reason },
             Mail::Level(format, level) => frame = codec::encode_level(format.kind(), id, level),
-            Mail::Joiners(_) | Mail::Voted | Mail::Seconded => unreachable!("the parcel leaves it out"),
+            Mail::Joiners(_) | Mail::Voted | Mail::Seconded | Mail::Gone(_) => unreachable!("the parcel leaves it out"),
             Mail::Room(_) | Mail::Grant(..) => unreachable!("a released shell offers no room"),
             Mail::Rumour(rumour) => frame = codec::encode_rumour(id, &rumour),
             Mail::LookupEnd(message) => codec::encode(&mut frame, id, &message),

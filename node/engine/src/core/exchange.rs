@@ -249,8 +249,18 @@ impl Core {
                     self.outbox
                         .send_frame(host, codec::encode_report(id, &roster.report()));
                 }
+                RosterOutput::Gone(hosts) => {
+                    self.mail_others(|| Mail::Gone(hosts.clone()));
+                    self.take_gone(hosts);
+                }
             }
         }
+    }
+
+    pub(super) fn take_gone(&mut self, hosts: BTreeSet<NodeName>) {
+        let now = self.now;
+        self.owner
+            .steer_copies(|it, shard| it.handle_gone(hosts, shard, now));
     }
 
     /// Takes over a new routing view, unless it is older than the present one.

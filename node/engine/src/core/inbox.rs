@@ -119,6 +119,7 @@ impl Core {
             Mail::Grant(demand, is_wanted) => self.handle_grant(demand, is_wanted, self.now),
             Mail::Push(push) => self.outbox.push(Effect::Push(push)),
             Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
+            Mail::Gone(hosts) => self.take_gone(hosts),
             Mail::Missed(to, span, slots) => self.owner.handle_missed(to, span, slots),
             Mail::Forwarder(host) => drop(self.owner.forwarders.insert(host)),
             Mail::Level(format, level) => {
@@ -182,6 +183,7 @@ impl Core {
             | Mail::Room(_)
             | Mail::Grant(..)
             | Mail::Leaving(_)
+            | Mail::Gone(_)
             | Mail::Level(..)
             | Mail::Clock(_)
             | Mail::Joiners(_)

@@ -1,6 +1,8 @@
 //! Messages between the cores of one node. They are moved, never shared. The shell delivers all
 //! mail that a turn has for a core at once.
 
+use std::collections::BTreeSet;
+
 use proto::chord::Joiners;
 use proto::codec::run;
 use proto::frame::Header;
@@ -123,6 +125,8 @@ pub(crate) enum Mail {
     Seconded,
     /// A host is about to leave the ring.
     Leaving(NodeName),
+    /// All hosts that have left for good or were forgotten, as the roster of core 0 has them now.
+    Gone(BTreeSet<NodeName>),
     /// The level of a format has risen.
     Level(Format, Level),
     /// The fence of the core with this number, on its way to the core of its slot or back.

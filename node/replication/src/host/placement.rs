@@ -2,7 +2,7 @@
 //! which should have copies.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +38,9 @@ pub struct Placement {
     /// Hosts that have left for good, each with the time until which that is remembered. Old
     /// successor lists may still name them.
     gone: BTreeMap<NodeName, Duration>,
+    /// Hosts that are not expected back, so that their places are not kept. They stay in `lost`,
+    /// because such a host may only be cut off, and then has to learn that it was replaced.
+    forgotten: BTreeSet<NodeName>,
     found: Found,
 }
 
@@ -79,6 +82,7 @@ impl Placement {
             zones: BTreeMap::new(),
             lost: Vec::new(),
             gone: BTreeMap::new(),
+            forgotten: BTreeSet::new(),
             found: Found::default(),
         }
     }
@@ -271,7 +275,7 @@ impl Placement {
     /// The hosts that would have the copies if all did their part, unless all do.
     fn find_regulars(&self, slot: Slot) -> Option<Vec<NodeName>> {
         let has_nearer = self.peers_after(slot).count() < self.after_member(slot).len();
-        if self.lost.is_empty() && !has_nearer && self.is_named(slot) {
+        if self.kept().next().is_none() && !has_nearer && self.is_named(slot) {
             return None;
         }
         let position = slot.position();
@@ -279,8 +283,8 @@ impl Placement {
         let own = self.view.member_after(&position);
         let before = own.and_then(|own| own.predecessor.as_ref());
         let place = |peer: &Peer| position.distance_to(&peer.id());
-        let lost = self.lost.iter().map(|(peer, _)| peer);
-        let others = self.after_member(slot).iter().chain(lost).chain(before);
+        let kept = self.kept();
+        let others = self.after_member(slot).iter().chain(kept).chain(before);
         let mut hosts: BTreeMap<_, _> = others.map(|peer| (place(peer), peer.name())).collect();
         hosts.extend(self.own_distance(slot).map(|place| (place, &self.name)));
         let mut known = Vec::new();
@@ -297,6 +301,17 @@ impl Placement {
     pub(crate) fn forget_lost(&mut self, host: &NodeName, until: Duration) -> bool {
         self.gone.insert(host.clone(), until);
         self.set_wanted(host, 0) | self.give_up(|(peer, _)| peer.name() == host)
+    }
+
+    /// Replaces the hosts that are not expected back. Returns whether the kept places have changed.
+    pub(crate) fn set_forgotten(&mut self, hosts: BTreeSet<NodeName>) -> bool {
+        let changed = &hosts ^ &self.forgotten;
+        self.forgotten = hosts;
+        let has_changed = changed.iter().any(|host| self.has_lost(host));
+        if has_changed {
+            self.found = Found::default();
+        }
+        has_changed
     }
 
     fn give_up(&mut self, is_meant: impl Fn(&(Peer, Duration)) -> bool) -> bool {
@@ -320,6 +335,11 @@ impl Placement {
     }
 
     /// The virtual nodes whose places are kept.
+    fn kept(&self) -> impl Iterator<Item = &Peer> {
+        self.lost().filter(|it| !self.forgotten.contains(it.name()))
+    }
+
+    /// The virtual nodes that the ring has lost within `repair_delay`.
     pub(crate) fn lost(&self) -> impl Iterator<Item = &Peer> {
         self.lost.iter().map(|(peer, _)| peer)
     }
@@ -550,6 +570,27 @@ mod tests {
             "it has left for good"
         );
         assert!(world.substitutes(&places, slot).is_empty());
+    }
+
+    #[test]
+    fn no_place_is_kept_for_a_forgotten_host_whether_it_is_lost_before_or_after() {
+        let world = World::new(6);
+        let (mut places, slot) = (world.places(&[1, 2, 3, 4, 5]), world.slot());
+        let host = world.peers[2].name();
+        assert!(!places.set_forgotten([host.clone()].into()));
+        places.set_view(&world.view(&[1, 3, 4, 5]), UNTIL);
+        assert!(world.substitutes(&places, slot).is_empty());
+        assert!(places.set_forgotten(BTreeSet::new()));
+        assert_eq!(world.substitutes(&places, slot), [3]);
+        assert!(places.set_forgotten([host.clone()].into()));
+        assert!(world.substitutes(&places, slot).is_empty());
+        assert!(places.has_lost(host), "it gets a notice if it returns");
+        places.set_view(&world.view(&[3, 4, 5]), UNTIL);
+        assert_eq!(
+            world.substitutes(&places, slot),
+            [4],
+            "another lost host keeps its place"
+        );
     }
 
     #[test]

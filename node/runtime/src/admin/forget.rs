@@ -1,4 +1,4 @@
-//! `POST /forget`: the ring stops showing a host as down. The groups of its slots stay as they are.
+//! `POST /forget`: the ring stops showing a host as down, and replaces its copies without `repair_delay`.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub(super) async fn post(
         "{host} is forgotten; its copies still count towards majorities until other hosts replace them"
     );
     tracing::info!("{said}");
-    roster::with(&node, move |roster, now| roster.forget(&host, now)).await?;
+    node.input(move |core, now| core.forget(&host, now)).await?;
     Survey::take(&node).await?;
     roster::store(&node).await.map_err(|error| {
         let why = format!(

@@ -3,6 +3,7 @@
 
 mod applications;
 mod census;
+mod forget;
 mod joins;
 mod merge;
 mod overlaps;

@@ -35,10 +35,9 @@ fn exclusion(world: &World, node: usize) -> Option<String> {
     roster(world, node).exclusion(world.clocks(node).mono)
 }
 
-fn forget_last(core: &mut Core, now: Now) {
-    let roster = core.roster_mut().unwrap();
-    let last = roster.down().last().unwrap().0.clone();
-    roster.forget(&last, now);
+pub(super) fn forget_last(core: &mut Core, now: Now) {
+    let last = core.roster().unwrap().down().last().unwrap().0.clone();
+    core.forget(&last, now);
 }
 
 fn down(world: &World, node: usize) -> Vec<usize> {
