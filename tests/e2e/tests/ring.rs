@@ -2,6 +2,7 @@
 
 mod copies;
 mod faults;
+mod forget;
 mod forms;
 mod founding;
 mod kademlia;
