@@ -1,5 +1,6 @@
 //! `chordite import`, from Valkey and from another node.
 
+mod certificates;
 mod roles;
 mod sources;
 

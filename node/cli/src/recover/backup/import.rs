@@ -6,6 +6,7 @@ mod info;
 mod reading;
 mod source;
 mod survey;
+mod tls;
 mod verifier;
 
 use std::ops::Range;

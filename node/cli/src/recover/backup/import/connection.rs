@@ -6,6 +6,7 @@ use std::io::{self, BufRead as _, BufReader, Read, Write};
 use files::exit::Exit;
 use redis::{Cmd, FromRedisValue, Value};
 
+use super::tls;
 use crate::failure::Failure;
 
 pub(super) struct Connection {
@@ -136,20 +137,15 @@ impl Connection {
 }
 
 pub(super) fn broken(address: &str, error: &io::Error) -> Failure {
+    if let Some(why) = tls::explain(error) {
+        return unreadable(address, &why);
+    }
     let why = match error.kind() {
         io::ErrorKind::WouldBlock => "it does not answer".into(),
         io::ErrorKind::UnexpectedEof => "it has closed the connection".into(),
         _ => error.to_string(),
     };
-    let remedy = match why.to_lowercase().contains("certificate")
-        || why.contains("HandshakeFailure")
-    {
-        true if why.contains("not valid for name") => {
-            "use a name of its certificate in the URL, or give that certificate itself with --source-ca"
-        }
-        true => "name its authority with --source-ca, and a client certificate with --source-cert",
-        false => "check that it runs, its address, and whether it needs rediss://",
-    };
+    let remedy = "check that it runs, its address, and whether it needs rediss://";
     unreadable(address, &format!("{why}; {remedy}"))
 }
 

@@ -8,14 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use http_client::{FileError, client_config, read_authorities};
 use redis::{ConnectionAddr, ConnectionInfo, IntoConnectionInfo as _, cmd};
-use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, DEFAULT_VERSIONS, RootCertStore, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use super::connection::{Connection, Refusal, Stream, broken};
-use super::verifier::Verifier;
+use super::tls::{self, Socket};
 use crate::failure::Failure;
 
 #[derive(Args, Debug)]
@@ -66,9 +64,11 @@ impl SourceArgs {
             .is_some_and(|it| it.path().len() > 1 && it.has_host());
         let database = u32::try_from(info.redis.db).map_err(|_| wrong())?;
         let tls = match &info.addr {
-            ConnectionAddr::TcpTls { host, .. } => Some(Arc::new(
-                self.tls(host.clone().try_into().map_err(|_| wrong())?)?,
-            )),
+            ConnectionAddr::TcpTls { host, .. } => Some(Arc::new(tls::config(
+                host.clone().try_into().map_err(|_| wrong())?,
+                self.source_ca.as_deref(),
+                self.source_cert.as_deref().zip(self.source_key.as_deref()),
+            )?)),
             _ if self.source_ca.is_none() && self.source_cert.is_none() => None,
             _ => {
                 return Err(Failure::usage(
@@ -81,46 +81,6 @@ impl SourceArgs {
             tls,
             database: (has_path || database != 0).then_some(database),
         })
-    }
-
-    /// Unlike all other connections, these may use TLS 1.2.
-    fn tls(&self, named: ServerName<'static>) -> Result<ClientConfig, Failure> {
-        let unusable = |error: FileError| Failure::usage(format!("cannot use {error}"));
-        let mut roots = RootCertStore::empty();
-        let trusted = self
-            .source_ca
-            .as_deref()
-            .map(read_authorities)
-            .transpose()
-            .map_err(unusable)?;
-        roots.add_parsable_certificates(
-            trusted
-                .clone()
-                .unwrap_or_else(|| rustls_native_certs::load_native_certs().certs),
-        );
-        let own = self.source_cert.clone().zip(self.source_key.clone());
-        let mut config = client_config(
-            DEFAULT_VERSIONS,
-            roots.clone(),
-            own.map(Into::into).as_ref(),
-        )
-        .map_err(unusable)?;
-        let usual = WebPkiServerVerifier::builder_with_provider(
-            roots.into(),
-            Arc::clone(config.crypto_provider()),
-        );
-        // This fails only without any authority, and then the handshake says so.
-        if let Ok(usual) = usual.build() {
-            let trusted = trusted.unwrap_or_default();
-            config
-                .dangerous()
-                .set_certificate_verifier(Arc::new(Verifier {
-                    usual,
-                    named,
-                    trusted,
-                }));
-        }
-        Ok(config)
     }
 }
 
@@ -181,7 +141,7 @@ impl Server {
         };
         let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
         let session = ClientConnection::new(Arc::clone(tls), name).map_err(io::Error::other)?;
-        Ok(Box::new(StreamOwned::new(session, stream)))
+        Ok(Box::new(StreamOwned::new(session, Socket(stream))))
     }
 }
 
