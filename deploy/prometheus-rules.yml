@@ -1,4 +1,6 @@
 # Alerts for a ring of Chordite nodes: add this file to `rule_files` of Prometheus.
+# Only a value's owner counts its eviction, so the rules for memory look for evictions in the whole ring.
+# If one job has several rings, tell their targets apart by a label such as `ring`.
 groups:
   - name: chordite
     rules:
@@ -84,16 +86,30 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} hangs: check the device and its file system"
       - alert: ChorditeTombstonesDropped
-        expr: increase(chordite_tombstones_dropped_total[15m]) > 0 unless chordite_store_evicted_total > 0
+        expr: >-
+          increase(chordite_tombstones_dropped_total[15m]) > 0
+          unless ignoring (instance) chordite_store_evicted_total > 0
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.instance }} has no room for tombstones: deleted values may come back"
       - alert: ChorditeMemoryNearlyFull
-        expr: chordite_store_used_bytes / chordite_store_limit_bytes > 0.9
+        # A cache evicts from 90 % on, so a busy one stays above that.
+        expr: >-
+          chordite_store_used_bytes / chordite_store_limit_bytes > 0.9
+          unless ignoring (instance) increase(chordite_store_evicted_total[5m]) > 0
         for: 5m
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.instance }} will soon refuse writes: raise memory_max and reload"
+      - alert: ChorditeMemoryRefusesWrites
+        # A cache also counts a write that succeeds after an eviction, and then no request has failed.
+        expr: >-
+          increase(chordite_store_refused_full_total[5m]) > 0
+          unless (increase(chordite_failed_requests_total[5m]) == 0
+          and ignoring (instance) increase(chordite_store_evicted_total[5m]) > 0)
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes for lack of memory: raise memory_max and reload"
       - alert: ChorditeCertificateEnds
         expr: >-
           chordite_certificate_expiry_seconds - time() < 14 * 86400

@@ -1,28 +1,29 @@
 //! Commands and Prometheus on a machine outside a ring of `init`.
 
-use std::fs;
+mod monitoring;
 
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::test_slots::Permit;
-use harness::{http, namespace, skip};
+use harness::{namespace, skip};
 use proto::id::Id;
-use rustix::process::Signal;
 
 use super::shells::{Hosts, blocks, document};
 
-/// Writes the bundles of a ring, with the further users `read` and `write`, whose roles and
+/// Runs `init` with these flags, and adds the users `read` and `write`, whose roles and
 /// passwords are their names. The last of the hosts stays outside. Starts the nodes.
-fn ring(name: &str, count: usize) -> (Hosts, Vec<Process>) {
+fn ring(name: &str, count: usize, flags: &str) -> (Hosts, Vec<Process>) {
     let hosts = Hosts::new(name, count + 1);
     let names = Vec::from_iter((0..count).map(|host| hosts.switch.address(host)));
     let users = ["read", "write"].map(|it| format!(", {it}:{it}:{}", Id::digest(&[it.as_bytes()])));
     hosts.sh(&format!(
-        "chordite init {}; sed -i '/^requirepass/s/$/{}/' chordite-ring/*/node.ini",
+        "chordite init {} {flags}; sed -i '/^requirepass/s/$/{}/' chordite-ring/*/node.ini",
         names.join(" "),
         users.concat()
     ));
-    let nodes = Vec::from_iter((0..count).map(|host| hosts.serve(host, &names[host])));
+    let serve = "chordite serve --set data_dir=data -c ../../chordite-ring";
+    let start = |host| hosts.start(host, &format!("{serve}/{}/node.ini", names[host]));
+    let nodes = Vec::from_iter((0..count).map(start));
     for host in 0..count {
         hosts.run(host, &hosts.dir, "chordite ready --level --wait 90s");
     }
@@ -95,7 +96,7 @@ fn commands_work_over_tls_with_the_rights_of_their_password() {
         return;
     }
     let _permit = Permit::take(2);
-    let (hosts, _nodes) = ring("remote", 2);
+    let (hosts, _nodes) = ring("remote", 2, "--set shards=1");
     let guide = blocks(&document("docs/OPERATING.md"), "### From another machine");
     hosts.run(2, &hosts.dir, &guide[0]);
     let top =
@@ -113,48 +114,4 @@ fn commands_work_over_tls_with_the_rights_of_their_password() {
             hosts.switch.name(2)
         ));
     }
-}
-
-#[test]
-#[ignore = "long: Prometheus waits before an alarm fires"]
-fn prometheus_scrapes_over_tls_and_raises_the_alarm_for_a_dead_host() {
-    if !namespace::are_available() || skip::find("prometheus").is_none() {
-        return;
-    }
-    let _permit = Permit::take(3);
-    let (hosts, nodes) = ring("prometheus", 3);
-    let guide = document("docs/OPERATING.md");
-    let (_, config) = guide.split_once("### Prometheus").expect("a section");
-    let (_, config) = config.split_once("```yaml\n").expect("a block");
-    let authority = fs::read_to_string(hosts.dir.join("chordite-ring/ca/ca.pem")).unwrap();
-    for (name, text) in [
-        ("prometheus.yml", config.split("```").next().unwrap()),
-        (
-            "prometheus-rules.yml",
-            &document("deploy/prometheus-rules.yml"),
-        ),
-        ("chordite-ca.pem", &authority),
-        ("chordite-password", "read\n"),
-    ] {
-        fs::write(hosts.home(3).join(name), text).unwrap();
-    }
-    let _prometheus = hosts.start(
-        3,
-        "prometheus --config.file prometheus.yml --storage.tsdb.path data --web.listen-address 127.0.0.1:9090",
-    );
-    let series = |query: &str| {
-        let path = format!("/api/v1/query?query={query}");
-        let ask = || http::get(([127, 0, 0, 1], 9090).into(), &path, secs(20));
-        let answer = hosts.switch.inside(3, ask).ok()?.json();
-        answer["data"]["result"].as_array().map(Vec::len)
-    };
-    deadline::until("three nodes report no dead host", secs(120), || {
-        (series("chordite_hosts_down==0")? == 3).then_some(())
-    });
-    let alarm = "ALERTS%7Balertname='ChorditeHostDown',alertstate='firing'%7D";
-    assert_eq!(series(alarm), Some(0));
-    nodes[2].signal(Signal::KILL);
-    deadline::until("the alarm fires", secs(300), || {
-        (series(alarm)? > 0).then_some(())
-    });
 }
