@@ -7,6 +7,7 @@ use std::{env, fs};
 use files::exit::Exit;
 use files::whole_file;
 use files::whole_file::PUBLIC;
+use proto::id::Id;
 
 use crate::failure::Failure;
 use crate::listener::Process;
@@ -68,14 +69,18 @@ pub(super) fn amend(lines: &[String]) -> Result<(), Failure> {
 
 /// Installs this program, the user and the unit, unless the package has done so.
 pub(super) fn prepare() -> Result<(), Failure> {
-    if Path::new("/lib/systemd/system").join(UNIT).exists() {
+    // Older packages have the unit below /lib, which is not everywhere a link to /usr/lib.
+    let packaged = ["/usr/lib/systemd/system", "/lib/systemd/system"];
+    if packaged.iter().any(|it| Path::new(it).join(UNIT).exists()) {
         return Ok(());
     }
     let program = Path::new("/usr/local/bin/chordite");
-    let copied = env::current_exe()
-        .and_then(fs::read)
-        .and_then(|bytes| whole_file::replace(program, &bytes, 0o755));
-    copied.map_err(unwritable(program))?;
+    if !env::current_exe().is_ok_and(|it| it == program) {
+        let copied = env::current_exe()
+            .and_then(fs::read)
+            .and_then(|bytes| whole_file::replace(program, &bytes, 0o755));
+        copied.map_err(unwritable(program))?;
+    }
     for (folder, name, text) in [
         (
             "/etc/sysusers.d",
@@ -83,18 +88,28 @@ pub(super) fn prepare() -> Result<(), Failure> {
             include_str!("chordite.sysusers"),
         ),
         (
-            "/etc/systemd/system",
-            UNIT,
-            include_str!("chordite.service"),
+            "/etc/needrestart/conf.d",
+            "chordite.conf",
+            include_str!("needrestart.conf"),
         ),
+        ("/etc/systemd/system", UNIT, UNIT_TEXT),
     ] {
         let file = Path::new(folder).join(name);
-        if !file.exists() {
+        let is_outdated = fs::read(&file).is_ok_and(|it| it != text.as_bytes() && is_own_unit(&it));
+        if !file.exists() || is_outdated {
             fs::create_dir_all(folder).map_err(unwritable(&file))?;
             bundle::write(&file, text, PUBLIC)?;
         }
+        if is_outdated && has_systemd() {
+            run("systemctl", &["daemon-reload"])?;
+        }
     }
     run("systemd-sysusers", &["chordite.conf"]).map(drop)
+}
+
+/// Whether some version has written this unit, and the operator has not changed it.
+fn is_own_unit(text: &[u8]) -> bool {
+    UNIT_DIGESTS.contains(&hex::encode(Id::digest(&[text]).as_bytes()).as_str())
 }
 
 /// Starts the service now, unless it runs, and at every boot.
@@ -124,3 +139,22 @@ pub(super) fn run(program: &str, args: &[&str]) -> Result<String, Failure> {
 }
 
 pub(super) const UNIT: &str = "chordite.service";
+const UNIT_TEXT: &str = include_str!("chordite.service");
+
+/// The SHA-256 of every unit that `install` has written: up to a7ab8ed8, in 2bee55f5, and now.
+const UNIT_DIGESTS: [&str; 3] = [
+    "0e5227aeea0b375084180416dfac69c34f50c55c46d6361e3a2e01e66c41ac92",
+    "c50ca9a0dd90d400d9d4881adba7992ba2179b806f6877d54a7e46faa44ea8cd",
+    "e581bc8d7b41a1533313f9d5ebd523962c7eb04b2fd6392dad4d95ffa317ee50",
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_version_will_recognise_this_unit() {
+        assert!(is_own_unit(UNIT_TEXT.as_bytes()), "add it to UNIT_DIGESTS");
+        assert!(!is_own_unit([UNIT_TEXT, "Nice=1\n"].concat().as_bytes()));
+    }
+}
