@@ -21,7 +21,7 @@ services:
     command: >-
       init node1 node2 node3 node4 node5 node6 node7
       --set bootstrapper=node1:7501,node2:7501,node3:7501
-      --san localhost --san 127.0.0.1 --dir /var/lib/chordite-ring
+      --san localhost --san 127.0.0.1 --no-commands --dir /var/lib/chordite-ring
     volumes: ["bundles:/var/lib/chordite-ring"]
     healthcheck: {disable: true}
   node1:

@@ -47,7 +47,7 @@ pub(super) fn with_synonym(mut error: clap::Error) -> clap::Error {
 const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Start a ring",
-        &["dev", "init", "install", "serve", "found"],
+        &["dev", "init", "deploy", "install", "serve", "found"],
     ),
     (
         "Read and write values",

@@ -41,7 +41,7 @@ use change::{forget, leave, reload, upgrade};
 use failure::Failure;
 use inspect::{doctor, lookup, ready, ring, status, top};
 use recover::{accept_loss, backup, load, wal};
-use start::{dev, found, init, install, serve};
+use start::{deploy, dev, found, init, install, serve};
 use values::{access, keys, shell};
 
 /// Runs the command that the arguments of the process name. `--version` shows `revision`.
@@ -69,6 +69,7 @@ enum Command {
     Serve(serve::Serve),
     Dev(dev::Dev),
     Init(init::Init),
+    Deploy(deploy::Deploy),
     Install(install::Install),
     #[command(subcommand)]
     Ca(ca::Ca),
@@ -128,6 +129,7 @@ impl Command {
             Self::Restore(restore) => restore.run(),
             Self::Import(import) => import.run(),
             Self::Init(init) => init.run(),
+            Self::Deploy(deploy) => deploy.run(),
             Self::Install(install) => install.run(),
             Self::Ready(ready) => ready.run(),
             Self::Ring(ring) => ring.run(),

@@ -1,6 +1,7 @@
 //! The commands that the help lists under "Start a ring".
 
 pub(crate) mod bundle;
+pub(crate) mod deploy;
 pub(crate) mod dev;
 pub(crate) mod found;
 pub(crate) mod init;

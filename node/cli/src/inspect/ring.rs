@@ -16,7 +16,7 @@ use files::exit::Exit;
 
 pub(crate) use check::{check, is_inside};
 pub(crate) use hosts::doubt;
-pub(crate) use reports::survey;
+pub(crate) use reports::{parse, survey};
 pub(crate) use share::shares;
 
 #[cfg(test)]

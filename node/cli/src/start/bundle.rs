@@ -5,20 +5,62 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::{fs, io};
 
+use files::ca::{CA_CERT_FILE, CERT_FILE, KEY_FILE};
 use files::config::Config;
 use files::exit::Exit;
 use files::whole_file;
+use proto::identity;
 
 use crate::failure::Failure;
 use crate::{address, listener};
 
 pub(crate) const INSTALLED: &str = "/etc/chordite";
+/// The default folder of `init` and `deploy`, which has the bundles of all hosts.
+pub(crate) const RING_FOLDER: &str = "chordite-ring";
 pub(crate) const CONFIG_FILE: &str = "node.ini";
 pub(crate) const PASSWORD_FILE: &str = "password";
+pub(crate) const FILES: [&str; 5] = [
+    CONFIG_FILE,
+    KEY_FILE,
+    CERT_FILE,
+    CA_CERT_FILE,
+    PASSWORD_FILE,
+];
 
 /// The configuration as the service sees it, without the variables of this process.
 pub(crate) fn config(dir: &Path) -> Result<Config, Failure> {
     Ok(Config::load(Some(&dir.join(CONFIG_FILE)), [], &[])?)
+}
+
+/// The settings that all hosts must change together, because nodes that differ in one refuse each
+/// other. Names and values are those of `/status`.
+pub(crate) fn ring_wide(config: &Config) -> [(&'static str, String); 6] {
+    [
+        ("ring", config.ring.clone()),
+        ("minority", config.minority.to_string()),
+        ("routing", config.routing.to_string()),
+        ("successors", config.successors.to_string()),
+        ("value_max", config.value_max.to_string()),
+        ("virtual_nodes_max", config.virtual_nodes_max.to_string()),
+    ]
+}
+
+/// Whether nodes with these configurations accept each other.
+pub(crate) fn can_link(one: &Config, other: &Config) -> bool {
+    ring_wide(one) == ring_wide(other)
+}
+
+/// Whether a certificate was issued after another one.
+pub(crate) fn is_newer(certificate: &str, other: &str) -> bool {
+    let start = |pem: &str| {
+        Some(
+            identity::inspect_pem(pem.as_bytes())
+                .ok()?
+                .first()?
+                .not_before_s,
+        )
+    };
+    start(certificate) > start(other)
 }
 
 pub(crate) fn password(dir: &Path) -> Result<String, Failure> {

@@ -5,6 +5,7 @@ mod folder;
 mod passwords;
 mod plan;
 mod report;
+mod urls;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -17,10 +18,11 @@ use proto::copy_rules::{ZONE_BYTES_MAX, Zone};
 use proto::peer::NodeName;
 
 use self::change::{Change, Draft, Mode};
-use self::folder::Folder;
+pub(super) use self::folder::Folder;
 use self::passwords::Passwords;
 use self::plan::{Plan, Settings};
 use self::report::Report;
+pub(super) use self::urls::Urls;
 use super::bundle::{self, PASSWORD_FILE};
 use super::serve;
 use crate::address;
@@ -28,7 +30,7 @@ use crate::failure::Failure;
 
 /// Make the authority, a password and one bundle for each host of a ring
 ///
-/// A bundle is a folder for `chordite install`. Later runs keep all keys and your changes to
+/// `chordite deploy` then installs the bundles. Later runs keep all keys and your changes to
 /// node.ini, give all bundles the present ca/ca.pem and password, and name those to install again.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("all_bundles").multiple(true).conflicts_with_all(["hosts", "add", "remove", "cache"])))]
@@ -39,7 +41,7 @@ pub(crate) struct Init {
     /// Make bundles for further hosts of an existing ring, and list them in all others
     #[arg(long)]
     add: bool,
-    /// Take hosts out of all bundles, after `chordite leave` or their loss
+    /// Take hosts out of all bundles. `chordite deploy` then retires them, or forgets dead ones
     #[arg(long, conflicts_with_all = ["add", "cache", "set", "san", "days", "zone"])]
     remove: bool,
     /// Bring all bundles of an existing ring up to date, and apply --set, --san and --zone to them
@@ -59,7 +61,7 @@ pub(crate) struct Init {
         long,
         visible_alias = "out",
         value_name = "DIR",
-        default_value = "chordite-ring"
+        default_value = bundle::RING_FOLDER
     )]
     dir: PathBuf,
     /// The ring's name [default: chordite]
@@ -77,6 +79,9 @@ pub(crate) struct Init {
     /// Days until new certificates expire
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
+    /// Print no commands for the hosts, as for a ring in containers
+    #[arg(long)]
+    no_commands: bool,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
@@ -94,7 +99,7 @@ impl Init {
         let needs_stop = change.mode == Mode::Update
             && drafts.iter().any(|draft| {
                 bundle::config(&folder.bundle(&draft.name))
-                    .is_ok_and(|old| !plan::can_link(&old, &draft.config))
+                    .is_ok_and(|old| !bundle::can_link(&old, &draft.config))
             });
         let mut changed = self.write(&change, &drafts)?;
         if needs_stop {
@@ -106,6 +111,7 @@ impl Init {
             drafts: &drafts,
             changed,
             needs_stop,
+            has_commands: !self.no_commands,
         }
         .print(self.json)
     }

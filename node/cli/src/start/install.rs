@@ -15,10 +15,10 @@ use files::config::Config;
 use files::exit::Exit;
 use files::trust::Identity;
 use files::whole_file::{PRIVATE, PUBLIC};
-use proto::{identity, tls};
+use proto::tls;
 
 use self::outside::Outside;
-use super::bundle::{self, CONFIG_FILE, INSTALLED, PASSWORD_FILE, unwritable};
+use super::bundle::{self, CONFIG_FILE, FILES, INSTALLED, PASSWORD_FILE, unwritable};
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
 use crate::inspect::{doctor, ready};
@@ -151,7 +151,7 @@ impl Install {
             let (file, new) = (to.join(name), bundle::read(&self.bundle.join(name))?);
             match bundle::read(&file) {
                 Ok(old) if old == new || name == KEY_FILE => continue,
-                Ok(old) if name == CERT_FILE && may_stay && start_of(&old) > start_of(&new) => {
+                Ok(old) if name == CERT_FILE && may_stay && bundle::is_newer(&old, &new) => {
                     print::text(&format!(
                         "{} is newer than that of the bundle, and stays\n",
                         file.display()
@@ -205,7 +205,8 @@ fn restart_advice(reloaded: &str, files: &[&Path]) -> String {
     if waiting.is_empty() {
         return String::new();
     }
-    let how = match waiting.iter().find(|it| RING_WIDE.contains(it)) {
+    let ring_wide = bundle::ring_wide(&Config::defaults()).map(|(key, _)| key);
+    let how = match waiting.iter().find(|it| ring_wide.contains(it)) {
         Some(key) => format!(
             "nodes that differ in {key} refuse each other, so install all hosts, stop all, and then start them"
         ),
@@ -214,30 +215,4 @@ fn restart_advice(reloaded: &str, files: &[&Path]) -> String {
     format!("a restart is needed for {}: {how}\n", waiting.join(", "))
 }
 
-fn start_of(certificate: &str) -> Option<i64> {
-    Some(
-        identity::inspect_pem(certificate.as_bytes())
-            .ok()?
-            .first()?
-            .not_before_s,
-    )
-}
-
 const RESTART: &str = "check `chordite ready --to-stop`, then run `systemctl restart chordite`";
-
-/// The settings that cannot be changed one host at a time.
-const RING_WIDE: [&str; 5] = [
-    "minority",
-    "routing",
-    "successors",
-    "value_max",
-    "virtual_nodes_max",
-];
-
-const FILES: [&str; 5] = [
-    CONFIG_FILE,
-    KEY_FILE,
-    CERT_FILE,
-    CA_CERT_FILE,
-    PASSWORD_FILE,
-];

@@ -26,17 +26,21 @@ struct Host {
 
 /// All members in the order of the circle, and the reports of their hosts.
 pub(crate) fn survey(admin: &AdminArgs) -> Result<(Vec<RingMember>, Reports), Failure> {
-    let answer = admin.get("/ring")?;
-    let mut members: Vec<RingMember> = admin::parse(&answer)?;
+    parse(&admin.get("/ring")?)
+}
+
+/// Reads the answer of `/ring`.
+pub(crate) fn parse(answer: &str) -> Result<(Vec<RingMember>, Reports), Failure> {
+    let mut members: Vec<RingMember> = admin::parse(answer)?;
     members.sort_by(|a, b| a.id.cmp(&b.id));
-    let reports = admin::parse::<Vec<Member>>(&answer)?.into_iter();
+    let reports = admin::parse::<Vec<Member>>(answer)?.into_iter();
     let reports = reports.filter_map(|it| Some((it.node, it.host?.report?)));
     Ok((members, Reports(reports.collect())))
 }
 
 impl Reports {
     /// The missed hosts that do not answer the asked node as members either.
-    pub(super) fn down(&self, members: &[RingMember]) -> BTreeSet<&String> {
+    pub(crate) fn down(&self, members: &[RingMember]) -> BTreeSet<&String> {
         let mut down = BTreeSet::from_iter(self.0.values().flat_map(|it| &it.down));
         for member in members.iter().filter(|it| super::is_inside(it)) {
             down.remove(&member.node);

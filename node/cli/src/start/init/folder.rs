@@ -1,5 +1,6 @@
 //! The folder of `chordite init`: the places of its files, and the hosts that it knows.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -16,11 +17,11 @@ use crate::start::bundle;
 use crate::start::bundle::{CONFIG_FILE, PASSWORD_FILE, unwritable};
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Folder<'a>(pub(super) &'a Path);
+pub(in crate::start) struct Folder<'a>(pub(in crate::start) &'a Path);
 
 impl Folder<'_> {
     /// Waits for other runs, each of which would drop the other one's hosts.
-    pub(super) fn lock(self) -> Result<Option<File>, Failure> {
+    pub(in crate::start) fn lock(self) -> Result<Option<File>, Failure> {
         let lock = || File::open(self.0).and_then(|dir| dir.lock().map(|()| dir));
         self.0
             .exists()
@@ -29,24 +30,39 @@ impl Folder<'_> {
             .map_err(unwritable(self.0))
     }
 
-    pub(super) fn authority(self) -> PathBuf {
+    pub(in crate::start) fn authority(self) -> PathBuf {
         self.0.join(CA_FOLDER)
     }
 
-    pub(super) fn bundle(self, name: &NodeName) -> PathBuf {
+    pub(in crate::start) fn bundle(self, name: &NodeName) -> PathBuf {
         self.0.join(name.host())
     }
 
-    pub(super) fn has_bundle(self, name: &NodeName) -> bool {
+    pub(in crate::start) fn has_bundle(self, name: &NodeName) -> bool {
         self.bundle(name).join(CONFIG_FILE).exists()
     }
 
     /// The place of a bundle after `--remove`. Its certificate may still have to be revoked.
     pub(super) fn removed(self, name: &NodeName) -> PathBuf {
-        self.0.join(format!("{}.removed", name.host()))
+        self.0.join(format!("{}{REMOVED}", name.host()))
     }
 
-    pub(super) fn plan(self) -> Result<Option<Plan>, Failure> {
+    /// The hosts that `--remove` has recorded, each with its former bundle.
+    pub(in crate::start) fn removed_hosts(self) -> Result<BTreeMap<String, PathBuf>, Failure> {
+        let mut hosts = BTreeMap::new();
+        for entry in fs::read_dir(self.0).map_err(wrong(self.0))? {
+            let dir = entry.map_err(wrong(self.0))?.path();
+            let host = dir
+                .file_name()
+                .and_then(|it| it.to_str()?.strip_suffix(REMOVED));
+            if let Some(host) = host.filter(|_| dir.is_dir()) {
+                hosts.insert(host.to_owned(), dir.clone());
+            }
+        }
+        Ok(hosts)
+    }
+
+    pub(in crate::start) fn plan(self) -> Result<Option<Plan>, Failure> {
         let file = self.0.join(PLAN_FILE);
         if !file.exists() {
             return Ok(None);
@@ -61,7 +77,7 @@ impl Folder<'_> {
     }
 
     /// The hosts of the plan, and then those of further bundles: older plans list at most three.
-    pub(super) fn hosts(self, plan: &Plan) -> Result<Vec<NodeName>, Failure> {
+    pub(in crate::start) fn hosts(self, plan: &Plan) -> Result<Vec<NodeName>, Failure> {
         let listed = plan.bootstrappers.iter().map(|it| NodeName::parse(it));
         let mut hosts: Vec<_> = listed
             .collect::<Result<_, _>>()
@@ -85,7 +101,7 @@ impl Folder<'_> {
         Ok(hosts)
     }
 
-    pub(super) fn is_revoked(self, name: &NodeName) -> Result<bool, Failure> {
+    pub(in crate::start) fn is_revoked(self, name: &NodeName) -> Result<bool, Failure> {
         let cert = self.bundle(name).join(ca::CERT_FILE);
         Ok(cert.exists() && ca::is_revoked(&self.authority(), &cert)?)
     }
@@ -94,7 +110,8 @@ impl Folder<'_> {
     pub(super) fn remove(self, name: &NodeName) -> Result<(), Failure> {
         let (from, to) = (self.bundle(name), self.removed(name));
         if !from.exists() {
-            return Ok(());
+            // `chordite deploy` needs the record even if the bundle is lost.
+            return create(&to);
         }
         if to.exists() {
             let mut numbered = (1..).map(|number| to.with_extension(format!("removed.~{number}~")));
@@ -110,7 +127,7 @@ impl Folder<'_> {
 /// Whether a bundle of this host would take the place of another file.
 pub(super) fn is_reserved(host: &str) -> bool {
     [CA_FOLDER, PLAN_FILE, PASSWORD_FILE, OLD_PASSWORD_FILE].contains(&host)
-        || host.ends_with(".removed")
+        || host.ends_with(REMOVED)
 }
 
 pub(super) fn create(dir: &Path) -> Result<(), Failure> {
@@ -126,5 +143,6 @@ pub(super) fn wrong<E: std::fmt::Display>(path: &Path) -> impl Fn(E) -> Failure 
 }
 
 pub(super) const OLD_PASSWORD_FILE: &str = "password.old";
+const REMOVED: &str = ".removed";
 const CA_FOLDER: &str = "ca";
 const PLAN_FILE: &str = "ring.json";

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Plan {
+pub(in crate::start) struct Plan {
     pub(super) ring: String,
     pub(super) bootstrappers: Vec<String>,
     /// Further hosts in each certificate.
@@ -210,12 +210,6 @@ pub(super) fn list(names: &[NodeName]) -> String {
         .map(NodeName::as_str)
         .collect::<Vec<_>>()
         .join(", ")
-}
-
-/// Whether nodes with these configurations accept each other.
-pub(super) fn can_link(one: &Config, other: &Config) -> bool {
-    let terms = |it: &Config| (it.ring_params(), it.minority, it.routing);
-    terms(one) == terms(other)
 }
 
 /// The settings that have to agree with the other files of a bundle.

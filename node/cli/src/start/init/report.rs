@@ -1,20 +1,20 @@
 //! The output of `chordite init`: the commands for each host, warnings, the commands that measure
 //! the ring, and the URL for applications.
 
-use std::net::SocketAddr;
-use std::{fs, path};
+use std::path;
 
 use engine::operators::layout::Layout;
 use files::ca;
 use files::config::{Config, Minority};
 use files::exit::Exit;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::chord::FoundingRule;
 use proto::peer::{NodeName, Peer};
 
 use super::change::{Change, Draft, Mode};
+use super::urls::{self, Urls, bracketed};
 use super::{passwords, plan};
 use crate::failure::Failure;
+use crate::start::bundle;
 use crate::{print, tolerance};
 
 pub(super) struct Report<'a> {
@@ -25,48 +25,58 @@ pub(super) struct Report<'a> {
     pub(super) changed: Vec<&'a NodeName>,
     /// Whether nodes with the new settings refuse those with the old ones.
     pub(super) needs_stop: bool,
+    pub(super) has_commands: bool,
 }
 
 impl Report<'_> {
     pub(super) fn print(&self, is_json: bool) -> Result<Exit, Failure> {
         let change = self.change;
-        let [ca_file, app_file] = [ca::CA_CERT_FILE, ca::APP_CA_FILE].map(|name| {
-            let file = change.folder.authority().join(name);
-            fs::canonicalize(&file)
-                .unwrap_or(file)
-                .display()
-                .to_string()
-        });
-        let config = &self.drafts[0].config;
-        let url_of = |at: SocketAddr| url(config, at.port(), &change.passwords.current, &app_file);
-        let url = url_of(config.resp_address);
-        let cluster_url = Some(config.cluster_address)
-            .filter(|it| it.port() != 0)
-            .map(url_of);
-        let for_cluster = cluster_url.as_ref().map_or(String::new(), |url| {
-            format!(
-                "\n\nA client of Redis Cluster goes straight to the host of each key, which halves the cost of a read:\n\n  {url}"
-            )
-        });
+        let [ca_file, app_file] =
+            [ca::CA_CERT_FILE, ca::APP_CA_FILE].map(|it| urls::authority_file(change.folder, it));
+        let urls = Urls::of(
+            change.folder,
+            &self.drafts[0].config,
+            &change.passwords.current,
+        );
         let tolerance = self.tolerance();
+        let command = |part: fn(&Self) -> String| match self.has_commands {
+            true => part(self),
+            false => String::new(),
+        };
         let said = format!(
-            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{tolerance}{}\
-             Applications use any host, and need the authority's certificate:\n\n  {url}{for_cluster}",
+            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{tolerance}{}{}{urls}",
             change.folder.0.display(),
-            self.installed_again(),
-            self.installed_first(),
+            command(Self::installed_again),
+            command(Self::installed_first),
             self.hosts(),
             self.warnings(),
             self.minority(),
-            self.measuring()
+            command(Self::measuring),
+            command(Self::deploying),
         );
         let bundles: Vec<_> = change.named.iter().map(|it| self.bundle(it)).collect();
         let again: Vec<_> = self.changed.iter().map(|it| self.bundle(it)).collect();
         let fields = serde_json::json!({
-            "bundles": bundles, "install_again": again, "url": url, "cluster_url": cluster_url, "ca_cert": ca_file,
+            "bundles": bundles, "install_again": again, "url": urls.plain, "cluster_url": urls.cluster, "ca_cert": ca_file,
             "app_ca_cert": app_file, "tolerance": Vec::from_iter(tolerance.lines()),
         });
         print::done(&said, is_json, fields)
+    }
+
+    /// Comes near the end, where it has not scrolled away.
+    fn deploying(&self) -> String {
+        let dir = self.change.folder.0;
+        let flag = match dir == path::Path::new(bundle::RING_FOLDER) {
+            true => String::new(),
+            false => format!(" --dir {}", quoted(&dir.display().to_string())),
+        };
+        let when = match self.needs_stop {
+            true => "When all nodes are stopped, this command",
+            false => "This command",
+        };
+        format!(
+            "{when} applies the folder to the hosts, instead of scp and ssh by hand:\n\n  chordite deploy{flag}\n\n"
+        )
     }
 
     fn installed_again(&self) -> String {
@@ -90,7 +100,7 @@ impl Report<'_> {
             said += &on_all("chordite ready --level --wait 10m");
             said += &on_all("systemctl stop chordite");
         }
-        said += "\nThese bundles have changed. Install them again:\n\n";
+        said += "\nThese bundles have changed. Unless you use `chordite deploy`, install them again:\n\n";
         said.extend(self.changed.iter().map(|name| self.commands(name, false)));
         said
     }
@@ -99,7 +109,7 @@ impl Report<'_> {
         if self.change.named.is_empty() {
             return String::new();
         }
-        let mut said = "\nCopy the package (`just package` puts it in target/dist) and the bundle to each host, and install them:\n".to_owned();
+        let mut said = "\nUnless you use `chordite deploy`, copy the package (`just package` puts it in target/dist) and the bundle to each host, and install them:\n".to_owned();
         said.extend(
             self.change
                 .named
@@ -197,7 +207,7 @@ impl Report<'_> {
         if let Some(other) = self
             .drafts
             .iter()
-            .find(|it| !plan::can_link(&it.config, &first.config))
+            .find(|it| !bundle::can_link(&it.config, &first.config))
         {
             said += &format!(
                 "Warning: {} and {} refuse each other, because their settings differ. `--update --set` changes all bundles.\n",
@@ -292,23 +302,6 @@ impl Report<'_> {
     }
 }
 
-fn url(config: &Config, port: u16, password: &str, ca_file: &str) -> String {
-    let host = bracketed(&config.advertise);
-    let secret = utf8_percent_encode(password, NON_ALPHANUMERIC);
-    match config.client_cert {
-        Some(_) => format!(
-            "rediss://default:{secret}@{host}:{port}?ssl_ca_certs={}",
-            utf8_percent_encode(ca_file, ESCAPED)
-        ),
-        None => format!("redis://default:{secret}@{host}:{port}"),
-    }
-}
-
-/// The host as in a URL.
-fn bracketed(name: &NodeName) -> &str {
-    name.as_str().rsplit_once(':').map_or("", |(host, _)| host)
-}
-
 /// The text as one word of a shell.
 fn quoted(text: &str) -> String {
     if text
@@ -319,9 +312,3 @@ fn quoted(text: &str) -> String {
     }
     format!("'{}'", text.replace('\'', r"'\''"))
 }
-
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'/')
-    .remove(b'.')
-    .remove(b'-')
-    .remove(b'_');

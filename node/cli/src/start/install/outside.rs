@@ -8,13 +8,13 @@ use files::ca::KEY_FILE;
 use files::config::{Config, credential_name};
 use files::exit::Exit;
 
-use super::{FILES, service};
+use super::service;
 use crate::failure::Failure;
 use crate::inspect::doctor::SERVICE_STATE;
 use crate::listener::Process;
 use crate::print;
 use crate::start::bundle;
-use crate::start::bundle::{CONFIG_FILE, unwritable};
+use crate::start::bundle::{CONFIG_FILE, FILES, unwritable};
 
 pub(super) struct Outside {
     read: Vec<PathBuf>,

@@ -1,0 +1,244 @@
+# shellcheck shell=sh
+# The side of `chordite deploy` that runs on a host, as root. ssh.rs describes its protocol.
+#
+# The host may have an older release or another architecture, so this script uses only a POSIX shell,
+# systemd's tools and released commands. An action runs to its end even if the connection is lost, and
+# fails with one of Chordite's exit codes.
+
+PATH=$PATH:/usr/local/bin:/usr/sbin:/sbin
+umask 022
+cd / || exit
+# Secrets wait in memory. Programs wait on a file system that lets them run.
+state=/run/chordite-deploy
+bundle=$state/bundle
+staged=/usr/local/lib/chordite-deploy
+own_unit=/etc/systemd/system/chordite.service
+
+has_deb() {
+  [ -e /usr/lib/systemd/system/chordite.service ] || [ -e /lib/systemd/system/chordite.service ]
+}
+
+# The program that the unit starts. A unit in /etc hides that of the deb.
+program() {
+  if has_deb && ! { [ -e $own_unit ] && [ -e /usr/local/bin/chordite ]; }; then
+    echo /usr/bin/chordite
+  else
+    echo /usr/local/bin/chordite
+  fi
+}
+
+staged_program() {
+  if [ -e $staged/deb ]; then echo $staged/tree/usr/bin/chordite; else echo $staged/tree/bin/chordite; fi
+}
+
+# Prints the node's process id, or fails.
+pid() {
+  systemctl show --value --property=MainPID chordite.service | grep -x '[1-9][0-9]*'
+}
+
+digest() {
+  [ ! -e "$1" ] || sha256sum <"$1"
+}
+
+# Whether the node's program has been replaced since its start.
+is_outdated() {
+  running=/proc/$(pid)/exe || return
+  path=$(readlink "$running") || return
+  [ "$path" != "${path% (deleted)}" ] && [ "$(digest "$running")" != "$(digest "${path% (deleted)}")" ]
+}
+
+quietly() {
+  said=$("$@" 2>&1) || { printf '%s\n' "$said"; return 7; }
+}
+
+show_log() {
+  echo 'its log ends:'
+  journalctl --unit chordite.service --lines=8 --output=cat
+}
+
+restart() {
+  systemctl restart chordite.service || { show_log; return 7; }
+}
+
+# Prints a name, and the output of a command in hexadecimal. A command that fails prints nothing.
+fact() {
+  name=$1
+  shift
+  value=$("$@" 2>/dev/null) || return 0
+  printf '%s %s\n' "$name" "$(printf %s "$value" | od -An -v -tx1 | tr -d ' \n')"
+}
+
+installed_deb() {
+  dpkg-query --show --showformat "\${db:Status-Status} \${Version}" chordite
+}
+
+do_facts() {
+  fact has_systemd test -d /run/systemd/system
+  fact has_deb has_deb
+  fact deb installed_deb
+  fact has_program test -e "$(program)"
+  fact version "$(program)" --version
+  fact runs pid
+  fact is_outdated is_outdated
+  fact is_enabled systemctl is-enabled chordite.service
+  fact is_unapplied test -e $state/unapplied
+  fact is_new test -e $state/new
+  for file in node.ini key.pem cert.pem ca.pem password; do
+    fact $file cat /etc/chordite/$file
+  done
+}
+
+# Takes the kind of a file, its name and its size. It reads all bytes even if it cannot store them,
+# because the rest would pass for requests.
+do_receive() {
+  if [ "$1" = bundle ]; then file=$bundle/$2; else file=$staged/$2; fi
+  (umask 077 && mkdir -p "${file%/*}")
+  head -c "$3" | { cat >"$file" || cat >/dev/null; }
+  [ "$(wc -c <"$file")" -eq "$3" ] || return 6
+}
+
+# Unpacks the received package beside the installed one, and tells about its program.
+do_unpack() {
+  mkdir -p $staged/tree || return 6
+  case $1 in
+    deb)
+      own=$(dpkg --print-architecture 2>/dev/null) || { echo 'the host has no dpkg'; return 2; }
+      made_for=$(dpkg-deb --field $staged/deb Architecture) || return 2
+      [ "$made_for" = "$own" ] || { echo "it is for $made_for, and the host is $own"; return 2; }
+      dpkg-deb --extract $staged/deb $staged/tree || return 2
+      fact deb dpkg-deb --show --showformat "installed \${Version}" $staged/deb
+      ;;
+    archive) tar -xzf $staged/archive --no-same-owner --strip-components=1 -C $staged/tree || return 2 ;;
+    program) install -D $staged/program "$(staged_program)" && rm $staged/program || return 6 ;;
+  esac
+  [ -e "$(staged_program)" ] || { echo 'it does not contain the program chordite'; return 2; }
+  "$(staged_program)" --version >/dev/null || { echo "it does not run on this $(uname -m) host"; return 2; }
+  fact version "$(staged_program)" --version
+  fact is_installed test "$(digest "$(staged_program)")" = "$(digest "$(program)")"
+}
+
+# Checks the received bundle with the program that is going to read it.
+do_check() {
+  if [ -e "$(staged_program)" ]; then checker=$(staged_program); else checker=$(program); fi
+  "$checker" serve --check -c $bundle/node.ini
+}
+
+do_stop() {
+  ! pid >/dev/null || systemctl stop chordite.service || return 7
+}
+
+do_install_deb() {
+  export DEBIAN_FRONTEND=noninteractive
+  if [ -e $own_unit ] && [ -e /usr/local/bin/chordite ]; then
+    # The deb takes over from an archive. Its files come first, so that the host never lacks a program.
+    dpkg --force-confold --unpack $staged/deb || return 7
+    systemctl disable chordite.service &&
+      mv $own_unit $own_unit.replaced && rm /usr/local/bin/chordite &&
+      dpkg --force-confold --configure chordite && systemctl enable chordite.service || return 7
+  else
+    dpkg --force-confold -i $staged/deb || return 7
+  fi
+}
+
+do_install_tree() {
+  # Only `chordite install` brings the unit of the new program.
+  touch $state/unapplied && cd $staged/tree || return 6
+  find . -type f | while IFS= read -r file; do
+    to=/usr/local/${file#./}
+    mkdir -p "${to%/*}" && cp "$file" "$to.partial" && sync "$to.partial" && mv -f "$to.partial" "$to" || exit 6
+  done
+}
+
+do_restart_outdated() {
+  ! is_outdated || restart
+}
+
+# The file `unapplied` tells a later run that the node may not use the installed bundle yet.
+install_bundle() {
+  touch $state/unapplied || return 6
+  [ -e /etc/chordite/key.pem ] || touch $state/new
+  "$(program)" install "$@" $bundle
+}
+
+do_reload() {
+  said=$(install_bundle 2>&1)
+  code=$?
+  printf '%s\n' "$said"
+  case $code$said in
+    0*'a restart is needed'*) ;;
+    0*) rm $state/unapplied ;;
+    *) return $code ;;
+  esac
+}
+
+do_restart() {
+  installed=$(install_bundle --no-start 2>&1) || { code=$?; printf '%s\n' "$installed"; return $code; }
+  quietly systemctl enable chordite.service && restart || return
+  printf '%s\n' "$installed"
+  rm $state/unapplied
+}
+
+# Takes the admin address and flags. It fails with 1 if the node may still become ready.
+do_ready() {
+  pid >/dev/null || { echo 'the node does not run'; show_log; return 7; }
+  "$(program)" ready --wait 1s --node "$@" || return
+  rm -f $state/new
+}
+
+# Takes a command of `chordite`, and its arguments.
+do_chordite() {
+  "$(program)" "$@"
+}
+
+# The unit is disabled first, because no later run looks at a host that has left the ring.
+do_retire() {
+  systemctl disable chordite.service >/dev/null 2>&1
+  "$(program)" leave --limit 24h --node "$1" && do_disable && return
+  code=$?
+  ! "$(program)" ready --node "$1" >/dev/null || systemctl enable chordite.service >/dev/null 2>&1
+  return $code
+}
+
+do_disable() {
+  quietly systemctl disable --now chordite.service
+}
+
+end() {
+  printf '\036%s\n' "$1"
+}
+
+tidy() {
+  rm -rf $bundle $staged
+}
+
+serve() {
+  if ! flock -n 9; then
+    echo 'waiting for the last step of an interrupted deploy'
+    flock 9
+  fi
+  tidy
+  trap tidy EXIT
+  end 0
+  while read -r action first second third fourth; do
+    set --
+    for word in "$first" "$second" "$third" "$fourth"; do [ -z "$word" ] || set -- "$@" "$word"; done
+    # After a lost connection, the second `cat` keeps the action from dying at its next write.
+    {
+      if [ "$action" = receive ]; then (do_receive "$@"); else ("do_$action" "$@") </dev/null; fi
+      end $?
+    } 2>&1 9>&- | { cat || cat >/dev/null; }
+  done
+}
+
+# There are two locks. `cat` holds the first one while the other side lives, so that a second deploy is
+# refused. `serve` holds the second one until its last action has ended, for which the next run waits.
+main() {
+  (umask 077 && mkdir -p $state) && exec 7<&0 8>>$state/connection 9>>$state/actions || exit
+  flock -w 3 8 || { end 1; exit; }
+  cat <&7 9>&- | { exec 8>&-; serve; } &
+  exec 8>&- 9>&-
+  wait
+}
+
+# The shell must read nothing but this script, so the other side is silent until the first reply.
+main

@@ -1,0 +1,445 @@
+//! Decides the steps of a run and their order from one look at the hosts. It does no I/O.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use proto::peer::NodeName;
+
+use super::facts::View;
+
+pub(super) struct Survey {
+    /// The hosts of the folder.
+    pub(super) hosts: Vec<Host>,
+    pub(super) leavers: Vec<Leaver>,
+    /// It has no members if no ring runs.
+    pub(super) ring: View,
+    /// Whether the settings keep enough copies to stop one of three hosts.
+    pub(super) can_spare_host: bool,
+    /// Whether the bundles only join a ring, and found none.
+    pub(super) needs_founder: bool,
+}
+
+pub(super) struct Host {
+    pub(super) name: NodeName,
+    /// Whether its node runs, inside the ring or not.
+    pub(super) runs: bool,
+    /// Whether it has never been in a ring.
+    pub(super) is_new: bool,
+    pub(super) program: Program,
+    pub(super) difference: Difference,
+    /// Whether it needs `chordite install` even if its files are those of the bundle.
+    pub(super) is_unapplied: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Program {
+    Current,
+    /// The right program is installed, but the node still runs an earlier one.
+    NotStarted,
+    Replaced {
+        old: Option<String>,
+        new: String,
+    },
+}
+
+/// The difference between a bundle and the files on its host.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub(super) struct Difference {
+    /// The names of settings and files.
+    pub(super) changed: Vec<&'static str>,
+    pub(super) needs_restart: bool,
+}
+
+/// A host that `init --remove` has recorded.
+pub(super) struct Leaver {
+    pub(super) host: String,
+    /// `None` if neither the ring nor the host tells the port.
+    pub(super) name: Option<NodeName>,
+    /// A revoked host is never contacted. The others expel it.
+    pub(super) is_revoked: bool,
+    /// Whether its node runs, or would start at the next boot.
+    pub(super) is_active: bool,
+    /// Whether it may have been in a ring.
+    pub(super) has_served: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Step {
+    pub(super) host: String,
+    pub(super) action: Action,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Action {
+    Update(Program, Check),
+    /// Installs the bundle on a host outside the ring, and starts it without waiting.
+    Start,
+    /// Waits until a started host is ready. Hosts that need each other are all started first.
+    AwaitStart,
+    /// Like `Start`, and waits for the replicas.
+    Add,
+    /// The check applies if the node finds that it needs a restart after all.
+    Reload(Vec<&'static str>, Check),
+    Restart(Vec<&'static str>, Check),
+    /// Like `Reload`, but the ring cannot settle before all hosts refuse the revoked one.
+    Revoke,
+    Found,
+    Retire(Check),
+    Disable,
+    Forget(NodeName),
+}
+
+/// The condition for stopping a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Check {
+    /// The node is outside the ring, and serves no key.
+    None,
+    /// `chordite ready --to-stop`.
+    ToStop,
+    /// The ring is too small to spare a host, so a restart fails requests. The replicas must be in sync.
+    InSync,
+}
+
+impl Survey {
+    /// The members of the ring that can be trusted.
+    pub(super) fn members(&self) -> BTreeSet<String> {
+        let hosts = self.ring.members.iter().map(|it| it.host().to_owned());
+        let is_revoked = |host: &String| {
+            self.leavers
+                .iter()
+                .any(|it| it.is_revoked && it.host == *host)
+        };
+        hosts.filter(|it| !is_revoked(it)).collect()
+    }
+
+    pub(super) fn steps(&self) -> Vec<Step> {
+        let (inside, outside): (Vec<_>, Vec<_>) = self
+            .hosts
+            .iter()
+            .partition(|it| self.ring.members.contains(&it.name));
+        let (down, added): (Vec<_>, Vec<_>) =
+            outside.into_iter().partition(|it| self.comes_first(it));
+        let mut steps = Vec::new();
+
+        self.expel(&inside, &mut steps);
+        // No node may stop while another one is down, so mending comes first.
+        self.mend(&down, &mut steps);
+        let mut size = self.members().len() + down.len();
+
+        // An older program may refuse a newer bundle, or a node that has one.
+        steps.extend(inside.iter().filter_map(|it| it.update(self.check(size))));
+        steps.extend(added.iter().filter_map(|it| it.update(Check::None)));
+
+        // Each added host makes the later restarts and removals safer.
+        steps.extend(
+            added
+                .iter()
+                .filter(|it| it.needs_start())
+                .map(|it| it.step(Action::Add)),
+        );
+        size += added.len();
+
+        // A retirement may need the new settings of the others, such as more memory.
+        steps.extend(inside.iter().filter_map(|it| it.apply(self.check(size))));
+        for leaver in self.leavers.iter().filter(|it| self.is_member(it)) {
+            steps.push(leaver.step(Action::Retire(self.check(size))));
+            size -= 1;
+        }
+        steps
+    }
+
+    /// A new host comes first too if it takes the place of a dead one, whose copies are missing.
+    fn comes_first(&self, host: &Host) -> bool {
+        let is_replacing = self.leavers.iter().any(|it| self.gone_name(it).is_some());
+        self.ring.members.is_empty() || !host.is_new || self.ring.lists(&host.name) || is_replacing
+    }
+
+    /// A revoked host that is still a member must lose its links before anything else happens.
+    fn expel(&self, inside: &[&Host], steps: &mut Vec<Step>) {
+        let mut revoked = self.leavers.iter().filter(|it| it.is_revoked);
+        if revoked.any(|it| self.gone_name(it).is_some()) {
+            let unaware = inside.iter().filter(|it| it.needs_bundle());
+            steps.extend(unaware.map(|it| it.step(Action::Revoke)));
+        }
+    }
+
+    fn mend(&self, down: &[&Host], steps: &mut Vec<Step>) {
+        steps.extend(down.iter().filter_map(|it| it.update(Check::None)));
+        let started = down.iter().filter(|it| it.needs_start());
+        steps.extend(started.map(|it| it.step(Action::Start)));
+        if self.is_unfounded() {
+            steps.push(self.hosts[0].step(Action::Found));
+        }
+        steps.extend(down.iter().map(|it| it.step(Action::AwaitStart)));
+        // Without a running ring, nobody can tell whether it still needs a removed host.
+        if self.ring.members.is_empty() {
+            return;
+        }
+        for leaver in self.leavers.iter().filter(|it| !self.is_member(it)) {
+            // No later run looks at a forgotten host, so its unit is disabled before.
+            steps.extend(leaver.is_active.then(|| leaver.step(Action::Disable)));
+            steps.extend(
+                self.gone_name(leaver)
+                    .map(|it| leaver.step(Action::Forget(it.clone()))),
+            );
+        }
+    }
+
+    /// A new ring declares all keys absent, so no host may ever have had data.
+    fn is_unfounded(&self) -> bool {
+        self.needs_founder
+            && self.ring.members.is_empty()
+            && self.hosts.iter().all(|it| it.is_new)
+            && self.leavers.iter().all(|it| !it.has_served)
+    }
+
+    const fn check(&self, size: usize) -> Check {
+        if size >= 3 && self.can_spare_host {
+            Check::ToStop
+        } else {
+            Check::InSync
+        }
+    }
+
+    fn is_member(&self, leaver: &Leaver) -> bool {
+        !leaver.is_revoked
+            && leaver
+                .name
+                .as_ref()
+                .is_some_and(|it| self.ring.members.contains(it))
+    }
+
+    /// The name of a removed host that the ring still counts on, but that cannot leave by itself.
+    fn gone_name<'a>(&self, leaver: &'a Leaver) -> Option<&'a NodeName> {
+        leaver
+            .name
+            .as_ref()
+            .filter(|it| self.ring.lists(it) && !self.is_member(leaver))
+    }
+}
+
+impl Host {
+    fn update(&self, check: Check) -> Option<Step> {
+        let is_due = match self.program {
+            Program::Current => false,
+            // `Start` restarts a node that is outside the ring.
+            Program::NotStarted => check != Check::None,
+            Program::Replaced { .. } => true,
+        };
+        is_due.then(|| self.step(Action::Update(self.program.clone(), check)))
+    }
+
+    fn apply(&self, check: Check) -> Option<Step> {
+        let changed = self.difference.changed.clone();
+        self.needs_bundle().then(|| {
+            self.step(match self.difference.needs_restart {
+                true => Action::Restart(changed, check),
+                false => Action::Reload(changed, check),
+            })
+        })
+    }
+
+    fn needs_bundle(&self) -> bool {
+        self.is_unapplied || !self.difference.changed.is_empty()
+    }
+
+    /// A node that runs as it should may still be reading its log, and is left alone.
+    fn needs_start(&self) -> bool {
+        !self.runs || self.program != Program::Current || self.needs_bundle()
+    }
+
+    fn step(&self, action: Action) -> Step {
+        let host = self.name.host().to_owned();
+        Step { host, action }
+    }
+}
+
+impl Leaver {
+    fn step(&self, action: Action) -> Step {
+        let host = self.host.clone();
+        Step { host, action }
+    }
+}
+
+impl Step {
+    /// The question to which the operator must agree before the run begins.
+    pub(super) fn question(&self) -> Option<String> {
+        let host = &self.host;
+        Some(match self.action {
+            Action::Update(_, Check::InSync) | Action::Restart(_, Check::InSync) => OUTAGE.into(),
+            Action::Found => "No host has been in a ring yet. Found a new, empty one?".into(),
+            Action::Retire(_) => format!("Retire {host}, and move its values to the other hosts?"),
+            Action::Disable => format!("{host} is outside the ring. Disable its service?"),
+            Action::Forget(_) => {
+                format!("{host} is down or revoked. Forget it, because it will not come back?")
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bundle = |changed: &[&str]| match changed {
+            [] => "install the bundle again".to_owned(),
+            _ => format!("install the bundle ({})", changed.join(", ")),
+        };
+        let what = match &self.action {
+            Action::Update(Program::Replaced { old: None, new }, _) => {
+                format!("install chordite {new}")
+            }
+            Action::Update(
+                Program::Replaced {
+                    old: Some(old),
+                    new,
+                },
+                check,
+            ) => {
+                let restart = if *check == Check::None {
+                    ""
+                } else {
+                    ", and restart"
+                };
+                format!("replace chordite {old} with {new}{restart}")
+            }
+            Action::Update(..) => "restart with the installed program".into(),
+            Action::Start => "install the bundle, and start".into(),
+            Action::AwaitStart => "wait until it is ready".into(),
+            Action::Add => "install the bundle, and join the ring".into(),
+            Action::Reload(changed, _) => format!("{}, and reload", bundle(changed)),
+            Action::Restart(changed, _) => format!("{}, and restart", bundle(changed)),
+            Action::Revoke => "install the revocation, and reload".into(),
+            Action::Found => "found the ring".into(),
+            Action::Retire(_) => "leave the ring, and disable the service".into(),
+            Action::Disable => "stop and disable the service".into(),
+            Action::Forget(_) => "let the ring forget it".into(),
+        };
+        write!(f, "{}: {what}", self.host)
+    }
+}
+
+pub(super) const OUTAGE: &str =
+    "This ring cannot spare a host, so requests fail while one restarts. Restart nevertheless?";
+
+#[cfg(test)]
+mod tests {
+    use super::super::facts::tests::{name, view};
+    use super::*;
+
+    /// The members run. The hosts that the ring does not list are new.
+    fn survey(hosts: &str, removed: &str, ring: View) -> Survey {
+        let host = |letter| Host {
+            name: name(letter),
+            runs: ring.members.contains(&name(letter)),
+            is_new: !ring.lists(&name(letter)),
+            program: Program::Current,
+            difference: Difference::default(),
+            is_unapplied: false,
+        };
+        let leaver = |letter: char| Leaver {
+            host: letter.into(),
+            name: Some(name(letter)),
+            is_revoked: false,
+            is_active: ring.members.contains(&name(letter)),
+            has_served: true,
+        };
+        Survey {
+            hosts: hosts.chars().map(host).collect(),
+            leavers: removed.chars().map(leaver).collect(),
+            ring,
+            can_spare_host: true,
+            needs_founder: true,
+        }
+    }
+
+    fn with_everything_new(mut survey: Survey) -> Survey {
+        for host in &mut survey.hosts {
+            host.program = Program::Replaced {
+                old: None,
+                new: "2".into(),
+            };
+            host.difference = Difference {
+                changed: vec!["shards"],
+                needs_restart: true,
+            };
+        }
+        survey
+    }
+
+    /// The steps as `Action host`, with `!` for the check before a stop, and `?` for a question.
+    fn outline(survey: &Survey) -> String {
+        let word = |step: &Step| {
+            let action = format!("{:?}", step.action);
+            let check = if action.ends_with("ToStop)") { "!" } else { "" };
+            let question = step.question().map_or("", |_| "?");
+            let action = action.split('(').next().unwrap();
+            format!("{action} {}{check}{question}", step.host)
+        };
+        Vec::from_iter(survey.steps().iter().map(word)).join(", ")
+    }
+
+    #[test]
+    fn a_ring_that_is_as_it_should_be_needs_no_step() {
+        assert_eq!(outline(&survey("abc", "d", view("abc", ""))), "");
+    }
+
+    #[test]
+    fn down_hosts_come_first_then_programs_then_additions_then_bundles_then_removals() {
+        assert_eq!(
+            outline(&with_everything_new(survey("abce", "d", view("abd", "c")))),
+            "Update c, Start c, AwaitStart c, Update a!, Update b!, Update e, Add e, Restart a!, \
+             Restart b!, Retire d!?"
+        );
+    }
+
+    #[test]
+    fn a_dead_host_is_replaced_before_any_other_one_stops() {
+        let mut survey = with_everything_new(survey("abd", "c", view("ab", "c")));
+        survey.leavers[0].is_active = true;
+        assert_eq!(
+            outline(&survey),
+            "Update d, Start d, AwaitStart d, Disable c?, Forget c?, Update a!, Update b!, Restart a!, \
+             Restart b!"
+        );
+    }
+
+    #[test]
+    fn a_revoked_member_is_expelled_first_and_never_asked_to_leave() {
+        let mut survey = survey("abc", "d", view("abcd", ""));
+        survey.leavers[0].is_revoked = true;
+        survey.leavers[0].is_active = false;
+        for host in &mut survey.hosts[1..] {
+            host.difference.changed.push("ca.pem");
+        }
+        assert_eq!(
+            outline(&survey),
+            "Revoke b, Revoke c, Forget d?, Reload b!, Reload c!"
+        );
+    }
+
+    #[test]
+    fn a_ring_that_cannot_spare_a_host_restarts_after_a_question() {
+        assert_eq!(
+            outline(&with_everything_new(survey("abc", "", view("ab", "")))),
+            "Update a?, Update b?, Update c, Add c, Restart a!, Restart b!"
+        );
+        let mut few_copies = survey("abc", "", view("abc", ""));
+        few_copies.can_spare_host = false;
+        few_copies.hosts[0].program = Program::NotStarted;
+        few_copies.hosts[1].is_unapplied = true;
+        assert_eq!(outline(&few_copies), "Update a?, Reload b");
+    }
+
+    #[test]
+    fn a_ring_is_founded_only_if_no_host_has_ever_served() {
+        let mut new = survey("ab", "", View::default());
+        assert_eq!(
+            outline(&new),
+            "Start a, Start b, Found a?, AwaitStart a, AwaitStart b"
+        );
+        let waiting = "Start a, Start b, AwaitStart a, AwaitStart b";
+        new.hosts[1].is_new = false;
+        assert_eq!(outline(&new), waiting);
+        assert_eq!(outline(&survey("ab", "c", View::default())), waiting);
+    }
+}
