@@ -4,6 +4,7 @@ mod backups;
 mod bundles;
 mod certificates;
 mod containers;
+mod deploy;
 mod disk_speed;
 mod doctor;
 mod exclusion;

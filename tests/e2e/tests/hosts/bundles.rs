@@ -218,7 +218,11 @@ fn the_ring_of_compose_waits_only_for_the_nodes_without_a_profile() {
         .join(" ");
     check(&format!(
         "
-        for start in 1 2; do chordite {init}; done
+        for start in 1 2; do
+          chordite {init} > log
+          grep rediss://default: log
+          fails 1 '' grep -E 'scp|ssh|deploy|loadgen' log
+        done
         has 'bootstrapper = node1:7501,node2:7501,node3:7501' node1 node7
         has 'bootstrap_expect = all' node1 node2 node3
     "

@@ -1,10 +1,11 @@
 //! The procedures of `docs/INSTALLING.md`, on a ring in which a client counts.
 
-mod site;
+pub(super) mod counter;
+pub(super) mod site;
 
 use harness::random::Dice;
+use harness::rounds;
 use harness::test_slots::Permit;
-use harness::{namespace, rounds, skip};
 
 use self::site::Site;
 use super::shells::{blocks, document};
@@ -12,7 +13,7 @@ use super::shells::{blocks, document};
 /// The first host listed only itself, so it founded a second ring and all counters began again.
 #[test]
 fn a_grown_ring_keeps_its_counters_when_the_first_host_loses_its_disk() {
-    if !can_run() {
+    if !Site::can_run() {
         return;
     }
     let _permit = Permit::take(3);
@@ -26,32 +27,50 @@ fn a_grown_ring_keeps_its_counters_when_the_first_host_loses_its_disk() {
     change_password(&mut site);
 }
 
-/// The guide went on to remove the host's bundle. An operator's shell does not stop at a failure.
+/// The guide must not go on to delete the data. An operator's shell does not stop at a failure.
 #[test]
-fn the_guide_keeps_the_bundle_of_a_host_whose_leave_is_refused() {
-    if !can_run() {
+fn the_guide_keeps_the_data_of_a_host_whose_leave_is_refused() {
+    if !Site::can_run() {
+        return;
+    }
+    let _permit = Permit::take(2);
+    let mut site = Site::empty(2, 2);
+    let block = &blocks(&document("docs/INSTALLING.md"), "### Change an address")[0];
+    let block = block.replace("10.77.0.3", "10.77.0.1");
+    site.run(&format!(
+        "chordite init $hosts --set shards=1 --set virtual_nodes=2 --set replication=1 --set write_quorum=1 --set memory_max=2MiB --set value_max=64KiB
+         chordite deploy
+         ssh 10.77.0.1 'for key in $(seq 60); do head -c 60000 /dev/zero | chordite put $key - || true; done' > /dev/null 2>&1
+         cat > block <<'END'\n{block}END
+         echo y | fails 5 'raise its memory_max' sh block
+         test -e hosts/10.77.0.1/enabled
+         ssh 10.77.0.1 'chordite ready; test -e /etc/chordite/key.pem'
+
+         chordite init --update --set memory_max=64MiB
+         echo y | sh block
+         ssh 10.77.0.1 'test ! -e /etc/chordite/key.pem -a ! -e enabled -a ! -e pid'"
+    ));
+}
+
+/// The commands that `init` prints for people with their own tools.
+#[test]
+fn a_ring_from_the_printed_commands_needs_no_deploy() {
+    if !Site::can_run() {
         return;
     }
     let _permit = Permit::take(1);
-    let site = Site::new(1, 1, "--set virtual_nodes=2");
-    // This host never starts, so no node can take the values.
-    site.hosts.sh("chordite init --add 10.77.0.2");
-    for heading in ["## Retire a host", "## Change an address"] {
-        let block = &blocks(&document("docs/INSTALLING.md"), heading)[0];
-        let block = block.replace("10.77.0.3", "10.77.0.1");
-        site.hosts.sh(&format!(
-            "cat > block <<'END'\n{block}END
-             fails 5 'no other node' sh block
-             test -d chordite-ring/10.77.0.1
-             ssh root@10.77.0.1 chordite ready"
-        ));
-    }
+    Site::empty(1, 1).run(
+        "touch chordite.deb
+         chordite init $hosts --set shards=1 --set bootstrap_expect=1 | grep -E '^  (scp|ssh) ' > printed
+         sh -e printed
+         chordite deploy | grep 'No host needs a change'",
+    );
 }
 
 #[test]
 #[ignore = "long: the hosts get time to found a ring"]
 fn two_emptied_hosts_wait_for_the_third() {
-    if !can_run() {
+    if !Site::can_run() {
         return;
     }
     let _permit = Permit::take(3);
@@ -91,7 +110,7 @@ enum Procedure {
 
 fn follow_at_random(first_hosts: usize) {
     use Procedure::{Add, NewAddress, NewAddresses, NewDisk, NewPassword, Restart, Retire, Update};
-    if !can_run() {
+    if !Site::can_run() {
         return;
     }
     let _permit = Permit::whole_machine();
@@ -142,13 +161,16 @@ fn follow_at_random(first_hosts: usize) {
                 }
             }
             Retire => retire(&mut site, &old),
-            NewDisk if count == 1 => replace_only_disk(&mut site, &old),
+            NewDisk if count == 1 => replace_only_disk(&mut site),
             NewDisk => replace_disk(&mut site, &old),
             NewAddress => change_address(&mut site, &old, &free[0]),
             NewAddresses => change_addresses(&mut site, &free[..count]),
             NewPassword => change_password(&mut site),
             Restart => restart(&mut site, &mut dice),
-            Update => drop(site.follow(("## Update", 0), "", "")),
+            Update => {
+                let package = format!("package new.tar.gz {round}; package='--package new.tar.gz'");
+                site.follow(("### Update", 0), &package, "");
+            }
         }
         site.settle();
     }
@@ -158,14 +180,14 @@ fn follow_at_random(first_hosts: usize) {
     ));
     site.hosts
         .sh("if grep 'exit code' hosts/*/node.log; then exit 1; fi");
-    println!("{}", site.client_log().lines().last().unwrap_or_default());
+    println!("{}", site.counter.log().lines().last().unwrap_or_default());
 }
 
 fn add(site: &mut Site, new: &[String]) -> String {
     site.members.extend_from_slice(new);
     site.direct_client();
     site.follow(
-        ("## Add a host", 0),
+        ("### Add a host", 0),
         &format!("new='{}'", new.join(" ")),
         "",
     )
@@ -179,7 +201,12 @@ fn refuse_minorities(site: &mut Site, said: &str) {
         .find(|it| it.contains("minority=refuse"))
         .expect(said);
     println!("{command}");
-    site.run(command);
+    site.run(&format!(
+        "{command}
+         fails 2 'change this setting together' chordite deploy
+         for host in $hosts; do ssh $host systemctl stop chordite; done
+         chordite deploy"
+    ));
     site.run(
         r"for host in $hosts; do
       grep -x 'minority = refuse' hosts/$host/etc/chordite/node.ini
@@ -189,26 +216,33 @@ fn refuse_minorities(site: &mut Site, said: &str) {
 }
 
 fn retire(site: &mut Site, old: &str) {
-    site.follow(("## Retire a host", 0), &format!("old={old}"), "");
+    site.follow(("### Retire a host", 0), &format!("old={old}"), "");
     site.members.retain(|it| it != old);
     // Another machine may get this address.
-    site.hosts
-        .until(&format!("cd hosts/{old}; test ! -e pid; rm -r etc var"));
+    site.hosts.until(&format!(
+        "cd hosts/{old}; test ! -e pid; rm -r etc/chordite var/lib/chordite"
+    ));
 }
 
 fn replace_disk(site: &mut Site, old: &str) {
     site.follow(
-        ("## Replace a disk", 0),
+        ("### Replace a disk", 0),
         &format!("old={old}"),
         "rm -r hosts/$old/var/lib/chordite/*",
     );
 }
 
-fn replace_only_disk(site: &mut Site, old: &str) {
+fn replace_only_disk(site: &mut Site) {
     site.pause_client();
     site.run("ssh root@$hosts 'rm -f ring.backup; chordite backup ring.backup'");
-    replace_disk(site, old);
-    site.run("ssh root@$hosts 'chordite ready --wait 3s || chordite found; chordite ready --level --wait 60s; chordite restore ring.backup'");
+    site.run(
+        "
+        ssh $hosts systemctl stop chordite
+        rm -r hosts/$hosts/var/lib/chordite/*
+        chordite deploy || ssh $hosts chordite found
+        ssh $hosts 'chordite ready --level --wait 60s; chordite restore ring.backup'
+    ",
+    );
 }
 
 fn change_address(site: &mut Site, old: &str, new: &str) {
@@ -216,9 +250,9 @@ fn change_address(site: &mut Site, old: &str, new: &str) {
     site.direct_client();
     for block in 0..2 {
         site.follow(
-            ("## Change an address", block),
+            ("### Change an address", block),
             &format!("old={old} new={new}"),
-            "mv hosts/$old/etc hosts/$old/var hosts/$new",
+            "mv hosts/$old/etc/chordite hosts/$new/etc",
         );
     }
     site.members.retain(|it| it != old);
@@ -229,16 +263,14 @@ fn change_addresses(site: &mut Site, new: &[String]) {
     let moved = "
         set -- $new_hosts
         for old in $hosts; do
-          mv hosts/$old/etc hosts/$old/var hosts/$1
+          for part in etc/chordite var/lib/chordite enabled; do mv hosts/$old/$part hosts/$1/$part; done
           shift
         done";
-    for block in 0..2 {
-        site.follow(
-            ("### All addresses at once", block),
-            &format!("new_hosts='{}'", new.join(" ")),
-            moved,
-        );
-    }
+    site.follow(
+        ("### All addresses at once", 0),
+        &format!("new_hosts='{}'", new.join(" ")),
+        moved,
+    );
     site.run("rm -r saved.* moved.backup");
     site.members = new.to_vec();
 }
@@ -250,11 +282,11 @@ fn change_password(site: &mut Site) {
         "ssh root@$host env CHORDITE_PASSWORD={} chordite get counter0",
         old.trim()
     );
-    site.follow(("## Change a password", 0), "", "");
-    assert!(!site.url.contains(old.trim()));
+    site.follow(("### Change a password", 0), "", "");
+    assert!(!site.counter.url.contains(old.trim()));
     site.run(&format!("for host in $hosts; do {get}; done"));
     site.settle();
-    site.follow(("## Change a password", 1), "", "");
+    site.follow(("### Change a password", 1), "", "");
     site.run(&format!(
         "for host in $hosts; do fails 2 password {get}; done"
     ));
@@ -273,12 +305,6 @@ fn restart(site: &mut Site, dice: &mut Dice) {
 
 fn quit_all(site: &mut Site) {
     site.run("kill -QUIT $(cat hosts/*/pid); for host in $hosts; do while [ -e hosts/$host/pid ]; do sleep 0.1; done; done");
-}
-
-fn can_run() -> bool {
-    namespace::are_available()
-        && skip::has_module("ssl")
-        && !["bash", "setpriv"].map(skip::find).contains(&None)
 }
 
 const MEMBERS_MAX: usize = 5;

@@ -48,9 +48,10 @@ fn the_guide_makes_a_ring_of_three_hosts() {
     let guide = document("docs/OPERATING.md");
     for commands in blocks(&guide, "## Renew certificates") {
         // The page on modes names these two changes for a ring by hand.
+        let copy = "for host in 10.77.0.1 10.77.0.2 10.77.0.3; do scp $host/cert.pem root@$host:chordite; done";
         let commands = commands
             .replace("chordite-ring/", "")
-            .replace("/etc/chordite/", "chordite");
+            .replace("chordite deploy", copy);
         hosts.run(0, &hosts.dir, &commands);
     }
     deadline::until("the host takes over its new certificate", secs(20), || {

@@ -6,6 +6,10 @@ Usage: python3 count.py SECONDS_BETWEEN_PASSES
 The file `order` has a number, the URL and the hosts. After a pass without
 any error, this program prints "served NUMBER". Without hosts it sends
 nothing.
+
+The file `progress` has the output of `chordite deploy`. An error is printed
+as that of a "bystander" unless a step has named its host since the
+connection was made.
 """
 
 import random
@@ -54,22 +58,38 @@ def connect(url, host):
     return stream
 
 
+def steps():
+    lines = Path("progress").read_text().splitlines()
+    return [line for line in lines if line.startswith("[")]
+
+
+def report(host, born, error):
+    if not any(f"] {host}: " in step for step in steps()[max(born - 1, 0):]):
+        line = f"bystander {host} at {time.strftime('%T')}: {error}\n"
+        print(line, end="", flush=True)
+    return f"{host}: {error}"
+
+
 def count(url, host, key):
     """Returns the error, if there is one."""
     step = random.randrange(2) if values[key] else 1
     command = f"{'INCR' if step else 'GET'} counter{key}"
+    asked = len(steps())
+    stream, born = vars(own).pop(host + url.password, (None, asked))
     try:
-        stream = vars(own).pop(host + url.password, None) or connect(url, host)
+        stream = stream or connect(url, host)
         unknown[key] += step
         answer = ask(stream, command)
     except OSError as error:
-        return f"{host}: {error}"
+        return report(host, born, error)
     if random.randrange(50):
-        vars(own)[host + url.password] = stream
+        # An answer proves that the connection has outlived the earlier steps.
+        since = born if answer.startswith("-") else asked
+        vars(own)[host + url.password] = stream, since
     if answer.startswith(("-CLUSTERDOWN", "-TRYAGAIN", "-NOREPLICAS")):
         unknown[key] -= step
     if answer.startswith("-"):
-        return f"{host}: {answer}"
+        return report(host, born, answer)
     value = 0 if answer == "$-1" else int(answer[1:])
     least, most = values[key] + step, values[key] + unknown[key]
     assert (

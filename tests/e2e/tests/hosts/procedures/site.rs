@@ -1,81 +1,88 @@
-//! Hosts on which the commands of the guide and of `chordite init` run, and a client that counts.
+//! Hosts on which the commands of the guide run, with scripts for `ssh` and systemd, and a client that counts.
 
 use std::fs;
 
 use harness::deadline::{self, secs};
 use harness::process::Process;
-use harness::rounds::sweep;
+use harness::{binaries, namespace, skip};
 
+use super::counter::Counter;
 use crate::hosts::shells::{Hosts, blocks, document};
 
-pub(super) struct Site {
-    client: Option<Process>,
-    _services: Vec<Process>,
-    pub(super) hosts: Hosts,
+pub(in crate::hosts) struct Site {
+    pub(in crate::hosts) counter: Counter,
+    _systems: Vec<Process>,
+    pub(in crate::hosts) hosts: Hosts,
     /// The addresses of the ring's hosts.
-    pub(super) members: Vec<String>,
-    /// The latest URL that `init` has printed.
-    pub(super) url: String,
-    orders: usize,
+    pub(in crate::hosts) members: Vec<String>,
 }
 
 impl Site {
+    pub(in crate::hosts) fn can_run() -> bool {
+        namespace::are_available()
+            && skip::has_module("ssl")
+            && !["flock", "nsenter", "setpriv", "unshare"]
+                .map(skip::find)
+                .contains(&None)
+    }
+
     /// Sets up a ring on the first hosts, and starts the client.
-    pub(super) fn new(count: usize, members: usize, flags: &str) -> Self {
-        let hosts = Hosts::new("procedures", count);
-        for (name, text) in [
-            ("programs/ssh", include_str!("ssh.sh")),
-            ("count.py", include_str!("count.py")),
-            ("chordite.deb", ""),
-        ] {
-            fs::write(hosts.dir.join(name), text).expect("the work folder is writable");
-        }
-        hosts.sh("chmod +x programs/ssh");
-        let services = (0..count).map(|host| {
-            let home = hosts.home(host);
-            hosts.run(
-                host,
-                &home,
-                &format!("mkfifo start; echo {} > namespace", hosts.switch.name(host)),
-            );
-            hosts.shell(host, &home, SERVICE)
-        });
-        let mut site = Self {
-            client: None,
-            _services: services.collect(),
-            members: (0..members)
-                .map(|host| hosts.switch.address(host))
-                .collect(),
-            hosts,
-            url: String::new(),
-            orders: 0,
-        };
-        println!("each host has its node.log in {}", site.hosts.dir.display());
-        site.run(&format!("chordite init $hosts --set shards=1 {flags}"));
+    pub(in crate::hosts) fn new(count: usize, members: usize, flags: &str) -> Self {
+        let mut site = Self::empty(count, members);
+        site.run(&format!(
+            "chordite init $hosts --set shards=1 {flags}; chordite deploy"
+        ));
         site.settle();
         site
     }
 
-    /// Runs commands, and then those that they print. Returns the output of the former.
-    pub(super) fn run(&mut self, commands: &str) -> String {
-        let said = self
-            .hosts
-            .sh(&format!("hosts='{}'\n{commands}", self.members.join(" ")));
-        let printed = said
-            .lines()
-            .filter(|it| it.starts_with("  ssh ") || it.starts_with("  scp "));
-        self.hosts.sh(&printed.collect::<Vec<_>>().join("\n"));
-        if let Some(url) = said
-            .split_whitespace()
-            .find(|it| it.starts_with("rediss://"))
-        {
-            self.url = url.into();
+    /// Hosts without a program.
+    pub(in crate::hosts) fn empty(count: usize, members: usize) -> Self {
+        let hosts = Hosts::new("procedures", count);
+        let program = binaries::chordite().display().to_string();
+        for (name, text) in [
+            ("programs/ssh", include_str!("tools/ssh.sh")),
+            ("host.sh", include_str!("tools/host.sh")),
+            ("system.sh", include_str!("tools/system.sh")),
+            ("program", &program),
+        ] {
+            fs::write(hosts.dir.join(name), text).expect("the work folder is writable");
         }
-        said
+        hosts.sh("
+            chmod +x programs/ssh system.sh
+            touch changes.log
+            mkdir tools
+            for tool in systemctl journalctl systemd-sysusers sudo dpkg; do ln -s ../system.sh tools/$tool; done
+        ");
+        let systems = (0..count).map(|host| {
+            let system = hosts.start(host, "unshare --mount sh ../../host.sh");
+            let init = hosts.home(host).join("init");
+            deadline::until("the host is up", secs(60), || init.exists().then_some(()));
+            system
+        });
+        println!("each host has its node.log in {}", hosts.dir.display());
+        Self {
+            counter: Counter::default(),
+            _systems: systems.collect(),
+            members: (0..members)
+                .map(|host| hosts.switch.address(host))
+                .collect(),
+            hosts,
+        }
+    }
+
+    /// Runs commands, and returns their output. `$hosts` are the members, and `package NAME MARK` makes
+    /// an archive of a program that differs from all others by its mark.
+    pub(in crate::hosts) fn run(&mut self, commands: &str) -> String {
+        let hosts = self.members.join(" ");
+        self.counter.run(
+            &self.hosts,
+            &format!("hosts='{hosts}'\n{PACKAGE}\n{commands}"),
+        )
     }
 
     /// Runs a block of the guide with these variables. `by_hand` stands for the step in its comment.
-    pub(super) fn follow(
+    pub(in crate::hosts) fn follow(
         &mut self,
         (heading, block): (&str, usize),
         variables: &str,
@@ -88,66 +95,36 @@ impl Site {
         let lines: Vec<_> = lines
             .map(|it| if it.starts_with('#') { by_hand } else { it })
             .collect();
-        self.run(&format!(
-            "{variables}\n{}",
-            lines.join("\n").replace("10.77.0.4", "$new")
-        ))
+        // These hosts cannot install a deb.
+        let commands = lines.join("\n").replace("10.77.0.4", "$new");
+        let commands = commands.replace(" --package chordite.deb", " $package");
+        let commands = commands.replace("chordite deploy", "chordite deploy --yes");
+        self.run(&format!("{variables}\n{commands}"))
     }
 
     /// Waits until the copies are in sync, and the client has got all counters.
-    pub(super) fn settle(&mut self) {
+    pub(in crate::hosts) fn settle(&mut self) {
         self.direct_client();
-        self.follow(("## Change a ring", 0), "", "");
+        self.run("for host in $hosts; do ssh $host chordite ready --level --wait 10m; done");
         self.direct_client();
-        self.wait_served();
+        self.counter.wait_served();
     }
 
     /// Gives the client the present URL and hosts.
-    pub(super) fn direct_client(&mut self) {
-        self.order(&self.members.join(" "));
+    pub(in crate::hosts) fn direct_client(&mut self) {
+        self.counter.direct(&self.hosts, &self.members);
     }
 
-    pub(super) fn pause_client(&mut self) {
-        self.order("");
-        self.wait_served();
-    }
-
-    /// Waits for a pass of the client that began after the latest order, and had no error.
-    fn wait_served(&mut self) {
-        let (client, line) = (
-            self.client.as_mut().expect("it has an order"),
-            format!("served {}", self.orders),
-        );
-        deadline::until(&format!("the client has {line}"), secs(180), || {
-            assert!(client.status().is_none(), "{}", client.stderr());
-            client.stdout().contains(&line).then_some(())
-        });
-    }
-
-    pub(super) fn client_log(&self) -> String {
-        self.client.iter().map(Process::stdout).collect()
-    }
-
-    fn order(&mut self, members: &str) {
-        self.orders += 1;
-        self.hosts.sh(&format!(
-            "echo '{} {} {members}' > next; mv next order",
-            self.orders, self.url
-        ));
-        self.client.get_or_insert_with(|| {
-            let pause_s = sweep("0.7", "0.1");
-            let command = format!("exec /usr/bin/python3 count.py {pause_s}");
-            self.hosts.shell(0, &self.hosts.dir, &command)
-        });
+    pub(in crate::hosts) fn pause_client(&mut self) {
+        self.counter.direct(&self.hosts, &[]);
+        self.counter.wait_served();
     }
 }
 
-/// Stands for systemd. The file `pid` exists while the node runs.
-const SERVICE: &str = "
-    while read -r line; do
-      setpriv --pdeathsig KILL chordite serve -c etc/chordite/node.ini --set data_dir=var/lib/chordite >> node.log 2>&1 &
-      echo $! > pid
-      wait $! || echo exit code $? >> node.log
-      rm pid
-    done <> start
-";
+const PACKAGE: &str = r#"
+package() {
+  mkdir -p tree/chordite/bin
+  echo "$2" | cat "$(cat program)" - > tree/chordite/bin/chordite
+  chmod +x tree/chordite/bin/chordite
+  tar -c -C tree chordite | gzip -1 > "$1"
+}"#;
