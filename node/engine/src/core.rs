@@ -114,6 +114,8 @@ pub struct Core {
     /// The buffer for the outcomes of the queries in this core's visits.
     visit_outcomes: Vec<u8>,
     counters: Counters,
+    /// `Counters` is released, and cannot get this field.
+    client_lookup_rpcs: u64,
     now: Now,
 }
 
@@ -214,6 +216,7 @@ impl Core {
             parcels_handled: vec![0; config.cores.into()],
             visit_outcomes: Vec::new(),
             counters: Counters::default(),
+            client_lookup_rpcs: 0,
             now: Now::default(),
             config,
         }
@@ -678,6 +681,13 @@ impl Core {
             mailbox_hops: self.outbox.mailed_requests,
             ..self.counters.plus(&machines)
         }
+    }
+
+    /// The part of [`Counters::lookup_rpcs`] that the lookups for requests have taken.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn client_lookup_rpcs(&self) -> u64 {
+        self.client_lookup_rpcs
     }
 
     /// The counts of leased and confirmed reads since this core started.

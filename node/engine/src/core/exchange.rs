@@ -315,6 +315,8 @@ impl Core {
                         Seeker::Trace(number) => self.operators.traces.handle_found(number, result),
                         Seeker::Scan(id) => self.scans.handle_found(id, result, now),
                         Seeker::Gateway(id) => {
+                            let rpcs = result.as_ref().map_or(0, |it| it.route.rpcs);
+                            self.client_lookup_rpcs += u64::from(rpcs);
                             self.steer_gateway(|it, cx| it.handle_found(id, result, cx));
                         }
                         Seeker::Ring(ticket) => {

@@ -183,6 +183,7 @@ pub(crate) struct CoreReport {
     pub(crate) peers_given_up: u64,
     /// By how much the core's timers were late in the last seconds.
     pub(crate) lateness: Duration,
+    pub(crate) client_lookup_rpcs: u64,
     /// The extra hops of lookups, and the round trips measured for proximity.
     pub(crate) hedges: u64,
     pub(crate) probes: u64,
@@ -289,6 +290,7 @@ impl CoreReport {
                 peers: Vec::from_iter(core.peers().states().map(|(it, state)| (it.clone(), state))),
                 peers_given_up: core.peers().given_up(),
                 lateness: core.peers().lateness(shell.last_turn()),
+                client_lookup_rpcs: core.client_lookup_rpcs(),
                 hedges: core.router().hedges(),
                 probes: core.ring().map_or(0, Ring::probes) + kademlia.map_or(0, Kademlia::probes),
                 kademlia: kademlia.map(Kademlia::counts).unwrap_or_default(),

@@ -165,7 +165,7 @@ fn fill(client: &mut Connection) {
 
 const REFUSES: &str = "ChorditeMemoryRefusesWrites";
 const NEARLY_FULL: &str = "ChorditeMemoryNearlyFull";
-const HOPS: &str = "Hops of a request";
+const HOPS: &str = "Hops of a lookup";
 
 #[test]
 #[ignore = "long: Prometheus waits before an alarm fires"]
@@ -190,22 +190,23 @@ fn the_panels_are_finite_and_show_the_hops_of_clients() {
     ring.expect_alarms(&[]);
     assert!(ring.panel(HOPS).is_empty(), "an idle ring has no hops");
 
-    let said = ring.hosts.sh(
-        "chordite ca issue chordite-ring/ca --advertise ops:1 --role client --out ops >&2
-        for key in $(seq 50); do
-          chordite put $key value --identity ops --node 10.77.0.1:7501
-          chordite get $key --identity ops --node 10.77.0.1:7501 2>&1
-        done",
-    );
-    let before_hops = said.match_indices(" hop").map(|(at, _)| &said[at - 1..at]);
-    let hops = Vec::from_iter(before_hops.map(|it| it.parse::<f64>().unwrap()));
+    let said = ring
+        .hosts
+        .sh("export CHORDITE_PASSWORD=$(cat chordite-ring/password)
+        for key in $(seq 100); do chordite lookup $key; done");
+    let hops = said
+        .lines()
+        .filter_map(|it| it.strip_prefix("hops")?.split_whitespace().next());
+    let hops = Vec::from_iter(hops.map(|it| it.parse::<f64>().unwrap()));
     let mean = hops.iter().sum::<f64>() / 100.0;
-    assert!(hops.len() == 100 && mean > 0.0 && mean < 1.0, "{said}");
+    assert!(hops.len() == 100 && mean > 0.0, "{said}");
     // A rate is an estimate, which becomes exact as Prometheus collects samples.
     let is_equal = deadline::slowly(secs(120), || {
         ring.panel(HOPS).pop().filter(|it| (it - mean).abs() < 0.01)
     });
     assert!(is_equal.is_some(), "{:?} is not {mean}", ring.panel(HOPS));
+    ring.hosts.sh("export CHORDITE_PASSWORD=$(cat chordite-ring/password); chordite put fruit apple; chordite get fruit");
+    ring.wait_for("sum(rate(chordite_request_duration_seconds_count{operation='read'}[10m])) > 0");
     ring.expect_alarms(&[]);
     for (title, values) in ring.panels() {
         assert!(!values.is_empty(), "{title} shows nothing");
