@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
 /// A process of this host, by its folder in `/proc`.
 pub(crate) struct Process(PathBuf);
@@ -14,6 +14,10 @@ pub(crate) struct Process(PathBuf);
 impl Process {
     pub(crate) fn with_id(pid: u32) -> Self {
         Self(format!("/proc/{pid}").into())
+    }
+
+    pub(crate) fn id(&self) -> impl fmt::Display {
+        self.0.file_name().unwrap_or_default().display()
     }
 
     pub(crate) fn listening_at(address: SocketAddr) -> Option<Self> {

@@ -21,7 +21,7 @@ use files::exit::Exit;
 
 use self::consent::Consent;
 use self::package::Package;
-use self::plan::{Action, Step, Survey};
+use self::plan::{Step, Survey};
 use self::rollout::Rollout;
 use self::survey::Site;
 use self::wanted::Wanted;
@@ -51,7 +51,7 @@ pub(crate) struct Deploy {
     /// Agree to all questions, such as that before a host is removed
     #[arg(short, long)]
     yes: bool,
-    /// Give up if the ring is not ready for the next step after this time
+    /// Give up if the ring is not ready for the next step after this time. A retirement may take longer
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration::parse)]
     wait: Duration,
 }
@@ -72,7 +72,7 @@ impl Deploy {
             return Ok(Exit::Ok);
         }
         ask(&steps, &mut consent).map_err(unchanged)?;
-        self.roll_out(&mut site, &mut consent, &survey, &steps)
+        self.roll_out(&mut site, &mut consent, survey, steps)
             .map_err(resumable)?;
         print::text(&format!(
             "\nThe ring has {hosts}, and its replicas are in sync.\n{}\n",
@@ -85,30 +85,28 @@ impl Deploy {
         &self,
         site: &mut Site<'_>,
         consent: &mut Consent,
-        survey: &Survey,
-        steps: &[Step],
+        mut survey: Survey,
+        mut steps: Vec<Step>,
     ) -> Result<(), Failure> {
-        let mut rollout = Rollout {
-            site,
-            consent,
-            members: survey.members(),
-            patience: self.wait,
-        };
-        take(steps, &mut rollout)?;
-        // Only a ring that runs can tell which hosts it misses.
-        if survey.ring.members.is_empty() {
-            let mut steps = rollout.site.survey()?.steps();
-            steps.retain(|it| it.action != Action::AwaitStart);
+        loop {
+            let mut rollout = Rollout {
+                site,
+                consent,
+                members: survey.members(),
+                patience: self.wait,
+            };
+            let is_done = take(&steps, &mut rollout)?;
+            // Only a ring that runs can tell which hosts it misses.
+            if is_done && !survey.ring.members.is_empty() {
+                return rollout.await_replicas();
+            }
+            survey = site.survey()?;
+            steps = survey.steps();
             if !steps.is_empty() {
-                print::text(&show(&steps))?;
-                ask(&steps, rollout.consent)?;
-                take(&steps, &mut rollout)?;
+                print::text(&format!("The ring has changed. {}", show(&steps)))?;
+                ask(&steps, consent)?;
             }
         }
-        // An earlier run may have started a host that is still joining.
-        let hosts = survey.hosts.iter().map(|it| it.name.host().to_owned());
-        rollout.members.extend(hosts);
-        rollout.await_replicas()
     }
 }
 
@@ -125,12 +123,16 @@ fn ask(steps: &[Step], consent: &mut Consent) -> Result<(), Failure> {
     questions.try_for_each(|it| consent.ask(&it))
 }
 
-fn take(steps: &[Step], rollout: &mut Rollout<'_, '_>) -> Result<(), Failure> {
+/// Returns false if the plan is out of date, and its next step would stop a host that serves.
+fn take(steps: &[Step], rollout: &mut Rollout<'_, '_>) -> Result<bool, Failure> {
     for (index, step) in steps.iter().enumerate() {
+        if step.stops_outsider() && rollout.site.remote(&step.host).has_joined()? {
+            return Ok(false);
+        }
         print::text(&format!("[{}/{}] {step}\n", index + 1, steps.len()))?;
         rollout.take(step)?;
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Adds the next step. A reader of the output that has gone also ends the run, which is no success.

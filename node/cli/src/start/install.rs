@@ -80,7 +80,11 @@ impl Install {
         let said = admin.post("/reload").map_err(|it| it.and(&stale))?;
         print::text(&said)?;
         report(&admin)?;
-        print::text(&restart_advice(&said, &credentials))?;
+        let advice = restart_advice(&said, &credentials);
+        if !advice.is_empty() {
+            service::note_restart_due(&node)?;
+        }
+        print::text(&advice)?;
         Ok(Exit::Ok)
     }
 

@@ -153,7 +153,7 @@ fn a_kill_at_each_step_leaves_the_ring_serving_and_the_next_run_goes_on() {
         for step in [
             "1: replace",
             "2: replace",
-            "4: install the bundle, and join",
+            "4: wait until it has its copies",
             "3: leave",
         ] {
             assert!(steps.iter().any(|it| it.contains(step)), "{steps:?}");
@@ -241,7 +241,6 @@ fn a_small_ring_asks_a_stopped_one_starts_and_an_emptied_one_is_not_founded() {
         chordite init --update --set shards=1
         scp -r chordite-ring/10.77.0.1 root@10.77.0.1:
         ssh 10.77.0.1 chordite install 10.77.0.1
-        chordite init --update --set log_level=warn
         chordite deploy --yes | grep '10.77.0.1: *a restart is needed for shards'
         for host in $hosts; do ssh $host chordite status | grep -x 'cores  *1'; done
 

@@ -266,11 +266,13 @@ fn change_addresses(site: &mut Site, new: &[String]) {
           for part in etc/chordite var/lib/chordite enabled; do mv hosts/$old/$part hosts/$1/$part; done
           shift
         done";
-    site.follow(
-        ("### All addresses at once", 0),
-        &format!("new_hosts='{}'", new.join(" ")),
-        moved,
-    );
+    for block in 0..2 {
+        site.follow(
+            ("### Change all addresses at once", block),
+            &format!("new_hosts='{}'", new.join(" ")),
+            moved,
+        );
+    }
     site.run("rm -r saved.* moved.backup");
     site.members = new.to_vec();
 }

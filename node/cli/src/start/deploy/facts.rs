@@ -72,7 +72,7 @@ impl View {
     }
 
     /// The ring that several nodes describe. A node that is cut off sees a smaller one, and so does
-    /// not count. Among equal parts nobody can tell which one serves, so all of them count.
+    /// not count. Any of several equal parts may be serving, so all of them count.
     pub(super) fn merged(views: &[Self]) -> Self {
         let most = views.iter().map(|it| it.members.len()).max();
         let mut ring = Self::default();

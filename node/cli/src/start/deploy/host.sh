@@ -81,7 +81,8 @@ do_facts() {
   fact runs pid
   fact is_outdated is_outdated
   fact is_enabled systemctl is-enabled chordite.service
-  fact is_unapplied test -e $state/unapplied
+  fact is_unapplied test -e $state/unapplied -o -e "/run/chordite-restart-$(pid)"
+  fact is_leaving test -e "$state/leaving-$(pid)"
   fact is_new test -e $state/new
   for file in node.ini key.pem cert.pem ca.pem password; do
     fact $file cat /etc/chordite/$file
@@ -123,8 +124,14 @@ do_check() {
   "$checker" serve --check -c $bundle/node.ini
 }
 
+# An update starts the new program before the host has its new bundle.
+do_check_installed() {
+  "$(staged_program)" serve --check -c /etc/chordite/node.ini
+}
+
 do_stop() {
-  ! pid >/dev/null || systemctl stop chordite.service || return 7
+  # A node that keeps failing has no process id most of the time.
+  if [ -e $own_unit ] || has_deb; then quietly systemctl stop chordite.service; fi
 }
 
 do_install_deb() {
@@ -192,10 +199,16 @@ do_chordite() {
 
 # The unit is disabled first, because no later run looks at a host that has left the ring.
 do_retire() {
-  systemctl disable chordite.service >/dev/null 2>&1
+  quietly systemctl disable chordite.service || return
+  # The node of an interrupted run may have ended since this one has looked at it.
+  leaving=$state/leaving-$(pid) || return 0
+  touch "$leaving"
   "$(program)" leave --limit 24h --node "$1" && do_disable && return
   code=$?
-  ! "$(program)" ready --node "$1" >/dev/null || systemctl enable chordite.service >/dev/null 2>&1
+  if "$(program)" ready --node "$1" >/dev/null; then
+    rm "$leaving"
+    quietly systemctl enable chordite.service
+  fi
   return $code
 }
 
@@ -234,7 +247,9 @@ serve() {
 # refused. `serve` holds the second one until its last action has ended, for which the next run waits.
 main() {
   (umask 077 && mkdir -p $state) && exec 7<&0 8>>$state/connection 9>>$state/actions || exit
-  flock -w 3 8 || { end 1; exit; }
+  command -v flock >/dev/null || { end 7; exit; }
+  # The connection of a killed run takes a moment to end.
+  flock -n 8 || { sleep 2 && flock -n 8; } || { end 1; exit; }
   cat <&7 9>&- | { exec 8>&-; serve; } &
   exec 8>&- 9>&-
   wait

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use files::ca::{CA_CERT_FILE, CERT_FILE};
 use proto::peer::NodeName;
 
 use super::facts::View;
+use crate::failure::Failure;
 
 pub(super) struct Survey {
     /// The hosts of the folder.
@@ -57,6 +59,10 @@ pub(super) struct Leaver {
     pub(super) name: Option<NodeName>,
     /// A revoked host is never contacted. The others expel it.
     pub(super) is_revoked: bool,
+    /// The reason why the survey has not looked at it.
+    pub(super) unreached: Option<Failure>,
+    /// Whether an earlier run has told its node to leave.
+    pub(super) is_leaving: bool,
     /// Whether its node runs, or would start at the next boot.
     pub(super) is_active: bool,
     /// Whether it may have been in a ring.
@@ -76,13 +82,13 @@ pub(super) enum Action {
     Start,
     /// Waits until a started host is ready. Hosts that need each other are all started first.
     AwaitStart,
-    /// Like `Start`, and waits for the replicas.
-    Add,
+    /// Waits until a started host has joined a running ring, and has its copies.
+    AwaitJoin,
     /// The check applies if the node finds that it needs a restart after all.
     Reload(Vec<&'static str>, Check),
     Restart(Vec<&'static str>, Check),
-    /// Like `Reload`, but the ring cannot settle before all hosts refuse the revoked one.
-    Revoke,
+    /// Like `Reload`, without waiting for a ring that cannot settle before all hosts have their certificates.
+    Certify,
     Found,
     Retire(Check),
     Disable,
@@ -121,7 +127,7 @@ impl Survey {
             outside.into_iter().partition(|it| self.comes_first(it));
         let mut steps = Vec::new();
 
-        self.expel(&inside, &mut steps);
+        self.certify(&inside, &down, &mut steps);
         // No node may stop while another one is down, so mending comes first.
         self.mend(&down, &mut steps);
         let mut size = self.members().len() + down.len();
@@ -131,18 +137,21 @@ impl Survey {
         steps.extend(added.iter().filter_map(|it| it.update(Check::None)));
 
         // Each added host makes the later restarts and removals safer.
-        steps.extend(
-            added
-                .iter()
-                .filter(|it| it.needs_start())
-                .map(|it| it.step(Action::Add)),
-        );
+        for host in &added {
+            steps.extend(host.needs_start().then(|| host.step(Action::Start)));
+            steps.push(host.step(Action::AwaitJoin));
+        }
         size += added.len();
 
         // A retirement may need the new settings of the others, such as more memory.
         steps.extend(inside.iter().filter_map(|it| it.apply(self.check(size))));
         for leaver in self.leavers.iter().filter(|it| self.is_member(it)) {
-            steps.push(leaver.step(Action::Retire(self.check(size))));
+            let check = if leaver.is_leaving {
+                Check::None
+            } else {
+                self.check(size)
+            };
+            steps.push(leaver.step(Action::Retire(check)));
             size -= 1;
         }
         steps
@@ -154,12 +163,19 @@ impl Survey {
         self.ring.members.is_empty() || !host.is_new || self.ring.lists(&host.name) || is_replacing
     }
 
-    /// A revoked host that is still a member must lose its links before anything else happens.
-    fn expel(&self, inside: &[&Host], steps: &mut Vec<Step>) {
+    /// New certificates come first if a revoked host must lose its links, or if a host that is down may
+    /// refuse the old ones.
+    fn certify(&self, inside: &[&Host], down: &[&Host], steps: &mut Vec<Step>) {
         let mut revoked = self.leavers.iter().filter(|it| it.is_revoked);
-        if revoked.any(|it| self.gone_name(it).is_some()) {
-            let unaware = inside.iter().filter(|it| it.needs_bundle());
-            steps.extend(unaware.map(|it| it.step(Action::Revoke)));
+        let is_expelling = revoked.any(|it| self.gone_name(it).is_some());
+        for host in inside {
+            let has_new = [CERT_FILE, CA_CERT_FILE]
+                .iter()
+                .any(|it| host.difference.changed.contains(it));
+            let is_awaited = has_new && !down.is_empty() && host.program == Program::Current;
+            if is_awaited || is_expelling && host.needs_bundle() {
+                steps.push(host.step(Action::Certify));
+            }
         }
     }
 
@@ -171,7 +187,7 @@ impl Survey {
             steps.push(self.hosts[0].step(Action::Found));
         }
         steps.extend(down.iter().map(|it| it.step(Action::AwaitStart)));
-        // Without a running ring, nobody can tell whether it still needs a removed host.
+        // Without a running ring, the survey cannot tell whether a removed host is still needed.
         if self.ring.members.is_empty() {
             return;
         }
@@ -262,6 +278,14 @@ impl Leaver {
 }
 
 impl Step {
+    /// Whether the step stops a node without a check, because the survey has found it outside the ring.
+    pub(super) const fn stops_outsider(&self) -> bool {
+        matches!(
+            self.action,
+            Action::Update(_, Check::None) | Action::Start | Action::Disable
+        )
+    }
+
     /// The question to which the operator must agree before the run begins.
     pub(super) fn question(&self) -> Option<String> {
         let host = &self.host;
@@ -305,10 +329,10 @@ impl fmt::Display for Step {
             Action::Update(..) => "restart with the installed program".into(),
             Action::Start => "install the bundle, and start".into(),
             Action::AwaitStart => "wait until it is ready".into(),
-            Action::Add => "install the bundle, and join the ring".into(),
+            Action::AwaitJoin => "wait until it has its copies".into(),
             Action::Reload(changed, _) => format!("{}, and reload", bundle(changed)),
             Action::Restart(changed, _) => format!("{}, and restart", bundle(changed)),
-            Action::Revoke => "install the revocation, and reload".into(),
+            Action::Certify => "install the certificates, and reload".into(),
             Action::Found => "found the ring".into(),
             Action::Retire(_) => "leave the ring, and disable the service".into(),
             Action::Disable => "stop and disable the service".into(),
@@ -340,6 +364,8 @@ mod tests {
             host: letter.into(),
             name: Some(name(letter)),
             is_revoked: false,
+            unreached: None,
+            is_leaving: false,
             is_active: ring.members.contains(&name(letter)),
             has_served: true,
         };
@@ -387,7 +413,7 @@ mod tests {
     fn down_hosts_come_first_then_programs_then_additions_then_bundles_then_removals() {
         assert_eq!(
             outline(&with_everything_new(survey("abce", "d", view("abd", "c")))),
-            "Update c, Start c, AwaitStart c, Update a!, Update b!, Update e, Add e, Restart a!, \
+            "Update c, Start c, AwaitStart c, Update a!, Update b!, Update e, Start e, AwaitJoin e, Restart a!, \
              Restart b!, Retire d!?"
         );
     }
@@ -413,7 +439,24 @@ mod tests {
         }
         assert_eq!(
             outline(&survey),
-            "Revoke b, Revoke c, Forget d?, Reload b!, Reload c!"
+            "Certify b, Certify c, Forget d?, Reload b!, Reload c!"
+        );
+    }
+
+    #[test]
+    fn no_host_is_retired_before_the_one_that_an_earlier_run_has_started_has_joined() {
+        let mut survey = survey("abd", "c", view("abc", ""));
+        survey.hosts[2].runs = true;
+        assert_eq!(outline(&survey), "AwaitJoin d, Retire c!?");
+    }
+
+    #[test]
+    fn renewed_certificates_come_before_the_start_of_a_host_that_refuses_the_old_ones() {
+        let mut survey = survey("abc", "", view("ab", "c"));
+        survey.hosts[0].difference.changed.push("cert.pem");
+        assert_eq!(
+            outline(&survey),
+            "Certify a, Start c, AwaitStart c, Reload a!"
         );
     }
 
@@ -421,7 +464,7 @@ mod tests {
     fn a_ring_that_cannot_spare_a_host_restarts_after_a_question() {
         assert_eq!(
             outline(&with_everything_new(survey("abc", "", view("ab", "")))),
-            "Update a?, Update b?, Update c, Add c, Restart a!, Restart b!"
+            "Update a?, Update b?, Update c, Start c, AwaitJoin c, Restart a!, Restart b!"
         );
         let mut few_copies = survey("abc", "", view("abc", ""));
         few_copies.can_spare_host = false;

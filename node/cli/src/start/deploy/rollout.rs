@@ -35,14 +35,13 @@ impl Rollout<'_, '_> {
             Action::Update(_, check) => self.update(host, *check),
             Action::Start => self.restart(host),
             Action::AwaitStart => self.await_start(host),
-            Action::Add => {
-                self.restart(host)?;
+            Action::AwaitJoin => {
                 self.members.insert(host.clone());
                 self.await_replicas()
             }
             Action::Reload(_, check) => self.reload(host, *check),
             Action::Restart(_, check) => self.restart_member(host, *check),
-            Action::Revoke => self.act(host, "reload", "cannot apply the bundle"),
+            Action::Certify => self.act(host, "reload", "cannot apply the bundle"),
             Action::Found => self.found(host),
             Action::Retire(check) => self.retire(host, *check),
             Action::Disable => self.act(host, "disable", "cannot disable its service"),
@@ -172,7 +171,8 @@ impl Rollout<'_, '_> {
         self.await_replicas()
     }
 
-    /// The ring may not have given up the host yet, or may have replaced it meanwhile.
+    /// `chordite forget` refuses a host that does not count as down. So it is repeated until the ring
+    /// has noticed the loss, and is not needed once the ring has replaced the host by itself.
     fn forget(&mut self, name: &NodeName) -> Result<(), Failure> {
         let host = self.members.first().expect("a ring runs").clone();
         self.wait(&format!("the ring to give up {name}"), |rollout| {
@@ -199,7 +199,9 @@ impl Rollout<'_, '_> {
             }),
         };
         allowed.map_err(|it| match it.exit {
-            Exit::Usage => it.and("update such an old program by hand, as UPGRADING.md says"),
+            Exit::Usage if it.message.contains("--to-stop") => {
+                it.and("update such an old program by hand, as docs/UPGRADING.md says")
+            }
             _ => it.and(&format!("{host} has not been stopped")),
         })
     }

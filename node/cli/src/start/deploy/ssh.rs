@@ -48,6 +48,10 @@ impl Session {
         let greeting = session.exchange(&mut SCRIPT.as_bytes(), &mut tell_wait);
         match greeting.map(|it| it.exit) {
             Ok(Exit::Ok) => Ok(session),
+            Ok(Exit::Bug) => Err(Failure::new(
+                Exit::Bug,
+                format!("{host}: it has no flock: install util-linux"),
+            )),
             Ok(_) => Err(Failure::usage(format!(
                 "{host}: another `chordite deploy` is at work there; wait until it has ended. If its \
                  machine is gone, end its ssh session on this host"
@@ -82,7 +86,7 @@ impl Session {
     /// Like [`Self::ask`], and shows the action's output while it runs.
     pub(super) fn watch(&mut self, words: &[&str]) -> Result<Reply, Failure> {
         let host = self.host.clone();
-        // The step goes on if nobody reads its progress.
+        // The step goes on even if standard output is closed.
         let mut show = |line: &str| drop(print::text(&format!("{host}:   {line}\n")));
         self.request(words, &mut io::empty(), &mut show)
     }
@@ -147,10 +151,7 @@ impl Session {
             .wait()
             .is_ok_and(|it| it.code() == Some(SSH_FAILED))
         {
-            format!(
-                "make `ssh {login}` work, or name another user with --user. If the host is gone \
-                 for good, run `chordite init --remove {host}`"
-            )
+            format!("make `ssh {login}` work, or name another user with --user")
         } else {
             "log in as root or as a user for whom sudo needs no password (--user)".into()
         };

@@ -34,6 +34,8 @@ pub(super) struct Remote {
     /// The version of the program that the host has received, and has yet to install.
     pub(super) staged: Option<String>,
     has_bundle: bool,
+    /// The number of members that its node has shown to the survey.
+    members_seen: usize,
 }
 
 /// One look at a host.
@@ -67,7 +69,13 @@ impl<'a> Site<'a> {
         let wanted = self.wanted;
         // All hosts are locked before the slow copies begin, and the looks come last to be fresh.
         for bundle in &wanted.bundles {
-            self.connect(bundle.name.host())?;
+            let host = bundle.name.host();
+            self.connect(host).map_err(|it| match it.exit {
+                Exit::Network => it.and(&format!(
+                    "if the host is gone for good, run `chordite init --remove {host}`"
+                )),
+                _ => it,
+            })?;
         }
         for bundle in &wanted.bundles {
             self.prepare(bundle)?;
@@ -90,7 +98,7 @@ impl<'a> Site<'a> {
         let running = looks.iter().find_map(|it| it.config.as_ref());
         Ok(Survey {
             hosts,
-            leavers: leavers.into_iter().map(|(it, _)| it).collect(),
+            leavers,
             ring,
             can_spare_host: can_spare_host(running.unwrap_or(config)),
             needs_founder: wanted
@@ -107,6 +115,7 @@ impl<'a> Site<'a> {
                 admin: admin_of(&Config::defaults()),
                 staged: None,
                 has_bundle: false,
+                members_seen: 0,
             }));
         }
         self.remotes[host].as_ref().map(drop).map_err(Clone::clone)
@@ -123,7 +132,7 @@ impl<'a> Site<'a> {
         let facts = remote.facts(host)?;
         if !facts.has("has_systemd") {
             let why = format!("{host}: systemd does not run there");
-            return Err(Failure::usage(why).and("see \"Without systemd\" in INSTALLING.md"));
+            return Err(Failure::usage(why).and("see docs/INSTALLING.md#without-systemd"));
         }
         if bundle.has_rival(&facts) {
             return Err(Failure::usage(format!(
@@ -147,6 +156,11 @@ impl<'a> Site<'a> {
                 let remedy = "correct the bundle, or update an older program with --package";
                 Failure::new(it.exit, message).and(remedy)
             })?;
+        if remote.staged.is_some() && facts.has("runs") {
+            let checked = remote.session.ask(&["check_installed"])?;
+            let checked = checked.or_fail(host, "the new program refuses the installed bundle");
+            checked.map_err(|it| it.and("deploy without --package first"))?;
+        }
         remote.has_bundle = true;
         Ok(())
     }
@@ -171,6 +185,7 @@ impl<'a> Site<'a> {
                 }
             };
         }
+        remote.members_seen = view.members.len();
         Ok(Look {
             facts,
             config,
@@ -179,13 +194,8 @@ impl<'a> Site<'a> {
     }
 
     /// Looks at the removed hosts that the ring or its hosts still know, and adds their views. The
-    /// names of the others may belong to strangers by now. Each comes with the reason why it has
-    /// not been reached.
-    fn leavers(
-        &mut self,
-        looks: &[Look],
-        views: &mut Vec<View>,
-    ) -> Result<Vec<(Leaver, Option<Failure>)>, Failure> {
+    /// names of the others may belong to strangers by now.
+    fn leavers(&mut self, looks: &[Look], views: &mut Vec<View>) -> Result<Vec<Leaver>, Failure> {
         let ring = View::merged(views);
         let listed = looks.iter().flat_map(|it| &it.config);
         let known = Vec::from_iter(ring.hosts().chain(listed.flat_map(|it| &it.bootstrapper)));
@@ -203,11 +213,13 @@ impl<'a> Site<'a> {
                 host: removed.host.clone(),
                 name: name.copied().or(own.map(|it| &it.advertise)).cloned(),
                 is_revoked: removed.is_revoked,
+                unreached: look.as_ref().err().cloned(),
+                is_leaving: has("is_leaving"),
                 is_active: has("runs") || has("is_enabled"),
                 has_served: !look.as_ref().is_ok_and(|it| is_new(&it.facts)),
             };
             views.extend(look.as_ref().map(|it| it.view.clone()));
-            leavers.push((leaver, look.err()));
+            leavers.push(leaver);
         }
         Ok(leavers)
     }
@@ -234,21 +246,14 @@ impl<'a> Site<'a> {
     }
 
     /// Every host of the ring must be in the folder, or recorded as removed.
-    fn check_hosts(
-        &self,
-        ring: &View,
-        leavers: &[(Leaver, Option<Failure>)],
-    ) -> Result<(), Failure> {
+    fn check_hosts(&self, ring: &View, leavers: &[Leaver]) -> Result<(), Failure> {
         let (dir, bundles) = (self.wanted.dir.display(), &self.wanted.bundles);
         for name in ring.hosts() {
             if bundles.iter().any(|it| it.name == *name) {
                 continue;
             }
             let host = name.host();
-            match leavers
-                .iter()
-                .find(|(it, _)| it.name.as_ref() == Some(name))
-            {
+            match leavers.iter().find(|it| it.name.as_ref() == Some(name)) {
                 None => {
                     return Err(Failure::usage(format!(
                         "{name} belongs to the ring, but {dir} has neither its bundle nor a record of its \
@@ -256,7 +261,11 @@ impl<'a> Site<'a> {
                          the host by hand, run `chordite leave` there, or `chordite forget {host}` if it is dead"
                     )));
                 }
-                Some((it, Some(failure))) if !it.is_revoked && ring.members.contains(name) => {
+                Some(Leaver {
+                    unreached: Some(failure),
+                    is_revoked: false,
+                    ..
+                }) if ring.members.contains(name) => {
                     let effect = "its node still serves in the ring, and can leave only from there";
                     return Err(failure.clone().and(effect));
                 }
@@ -295,7 +304,7 @@ impl<'a> Site<'a> {
                 return Err(Failure::usage(format!(
                     "{host} runs with {key} = {old}, and the bundles have {new}: all hosts must change this \
                      setting together. When `chordite ready --level` succeeds, run `systemctl stop chordite` \
-                     on every host, and then deploy again; see \"Change a setting\" in INSTALLING.md"
+                     on every host, and then deploy again; see docs/INSTALLING.md#change-a-setting"
                 )));
             }
         }
@@ -330,6 +339,12 @@ impl Remote {
     fn facts(&mut self, host: &str) -> Result<Facts, Failure> {
         let reply = self.session.ask(&["facts"])?;
         Ok(Facts::parse(&reply.or_fail(host, "cannot look at it")?))
+    }
+
+    /// Whether its node has joined a ring since the survey, and so may serve clients now.
+    pub(super) fn has_joined(&mut self) -> Result<bool, Failure> {
+        let view = View::ask(&mut self.session, &self.admin)?;
+        Ok(view.is_ok_and(|it| it.members.len() > self.members_seen))
     }
 
     /// Whether the node says that it serves no key, as it does while it starts.

@@ -32,6 +32,12 @@ pub(super) fn process() -> Option<Process> {
         .map(Process::with_id)
 }
 
+/// Tells `chordite deploy` that this process does not use all of the installed files.
+pub(super) fn note_restart_due(node: &Process) -> Result<(), Failure> {
+    let file = format!("/run/chordite-restart-{}", node.id());
+    bundle::write(Path::new(&file), "", PUBLIC)
+}
+
 /// Whether a path passes a check of `test`, such as `-r`, for the service's user.
 pub(super) fn user_passes(check: &str, path: &Path) -> Result<bool, Failure> {
     let user = ["--reuid=chordite", "--regid=chordite", "--init-groups"];

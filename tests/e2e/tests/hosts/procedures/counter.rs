@@ -68,7 +68,7 @@ impl Counter {
 const TELL_PROGRESS: &str = r#"
 chordite() {
   [ "$1" = deploy ] || { command chordite "$@"; return; }
-  status=$(mktemp status.XXXX)
+  status=$(mktemp -p .)
   { code=0; command chordite "$@" || code=$?; echo $code > $status; } | tee -a progress
   echo '[ended]' >> progress
   return $(cat $status; rm $status)

@@ -88,7 +88,10 @@ impl Site {
         variables: &str,
         by_hand: &str,
     ) -> String {
-        let block = &blocks(&document("docs/INSTALLING.md"), heading)[block];
+        let guide = ["docs/INSTALLING.md", "docs/OPERATING.md"]
+            .map(document)
+            .concat();
+        let block = &blocks(&guide, heading)[block];
         let lines = block
             .lines()
             .filter(|it| !it.starts_with("hosts=") && !it.starts_with("old="));
