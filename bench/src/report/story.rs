@@ -1,5 +1,5 @@
 //! Writes `results/README.md`, which sums up all stored results: the comparison with Valkey, a table
-//! with one row for each bound, missed ones first, and a plot of how far each is from its figure.
+//! with one row for each other bound, missed ones first, and a plot of how far each is from its figure.
 //!
 //! The latest figure of each goal is compared with the bound that its scenario has today.
 
@@ -22,6 +22,8 @@ struct Tale {
     name: String,
     bound: Bound,
     latest: Told,
+    /// Whether the comparison with Valkey already shows the figure.
+    is_beside_valkey: bool,
 }
 
 struct Told {
@@ -82,6 +84,7 @@ fn tales(runs: &[(String, ResultFile)]) -> Result<Vec<Tale>> {
                 scenario: scenario.clone(),
                 bound: goal.bound()?,
                 latest: latest(runs, &scenario, &goal)?,
+                is_beside_valkey: is_beside_valkey(&scenario, &goal),
                 name: goal.name,
             })
         }));
@@ -106,20 +109,29 @@ fn latest(runs: &[(String, ResultFile)], scenario: &str, goal: &Goal) -> Option<
     })
 }
 
-/// The section with the deployed ring's ratios to Valkey, in the order of their scenario.
+/// The section with the deployed ring's ratios to Valkey and their bounds, in the order of their scenario.
 fn beside_valkey(runs: &[(String, ResultFile)]) -> Result<String> {
     let (scenario, _) = run::load_scenario(DEPLOYED)?;
-    let mut table = Table::new(&["load", "Chordite over Valkey", "build", "run"]);
+    let mut table = Table::new(&[
+        "load",
+        "Chordite over Valkey",
+        "bound",
+        "verdict",
+        "build",
+        "run",
+    ]);
     for goal in scenario.goal {
-        if goal
-            .over
-            .as_ref()
-            .is_some_and(|it| it.subject.starts_with(VALKEY))
+        if is_beside_valkey(DEPLOYED, &goal)
             && let Some(told) = latest(runs, DEPLOYED, &goal)
         {
+            let (bound, unit) = (goal.bound(), Unit::readable(&told.unit, told.value));
             table.row([
                 goal.name,
                 figure(told.value),
+                bound.map(|it| unit.bound(it)).unwrap_or_default(),
+                bound
+                    .map(|it| it.judge(told.value).to_string())
+                    .unwrap_or_default(),
                 told.build.clone(),
                 told.link(),
             ]);
@@ -127,8 +139,16 @@ fn beside_valkey(runs: &[(String, ResultFile)]) -> Result<String> {
     }
     Ok(match table.is_empty() {
         true => String::new(),
-        false => format!("## Beside Valkey\n\n{}\n\n{table}\n", scenario.about),
+        false => format!(
+            "## Beside Valkey\n\n{}\n\nEach verdict is on the [bound](#bounds), not on the aim.\n\n{table}\n",
+            scenario.about
+        ),
     })
+}
+
+fn is_beside_valkey(scenario: &str, goal: &Goal) -> bool {
+    let over = goal.over.as_ref();
+    scenario == DEPLOYED && over.is_some_and(|it| it.subject.starts_with(VALKEY))
 }
 
 impl Told {
@@ -155,9 +175,9 @@ impl Tale {
 
 fn page(opening: &str, tales: &[Tale]) -> String {
     let mut table = Table::new(&[
-        "goal", "scenario", "wanted", "latest", "verdict", "build", "run",
+        "figure", "scenario", "bound", "latest", "verdict", "build", "run",
     ]);
-    for tale in tales {
+    for tale in tales.iter().filter(|it| !it.is_beside_valkey) {
         let (wanted, latest) = tale.wanted_and_latest();
         table.row([
             tale.name.clone(),
@@ -173,17 +193,16 @@ fn page(opening: &str, tales: &[Tale]) -> String {
         .iter()
         .filter(|it| it.verdict() != Verdict::Met)
         .collect();
-    let worst = missed.first().map_or_else(
-        || "Every goal is met.".to_owned(),
-        |tale| {
-            let (name, distance) = (&tale.name, figure(tale.distance()));
-            format!("The largest miss is {distance} times its bound: {name}.")
-        },
-    );
+    let worst = missed.first().map_or_else(String::new, |tale| {
+        let (name, distance) = (&tale.name, figure(tale.distance()));
+        format!(" The largest miss is {distance} times its bound: {name}.")
+    });
     let (met, all) = (tales.len() - missed.len(), tales.len());
     format!(
-        "# Results\n\n{opening}## Bounds\n\n{table}\n![How far each goal is from its bound]({PLOT})\n\n\
-         {met} of {all} goals are met. {worst}\n\n{GUIDE}",
+        "# Results\n\n{opening}## Bounds\n\n\
+         A bound guards against a regression. It is not an aim: a figure can meet its bound and miss the aim in its name.\n\
+         {met} of {all} bounds are met, counting those [beside Valkey](#beside-valkey).{worst}\n\n\
+         {table}\n![How far each figure is from its bound]({PLOT})\n\n{GUIDE}",
     )
 }
 
@@ -212,6 +231,7 @@ mod tests {
             name: "GET".into(),
             bound,
             latest,
+            is_beside_valkey: false,
         }
     }
 
@@ -223,10 +243,22 @@ mod tests {
         assert!((met.distance() - 0.5).abs() < 1e-9);
         let text = page("", &[missed, met]);
         assert!(
-            text.contains("1 of 2 goals are met. The largest miss is 1.50 times"),
+            text.contains("1 of 2 bounds are met")
+                && text.contains("The largest miss is 1.50 times"),
             "{text}"
         );
         assert_eq!(tale(Bound::AtMost(0.0), 0.0).distance(), 0.0);
+    }
+
+    #[test]
+    fn a_ratio_to_valkey_counts_but_gets_no_second_row() {
+        let mut ratio = tale(Bound::AtLeast(1.0), 2.0);
+        ratio.is_beside_valkey = true;
+        let text = page("", &[ratio]);
+        assert!(
+            text.contains("1 of 1 bounds") && !text.contains("GET"),
+            "{text}"
+        );
     }
 
     #[test]
