@@ -40,12 +40,12 @@ fn render_hosts(members: &[RingMember]) -> String {
     let arcs: Vec<_> = owners.iter().zip(shares(owners.iter().copied())).collect();
     let mut svg = head(HEIGHT + LINE_HEIGHT * hosts.len() as f64);
     for (index, (host, share)) in hosts.into_iter().enumerate() {
-        // The golden angle keeps each hue far from the last ones.
-        let colour = format!(
-            "hsl({},60%,{}%)",
-            (210 + index * 137) % 360,
-            [45, 62, 34][index % 3]
-        );
+        // The golden angle keeps each further hue far from the last ones.
+        let (hue, lightness) = ((210 + index * 137) % 360, [45, 62, 34][index % 3]);
+        let colour = match COLOURS.get(index) {
+            Some(colour) => (*colour).to_owned(),
+            None => format!("hsl({hue},60%,{lightness}%)"),
+        };
         for (member, part) in arcs.iter().filter(|(member, _)| member.node == host) {
             let _ = writeln!(svg, "{}", arc(place(&member.id) - part, *part, &colour));
         }
@@ -95,8 +95,9 @@ const HEIGHT: f64 = 480.0;
 const LINE_HEIGHT: f64 = 24.0;
 const RADIUS: f64 = 180.0;
 const STEPS: u32 = 180;
+/// Colour-blind readers can tell these colours of Okabe and Ito apart. The web page begins with the same.
 const COLOURS: [&str; 6] = [
-    "#1f77b4", "#e07b39", "#2e9e6b", "#c0392b", "#7d5ba6", "#8c6d46",
+    "#0072b2", "#e69f00", "#56b4e9", "#cc79a7", "#009e73", "#f0e442",
 ];
 
 #[cfg(test)]
