@@ -87,19 +87,20 @@ fn ask(admin: &AdminArgs, key: &Key, trace: bool, closest: bool) -> Result<Strin
 }
 
 fn render(key: &Key, answer: &Answer) -> String {
-    let mut text = format!("position     {}\n", key.position());
+    let position = key.position().to_string();
+    let mut text = format!("position     {}\n", ring::short(&position));
     let _ = writeln!(
         text,
         "owner        {} ({})",
         ring::shown(&answer.owner),
-        answer.owner.id
+        ring::short(&answer.owner.id)
     );
     if let Some(predecessor) = &answer.predecessor {
         let _ = writeln!(
             text,
             "predecessor  {} ({})",
             ring::shown(predecessor),
-            predecessor.id
+            ring::short(&predecessor.id)
         );
     }
     let forwards = answer.rpcs.saturating_sub(1);
@@ -144,7 +145,7 @@ fn render(key: &Key, answer: &Answer) -> String {
         let rows = answer
             .closest
             .iter()
-            .map(|it| [it.node.clone(), it.id.clone()]);
+            .map(|it| [it.node.clone(), ring::short(&it.id).to_owned()]);
         text.push('\n');
         text += &table::render(["CLOSEST", "ID"], rows);
     }
@@ -165,6 +166,7 @@ mod tests {
             text.contains("hops         2 (1 forward, 0 timeouts)\n"),
             "{text}"
         );
+        assert!(text.lines().all(|it| it.len() < 64), "{text}");
         assert!(
             text.ends_with("   1  cd  b:1/1\n   2  ab  a:1/0\n"),
             "{text}"

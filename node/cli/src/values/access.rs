@@ -185,7 +185,11 @@ impl Put {
             ttl_s,
             value: &value,
         };
-        let Written { said, version } = client.put(&new).map_err(explain)?;
+        let Written { mut said, version } = client.put(&new).map_err(explain)?;
+        // The node names the hosts that the write has waited for, which may be fewer than will keep it.
+        if !self.json && said.contains(" hosts") {
+            said += "; any further copies follow";
+        }
 
         let more =
             serde_json::json!({ "version": version, "sequence": sequence, "sha256": sha256 });

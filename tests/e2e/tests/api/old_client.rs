@@ -46,9 +46,9 @@ fn its_client_is_served_and_its_node_is_refused() {
         let lookup = ["lookup", "short", "--trace", "-a", &node.admin.to_string()];
         let [then, now] = [&old, &new].map(|program| {
             let said = Process::finish(program, &lookup, secs(30)).stdout;
-            said.lines()
-                .find(|line| line.starts_with("owner"))
-                .map(str::to_owned)
+            // The old program shows the whole id behind the name.
+            let line = said.lines().find(|line| line.starts_with("owner"))?;
+            Some(line.split_once('(')?.0.to_owned())
         });
         assert!(then.is_some() && then == now, "{then:?}, {now:?}");
     }

@@ -152,7 +152,7 @@ fn is_ready(node: &Serve) -> bool {
 
 fn sees_ring_of_three(node: &Serve) -> bool {
     let check = node.handle().command(&["ring", "--check"]);
-    check.code == Some(0) && check.stdout.starts_with("96 members")
+    check.code == Some(0) && check.stdout.starts_with("3 hosts with 96 virtual nodes")
 }
 
 #[test]

@@ -90,7 +90,7 @@ impl Hosts {
     }
 
     pub(crate) fn wait_ready(&self) {
-        let whole = "96 members, the invariant holds, the ring is ideal";
+        let whole = "3 hosts with 96 virtual nodes, the invariant holds, the ring is ideal";
         let ready = deadline::slowly(secs(60), || {
             let check = self
                 .shell(0, &self.dir, "chordite ring --check")

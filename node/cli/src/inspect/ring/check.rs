@@ -4,6 +4,7 @@
 //! The invariant must hold at every moment. A ring is ideal once it has dealt with all joins and
 //! failures. A crawl takes time: while members come and go, it can show a ring that never existed.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use engine::operators::member::RingMember;
@@ -17,6 +18,7 @@ use crate::print::count;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Verdict {
+    hosts: usize,
     members: usize,
     violations: Vec<String>,
     /// Members that do not answer, so that their pointers cannot be checked.
@@ -69,11 +71,16 @@ impl fmt::Display for Verdict {
         } else {
             "not ideal"
         };
-        writeln!(
-            f,
-            "{}, the invariant {invariant}, the ring is {ideal}",
-            count(self.members as u64, "member")
-        )
+        // Operators know a member as a host, so the word fits only if each host has one.
+        let size = match self.members == self.hosts {
+            true => count(self.members as u64, "member"),
+            false => format!(
+                "{} with {} virtual nodes",
+                count(self.hosts as u64, "host"),
+                self.members
+            ),
+        };
+        writeln!(f, "{size}, the invariant {invariant}, the ring is {ideal}")
     }
 }
 
@@ -100,6 +107,7 @@ pub(crate) fn check(members: &[RingMember], successors: usize) -> Result<Verdict
         flaws.extend(flaw(&inside, rank, successors));
     }
     Ok(Verdict {
+        hosts: BTreeSet::from_iter(inside.iter().map(|it| &it.node)).len(),
         members: inside.len(),
         violations: violations.iter().map(ToString::to_string).collect(),
         silent,
