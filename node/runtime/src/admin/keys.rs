@@ -1,7 +1,7 @@
 //! Lists and counts keys, for `/keys` and for SCAN, KEYS and DBSIZE. Core 0 takes the steps.
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -119,13 +119,25 @@ async fn collect(
     steps_max: u32,
     mib_max: u32,
 ) -> Result<Listing, Refusal> {
-    let places = if mib_max > SOME_MIB_MAX {
-        &LONG_LISTS
+    // RANDOMKEY collects one name, and must not wait behind KEYS.
+    let (places, limit) = if mib_max > SOME_MIB_MAX && request.count > 1 {
+        (
+            &LONG_LISTS,
+            "a node runs one KEYS at a time, and others were first: use SCAN",
+        )
     } else {
-        &SHORT_LISTS
+        (
+            &SHORT_LISTS,
+            "a node runs eight scans at a time, and others were first",
+        )
     };
-    let place = timeout(ADMIN_DEADLINE, places.acquire()).await;
-    let _place = place.map_err(|_| NoAnswer::Late)?;
+    let _place = timeout(ADMIN_DEADLINE, places.acquire())
+        .await
+        .map_err(|_| {
+            static TOLD: Once = Once::new();
+            TOLD.call_once(|| tracing::warn!("a client was refused: {limit}"));
+            Refusal(StatusCode::SERVICE_UNAVAILABLE, limit.into())
+        })?;
     let (mut all, mut bytes) = (Listing::default(), 0);
     for _ in 0..steps_max {
         let AdminAnswer::Keys(step) = node
