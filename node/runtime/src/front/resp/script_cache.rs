@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Once, PoisonError, RwLock};
 
 /// The hash and the source.
 pub(super) type Script = (String, Arc<[u8]>);
@@ -23,10 +23,11 @@ pub(crate) struct Scripts {
     removals: u64,
 }
 
-/// It is emptied when it is full. Clients load a script again after NOSCRIPT.
+/// When it is full, the sessions that have added most lose their scripts. Clients load a script again after NOSCRIPT.
 #[derive(Default)]
 struct Cache {
-    sources: BTreeMap<String, Arc<[u8]>>,
+    /// Each source, with the session that has added it.
+    sources: BTreeMap<String, (Arc<[u8]>, u64)>,
     bytes: usize,
 }
 
@@ -37,12 +38,12 @@ impl Scripts {
             self.copies = Cache::EMPTY;
         }
         let hash = str::from_utf8(hash).ok()?.to_ascii_lowercase();
-        if let Some(source) = self.copies.sources.get(&hash) {
+        if let Some((source, _)) = self.copies.sources.get(&hash) {
             return Some((hash, Arc::clone(source)));
         }
         let shared = get(&hash, Origin::Load).or_else(|| get(&hash, Origin::Eval))?;
         let source = Arc::<[u8]>::from(&*shared);
-        self.copies.insert(&hash, &source, COPIES_BYTES_MAX);
+        self.copies.insert(&hash, &source, 0, COPIES_BYTES_MAX);
         Some((hash, source))
     }
 }
@@ -53,25 +54,48 @@ impl Cache {
         bytes: 0,
     };
 
-    /// Returns whether the other scripts were removed.
-    fn insert(&mut self, hash: &str, source: &Arc<[u8]>, bytes_max: usize) -> bool {
+    /// Returns whether other scripts were removed.
+    fn insert(&mut self, hash: &str, source: &Arc<[u8]>, session: u64, bytes_max: usize) -> bool {
         let is_full = self.bytes > bytes_max;
         if is_full {
-            *self = Self::EMPTY;
+            self.shrink_to(bytes_max / 2);
         }
         self.bytes += source.len() + ENTRY_BYTES;
-        self.sources.insert(hash.to_owned(), Arc::clone(source));
+        self.sources
+            .insert(hash.to_owned(), (Arc::clone(source), session));
         is_full
+    }
+
+    fn shrink_to(&mut self, bytes_max: usize) {
+        let mut added = BTreeMap::<u64, usize>::new();
+        for (source, session) in self.sources.values() {
+            *added.entry(*session).or_default() += source.len() + ENTRY_BYTES;
+        }
+        let mut smallest_first =
+            Vec::from_iter(added.iter().map(|(session, bytes)| (*bytes, *session)));
+        smallest_first.sort_unstable();
+        self.bytes = 0;
+        for (bytes, session) in smallest_first {
+            if self.bytes + bytes <= bytes_max {
+                self.bytes += bytes;
+            } else {
+                added.remove(&session);
+            }
+        }
+        self.sources
+            .retain(|_, (_, session)| added.contains_key(session));
     }
 }
 
-pub(super) fn add(hash: String, source: &[u8], origin: Origin) -> Script {
+pub(super) fn add(hash: String, source: &[u8], origin: Origin, session: u64) -> Script {
     let source = Arc::from(source);
     let mut cache = SHARED[origin as usize]
         .write()
         .unwrap_or_else(PoisonError::into_inner);
-    if cache.insert(&hash, &source, SHARED_BYTES_MAX) {
+    if cache.insert(&hash, &source, session, SHARED_BYTES_MAX) {
         REMOVALS.fetch_add(1, Ordering::Release);
+        static TOLD: Once = Once::new();
+        TOLD.call_once(|| tracing::warn!("the cache of scripts is full, so the clients that have added most lose theirs: pass values as arguments"));
     }
     (hash, source)
 }
@@ -91,7 +115,10 @@ fn get(hash: &str, origin: Origin) -> Option<Arc<[u8]>> {
     let cache = SHARED[origin as usize]
         .read()
         .unwrap_or_else(PoisonError::into_inner);
-    cache.sources.get(hash).cloned()
+    cache
+        .sources
+        .get(hash)
+        .map(|(source, _)| Arc::clone(source))
 }
 
 /// By [`Origin`].
@@ -105,3 +132,19 @@ const COPIES_BYTES_MAX: usize = 1 << 20;
 
 /// About the memory of an entry besides its source.
 const ENTRY_BYTES: usize = 128;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_session_that_fills_the_cache_loses_only_its_own_scripts() {
+        let (mut cache, source) = (Cache::EMPTY, Arc::from([0; 100]));
+        cache.insert("modest", &source, 2, 10_000);
+        for number in 0..1_000 {
+            cache.insert(&number.to_string(), &source, 1, 10_000);
+            assert!(cache.bytes <= 10_000 + source.len() + ENTRY_BYTES);
+        }
+        assert!(cache.sources.contains_key("modest") && !cache.sources.contains_key("0"));
+    }
+}
