@@ -1,12 +1,32 @@
-//! The limits that the clients of a core share, and the waits for them.
+//! The limits that clients share, and who pays when one is reached: the client that uses most, and no bystander.
 //!
-//! | limit | counted in | when it is used up |
+//! | limit | counted in | who pays |
 //! |---|---|---|
-//! | time in a turn | `ready_queue` | Connections and links take turns, a slice at a time. |
-//! | `requests_max` | a `share` | The node reads no further pipelines. A client that sends little at a time has an allowance. |
-//! | `buffers_max` | a `share`, sized by `buffer_pool` | Long requests wait, and so do long answers (`shell::long_answers`). One client at a time gets a `loan`, or all would wait for each other. |
-//! | requests and connections of an address | `rate_limits` | Requests wait, and further connections are refused. |
-//! | connections (`io::descriptors`) | each port | An idle or stalled connection is closed after a grace. Until there is one, newcomers wait. |
+//! | time in a turn | `ready_queue` | Connections and links take turns, a slice at a time. The one that was served most comes last. |
+//! | `requests_max` | a `share` | Pipelines wait in the same order. A client that sends little at a time has an allowance. A client whose requests only wait is parked. |
+//! | `buffers_max`: requests and long answers | a `share`, sized by `buffer_pool` | Long requests wait, and so do long answers (`shell::long_answers`). One client at a time gets a `loan`, or all would wait for each other. |
+//! | `buffers_max`: long answers on their way | the `window` | Further long answers wait. That of a stuck owner leaves the window after half a second. |
+//! | `buffers_max`: unread replies | the same `share` | Their client has to read before it is served again. They leave an eighth to the others. |
+//! | `buffers_max`: spare buffers | the same `share` | Idle and waiting clients give them back. If idle connections alone fill the limit, some are closed. |
+//! | `buffers_max`: transactions and WATCH | the same `share` | A transaction beyond a shard's equal part is refused, unless an eighth is free. The watched keys have a limit for each connection. |
+//! | unread messages | `front::subscribers` | Publishers of a lagging subscriber's channels wait, and one that does not read is closed. |
+//! | subscriptions of a shard | `front::subscribers` | A connection may take only half of those that the others leave. |
+//! | the engine's tables of operations and replies | `Core::has_room_for` | Parked clients get half of them. Pipelines wait from three quarters on, and the rest is for the allowances. |
+//! | requests of commands on many slots, such as WAIT, FLUSHDB and EXEC | `front::asks` | These commands get equal parts, and at least one request each. |
+//! | a shard's time for scripts, and the broker's for patterns | `engine::owner::calls`, `engine::broker` | Further programs and costly matches wait, while plain commands go on. A script ends at `script_time_max`. |
+//! | scans | `admin::keys` | One KEYS runs at a time, beside eight shorter scans. The others wait in order, one for each connection, and are refused after 15 s. |
+//! | the cache of scripts | `front::resp::script_cache` | The connections that have added most lose their scripts. |
+//! | a shard's mailbox | `mailbox` | Requests for that shard are refused. Answers wait. |
+//! | requests and connections of an address | `rate_limits` | The requests of that address wait, and its further connections are refused. |
+//! | connections (`io::descriptors`) | each port | A connection that is idle, stalled or in WAIT is closed after a grace. Until there is one, newcomers wait. |
+//! | connections, handshakes, watchers and values over HTTP | `admin::places`, `admin::room` | The address with the most waits, is told to close, or is closed if it stalls. |
+//! | native links | `link` | The longest idle client is closed, or else the new one is refused. Peers have places of their own. |
+//! | TLS handshakes | `ready_queue`, `link` | New connections wait in the kernel. At the peer port, the oldest unfinished handshake is closed. |
+//!
+//! A *parked* client has no part of `requests_max`, and starts no further requests. WAIT, subscriptions and commands on
+//! the whole ring park their client at once. Any other request may wait too, for a majority, a disk or the broker, so
+//! `node::stalls` parks the clients that get no answers while others need their room. The values of their requests still
+//! count towards `buffers_max`.
 //!
 //! A client that makes progress is not closed to make room, and an idle one gives its buffers back.
 //! If the buffers are full and no long value has moved for a second, the node closes the clients that have stopped
@@ -39,6 +59,7 @@ use self::fair_queue::Supply;
 use self::rate_limits::RateLimits;
 use self::ready_queue::ReadyQueue;
 use self::share::{Share, requests_of_core};
+use crate::io::notify::Notify;
 use crate::limits::{SLICES_PER_PASS, WINDOW_BYTES};
 
 pub(crate) struct Admission {
@@ -51,6 +72,8 @@ pub(crate) struct Admission {
     /// The limit of the long answers that are on their way after a wait, in bytes.
     pub(crate) window: Rc<Share>,
     pub(crate) ready: ReadyQueue,
+    /// Notified when a client begins to wait for `requests`.
+    pub(crate) shortage: Notify,
     /// Shared by all cores.
     pub(crate) rate_limits: Arc<RateLimits>,
 }
@@ -64,6 +87,7 @@ impl Admission {
             buffers,
             window: Share::new(WINDOW_BYTES),
             ready: ReadyQueue::default(),
+            shortage: Notify::default(),
             rate_limits,
         }
     }

@@ -322,6 +322,12 @@ impl Links {
         shrunk.take(SHRINKS_PER_SWEEP).for_each(drop);
     }
 
+    /// Parks the native clients that have got no answer since the last call, and returns their number.
+    pub(crate) fn park_stalled(&self) -> usize {
+        let accepted = self.accepted.borrow();
+        accepted.values().filter(|it| it.park_if_stalled()).count()
+    }
+
     fn oldest_stranger(&self) -> Option<(u64, Duration)> {
         self.forget_known();
         self.strangers.borrow_mut().pop_front()

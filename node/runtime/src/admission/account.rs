@@ -5,19 +5,26 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use engine::core::room::Demand;
+use monoio::time;
 
 use super::Admission;
 use super::fair_queue::Need;
 use super::loan::{Debt, Loan, State};
 use super::share::Part;
-use crate::io::notify::Notify;
-use crate::limits::{RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, SPARSE_BYTES_MAX};
+use crate::io::notify::{Notify, race};
+use crate::limits::{
+    RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, SPARSE_BYTES_MAX, STALL_TIME,
+};
 
 pub(crate) struct Account {
     /// The load of its requests in progress, and as much of it as counts towards the core's limit.
     load: Cell<usize>,
     requests: Part,
     is_on_allowance: Cell<bool>,
+    /// A parked client starts no request until its load is below this. It is 0 for other clients.
+    parked_until: Cell<usize>,
+    /// The mark of its oldest request at the last search for stalled clients.
+    oldest: Cell<Option<u64>>,
     /// The memory of its buffers, and that for long answers which have not reached them yet.
     pub(crate) memory: Part,
     pub(crate) reserved: Part,
@@ -44,6 +51,8 @@ impl Account {
             load: Cell::default(),
             requests: Part::of(&admission.requests),
             is_on_allowance: Cell::default(),
+            parked_until: Cell::default(),
+            oldest: Cell::default(),
             memory: Part::of(&admission.memory),
             reserved: Part::of(&admission.memory),
             collected: Part::of(&admission.memory),
@@ -62,6 +71,12 @@ impl Account {
     /// A client that sends little at a time has an allowance outside of the limit, because the requests of
     /// others may be stuck for seconds.
     pub(crate) fn requests_allowed(&self, admission: &Admission, called: Option<Need>) -> usize {
+        if self.parked_until.get() > 0 {
+            if self.is_parked() {
+                return 0;
+            }
+            self.unpark();
+        }
         let free = match called {
             Some(Need::Requests) => REQUESTS_PER_SLICE,
             _ => admission.spare_requests(),
@@ -76,7 +91,34 @@ impl Account {
 
     /// Whether the answers to its own requests will let the client go on, without the queue.
     pub(crate) fn awaits_allowance(&self) -> bool {
-        self.is_sparse() && self.load.get() > 0
+        self.is_sparse() && self.load.get() > 0 || self.is_parked()
+    }
+
+    /// Takes the client's requests out of `requests_max`, because they only wait. In exchange it starts no
+    /// further ones until its load is below `load`.
+    pub(crate) fn park(&self, load: usize) {
+        self.parked_until.set(load);
+        self.is_on_allowance.set(true);
+        self.requests.set(0);
+    }
+
+    pub(crate) fn unpark(&self) {
+        self.parked_until.set(0);
+    }
+
+    /// Parks the client if it has a part of `requests_max`, and its `oldest` request is the same as at the last
+    /// call. Returns whether it did.
+    pub(crate) fn park_if_stalled(&self, oldest: impl FnOnce() -> u64) -> bool {
+        let oldest = (self.requests.held() > 0).then(oldest);
+        let is_stalled = self.oldest.replace(oldest) == oldest && oldest.is_some();
+        if is_stalled {
+            self.park(REQUESTS_ALLOWANCE);
+        }
+        is_stalled
+    }
+
+    fn is_parked(&self) -> bool {
+        (1..=self.load.get()).contains(&self.parked_until.get())
     }
 
     pub(crate) fn set_load(&self, load: usize) {
@@ -150,6 +192,13 @@ impl Account {
         need: Need,
         has_ended: impl Fn() -> bool,
     ) {
+        if need == Need::Requests {
+            // The queue would call a parked client again and again.
+            while self.is_parked() && !has_ended() {
+                let _ = race(self.reader.notified(), time::sleep(STALL_TIME)).await;
+            }
+            admission.shortage.notify();
+        }
         let (bytes, task) = match need {
             Need::Time | Need::Requests => {
                 let wanted = self
@@ -216,5 +265,37 @@ impl Account {
 
     fn is_sparse(&self) -> bool {
         self.backlog.get() <= SPARSE_BYTES_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use files::config::Config;
+
+    use super::*;
+    use crate::admission::buffer_pool::Claims;
+    use crate::admission::rate_limits::RateLimits;
+
+    #[test]
+    fn a_stalled_client_gives_its_room_back_and_takes_no_more() {
+        let config = Config::defaults();
+        let admission = Admission::new(&config, Claims::default(), RateLimits::new(&config));
+        let account = Account::new(&admission);
+        account.set_load(500);
+        assert!(!account.park_if_stalled(|| 1) && !account.park_if_stalled(|| 2));
+        assert_eq!(admission.requests.taken(), 500);
+
+        assert!(account.park_if_stalled(|| 2));
+        account.set_load(REQUESTS_ALLOWANCE);
+        assert_eq!(
+            account.requests_allowed(&admission, Some(Need::Requests)),
+            0
+        );
+        assert_eq!(admission.requests.taken(), 0);
+
+        account.set_load(1);
+        assert!(account.requests_allowed(&admission, None) > REQUESTS_ALLOWANCE);
+        account.set_load(500);
+        assert_eq!(admission.requests.taken(), 500);
     }
 }

@@ -70,6 +70,8 @@ pub(crate) struct ApiConnection {
     /// Whether the reader waits for the client, or for memory to receive more.
     pub(crate) is_receiving: Cell<bool>,
     pub(super) awaits_memory: Cell<bool>,
+    /// Whether the client is in WAIT.
+    pub(super) awaits_copies: Cell<bool>,
     /// Whether the next request was already counted towards the rate limit of the client's address.
     is_paid: Cell<bool>,
     is_paused: Cell<bool>,
@@ -134,6 +136,7 @@ impl ApiConnection {
             is_silent: Cell::new(true),
             is_receiving: Cell::default(),
             awaits_memory: Cell::default(),
+            awaits_copies: Cell::default(),
             is_paid: Cell::default(),
             is_paused: Cell::new(false),
             is_ended: Cell::new(false),
@@ -226,8 +229,8 @@ impl ApiConnection {
         }
     }
 
-    /// Whether the connection is idle: the node waits for the client, which has neither sent nor
-    /// received anything for a while.
+    /// Whether the connection is idle: the node waits for the client, or the client is in WAIT, and it
+    /// has neither sent nor received anything for a while.
     pub(super) fn has_rested(&self, now: Duration) -> bool {
         let is_client_due = self.is_receiving.get() && !self.queue.borrow().has_output()
             || self.sending_bytes.get() > 0;
@@ -242,25 +245,32 @@ impl ApiConnection {
             self.queue.borrow().in_flight() == 0
                 || self.sending_bytes.get() > 0 && self.account.has_demands()
         };
-        !self.is_ended.get() && is_client_due && is_resting && is_idle() && !self.is_subscriber()
+        !self.is_ended.get()
+            && is_resting
+            && (is_client_due && is_idle() || self.awaits_copies.get())
+            && !self.is_subscriber()
     }
 
     pub(super) fn has_stopped_reading(&self, now: Duration) -> bool {
         self.sending_bytes.get() > 0 && now >= self.sent_at.get() + REST_MIN
     }
 
-    /// Gives the buffers back, if the client has been idle `since` that time. Returns whether it did.
+    /// Gives the buffers back, if the client has been idle or waiting `since` that time. Returns whether it did.
     pub(super) fn shrink_if_idle(&self, since: Duration) -> bool {
+        let awaits_answers = || self.is_paused.get() && self.queue.borrow().in_flight() > 0;
         let is_idle = self.moved.get() <= since
             && !self.is_shrunk()
-            && self.is_receiving.get()
-            && self.queue.borrow().in_flight() == 0;
+            && (self.is_receiving.get() || awaits_answers());
         if is_idle {
             self.shrunk_after.set(self.moved.get());
             self.queue.borrow_mut().shrink();
             self.account();
             // The reader and the writer have buffers of their own.
-            self.interrupt.raise();
+            if self.is_receiving.get() {
+                self.interrupt.raise();
+            } else {
+                self.account.reader.notify();
+            }
             self.writer.notify();
         }
         is_idle
@@ -371,7 +381,11 @@ impl ApiConnection {
             self.end_request(shell, buffer);
         }
         if served == Served::Full && self.account.awaits_allowance() {
-            served = Served::Paused;
+            match self.queue.borrow().started() {
+                // The load consists of messages behind an open group, so no answer would end a pause.
+                0 => self.account.unpark(),
+                _ => served = Served::Paused,
+            }
         }
         if served == Served::Paused
             && self.is_blocked()

@@ -219,9 +219,19 @@ impl ApiQueue {
 
     /// The load of the requests in progress: their number, increased for large values and answers.
     pub(crate) fn load(&self) -> usize {
-        // An open group may wait until the load has fallen to zero, so it must not count itself.
-        let requests = self.in_flight() - usize::from(self.groups.is_open());
-        requests + self.bytes_under_way() / BYTES_PER_REQUEST
+        self.started() + self.bytes_under_way() / BYTES_PER_REQUEST
+    }
+
+    /// The requests that end by themselves. An open group is none: it may wait until the load has fallen to zero.
+    #[inline(always)]
+    pub(crate) fn started(&self) -> usize {
+        self.in_flight() - usize::from(self.groups.is_open())
+    }
+
+    /// A mark that stays the same while the oldest request is in progress.
+    pub(crate) fn oldest(&self) -> u64 {
+        let write = self.writes.front().or(self.shard_writes.front());
+        write.map_or(self.first_asked.into(), |it| 1 << 32 | u64::from(it.number))
     }
 
     /// The load that one more GET adds. On a busy core, the first one of a client goes alone.

@@ -151,6 +151,9 @@ async fn live(
     let end = read_requests(&connections, &connection, &mut reader, &mut buffer).await;
     connection.watchdog.disarm();
     connection.end_command();
+    // The requests in progress may keep the connection for seconds.
+    buffer.consume(buffer.unread().len());
+    release_buffers(&connection, &mut reader, &mut buffer);
     match end {
         End::Finished | End::Violation => connection.queue.borrow_mut().finish(),
         End::Broken => {
@@ -292,7 +295,7 @@ async fn read_requests(
         connection.queue.borrow_mut().begin_pipeline();
         let received = buffer.unread().len();
         account.backlog.set(received);
-        if let Some(end) = serve_received(connections, connection, buffer).await {
+        if let Some(end) = serve_received(connections, connection, reader, buffer).await {
             return end;
         }
         let unread = buffer.unread().len() + usize::from(reader.is_partial());
@@ -343,6 +346,7 @@ async fn await_memory(shell: &Shell, connection: &ApiConnection, bytes: usize) {
 async fn serve_received(
     connections: &Rc<ApiConnections>,
     connection: &ApiConnection,
+    reader: &mut Incoming,
     buffer: &mut ReceiveBuffer,
 ) -> Option<End> {
     let shell = &connections.shell;
@@ -372,7 +376,13 @@ async fn serve_received(
                 )
                 .await;
             }
-            Served::Paused => connection.account.reader.notified().await,
+            Served::Paused => {
+                connection.account.reader.notified().await;
+                if connection.is_shrunk() {
+                    release_buffers(connection, reader, buffer);
+                    shell.admission.ready.note_room();
+                }
+            }
             Served::Limited(wait) => time::sleep(wait).await,
             Served::Violation => return Some(End::Violation),
             Served::Finished => return Some(End::Finished),

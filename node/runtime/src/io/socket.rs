@@ -14,6 +14,7 @@ use monoio::io::{
     OwnedWriteHalf, Splitable,
 };
 use monoio::net::TcpStream;
+use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use rustix::net::SendFlags;
 use socket2::{SockRef, TcpKeepalive};
@@ -46,6 +47,13 @@ pub(crate) struct FirstSends(Cell<u8>);
 
 /// The second handle of a connection, which any task of its core may use.
 pub(crate) struct Closer(Rc<StdStream>);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum HangUp {
+    /// The other side sends nothing more. Only a send shows whether it still reads.
+    Finished,
+    Gone,
+}
 
 /// The kind of a connection, which decides its socket options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -228,6 +236,19 @@ impl Closer {
 
     pub(crate) fn acknowledge(&self) {
         acknowledge(&*self.0);
+    }
+
+    /// Tells how the other side has ended the connection, even if bytes before that end are unread.
+    pub(crate) fn hang_up(&self) -> Option<HangUp> {
+        let mut socket = [PollFd::new(&*self.0, PollFlags::RDHUP)];
+        rustix::event::poll(&mut socket, Some(&Timespec::default())).ok()?;
+        let events = socket[0].revents();
+        if events.intersects(PollFlags::HUP | PollFlags::ERR) {
+            return Some(HangUp::Gone);
+        }
+        events
+            .contains(PollFlags::RDHUP)
+            .then_some(HangUp::Finished)
     }
 
     pub(crate) fn has_unread(&self) -> bool {

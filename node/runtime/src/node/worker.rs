@@ -165,6 +165,7 @@ impl Worker {
         loops.spawn(Rc::clone(&shell).run_disk());
         loops.spawn(Rc::clone(&shell).run_ready_queue());
         loops.spawn(Rc::clone(&connections.links).run_closer());
+        loops.spawn(super::stalls::run(Rc::clone(&connections)));
         loops.spawn(return_memory::run(Rc::clone(&shell)));
         if is_uring && !self.busy_poll.is_zero() {
             loops.spawn(busy_poll::run(Rc::clone(&shell), self.busy_poll));

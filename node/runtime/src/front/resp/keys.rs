@@ -139,7 +139,7 @@ fn try_together(turn: &mut Turn<'_>, key: Key, step: usize, is_write: bool) -> R
         return Ok(false);
     };
     let is_strict = turn.core.protocol().keeps_commands_whole();
-    turn.alone(async move |task, out| {
+    turn.alone_with_values(async move |task, out| {
         let outcome = Outcome::of(&task.ask(request).await.borrowed());
         let is_declined = matches!(&outcome, Outcome::Failed(text) if may_split(Cause::of_reply(text), is_strict, step));
         task.connection.session().attempt = Some(!is_declined);

@@ -1,10 +1,11 @@
 //! WAIT: the number of other hosts that have all writes of a connection. It asks the owner of each
 //! slot that the connection has written.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use monoio::time;
 use proto::key::Key;
 use proto::message::{Answer, Request};
 use proto::slot::{Slot, SlotSet};
@@ -13,6 +14,8 @@ use redis_commands::{bulks, program, reply};
 
 use super::task::Task;
 use super::{Done, Turn, error};
+use crate::io::notify::{First, race};
+use crate::io::socket::HangUp;
 
 /// The slots that a connection has written since a WAIT last found all their copies.
 #[derive(Default)]
@@ -54,66 +57,153 @@ pub(super) fn wait(turn: &mut Turn<'_>) -> Done {
         return Err(turn.lacks_format_5().into());
     }
     // As in Redis, it does not wait in a transaction.
+    if turn.session.transaction.is_some() {
+        return turn.alone(async move |task, out| {
+            let count = count_copies(task, wanted, &Cell::default()).await;
+            reply::integer(out, count.into());
+        });
+    }
     let timeout = match timeout_ms {
-        _ if turn.session.transaction.is_some() => Duration::ZERO,
         0 => WAIT_MAX,
         _ => Duration::from_millis(timeout_ms).min(WAIT_MAX),
     };
-    let all = turn.core.replica().replication() as u64 - 1;
     turn.alone(async move |task, out| {
-        let shell = &task.connections.shell;
-        let end = shell.read_clock() + timeout;
-        let mut slots = Vec::from_iter(
-            task.connection
-                .written
-                .slots()
-                .iter()
-                .map(|it| (it, None, 0)),
-        );
-        // Without writes, the answer is the number of copies that any write would get.
-        slots.extend(slots.is_empty().then_some((Slot::new(0), None, 0)));
-        let mut pause = PAUSE_MIN;
-        let count = loop {
-            let lacking = slots
-                .iter_mut()
-                .filter(|(_, _, count)| *count < wanted.max(1));
-            stream::iter(lacking)
-                .for_each_concurrent(SLOTS_AT_ONCE, |it| ask(task, it))
-                .await;
-            let count = slots.iter().map(|(_, _, count)| *count).min().unwrap_or(0);
-            let left = end.saturating_sub(shell.read_clock());
-            if count >= wanted || left.is_zero() || task.connection.has_ended() {
-                break count;
+        let start = task.connections.shell.read_clock();
+        let (end, has_begun) = (Cell::new(start + timeout), Cell::new(false));
+        let on_finish = || {
+            has_begun.set(true);
+            if timeout_ms == 0 {
+                end.set(start + HALF_CLOSED_MAX);
             }
-            monoio::time::sleep(pause.min(left)).await;
-            pause = PAUSE_MAX.min(pause * 2);
         };
-        if count >= all {
-            task.connection.written.0.take();
+        task.connection.awaits_copies.set(true);
+        let first = race(
+            count_copies(task, wanted, &end),
+            await_close(task, on_finish),
+        )
+        .await;
+        task.connection.awaits_copies.set(false);
+        match first {
+            First::Left(count) => {
+                reply::integer(out, count.into());
+                if has_begun.get() {
+                    out.remove(0);
+                }
+            }
+            First::Right(()) => task.connection.end(),
         }
-        reply::integer(out, count.cast_signed());
     })
 }
 
-/// Updates the count of a slot. The first answer tells which writes it has to cover.
-async fn ask(task: &Task, (slot, upto, count): &mut (Slot, Option<u64>, u64)) {
-    let request = program::ask_copies(Key::flush_mark(*slot, 0), *upto);
-    if let Answer::Changed(changed) = task.ask(request).await {
-        let numbers = Bulks(changed.value.as_deref().unwrap_or_default())
+/// Returns when the client has gone. A close looks like a half-close until the node sends something. So the first
+/// byte of the reply goes ahead, which a closed socket answers with a reset. `on_finish` is called at that moment.
+async fn await_close(task: &Task, on_finish: impl FnOnce()) {
+    let (mut on_finish, mut pause) = (Some(on_finish), PAUSE_MIN);
+    while !task.connection.has_ended() {
+        time::sleep(pause).await;
+        pause = PAUSE_MAX.min(pause * 2);
+        match task.connection.watchdog.closer().hang_up() {
+            Some(HangUp::Gone) => return,
+            Some(HangUp::Finished) => {
+                if let Some(on_finish) = on_finish.take() {
+                    pause = PAUSE_MIN;
+                    task.send_part(|out| {
+                        out.push(b':');
+                        on_finish();
+                    })
+                    .await;
+                }
+            }
+            None => {}
+        }
+    }
+}
+
+/// The number of other hosts that have all writes, as soon as it reaches `wanted`, or at `end`.
+async fn count_copies(task: &Task, wanted: u64, end: &Cell<Duration>) -> u8 {
+    let (connections, written) = (&task.connections, &task.connection.written);
+    let mut slots = Vec::from_iter(written.slots().iter().map(Copies::of));
+    // Without writes, the answer is the number of copies that any write would get.
+    slots.extend(slots.is_empty().then_some(Copies::of(Slot::new(0))));
+    let mut pause = PAUSE_MIN;
+    let count = 'all: loop {
+        ask_lacking(task, &mut slots, wanted.max(1)).await;
+        // The count rises only if that of the worst slot does, so a long wait costs one request at a time.
+        let worst = slots.iter_mut().min_by_key(|it| it.hosts);
+        let worst = worst.expect("there is a slot");
+        let count = worst.hosts;
+        while worst.hosts <= count {
+            let left = end.get().saturating_sub(connections.shell.read_clock());
+            if u64::from(count) >= wanted || left.is_zero() || connections.closing.is_open() {
+                break 'all count;
+            }
+            time::sleep(pause.min(left)).await;
+            pause = PAUSE_MAX.min(pause * 2);
+            worst.ask(task).await;
+        }
+    };
+    if usize::from(count) + 1
+        >= connections.shell.look(|core| core.replica().replication()) as usize
+    {
+        written.0.take();
+    }
+    count
+}
+
+/// Stops at the first failure, because each further one may take `request_deadline`.
+async fn ask_lacking(task: &Task, slots: &mut [Copies], wanted: u64) {
+    let has_failed = Cell::new(false);
+    let lacking = slots.iter_mut().filter(|it| u64::from(it.hosts) < wanted);
+    stream::iter(lacking.take_while(|_| !has_failed.get()))
+        .for_each_concurrent(SLOTS_AT_ONCE, async |it| {
+            if !it.ask(task).await {
+                has_failed.set(true);
+            }
+        })
+        .await;
+}
+
+/// The other hosts that have the writes of a slot.
+struct Copies {
+    slot: Slot,
+    hosts: u8,
+    /// The last write that counts, which the first answer tells.
+    upto: Option<u64>,
+}
+
+impl Copies {
+    const fn of(slot: Slot) -> Self {
+        Self {
+            slot,
+            hosts: 0,
+            upto: None,
+        }
+    }
+
+    /// Updates the count. Returns whether the owner has told it.
+    async fn ask(&mut self, task: &Task) -> bool {
+        let request = program::ask_copies(Key::flush_mark(self.slot, 0), self.upto);
+        let Answer::Changed(changed) = task.ask(request).await else {
+            return false;
+        };
+        let [last, hosts] = Bulks(changed.value.as_deref().unwrap_or_default())
             .array()
             .map(bulks::number);
-        let [last, hosts] = numbers;
-        (*upto, *count) = (Some(last), hosts);
+        (self.upto, self.hosts) = (Some(last), u8::try_from(hosts).unwrap_or(u8::MAX));
+        true
     }
 }
 
 const FEW_MAX: usize = 16;
-const SLOTS_AT_ONCE: usize = 1_024;
+const SLOTS_AT_ONCE: usize = 256;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Every request ends. A later WAIT goes on.
 const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The time for a WAIT without a timeout, if its client has half-closed. A later close could not be noticed.
+const HALF_CLOSED_MAX: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

@@ -88,6 +88,12 @@ impl PeerLink {
         is_idle
     }
 
+    /// Answers on a link have no order, so the time of the last send stands for the oldest request.
+    pub(crate) fn park_if_stalled(&self) -> bool {
+        self.account
+            .park_if_stalled(|| self.progress.get().as_micros() as u64)
+    }
+
     /// The interrupt for the next receive into `buffer`, if that may have to be freed.
     pub(super) fn interrupt(&self, buffer: &ReceiveBuffer) -> Option<&Interrupt> {
         (buffer.has_spare() && self.is_of_client()).then_some(&self.usage.interrupt)
