@@ -153,7 +153,7 @@ fn a_kill_at_each_step_leaves_the_ring_serving_and_the_next_run_goes_on() {
         for step in [
             "1: replace",
             "2: replace",
-            "4: wait until it has its copies",
+            "4: install the bundle, and start",
             "3: leave",
         ] {
             assert!(steps.iter().any(|it| it.contains(step)), "{steps:?}");
