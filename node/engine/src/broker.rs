@@ -5,13 +5,24 @@
 //! keep their order across channels. The broker of a key's changes is the server of that key.
 //!
 //! ```text
-//! lease    host, core, old token, new token, then topic and number of subscribers in turn → 1 or 0
+//! lease    host, core, old token, new token, then topic and number of subscribers in turn, report
+//!                                                                      → 1 and the count of pushes, or 0
 //! publish  topic, text                                                 → number of subscribers
 //! count    a host or none, topics                                      → subscribers of each
 //! list     a pattern with the sign of a topic                          → topics
-//! push     topic, text, token of the lease
+//! push     topic, text, token of the lease, number of the push
+//! report   the bytes of pushes from which publishers wait, topics whose publishers wait anyway
 //! ```
+//!
+//! Older releases and the watchers of keys send no report, and get no count and no numbers.
+//!
+//! A lease at the hub exists only as long as it has got every message. So the broker drops one that would
+//! miss a message, and begins a term only with the leases from the very term before. The holder's
+//! [`Feed`] learns of that at its next request.
 
+mod feed;
+mod granted;
+mod handover;
 mod lease;
 mod matcher;
 mod topic;
@@ -26,7 +37,13 @@ use proto::peer::NodeName;
 use redis_commands::bulks;
 use redis_commands::bulks::Bulks;
 use redis_commands::outcome::invalid;
+use replication::Tenure;
 
+#[doc(hidden)]
+pub use self::feed::Feed;
+use self::granted::{Granted, Holder, SHORT_BYTES_MAX};
+use self::handover::Handover;
+use self::lease::LEASE_TIME;
 pub use self::lease::{Lease, RENEWAL};
 use self::matcher::Matcher;
 pub use self::topic::{Topic, Topics};
@@ -44,10 +61,22 @@ pub fn call<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> Request<Vec<u8>> {
     Request::call(HUB, Edit::Broker, bulks::pack(words))
 }
 
+/// Whether these are the words of a call that publishes a message.
+pub(crate) fn is_publish(call: &[u8]) -> bool {
+    Bulks(call).next() == Some(b"publish")
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Broker {
-    /// By the key at which they were taken, and the host and core of the subscribers.
-    leases: BTreeMap<Key, BTreeMap<(NodeName, u8), Granted>>,
+    /// By the key at which they were taken.
+    leases: BTreeMap<Key, BTreeMap<Holder, Granted>>,
+    /// The term in which this core serves the hub.
+    tenure: Option<Tenure>,
+    /// Whether the leases of the term before would still be whole: they have not been taken, and no
+    /// message has been published since.
+    may_adopt: bool,
+    /// The leases of an ended term, of this host or another one.
+    handover: Option<Handover>,
     /// The first and the last of the calls at the hub that have followed each other closely.
     calls: Option<(Duration, Duration)>,
     swept_at: Duration,
@@ -57,31 +86,9 @@ pub(crate) struct Broker {
     pub(crate) congested: BTreeMap<NodeName, usize>,
 }
 
-#[derive(Debug, Default)]
-struct Granted {
-    token: u64,
-    until: Duration,
-    topics: Topics<u64>,
-}
-
-impl Granted {
-    fn push(
-        &self,
-        (host, core): &(NodeName, u8),
-        topic: &[u8],
-        text: &[u8],
-    ) -> (NodeName, u8, Vec<u8>) {
-        (
-            host.clone(),
-            *core,
-            bulks::pack([topic, text, &self.token.to_le_bytes()]),
-        )
-    }
-}
-
 impl Broker {
     /// `may_be_new` says that the ring has changed lately. A new broker then refuses calls as overloaded,
-    /// until the subscribers have had time to find it.
+    /// until the leases of the last one, or their holders, have had time to find it.
     pub(crate) fn handle_call(
         &mut self,
         key: Key,
@@ -97,12 +104,18 @@ impl Broker {
         if key == HUB {
             self.calls = Some((first, now));
         }
+        let is_new = may_be_new && now < first + RENEWAL * 3 / 2 || self.awaits_part(now);
         let mut words = Bulks(call);
         let answer = match words.next().unwrap_or_default() {
-            b"lease" => vec![self.grant(key, words, now).is_some().into()],
-            _ if may_be_new && now < first + RENEWAL * 3 / 2 => {
-                return Err(failure(FailureCode::Overloaded));
+            b"lease" => {
+                // A refusal would close the subscribers, although their lease may be on its way.
+                let may_come = is_new && self.may_adopt && key == HUB && has_report(&words);
+                match self.grant(key, words, now) {
+                    None if may_come => return Err(failure(FailureCode::Overloaded)),
+                    receipt => receipt.unwrap_or_else(|| vec![0]),
+                }
             }
+            _ if is_new => return Err(failure(FailureCode::Overloaded)),
             b"publish" => self.publish(&key, words.0, now)?.to_le_bytes().to_vec(),
             b"count" => {
                 let [host] = words.array();
@@ -128,6 +141,57 @@ impl Broker {
         Ok(answer)
     }
 
+    /// Whether a change of the hub's term can wait until the next call.
+    #[inline]
+    pub(crate) fn is_idle(&self) -> bool {
+        self.leases.is_empty() && self.handover.is_none()
+    }
+
+    /// Notes the term in which this core serves the hub now. If one has ended, its leases go to the
+    /// hosts that are likely to serve next.
+    pub(crate) fn handle_tenure(
+        &mut self,
+        tenure: Option<Tenure>,
+        successors: impl FnOnce() -> Vec<NodeName>,
+        now: Duration,
+    ) {
+        self.handover.take_if(|it| now >= it.at + LEASE_TIME);
+        if tenure == self.tenure {
+            return;
+        }
+        let leases = self.leases.remove(&HUB).unwrap_or_default();
+        if let Some(ended) = self.tenure.filter(|_| !leases.is_empty()) {
+            let handover = Handover {
+                term: ended.term,
+                leases,
+                awaited: None,
+                at: now,
+            };
+            if tenure.is_none() {
+                let parts = handover.parts();
+                for host in successors() {
+                    // The first core of every host has the hub's slot.
+                    self.pushes
+                        .extend(parts.iter().map(|it| (host.clone(), 0, it.clone())));
+                }
+            }
+            self.handover = Some(handover);
+        }
+        self.tenure = tenure;
+        self.may_adopt = tenure.is_some();
+        self.adopt(now);
+    }
+
+    /// Takes a push if it is a part of a handover, and not for subscribers. Returns whether it has.
+    pub(crate) fn handle_push(&mut self, push: &[u8], now: Duration) -> bool {
+        let is_part = Handover::is_part(push);
+        if is_part {
+            self.handover = Handover::with_part(self.handover.take(), push, now);
+            self.adopt(now);
+        }
+        is_part
+    }
+
     /// Tells the watchers of a key that it is being written.
     #[inline]
     pub(crate) fn handle_write(&mut self, key: &Key, now: Duration) {
@@ -136,15 +200,43 @@ impl Broker {
         }
     }
 
-    /// The host has to send its topics again, and so learns that it may have missed messages.
+    /// A holder that counts pushes keeps its lease until it misses one. Any other one has to send its
+    /// topics again, and so learns that it may have missed some.
     pub(crate) fn handle_unreachable(&mut self, host: &NodeName) {
         for leases in self.leases.values_mut() {
-            leases.retain(|(it, _), _| it != host);
+            leases.retain(|(it, _), lease| {
+                lease.is_cut |= it == host;
+                !lease.is_cut || lease.flow.is_some()
+            });
         }
     }
 
     pub(crate) fn poll_push(&mut self) -> Option<(NodeName, u8, Vec<u8>)> {
         self.pushes.pop_front()
+    }
+
+    /// The handover that this term can continue.
+    fn inheritance(&self) -> Option<&Handover> {
+        let previous = self.tenure?.previous.filter(|_| self.may_adopt)?;
+        self.handover.as_ref().filter(|it| it.term == previous)
+    }
+
+    fn awaits_part(&self, now: Duration) -> bool {
+        self.inheritance().is_some_and(|it| now < it.at + PART_WAIT)
+    }
+
+    fn adopt(&mut self, now: Duration) {
+        if self.inheritance().is_none_or(|it| it.awaited.is_some()) {
+            return;
+        }
+        let handover = self.handover.take().expect("it is the inheritance");
+        let leases = self.leases.entry(HUB).or_default();
+        for (holder, lease) in handover.leases {
+            let until = now + LEASE_TIME;
+            // A holder that has begun anew has closed the subscribers of its old lease.
+            leases.entry(holder).or_insert(Granted { until, ..lease });
+        }
+        self.may_adopt = false;
     }
 
     #[inline(never)]
@@ -159,11 +251,11 @@ impl Broker {
                 .iter()
                 .for_each(|it| self.tell_watchers(it, now));
         }
-        for (subscriber, lease) in self.leases.get(key).into_iter().flatten() {
+        for ((host, core), lease) in self.leases.get_mut(key).into_iter().flatten() {
             let topic = Topic::of_key(key);
             if lease.topics.0.contains_key(&topic) {
-                self.pushes
-                    .push_back(lease.push(subscriber, topic.as_bytes(), &[]));
+                let push = lease.push(topic.as_bytes(), &[]);
+                self.pushes.push_back((host.clone(), *core, push));
             }
         }
     }
@@ -173,67 +265,70 @@ impl Broker {
             .get(&HUB)
             .into_iter()
             .flatten()
+            .filter(|(_, lease)| !lease.is_cut)
             .filter(move |((it, _), _)| host.is_empty() || it.as_str().as_bytes() == host)
             .map(|(_, it)| &it.topics)
     }
 
-    fn grant(&mut self, key: Key, mut words: Bulks<'_>, now: Duration) -> Option<()> {
+    /// Returns the receipt, or `None` if the holder has to begin anew.
+    fn grant(&mut self, key: Key, mut words: Bulks<'_>, now: Duration) -> Option<Vec<u8>> {
         let [host, core, old, new] = words.array();
-        let subscriber = (
+        let [old, new] = [old, new].map(bulks::number);
+        let holder = (
             NodeName::parse(str::from_utf8(host).ok()?).ok()?,
             *core.first()?,
         );
-        let lease = self
-            .leases
-            .entry(key)
-            .or_default()
-            .entry(subscriber)
-            .or_default();
-        match bulks::number(old) {
-            0 => lease.topics.0.clear(),
-            old if old == lease.token => {}
+        let leases = self.leases.entry(key).or_default();
+        match leases.get(&holder) {
+            // A request that comes after its successor must not undo that one's changes.
+            Some(lease) if lease.has_seen(new) => return Some(lease.receipt()),
+            _ if old == 0 => drop(leases.insert(holder.clone(), Granted::new(new))),
+            // The holder repeats the changes of a request whose answer it has not got.
+            Some(lease) if lease.has_seen(old) => {}
             _ => return None,
         }
-        (lease.token, lease.until) = (bulks::number(new), now + LEASE_TIME);
-        for [topic, count] in words.groups() {
-            match bulks::number(count) {
-                0 => lease.topics.0.remove(topic),
-                _ if lease.topics.0.len() >= 2 * Topic::PER_CORE_MAX => return None,
-                count => lease.topics.0.insert(Topic::from_bytes(topic), count),
-            };
-        }
-        Some(())
+        let lease = leases.get_mut(&holder)?;
+        lease.renew(new, words, now).map(|()| lease.receipt())
     }
 
     /// Sends a message to all of its subscribers, or to none.
     fn publish(&mut self, key: &Key, push: &[u8], now: Duration) -> Result<u64, Failed> {
         let ([topic, text], mut search) = (Bulks(push).array(), self.matcher.begin(now));
-        let (mut receivers, mut wanting) = (0u64, Vec::new());
-        for (subscriber, lease) in self.leases.get(key).into_iter().flatten() {
-            let before = receivers;
-            receivers = lease
-                .topics
-                .matching_by(topic, |pattern, name| search.matches(pattern, name))
-                .fold(before, |sum, (_, count)| sum.saturating_add(*count));
-            wanting.extend((receivers > before).then_some((subscriber, lease)));
+        let (mut receivers, mut wanting, mut must_wait) = (0u64, Vec::new(), false);
+        for (holder, lease) in self.leases.get(key).into_iter().flatten() {
+            let matches = |pattern: &[u8], name: &[u8]| search.matches(pattern, name);
+            let (mut count, mut is_held) = (0u64, false);
+            for (wanted, subscribers) in lease.topics.matching_by(topic, matches) {
+                count = count.saturating_add(*subscribers);
+                is_held |= lease.holds(wanted);
+            }
+            wanting.extend((count > 0).then(|| holder.clone()));
+            if count > 0 && !lease.is_cut {
+                receivers = receivers.saturating_add(count);
+                must_wait |=
+                    is_held || lease.lacks_credit(push.len()) || self.is_congested(&holder.0, push);
+            }
         }
         self.matcher.end(&search, now)?;
-        if wanting
-            .iter()
-            .any(|((host, _), _)| self.is_congested(host, push))
-        {
+        if must_wait {
             return Err(failure(FailureCode::Overloaded));
         }
-        for (subscriber, lease) in wanting {
-            self.pushes.push_back(lease.push(subscriber, topic, text));
+        self.may_adopt = false;
+        for holder in wanting {
+            let leases = self.leases.get_mut(key).expect("the holder has a lease");
+            match leases.get_mut(&holder).filter(|it| !it.is_cut) {
+                Some(lease) => self
+                    .pushes
+                    .push_back((holder.0, holder.1, lease.push(topic, text))),
+                None => drop(leases.remove(&holder)),
+            }
         }
         Ok(receivers)
     }
 
     fn is_congested(&self, host: &NodeName, push: &[u8]) -> bool {
         // Publishers do not queue, so a short message needs room that long ones cannot take.
-        let is_short = push.len() <= BACKLOG_BYTES_MAX / 256;
-        let bytes_max = BACKLOG_BYTES_MAX << u8::from(is_short);
+        let bytes_max = BACKLOG_BYTES_MAX << u8::from(push.len() <= SHORT_BYTES_MAX);
         self.congested.get(host).is_some_and(|it| *it > bytes_max)
     }
 
@@ -260,4 +355,13 @@ impl Broker {
     }
 }
 
-const LEASE_TIME: Duration = Duration::from_secs(5);
+/// The other words of a lease's request come in pairs.
+fn has_report(words: &Bulks<'_>) -> bool {
+    words.clone().count() % 2 == 1
+}
+
+/// Calls wait so long for the next part of a handover.
+const PART_WAIT: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests;

@@ -553,9 +553,11 @@ impl Leadership {
     pub(crate) fn found(&mut self, origin: u64, cx: &mut Context<'_>) {
         let standing = cx.standing();
         let counter = standing.term.counter + u64::from(standing.term != Term::default());
+        let unmarked_term = self.term;
         self.term = cx.host.rules.term(counter).expect("the marks have begun");
-        let group = Group::found(self.term, origin, cx);
+        let mut group = Group::found(self.term, origin, cx);
         if self.role == Role::Unmarked {
+            group.previous_term.0 = Some(unmarked_term);
             self.protocol = cx.protocol().without_claim();
             self.role = Role::Known(Box::new(group));
         }

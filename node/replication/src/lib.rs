@@ -124,7 +124,7 @@ pub use self::host::probation::PROBATION;
 pub use self::output::Output;
 pub use self::replica::Replica;
 #[doc(hidden)]
-pub use self::report::WorkCounts;
+pub use self::report::{Tenure, WorkCounts};
 pub use self::report::{CopiesReport, DoubtReport};
 pub use self::rounds::Question;
 pub use self::rules::Protocol;

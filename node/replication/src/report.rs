@@ -1,5 +1,6 @@
 //! The reports on the copies of a core, for operators.
 
+use proto::mark::Term;
 use std::collections::BTreeSet;
 
 use proto::peer::NodeName;
@@ -55,4 +56,13 @@ pub struct WorkCounts {
     pub exchanges: u64,
     /// How often the core has added a host to the group of a slot, or has removed one.
     pub group_changes: u64,
+}
+
+/// One term in which a host serves a slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub struct Tenure {
+    pub term: Term,
+    /// No host has served the slot between that term and this one. `None` if the claim could not tell.
+    pub previous: Option<Term>,
 }

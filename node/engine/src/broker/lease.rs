@@ -14,6 +14,8 @@ use super::Topic;
 
 /// The pause between two requests, while no topic changes.
 pub const RENEWAL: Duration = Duration::from_millis(200);
+/// A broker ends a lease that is not renewed for so long.
+pub(super) const LEASE_TIME: Duration = Duration::from_secs(5);
 
 /// The topics of one core at one broker.
 #[derive(Debug)]
@@ -80,8 +82,7 @@ impl Lease {
     #[must_use]
     pub fn covers(&self, push: &[u8]) -> bool {
         let [_, _, token] = Bulks(push).array();
-        bulks::number(token).wrapping_sub(self.first_token)
-            <= self.last_token.wrapping_sub(self.first_token)
+        is_between(self.first_token, bulks::number(token), self.last_token)
     }
 
     /// The next request. Pass its answer to [`Lease::handle_answer`] before another one.
@@ -111,7 +112,8 @@ impl Lease {
         let sent = std::mem::take(&mut self.sent);
         match answer {
             Answer::Changed(Changed {
-                value: Some([1]), ..
+                value: Some([1, ..]),
+                ..
             }) => {
                 self.token = self.last_token;
                 return true;
@@ -121,10 +123,21 @@ impl Lease {
                     self.unsent.entry(topic).or_insert(count);
                 }
             }
-            _ => (self.token, self.unsent) = (0, self.counts.clone()),
+            _ => self.begin_anew(),
         }
         false
     }
+
+    /// Lets the next requests replace all topics at the broker.
+    pub(super) fn begin_anew(&mut self) {
+        self.token = 0;
+        self.unsent = self.counts.clone();
+    }
+}
+
+/// Tokens grow with each request, and wrap around.
+pub(super) const fn is_between(first: u64, token: u64, last: u64) -> bool {
+    token.wrapping_sub(first) <= last.wrapping_sub(first)
 }
 
 #[cfg(test)]

@@ -110,7 +110,17 @@ impl Core {
         self.settle();
     }
 
+    /// Takes a push that has come from another core or host.
+    pub(super) fn take_push(&mut self, push: Vec<u8>) {
+        if !self.owner.broker.handle_push(&push, self.now.mono) {
+            self.outbox.push(Effect::Push(push));
+        }
+    }
+
     fn drain_broker(&mut self) {
+        if !self.owner.broker.is_idle() {
+            self.owner.note_tenure(self.now);
+        }
         while let Some((host, core, push)) = self.owner.broker.poll_push() {
             if host != self.config.name {
                 self.outbox.send(

@@ -12,7 +12,7 @@ use proto::peer::NodeName;
 use proto::time::Now;
 
 use super::operation::{Length, Stage};
-use super::{Context, Gateway, Step, is_for_broker};
+use super::{Context, Gateway, Step};
 use crate::outbox::effect::Demand;
 use crate::request::Terms;
 
@@ -69,13 +69,11 @@ impl Gateway {
     }
 
     /// The owner serves the slot of an operation, but is busy. A long value has to wait for the others before
-    /// it, so it gets more time. The owner may be stuck, so that has an end.
+    /// it, and a long message for its subscribers, so it gets more time. The owner may be stuck, so that has an end.
     pub(crate) fn note_busy(&mut self, index: u16, now: Now) {
         let operation = self.operations.at(index);
-        // A message waits for its subscribers, and not for other long values.
-        let is_message = operation.task.request().is_some_and(is_for_broker);
         if operation.length == Length::Granted
-            || operation.held_bytes() > batch::BYTES_FULL && !is_message
+            || operation.held_bytes() > batch::BYTES_FULL
         {
             let since = *operation.busy_since.get_or_insert(now.mono);
             if now.mono < since + self.request_deadline * BUSY_DEADLINES_MAX {

@@ -13,9 +13,11 @@ use redis_commands::runner::{Absence, Runner};
 use redis_commands::view::{Indexes, Used, View};
 
 use super::eviction::RECORD_BYTES;
+use super::replies::Asked;
 use super::replies::Until;
 use super::txn::{Trace, Txn};
 use super::{Owner, WATCH_TIME};
+use crate::broker::{HUB, is_publish};
 use crate::request::{Terms, failure};
 
 #[derive(Debug, Default)]
@@ -101,20 +103,10 @@ impl Owner {
         let done = match Call::of(change) {
             Call::Program(program) => self.run_program(terms, request, program, now),
             Call::Wait(upto) => self.count_replicas(request, upto, now),
-            Call::Broker(words) => {
-                let is_ring_new = is_ring_new && !self.is_alone;
-                match self
-                    .broker
-                    .handle_call(request.key, words, is_ring_new, now.mono)
-                {
-                    Ok(bytes) => {
-                        return Ok(Some(
-                            self.seen.insert(Outcome::answer(bytes.into())).as_deref(),
-                        ));
-                    }
-                    Err(failed) => Err(failed),
-                }
-            }
+            Call::Broker(words) => match self.call_broker(request, words, is_ring_new, now) {
+                Ok(bytes) => return Ok(self.answer_for_broker(terms, request, words, bytes, now)),
+                Err(failed) => Err(failed),
+            },
         };
         let is_write = request.is_write();
         match done {
@@ -125,6 +117,58 @@ impl Owner {
             Err(failed) if failed.code == FailureCode::Overloaded => Err(NotNow),
             Err(failed) => Ok(Some(self.fail(terms, is_write, failed, now))),
         }
+    }
+
+    /// Tells the broker in which term this core serves the hub.
+    pub(crate) fn note_tenure(&mut self, now: Now) {
+        let (replica, slot) = (&self.replica, HUB.slot());
+        self.broker
+            .handle_tenure(replica.tenure(slot), || replica.successors(slot), now.mono);
+    }
+
+    fn call_broker(
+        &mut self,
+        request: &Request<&[u8]>,
+        words: &[u8],
+        is_ring_new: bool,
+        now: Now,
+    ) -> Result<Vec<u8>, Failed> {
+        self.note_tenure(now);
+        let slot = request.key.slot();
+        if is_publish(words) && self.must_confirm(false) {
+            // The subscribers may be at another broker.
+            if !self.replica.is_serving(slot) {
+                return Err(self.replica.doubt_error(slot));
+            }
+            if !self.has_room(0) {
+                return Err(failure(FailureCode::Overloaded));
+            }
+        }
+        let may_be_new = is_ring_new && !self.is_alone;
+        self.broker
+            .handle_call(request.key, words, may_be_new, now.mono)
+    }
+
+    /// A message is acknowledged like a read: only a broker that has not been replaced knows all subscribers.
+    fn answer_for_broker(
+        &mut self,
+        terms: &Terms,
+        request: &Request<&[u8]>,
+        words: &[u8],
+        bytes: Vec<u8>,
+        now: Now,
+    ) -> Option<Answer<&[u8]>> {
+        let slot = request.key.slot();
+        if !is_publish(words) || !self.must_confirm(false) || self.use_lease(slot, now) {
+            return Some(self.seen.insert(Outcome::answer(bytes.into())).as_deref());
+        }
+        // The message is on its way, so the call fails like a write, and is never repeated.
+        let place = self.replies.push(terms, Asked::Write, true, 0);
+        self.replies.set_answer(place, Outcome::answer(&bytes[..]));
+        self.replies.wait(place, None);
+        self.sweep.expect(terms.deadline);
+        self.join_round(place, true, slot, now);
+        None
     }
 
     /// Checks that the slot takes the call, and that its answer has room to wait.

@@ -17,6 +17,7 @@ use crate::host::context::Context;
 use crate::message::Request;
 use crate::repair::{Repair, floors};
 use crate::rules::known::Verdict;
+use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Group {
@@ -29,6 +30,8 @@ pub(crate) struct Group {
     pub(crate) is_open: bool,
     /// The hosts that get the marks, and those that are being removed.
     members: Vec<Member>,
+    /// The latest term in which a host may have served before. No decision of replication depends on it.
+    pub(crate) previous_term: Unhashed<Option<Term>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -89,6 +92,9 @@ impl Group {
                 .any(|(host, it)| it.standing.is_stale && evidence.is_keeper(host));
         let origin = evidence.origin().filter(|_| !is_lost && !is_guess);
         let mut group = Self::new(term, origin.unwrap_or(term.tie ^ term.counter), hosts, cx);
+        // An owner serves only once enough hosts have its mark, and the claim of a known slot has met one.
+        let newest = evidence.newest().filter(|_| verdict == Verdict::Known);
+        group.previous_term.0 = newest.map(|it| it.term);
         for (host, holding) in evidence.answers() {
             let standing = &holding.standing;
             let is_named = standing.mark.is_some() && group.mark.names(host);
@@ -123,6 +129,7 @@ impl Group {
             former: None,
             is_open: false,
             members: Vec::new(),
+            previous_term: Unhashed(None),
         }
     }
 

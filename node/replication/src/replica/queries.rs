@@ -13,7 +13,7 @@ use crate::SharedView;
 use crate::claim::catch_up::CatchUp;
 use crate::copies::Copies;
 use crate::host::placement::Placement;
-use crate::report::{CopiesReport, DoubtReport, WorkCounts};
+use crate::report::{CopiesReport, DoubtReport, Tenure, WorkCounts};
 use crate::rules::Protocol;
 use crate::slot::SlotState;
 
@@ -23,6 +23,40 @@ impl Replica {
     #[must_use]
     pub fn is_serving(&self, slot: Slot) -> bool {
         self.slots.known.contains(slot)
+    }
+
+    /// The term in which this host serves a slot, if it does.
+    #[doc(hidden)]
+    pub fn tenure(&self, slot: Slot) -> Option<Tenure> {
+        let leadership = &self
+            .slots
+            .get(slot)
+            .filter(|_| self.is_serving(slot))?
+            .leadership;
+        Some(Tenure {
+            term: leadership.term,
+            previous: leadership.group().and_then(|it| it.previous_term.0),
+        })
+    }
+
+    /// The hosts that are likely to serve a slot next, now that this one has stopped.
+    #[doc(hidden)]
+    pub fn successors(&self, slot: Slot) -> Vec<NodeName> {
+        let (state, places) = (self.slots.get(slot), self.places());
+        // A replica's refusal can stop an owner before the claimant's own request arrives.
+        let learners = state.into_iter().flat_map(|it| it.learners.hosts());
+        let nearest = places.other(slot, |_| true).map(Peer::name);
+        let next = places.hosts_after(slot).take(self.replication().max(2) - 1);
+        let claimants = [
+            state.and_then(SlotState::followed),
+            nearest,
+            self.deputy(slot),
+        ];
+        let hosts = claimants.into_iter().flatten().chain(learners).chain(next);
+        let mut hosts = Vec::from_iter(hosts.filter(|it| *it != self.host.name()).cloned());
+        hosts.sort();
+        hosts.dedup();
+        hosts
     }
 
     /// Whether this host answers for a slot, and cannot tell whether it has all records.

@@ -10,7 +10,6 @@ use storage::store::Probe;
 
 use super::{BrokenRule, Sender, format_of, report};
 use crate::core::Core;
-use crate::core::effect::Effect;
 use crate::core::mail::{Mail, Run};
 use crate::ids;
 use crate::owner::admission::Source;
@@ -164,7 +163,7 @@ impl Core {
                 let page = self.page(&scan);
                 self.outbox.reply(reply, &Message::Page(page));
             }
-            Message::Push(push) => self.outbox.push(Effect::Push(push.to_vec())),
+            Message::Push(push) => self.take_push(push.to_vec()),
             Message::Evict(evict) => {
                 self.owner
                     .handle_demand(from, reply.request.core(), evict, now);

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::broker::{self, HUB, Lease, RENEWAL, Topic};
+use engine::broker::HUB;
 use harness::random::Dice;
 use proto::key::Key;
 use proto::message::{Answer, Request};
-use redis_commands::bulks;
 use redis_commands::bulks::Bulks;
 use redis_commands::program::{Mode, Outcome, Program};
 use storage::store::Eviction;
@@ -14,6 +13,7 @@ use storage::store::Eviction;
 use super::{Asked, Setup, World, ring, seconds, settle};
 
 mod deltas;
+mod messages;
 
 const TAGS: usize = 8;
 
@@ -299,60 +299,6 @@ fn evictions_do_not_displace_the_tombstone_of_a_value_without_expiry() {
             assert_eq!(is_first, number >= 32, "key {number}: {answer:?}");
         }
     });
-}
-
-#[test]
-fn messages_come_at_most_once_and_in_order_and_find_a_new_broker() {
-    trials(
-        |_| {},
-        |trial| {
-            let mut lease = Lease::new(HUB, Setup::name(0), trial.world.setup().cores - 1, 7);
-            lease.set(&Topic::new(Topic::PATTERN, b"news*").unwrap(), 1);
-            let mut last = 0;
-            for number in 1..=60u64 {
-                for _ in 0..2 {
-                    let answer = trial.ask([lease.request()], false).remove(0).unwrap();
-                    lease.handle_answer(&answer.borrowed());
-                }
-                let topic = Topic::new(Topic::CHANNEL, format!("news{number}").as_bytes()).unwrap();
-                let answer = trial.ask(
-                    [broker::call([
-                        b"publish",
-                        topic.as_bytes(),
-                        &number.to_le_bytes(),
-                    ])],
-                    number % 20 == 5,
-                );
-                trial.world.run_for(RENEWAL);
-                for (node, push) in trial
-                    .world
-                    .pushes
-                    .drain(..)
-                    .filter(|(_, push)| lease.covers(push))
-                {
-                    let got = bulks::number(Bulks(&push).array::<2>()[1]);
-                    assert!(node == 0 && got > last, "{got} after {last}");
-                    last = got;
-                }
-                assert!(
-                    last == number || trial.away == Some(0) || (5..10).contains(&(number % 20)),
-                    "{number} is lost at {:?} without {:?}: {answer:?}",
-                    trial.world.now(),
-                    trial.away
-                );
-                // A silent host is given up after three requests of up to 4 s. A node goes on renewing meanwhile.
-                let until = trial.world.now() + seconds(12);
-                while number % 20 == 9 && trial.world.now() < until {
-                    let answer = trial.ask([lease.request()], false).remove(0).unwrap();
-                    lease.handle_answer(&answer.borrowed());
-                    trial.world.run_for(RENEWAL);
-                }
-                if number % 20 == 15 {
-                    trial.heal();
-                }
-            }
-        },
-    );
 }
 
 #[test]

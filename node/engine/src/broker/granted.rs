@@ -1,0 +1,130 @@
+//! The broker's side of one lease: the topics of a core, and the count of the pushes for it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::peer::NodeName;
+use redis_commands::bulks::{self, Bulks};
+
+use super::lease::{LEASE_TIME, is_between};
+use super::{Topic, Topics};
+
+/// The host and the core that have a lease.
+pub(super) type Holder = (NodeName, u8);
+
+#[derive(Debug, Default)]
+pub(super) struct Granted {
+    /// The tokens of the request that began the lease, and of the latest one.
+    pub(super) first_token: u64,
+    pub(super) token: u64,
+    pub(super) until: Duration,
+    pub(super) topics: Topics<u64>,
+    /// `None` for the watchers of a key, and for a core of an older release.
+    pub(super) flow: Option<Flow>,
+    /// Whether the link to its host has ended since the latest request. The next push would be lost.
+    pub(super) is_cut: bool,
+}
+
+/// The pushes of a lease so far, and the holder's latest report of its room for more.
+#[derive(Debug, Default)]
+pub(super) struct Flow {
+    pub(super) pushes: u64,
+    pub(super) pushed_bytes: u64,
+    /// The value of `pushed_bytes` from which publishers wait.
+    credit_bytes: u64,
+    /// The topics of the subscribers that lag behind.
+    held: BTreeSet<Topic>,
+}
+
+impl Granted {
+    pub(super) fn new(token: u64) -> Self {
+        Self {
+            first_token: token,
+            token,
+            ..Self::default()
+        }
+    }
+
+    /// Whether a request with this token has been applied to this lease, or has been overtaken.
+    pub(super) const fn has_seen(&self, token: u64) -> bool {
+        is_between(self.first_token, token, self.token)
+    }
+
+    /// Applies the changes of a request, and its report. Returns `None` if there are too many topics.
+    pub(super) fn renew(&mut self, token: u64, mut words: Bulks<'_>, now: Duration) -> Option<()> {
+        self.token = token;
+        self.until = now + LEASE_TIME;
+        self.is_cut = false;
+        while let Some(word) = words.next() {
+            match words.next().map(bulks::number) {
+                Some(count) => self.set(word, count)?,
+                None => self.flow.get_or_insert_default().take_report(word),
+            }
+        }
+        Some(())
+    }
+
+    pub(super) fn set(&mut self, topic: &[u8], count: u64) -> Option<()> {
+        match count {
+            0 => self.topics.0.remove(topic),
+            _ if self.topics.0.len() >= 2 * Topic::PER_CORE_MAX => return None,
+            count => self.topics.0.insert(Topic::from_bytes(topic), count),
+        };
+        Some(())
+    }
+
+    /// Whether the publishers of a topic wait for a subscriber.
+    pub(super) fn holds(&self, topic: &Topic) -> bool {
+        self.flow.as_ref().is_some_and(|it| it.held.contains(topic))
+    }
+
+    /// Whether the holder has yet to take so many pushes that one of this length has to wait.
+    pub(super) fn lacks_credit(&self, bytes: usize) -> bool {
+        // Publishers do not queue, so a short message needs room that long ones cannot take.
+        let reserve = if bytes <= SHORT_BYTES_MAX {
+            SHORT_RESERVE_BYTES
+        } else {
+            0
+        };
+        let is_spent = |it: &Flow| it.pushed_bytes >= it.credit_bytes.saturating_add(reserve);
+        self.flow.as_ref().is_some_and(is_spent)
+    }
+
+    /// Encodes the next push, and counts it.
+    pub(super) fn push(&mut self, topic: &[u8], text: &[u8]) -> Vec<u8> {
+        let mut push = bulks::pack([topic, text, &self.token.to_le_bytes()]);
+        if let Some(flow) = &mut self.flow {
+            flow.pushes = flow.pushes.wrapping_add(1);
+            bulks::extend(&mut push, [&flow.pushes.to_le_bytes()[..]]);
+            flow.pushed_bytes = flow.pushed_bytes.wrapping_add(push.len() as u64);
+        }
+        push
+    }
+
+    /// The answer to a request that it has taken.
+    pub(super) fn receipt(&self) -> Vec<u8> {
+        let pushes = self.flow.iter().flat_map(|it| it.pushes.to_le_bytes());
+        [1].into_iter().chain(pushes).collect()
+    }
+}
+
+impl Flow {
+    /// The flow of a lease that another broker has begun. Long messages wait for the holder's next report.
+    pub(super) const fn resumed(pushes: u64, pushed_bytes: u64) -> Self {
+        Self {
+            pushes,
+            pushed_bytes,
+            credit_bytes: pushed_bytes,
+            held: BTreeSet::new(),
+        }
+    }
+
+    fn take_report(&mut self, report: &[u8]) {
+        let mut words = Bulks(report);
+        self.credit_bytes = bulks::number(words.array::<1>()[0]);
+        self.held = words.map(Topic::from_bytes).collect();
+    }
+}
+
+pub(super) const SHORT_BYTES_MAX: usize = 16 << 10;
+const SHORT_RESERVE_BYTES: u64 = 256 << 10;
