@@ -91,7 +91,7 @@ groups:
           unless ignoring (instance) chordite_store_evicted_total > 0
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.instance }} has no room for tombstones: deleted values may come back"
+          summary: "{{ $labels.instance }} has dropped tombstones that a copy may lack: deleted values may come back"
       - alert: ChorditeMemoryNearlyFull
         # A cache evicts from 90 % on, so a busy one stays above that.
         expr: >-

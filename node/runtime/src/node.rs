@@ -2,7 +2,7 @@
 //! settings in use.
 
 use std::net::TcpListener;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -60,6 +60,7 @@ pub(crate) mod standstill;
 pub(crate) mod start;
 pub(crate) mod stop;
 mod store_watch;
+mod tombstone_watch;
 pub(crate) mod worker;
 
 pub(crate) struct Node {
@@ -88,6 +89,8 @@ pub(crate) struct Node {
     still_shards: watch::Sender<Vec<usize>>,
     /// The contents of `peers.json`. The lock is held while the file is written.
     stored_peers: Arc<tokio::sync::Mutex<Remembered>>,
+    /// The tombstones that were dropped while a copy may have lacked them.
+    risky_drops: AtomicU64,
 }
 
 /// Events in the last minutes of a node that leaves for good.
@@ -223,6 +226,7 @@ impl Node {
             pulses,
             still_shards: watch::Sender::default(),
             stored_peers: Arc::default(),
+            risky_drops: AtomicU64::new(0),
         });
         Ok(Started {
             node,
@@ -305,9 +309,15 @@ impl Node {
         self.run(0, CoreReport::of).await
     }
 
-    /// The reports of all cores, in their order.
+    /// The reports of all cores, in their order. Of the dropped tombstones they show only those that a copy
+    /// may lack. The node judges these as a whole, so the first report has them all.
     pub(crate) async fn reports(&self) -> Result<Vec<CoreReport>, NoAnswer> {
-        self.run_all(CoreReport::of).await
+        let mut reports = self.run_all(CoreReport::of).await?;
+        let mut risky = self.risky_drops.load(Ordering::Relaxed);
+        for report in &mut reports {
+            report.memory.dropped_tombstones = std::mem::take(&mut risky);
+        }
+        Ok(reports)
     }
 
     pub(crate) fn phase(&self) -> Phase {

@@ -16,4 +16,5 @@ mod proximity;
 mod seconding;
 mod simulation;
 mod small_rings;
+mod tombstones;
 mod upgrade;

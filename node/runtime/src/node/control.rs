@@ -23,7 +23,7 @@ use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::{Answer, LookupMode, Request};
 use proto::peer::NodeName;
-use replication::{CopiesReport, DiskState, DoubtReport, WorkCounts};
+use replication::{CopiesReport, DiskState, DoubtReport, Protocol, WorkCounts};
 use storage::shard::{Phase, ShardCounters, ShardMemory};
 use storage::wal::log::{AppendError, LogReport};
 use storage::wal::recovery::RecoveryReport;
@@ -91,6 +91,9 @@ pub(crate) struct Health {
     pub(crate) lacks_second_host: bool,
     /// Whether the ring keeps copies and has other hosts.
     pub(crate) is_replicated: bool,
+    /// Whether the ring has other hosts, or the marks in the log show that it had some.
+    pub(crate) has_met_others: bool,
+    pub(crate) protocol: Protocol,
     pub(crate) memory: ShardMemory,
     /// Writes refused at `memory_max` since the start.
     pub(crate) refused_full: u64,
@@ -124,6 +127,8 @@ impl Health {
             is_on_probation: core.replica().probation_end().is_some(),
             lacks_second_host: core.lacks_second_host(),
             is_replicated: core.replica().replication() > 1 && core.replica().places().has_others(),
+            has_met_others: core.replica().places().has_others() || core.shard().has_marks(),
+            protocol: core.replica().protocol(),
             memory: core.shard().memory(),
             refused_full: core.shard().counters().refused_full,
             has_distrusted: core.has_distrusted(),

@@ -1,19 +1,20 @@
 //! Watches the shards of a running node for failed logs, late disks, full memory, dropped tombstones,
 //! probations and slots in doubt, and tells core 0 the state of all shards together.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use data::distrust;
 use engine::core::Core;
 use proto::chord::FoundingRule;
 use proto::message::report::Vitals;
-use storage::store::Eviction;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::control::{CoreReport, Health, PROBATION_ADVICE, SECONDING_ADVICE, total_doubt};
 use super::disk_log::DiskLog;
 use super::doubt_log::DoubtLog;
 use super::memory_log::MemoryLog;
+use super::tombstone_watch::{self, Shards};
 use super::{Current, NoAnswer, Node, roster};
 use crate::disk::blocking;
 use crate::error::ServeError;
@@ -22,7 +23,15 @@ use crate::error::ServeError;
 /// as long as it serves its keys, no client can write them. A node that is alone, or whose ring
 /// keeps no copies, stays and answers reads.
 pub(super) async fn run(node: &Node) -> ServeError {
-    let (mut told, mut tell_at) = (0, Instant::now());
+    let (looks, seen) = watch::channel(Shards::default());
+    // The verdict on tombstones may wait for other hosts, which must not delay the next look.
+    tokio::select! {
+        error = look(node, &looks) => error,
+        never = tombstone_watch::run(node, seen) => match never {},
+    }
+}
+
+async fn look(node: &Node, looks: &watch::Sender<Shards>) -> ServeError {
     let mut logs = Default::default();
     let mut was_on_probation = false;
     let mut looks_at_founder = 0_u64;
@@ -30,7 +39,7 @@ pub(super) async fn run(node: &Node) -> ServeError {
     let mut distrusted = dir.filter(|dir| distrust::is_declared(dir));
     loop {
         let renewed = node.renewed.notified();
-        let (mut dropped, mut shards) = (0, Vec::new());
+        let mut shards = Vec::new();
         for shard in 0..node.cores.len() {
             let Ok(health) = node.run(shard, |it| it.shell.look(Health::of)).await else {
                 continue;
@@ -39,10 +48,10 @@ pub(super) async fn run(node: &Node) -> ServeError {
                 tracing::error!(shard, "the log failed: leaving the ring");
                 return ServeError::LogFailed { shard, reason };
             }
-            dropped += health.memory.dropped_tombstones;
             shards.push(health);
         }
         if shards.len() == node.cores.len() {
+            looks.send_replace(Shards::of(&shards));
             if let Some(dir) = distrusted.take_if(|_| shards.iter().all(|it| it.has_distrusted))
                 && let Err(error) = blocking::run(move || distrust::remove(&dir)).await
             {
@@ -64,16 +73,6 @@ pub(super) async fn run(node: &Node) -> ServeError {
             }
             // The next look tries again.
             let _ = sum_up(node, &shards, &mut logs).await;
-        }
-        if dropped > told
-            && node.current().config.eviction == Eviction::None
-            && Instant::now() >= tell_at
-        {
-            tracing::warn!(
-                count = dropped - told,
-                "tombstones had no room, so deleted values may come back: raise memory_max"
-            );
-            (told, tell_at) = (dropped, Instant::now() + WARNING_PAUSE);
         }
         tokio::select! {
             () = sleep(LOOK_PAUSE) => {}
@@ -129,7 +128,7 @@ async fn sum_up(
     Ok(())
 }
 
-fn is_in_sync(core: &CoreReport) -> bool {
+pub(super) fn is_in_sync(core: &CoreReport) -> bool {
     core.is_member && core.copies.incomplete() + core.copies.unserved == 0
 }
 
@@ -148,4 +147,3 @@ fn vitals(Current { config, identity }: &Current, is_full: bool) -> Vitals {
 const LOOK_PAUSE: Duration = Duration::from_secs(2);
 /// A founding that nothing hinders ends within so many looks.
 const FOUNDING_LOOKS: u64 = 10;
-const WARNING_PAUSE: Duration = Duration::from_secs(60);

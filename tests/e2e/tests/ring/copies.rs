@@ -12,23 +12,6 @@ use proto::slot::SLOTS;
 use proto::version::Version;
 
 #[test]
-fn a_node_warns_when_tombstones_have_no_room() {
-    let node = RingBuilder::new(1).set(&["memory_max = 4MiB"]).single();
-    let client = redis::Client::open(format!("redis://{}/", node.plan.resp()));
-    let mut client = client
-        .and_then(|it| it.get_connection())
-        .expect("a connection");
-    for first in (0..20_000).step_by(1_000) {
-        let mut pipeline = redis::pipe();
-        for key in first..first + 1_000 {
-            pipeline.set(key, "value").del(key);
-        }
-        pipeline.exec(&mut client).expect("all answers");
-    }
-    node.wait_log(&["WARN", "tombstones had no room"]);
-}
-
-#[test]
 fn the_number_of_copies_is_told_and_can_be_looked_up() {
     let ring = RingBuilder::without_init(3).set(SETTINGS).dev();
     let put = ring.nodes[0].command(&["put", "fruit", "apple"]);
