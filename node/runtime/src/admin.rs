@@ -38,11 +38,13 @@ mod keys;
 pub(crate) mod kv;
 mod leave;
 mod level;
+mod metered;
 mod metrics;
 pub(crate) mod own_hosts;
 mod places;
 mod questions;
 pub(crate) mod readiness;
+mod room;
 mod routing;
 mod sentinel;
 pub(crate) mod server;
@@ -397,7 +399,12 @@ async fn metrics_text(
     let accept = headers.get(header::ACCEPT);
     let accept = accept.and_then(|accept| accept.to_str().ok());
     let form = metrics::Form::accepted(accept.unwrap_or_default());
-    let text = metrics::encode(&node, &node.reports().await?, form);
+    let mut reports = node.reports().await?;
+    if let Some(first) = reports.first_mut() {
+        // This shard takes the requests of HTTP clients.
+        first.buffers_bytes += node.claims.of_http();
+    }
+    let text = metrics::encode(&node, &reports, form);
     Ok(([(header::CONTENT_TYPE, form.content_type())], text).into_response())
 }
 

@@ -8,7 +8,6 @@ mod connection;
 pub(crate) mod connections;
 mod dht;
 mod group;
-pub(crate) mod http_room;
 mod ordered;
 pub(crate) mod resp;
 pub(crate) mod session;

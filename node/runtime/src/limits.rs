@@ -31,7 +31,7 @@ pub(crate) const OFFER_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// wait behind them on the links.
 pub(crate) const WINDOW_BYTES: usize = 2 * LINK_CHUNK_BYTES;
 
-/// Bytes of the long values that the clients of all HTTP servers send or read at a time.
+/// Bytes of the long values that the clients of all HTTP servers send or read at a time, if `buffers_max` allows it.
 pub(crate) const HTTP_VALUES_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Time after which a client with unread answers checks again whether there is memory for more.
@@ -72,6 +72,9 @@ pub(crate) const HANDSHAKE_AGE_MIN: Duration = Duration::from_millis(250);
 
 /// Requests that a sparse client may always have in progress, however many others there are.
 pub(crate) const REQUESTS_ALLOWANCE: usize = 24;
+
+/// Time without an answer after which a client gives up its part of `requests_max`, if others wait for it.
+pub(crate) const STALL_TIME: Duration = Duration::from_millis(100);
 
 /// A client is sparse while it sends no more than this at a time.
 pub(crate) const SPARSE_BYTES_MAX: usize = RECEIVE_BYTES_MIN / 4 * 3;
@@ -216,11 +219,29 @@ pub(crate) const RING_FILES_MAX: usize = 8;
 /// thread, and some on the way from one to the other.
 pub(crate) const DISK_FILES_MAX: usize = 2 * RING_FILES_MAX + data::segments::OPEN_FILES_MAX + 5;
 
-/// Connections to each HTTP server; more wait in the kernel's queue.
-pub(crate) const ADMIN_CONNECTIONS_MAX: usize = 64;
+/// Connections that each HTTP server may have in any case. The admin server has no others.
+pub(crate) const HTTP_PLACES_RESERVED: usize = 64;
 
-/// Connections to both that may watch keys, and so last for hours.
-pub(crate) const WATCHERS_MAX: usize = ADMIN_CONNECTIONS_MAX / 2;
+/// Connections at `http_address`, if memory and open files allow them.
+pub(crate) const HTTP_CONNECTIONS_MAX: usize = 16 * 1024;
+
+/// The memory with which such a connection counts: its task, and the buffers of hyper and rustls.
+pub(crate) const HTTP_CONNECTION_BYTES: usize = 32 * 1024;
+
+/// The longest value or answer over HTTP that never waits for memory.
+pub(crate) const HTTP_ALLOWANCE_BYTES: usize = 4 * 1024;
+
+/// The announced time for which an HTTP connection may be idle. Most pools and proxies close theirs earlier.
+pub(crate) const HTTP_KEEP_ALIVE: Duration = Duration::from_secs(120);
+
+/// Requests of HTTP clients that are on their way to a core. The rest of its queue is for probes and operators.
+pub(crate) const HTTP_CALLS_MAX: usize = CONTROL_QUEUE / 4;
+
+/// Connections to one HTTP server that may watch keys. Each watched key has a lease that core 0 renews.
+pub(crate) const WATCHERS_MAX: usize = 512;
+
+/// TLS handshakes of one address at `http_address`. A pool with one thread could not continue many more in time.
+pub(crate) const HTTPS_HANDSHAKES_MAX: usize = 64;
 
 /// Time for which a silent HTTPS client waits in the kernel, where it takes no place. A pool with one thread opens all
 /// its connections before it sends on any, and may need 10 ms for each.
@@ -229,8 +250,8 @@ pub(crate) const HTTPS_SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Time after which a full HTTP server looks again for a connection whose grace is over.
 pub(crate) const PLACE_PAUSE: Duration = Duration::from_millis(20);
 
-/// Time for an admin client to send its request, and longest time for which it may read nothing of
-/// the answer.
+/// Time for an admin client to send its first request, and longest time for which an HTTP client may read
+/// nothing of an answer.
 pub(crate) const ADMIN_PEER_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Client addresses that have an allowance of their own; all further addresses share one.

@@ -41,6 +41,7 @@ use super::shell::pulses::Pulses;
 use super::shell::seats::Seats;
 use crate::admission::buffer_pool::Claims;
 use crate::admission::rate_limits::{RateLimits, Service};
+use crate::io::descriptors::ConnectionsMax;
 use crate::io::driver::{DriverChoice, DriverError};
 
 pub(crate) mod aliases;
@@ -56,6 +57,7 @@ pub(crate) mod reload;
 mod reshard;
 mod ring_log;
 pub(crate) mod roster;
+mod stalls;
 pub(crate) mod standstill;
 pub(crate) mod start;
 pub(crate) mod stop;
@@ -74,6 +76,9 @@ pub(crate) struct Node {
     pub(crate) start_wall: Duration,
     /// Shared with the workers.
     pub(crate) rate_limits: Arc<RateLimits>,
+    /// Shared with the workers: the memory and the files that HTTP clients take from theirs.
+    pub(crate) claims: Claims,
+    pub(crate) connections_max: ConnectionsMax,
     /// Sends calls to each worker.
     pub(crate) cores: Vec<flume::Sender<Call>>,
     /// Shared with the workers: the map of the ring for clients of Redis Cluster.
@@ -188,7 +193,7 @@ impl Node {
                     seats: seats.clone(),
                     disk_queue: Arc::clone(&disk_queue),
                     rate_limits: Arc::clone(&rate_limits),
-                    connections_max: prepared.connections_max,
+                    connections_max: prepared.connections_max.clone(),
                 },
                 homes: homes.clone(),
                 core: plan.core,
@@ -217,6 +222,8 @@ impl Node {
             choice,
             start_wall: wall_clock(),
             rate_limits,
+            claims,
+            connections_max: prepared.connections_max,
             cores,
             cluster,
             questions,

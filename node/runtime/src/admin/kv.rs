@@ -1,12 +1,13 @@
 //! `/kv/NAME`: values over HTTP. Unlike the DHT API, it distinguishes an absent value (404) from a
 //! request that the node could not serve (503).
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{self, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
-use axum::middleware::{from_fn, map_request};
+use axum::middleware::map_request;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{self, MethodRouter};
 use files::config::{parse_duration, whole_seconds};
@@ -20,20 +21,24 @@ use proto::version::Version;
 use redis_commands::packed;
 use redis_commands::packed::Type;
 use serde::Deserialize;
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::conditions::{Conditions, exactly};
+use super::places::Place;
+use super::room::{self, Kind, Lease};
 use super::{Query, Refusal, bad, is_on, name_in, parse_key, watch};
-use crate::front::http_room;
-use crate::limits::{ADMIN_PEER_DEADLINE, UPLOAD_BYTES_PER_S_MIN, time_earned};
+use crate::limits::{
+    ADMIN_DEADLINE, ADMIN_PEER_DEADLINE, HTTP_CALLS_MAX, PLACE_PAUSE, UPLOAD_BYTES_PER_S_MIN,
+    time_earned,
+};
 use crate::node::control::Call;
 use crate::node::{NoAnswer, Node};
 
 /// The methods of `/kv/{key}`. HEAD is answered like GET, without the value.
 pub(super) fn methods() -> MethodRouter<Arc<Node>> {
     let writes = routing::put(write).post(write).delete(delete);
-    let all = writes.route_layer(map_request(refuse_watch)).get(read);
-    all.route_layer(from_fn(http_room::wait))
+    writes.route_layer(map_request(refuse_watch)).get(read)
 }
 
 /// Refuses a write to a path from which the client could not read the value.
@@ -74,7 +79,7 @@ async fn read(
     let watched = watched(&uri);
     let key = key_of(watched.unwrap_or(uri.path()), &query)?;
     if watched.is_some() || is_on(query.watch.as_deref()) {
-        return watch::follow(node, key, &headers);
+        return watch::follow(node, PLACE.get(), key, &headers);
     }
     match ask_in_order(&node, Request::get(key)).await? {
         Answer::Value(found) => {
@@ -122,7 +127,7 @@ async fn write(
     body: Body,
 ) -> Result<Response, Refusal> {
     // Many clients send the whole value before they read an answer.
-    let value = receive(body, node.current().config.value_max).await?;
+    let (value, _lease) = receive(&PLACE.get(), body, node.current().config.value_max).await?;
     let Query(query) = query?;
     let key = key_of(uri.path(), &query)?;
     let ttl_s = query.ttl.as_deref().map_or(Ok(0), ttl_s)?;
@@ -170,8 +175,13 @@ async fn write(
         .into_response())
 }
 
-/// Waits for the value in a request, as long as it keeps arriving.
-async fn receive(mut body: Body, value_max: u32) -> Result<Vec<u8>, Refusal> {
+/// Waits for the value in a request, as long as it keeps arriving. A value takes its room only once its
+/// first bytes are there.
+async fn receive(
+    place: &Arc<Place>,
+    mut body: Body,
+    value_max: u32,
+) -> Result<(Vec<u8>, Option<Lease>), Refusal> {
     let too_long = || {
         let why = format!("a value has at most {value_max} bytes (`value_max`)");
         Refusal(StatusCode::PAYLOAD_TOO_LARGE, why)
@@ -186,7 +196,9 @@ async fn receive(mut body: Body, value_max: u32) -> Result<Vec<u8>, Refusal> {
     if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_long());
     }
-    let (start, mut value) = (Instant::now(), Vec::new());
+    let announced = body.size_hint().exact().map(|it| it as usize);
+    let (mut start, mut value, mut lease) = (Instant::now(), Vec::new(), None);
+    place.await_step();
     while value.len() <= bytes_max {
         let earned = time_earned(value.len()).min(start.elapsed());
         let frame = timeout_at(start + ADMIN_PEER_DEADLINE + earned, body.frame()).await;
@@ -197,11 +209,27 @@ async fn receive(mut body: Body, value_max: u32) -> Result<Vec<u8>, Refusal> {
         if let Some(data) = frame.data_ref() {
             value.extend_from_slice(data);
         }
+        let length = announced.unwrap_or(if body.is_end_stream() {
+            value.len()
+        } else {
+            bytes_max
+        });
+        if let (None, Some(_), Some(kind)) = (&lease, Kind::of(value.len()), Kind::of(length)) {
+            place.note_busy();
+            // The core copies the value.
+            let taken = room::take(Arc::clone(place), kind, 2 * length).await?;
+            lease.insert(taken).await_client(true);
+            value.reserve_exact(announced.unwrap_or(0).saturating_sub(value.len()));
+            start = Instant::now();
+            place.await_step();
+        }
     }
+    place.note_busy();
+    lease.iter().for_each(|it| it.await_client(false));
     if value.len() > value_max as usize {
         return Err(too_long());
     }
-    Ok(value)
+    Ok((value, lease))
 }
 
 /// Applies a change if the conditions hold. An owner checks a single version. If it reports another
@@ -338,7 +366,7 @@ pub(super) async fn ask_in_order(
     node: &Node,
     request: Request<Vec<u8>>,
 ) -> Result<Answer<Vec<u8>>, Refusal> {
-    ask_for(node, CONNECTION.try_with(|it| *it).ok(), request).await
+    ask_for(node, PLACE.try_with(|it| it.number).ok(), request).await
 }
 
 async fn ask_for(
@@ -353,18 +381,45 @@ async fn ask_for(
         }
         refusal => refusal,
     };
-    let answer = node
-        .ask(0, |reply| Call::Request(request, connection, reply))
-        .await;
-    match answer.map_err(|error| cannot_tell(error.into()))? {
+    match call(node, connection, request).await.map_err(cannot_tell)? {
         Answer::Failed(failed) => Err(cannot_tell(failed.into())),
         answer => Ok(answer),
     }
 }
 
+/// Takes a turn in the queue of core 0, so that thousands of clients cannot keep the calls of probes waiting.
+async fn call(
+    node: &Node,
+    connection: Option<u32>,
+    request: Request<Vec<u8>>,
+) -> Result<Answer<Vec<u8>>, Refusal> {
+    let turn = timeout(ADMIN_DEADLINE, CALLS.acquire())
+        .await
+        .map_err(|_| {
+            let why =
+                format!("the queue of {HTTP_CALLS_MAX} calls to shard 0 stays full: try again");
+            let _ = PLACE.try_with(|it| it.warn("refusing an HTTP request for a shard", &why));
+            Refusal(StatusCode::SERVICE_UNAVAILABLE, why)
+        })?;
+    let mut answer = pin!(node.ask(0, |reply| Call::Request(request, connection, reply)));
+    // Quick answers end the turn, which bounds those that lie unread. A request that waits for another host
+    // gives its turn up.
+    loop {
+        if let Ok(answer) = timeout(PLACE_PAUSE, &mut answer).await {
+            return Ok(answer?);
+        }
+        if node.cores[0].len() < HTTP_CALLS_MAX {
+            drop(turn);
+            return Ok(answer.await?);
+        }
+    }
+}
+
+static CALLS: Semaphore = Semaphore::const_new(HTTP_CALLS_MAX);
+
 tokio::task_local! {
-    /// The number of the HTTP connection that the task serves.
-    pub(super) static CONNECTION: u32;
+    /// The place of the HTTP connection that the task serves.
+    pub(super) static PLACE: Arc<Place>;
 }
 
 fn absent() -> Refusal {

@@ -5,20 +5,20 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse as _, Response};
 use files::utc::wall_clock;
 use futures_util::stream;
 use proto::key::Key;
 use proto::message::Request;
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use super::Refusal;
 use super::kv::{ask, tag};
+use super::places::Place;
+use super::{Refusal, room};
 use crate::front::subscribers;
-use crate::limits::WATCHERS_MAX;
 use crate::node::Node;
 
 struct Watcher {
@@ -30,15 +30,17 @@ struct Watcher {
     notices: (Option<mpsc::Sender<()>>, mpsc::Receiver<()>),
     /// When the key is read without a notice: at its expiry, after an error, or in case one was lost.
     read_at: Instant,
-    _place: SemaphorePermit<'static>,
+    place: Arc<Place>,
 }
 
 /// Answers with a stream of events. A client that comes back names the last one that it has seen.
-pub(super) fn follow(node: Arc<Node>, key: Key, headers: &HeaderMap) -> Result<Response, Refusal> {
-    let _place = PLACES.try_acquire().map_err(|_| {
-        let why = format!("{WATCHERS_MAX} clients watch keys through this node already");
-        Refusal(StatusCode::SERVICE_UNAVAILABLE, why)
-    })?;
+pub(super) fn follow(
+    node: Arc<Node>,
+    place: Arc<Place>,
+    key: Key,
+    headers: &HeaderMap,
+) -> Result<Response, Refusal> {
+    place.watch()?;
     let told = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let (sender, notices) = mpsc::channel(1);
     let watcher = Watcher {
@@ -47,7 +49,7 @@ pub(super) fn follow(node: Arc<Node>, key: Key, headers: &HeaderMap) -> Result<R
         node,
         key,
         told: told.map(str::to_owned),
-        _place,
+        place,
     };
     let events = stream::unfold(watcher, async |mut watcher| {
         let event = watcher.next().await?;
@@ -63,7 +65,7 @@ pub(super) fn follow(node: Arc<Node>, key: Key, headers: &HeaderMap) -> Result<R
 impl Watcher {
     /// An event if the key has another value than the client knows, and otherwise a comment after a
     /// pause. Returns `None` at the end of the stream.
-    async fn next(&mut self) -> Option<String> {
+    async fn next(&mut self) -> Option<Bytes> {
         if let (Some(sender), key) = (self.notices.0.take(), self.key) {
             let begun = self
                 .node
@@ -82,24 +84,36 @@ impl Watcher {
             }
         }
         // Only a write tells a client that has gone from one that has closed its sending side.
-        Some(":\n\n".to_owned())
+        Some(Bytes::from_static(b":\n\n"))
     }
 
-    async fn read(&mut self) -> Option<String> {
-        let answer = ask(&self.node, Request::get(self.key)).await;
+    /// The event for the key's value, unless the client knows that value.
+    async fn read(&mut self) -> Option<Bytes> {
+        let read = room::produce(&self.place, || self.current()).await;
         self.read_at = Instant::now() + INTERVAL;
-        let found = answer.ok()?.into_found();
+        let (found, event) = read.ok()?;
+        let (id, expiry_ms) = found?;
+        let left = Duration::from_millis(expiry_ms.wrapping_sub(1)).saturating_sub(wall_clock());
+        self.read_at = Instant::now() + left.clamp(INTERVAL / 10, INTERVAL * 15);
+        (self.told.replace(id) != self.told).then_some(event)
+    }
+
+    /// The id and the expiry of the value if it can be read, and its event if it is new.
+    async fn current(&self) -> (Option<(String, u64)>, Bytes) {
+        let Ok(answer) = ask(&self.node, Request::get(self.key)).await else {
+            return (None, Bytes::new());
+        };
+        let found = answer.into_found();
         let (id, value, expiry_ms) = match &found {
             Some((_, found)) => (tag(found.version), Some(&found.value[..]), found.expiry_ms),
             _ => ("absent".to_owned(), None, 0),
         };
-        let left = Duration::from_millis(expiry_ms.wrapping_sub(1)).saturating_sub(wall_clock());
-        self.read_at = Instant::now() + left.clamp(INTERVAL / 10, INTERVAL * 15);
         let event = match found {
+            _ if self.told.as_ref() == Some(&id) => String::new(),
             Some((proto::label::Kind::Hash, _)) => format!("event: hash\ndata: \nid: {id}\n\n"),
             _ => event(&id, value),
         };
-        (self.told.replace(id) != self.told).then_some(event)
+        (Some((id, expiry_ms)), event.into())
     }
 }
 
@@ -113,8 +127,5 @@ fn event(id: &str, value: Option<&[u8]>) -> String {
     };
     format!("event: {kind}\ndata: {data}\nid: {id}\n\n")
 }
-
-/// Clients that watch keys keep their connections, of which the admin server has only a few.
-static PLACES: Semaphore = Semaphore::const_new(WATCHERS_MAX);
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -1,5 +1,6 @@
 //! Divides `buffers_max` among the cores as they need it, because one connection may need more than
 //! an equal part. Each core keeps a reserve, and may use the memory that no other core has claimed.
+//! The HTTP servers claim their memory too.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -10,9 +11,49 @@ use std::time::Duration;
 use super::share::Share;
 use crate::limits::REST_MIN;
 
-/// The bytes that all cores of a node use beyond their reserves.
+/// The bytes that the HTTP servers of a node use, and its cores beyond their reserves.
 #[derive(Clone, Default)]
-pub(crate) struct Claims(Arc<AtomicUsize>);
+pub(crate) struct Claims(Arc<Sums>);
+
+#[derive(Default)]
+struct Sums {
+    all: AtomicUsize,
+    of_http: AtomicUsize,
+}
+
+/// Memory of an HTTP client; dropping it gives the memory back to the cores.
+pub(crate) struct Claim {
+    claims: Claims,
+    bytes: usize,
+}
+
+impl Claims {
+    pub(crate) fn claim(&self, bytes: usize) -> Claim {
+        for sum in [&self.0.all, &self.0.of_http] {
+            sum.fetch_add(bytes, Ordering::Relaxed);
+        }
+        let claims = self.clone();
+        Claim { claims, bytes }
+    }
+
+    pub(crate) fn of_http(&self) -> usize {
+        self.0.of_http.load(Ordering::Relaxed)
+    }
+
+    /// Whether any memory is left beside the claims and the cores' reserves.
+    pub(crate) fn leave_room(&self, buffers_max: u64) -> bool {
+        (self.0.all.load(Ordering::Relaxed) as u64)
+            < buffers_max - buffers_max / RESERVE_PART as u64
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        for sum in [&self.claims.0.all, &self.claims.0.of_http] {
+            sum.fetch_sub(self.bytes, Ordering::Relaxed);
+        }
+    }
+}
 
 /// One core's access to `buffers_max`.
 pub(crate) struct BufferPool {
@@ -73,13 +114,13 @@ impl BufferPool {
 
     /// Tells the other cores how much this one uses, and takes the rest as its limit.
     pub(crate) fn balance(&self) {
-        let reserve = self.equal_part() / 8;
+        let reserve = self.equal_part() / RESERVE_PART;
         let claim = self.share.taken().saturating_sub(reserve) / CLAIM_BYTES * CLAIM_BYTES;
         let change = claim.wrapping_sub(self.own_claim.replace(claim));
         if change != 0 {
-            self.claims.0.fetch_add(change, Ordering::Relaxed);
+            self.claims.0.all.fetch_add(change, Ordering::Relaxed);
         }
-        let others = self.claims.0.load(Ordering::Relaxed) - claim;
+        let others = self.claims.0.all.load(Ordering::Relaxed) - claim;
         let common = self.node_max.get() - reserve * self.cores;
         self.share.set_max(reserve + common.saturating_sub(others));
     }
@@ -140,6 +181,9 @@ impl BufferPool {
     }
 }
 
+/// A core's reserve is its equal part divided by this.
+const RESERVE_PART: usize = 8;
+
 /// The time between two sweeps while half of the memory is in use.
 const SCARCE_SWEEP_PAUSE: Duration = Duration::from_millis(100);
 
@@ -161,6 +205,17 @@ mod tests {
             pools.iter().for_each(BufferPool::balance);
             assert_eq!(pools.each_ref().map(|it| it.share.free() >> 20), free);
         }
+    }
+
+    #[test]
+    fn the_memory_of_http_clients_counts_while_they_hold_it() {
+        let claims = Claims::default();
+        let claim = claims.claim(14 << 20);
+        let pool = BufferPool::new(claims.clone(), 1, 16 << 20);
+        assert!(pool.share.free() == 2 << 20 && !claims.leave_room(16 << 20));
+        drop(claim);
+        pool.balance();
+        assert_eq!((pool.share.free(), claims.of_http()), (16 << 20, 0));
     }
 
     #[test]

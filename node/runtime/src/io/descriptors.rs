@@ -1,20 +1,36 @@
 //! Divides the file descriptors of the process. The log, the links to peers and the admin server
 //! have a reserve that clients cannot use. The limit of open files decides how many connections
-//! there may be.
+//! there may be. The HTTP port borrows the files that the clients of the cores do not use.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::limits::{
-    ACCEPTS_PER_TURN, ADMIN_CONNECTIONS_MAX, API_CONNECTIONS_MAX, DISK_FILES_MAX, LINKS_MAX,
+    ACCEPTS_PER_TURN, API_CONNECTIONS_MAX, DISK_FILES_MAX, HTTP_PLACES_RESERVED, LINKS_MAX,
 };
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ConnectionsMax {
     /// Connections of DHT API clients.
     pub(crate) api: usize,
     /// Accepted links, of peers and native clients.
     pub(crate) accepted: usize,
     pub(crate) dialled: usize,
+    files: Arc<ClientFiles>,
+}
+
+/// The use of the files for clients, which all threads share.
+#[derive(Debug)]
+struct ClientFiles {
+    /// The connections for which each core has files. Each takes two.
+    places: usize,
+    /// The connections of each core.
+    open: Vec<AtomicUsize>,
+    /// The files that the HTTP port has borrowed.
+    lent: AtomicUsize,
 }
 
 /// How many connections one turn accepts if there may be `max` of them. As many places are kept
@@ -33,7 +49,36 @@ impl ConnectionsMax {
             api: part(50, 2).clamp(CONNECTIONS_MIN, API_CONNECTIONS_MAX),
             accepted: part(25, 2).clamp(CONNECTIONS_MIN, LINKS_MAX),
             dialled: part(25, 4).clamp(DIALLED_MIN, LINKS_MAX),
+            files: Arc::new(ClientFiles {
+                places: part(50, 2),
+                open: (0..shards).map(|_| AtomicUsize::new(0)).collect(),
+                lent: AtomicUsize::new(0),
+            }),
         }
+    }
+
+    pub(crate) fn set_open(&self, core: u8, connections: usize) {
+        self.files.open[usize::from(core)].store(connections, Relaxed);
+    }
+
+    /// The files that the HTTP port may borrow, and those beyond which a core has to wait. The gap lets the port
+    /// give files back with notice to its clients.
+    pub(crate) fn lendable(&self) -> [usize; 2] {
+        let ClientFiles { places, open, .. } = &*self.files;
+        let most = open.iter().map(|it| it.load(Relaxed)).max().unwrap_or(0);
+        let unused = |turns| places.saturating_sub(most + turns * accepts_per_turn(self.api));
+        [2, 1].map(|turns| unused(turns) * 2 * open.len())
+    }
+
+    pub(crate) fn set_lent(&self, files: usize) {
+        self.files.lent.store(files, Relaxed);
+    }
+
+    /// Whether a core with `open` connections has to wait for the HTTP port before it accepts further ones.
+    pub(crate) fn awaits_files(&self, open: usize) -> bool {
+        let lent = self.files.lent.load(Relaxed);
+        let lent = lent.div_ceil(2 * self.files.open.len());
+        lent > 0 && open + lent + accepts_per_turn(self.api) > self.files.places
     }
 
     /// The accepted links from which on further native clients would take the places for new links of peers.
@@ -69,9 +114,9 @@ impl ConnectionsMax {
     }
 }
 
-/// The connections of the two HTTP servers, and standard streams, listeners, the log file, the data
+/// The reserves of the two HTTP servers, and standard streams, listeners, the log file, the data
 /// folder's lock and what libraries keep open.
-const FILES_OF_PROCESS: usize = 2 * ADMIN_CONNECTIONS_MAX + 64;
+const FILES_OF_PROCESS: usize = 2 * HTTP_PLACES_RESERVED + 64;
 
 /// A core's ring or epoll instance, wakers, timers, listeners, and connections that are closing.
 const FILES_OF_CORE: usize = 48;
@@ -101,6 +146,23 @@ mod tests {
             max.dialled >= 1_000 && max.api >= CONNECTIONS_TOLD,
             "{max:?}"
         );
+    }
+
+    #[test]
+    fn the_http_port_borrows_only_files_that_are_unused() {
+        for shards in [1, 2, 4] {
+            let max = ConnectionsMax::of(1024, shards);
+            assert!(max.lendable()[0] >= 100, "{shards}: {max:?}");
+            assert!(!max.awaits_files(max.api));
+            max.set_lent(max.lendable()[0]);
+            let waits_at = (0..max.api).find(|open| max.awaits_files(*open)).unwrap();
+            assert!(waits_at > max.api / 5);
+            max.set_open(0, waits_at);
+            max.set_lent(max.lendable()[1]);
+            assert!(!max.awaits_files(waits_at));
+            max.set_open(0, max.api);
+            assert_eq!(max.lendable(), [0, 0]);
+        }
     }
 
     #[test]
