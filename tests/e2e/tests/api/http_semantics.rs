@@ -162,6 +162,7 @@ fn watchers_that_have_gone_free_their_places() {
     };
     let all: Vec<_> = std::iter::from_fn(watch).take(33).collect();
     assert_eq!(all.len(), 32);
+    node.wait_log(&["refusing an HTTP watcher", "admin_address"]);
     drop(all);
     drop(deadline::until("a place is free", secs(20), watch));
 }

@@ -1,5 +1,7 @@
 //! Pools of connections, which are idle most of the time.
 
+mod http;
+
 use std::net::SocketAddr;
 
 use harness::certs::{Authority, Subject};

@@ -49,37 +49,29 @@ fn silent_admin_connections_make_room_for_an_operator() {
 }
 
 #[test]
-fn a_connection_takes_many_requests_until_another_client_needs_its_place() {
+fn a_pool_keeps_half_of_the_admin_connections_and_is_told_to_close_the_others() {
     let node = RingBuilder::new(1).single();
     let admin = node.plan.admin();
-    let ask = |stream: &mut TcpStream| {
+    let is_kept = |stream: &mut TcpStream| {
         let sent = format!("GET /livez HTTP/1.1\r\nHost: {admin}\r\n\r\n");
-        stream.write_all(sent.as_bytes())?;
-        stream.set_read_timeout(Some(secs(5)))?;
+        stream.write_all(sent.as_bytes()).expect("it is open");
+        stream.set_read_timeout(Some(secs(20))).expect("a socket");
         let mut answer = [0; 512];
-        let read = harness::socket::read(stream, &mut answer)?;
-        Ok::<_, std::io::Error>(answer[..read].ends_with(b"\r\n\r\nok\n"))
+        let read = harness::socket::read(stream, &mut answer).expect("an answer");
+        let answer = String::from_utf8_lossy(&answer[..read]);
+        assert!(answer.ends_with("\r\n\r\nok\n"), "{answer}");
+        !answer.contains("\r\nconnection: close\r\n")
     };
-    // The first requests let the server close the probe for readiness before all places are taken.
-    let mut kept = [(); CONNECTIONS_MAX].map(|()| {
+    let pool = (0..2 * CONNECTIONS_MAX).filter_map(|_| {
         let mut stream = TcpStream::connect(admin).expect("a place");
-        assert!(ask(&mut stream).expect("the connection is open"));
-        stream
+        is_kept(&mut stream).then_some(stream)
     });
-    for _ in 0..3 {
-        for stream in &mut kept {
-            assert!(ask(stream).expect("the connection is open"));
-        }
-    }
-    let reply = http::get(admin, "/livez", secs(3)).expect("an idle connection makes room");
+    let mut kept = Vec::from_iter(pool);
+    assert_eq!(kept.len(), CONNECTIONS_MAX / 2);
+    let reply = http::get(admin, "/readyz", secs(20)).expect("an operator has a place");
     assert_eq!(reply.status, 200);
-    let open = kept.iter_mut().filter_map(|stream| ask(stream).ok());
-    let open = open.filter(|is_answered| *is_answered).count();
-    assert!(open < CONNECTIONS_MAX, "no connection was closed");
-    assert!(
-        open > CONNECTIONS_MAX / 2,
-        "only {open} connections are left"
-    );
+    assert!(kept.iter_mut().all(is_kept));
+    node.wait_log(&["connect anew", "should use http_address"]);
 }
 
 #[test]
