@@ -212,6 +212,7 @@ impl ApiConnections {
         places.insert(Rc::clone(&connection));
         self.span.update(|it| it.max(places.len()));
         bump(&self.counts.connections, 1);
+        shell.connections_max.set_open(shell.number, places.len());
         if places.len() > shell.connections_max.api / 2 {
             // Silence in the kernel's queue counts. Otherwise a new client would wait there until
             // all silent connections before it have had their time.
@@ -239,6 +240,9 @@ impl ApiConnections {
         let shell = &self.shell;
         let max = shell.connections_max.api;
         let room = max - accepts_per_turn(max);
+        while shell.connections_max.awaits_files(self.open()) {
+            time::sleep(ROOM_PAUSE).await;
+        }
         while self.open() > room {
             let excess = self.open() - room;
             let now = shell.now().mono;
@@ -375,6 +379,8 @@ impl ApiConnections {
             self.places
                 .borrow_mut()
                 .try_remove(connection.place as usize);
+            let shell = &self.shell;
+            shell.connections_max.set_open(shell.number, self.open());
             self.closed.notify();
         }
     }
