@@ -61,9 +61,10 @@ pub fn call<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> Request<Vec<u8>> {
     Request::call(HUB, Edit::Broker, bulks::pack(words))
 }
 
-/// Whether these are the words of a call that publishes a message.
-pub(crate) fn is_publish(call: &[u8]) -> bool {
-    Bulks(call).next() == Some(b"publish")
+/// Whether the answer to a call is wrong if another broker has taken over: it acknowledges a message, or
+/// tells subscribers that they miss none.
+pub(crate) fn needs_confirmation(key: Key, call: &[u8]) -> bool {
+    key == HUB && matches!(Bulks(call).next(), Some(b"publish" | b"lease"))
 }
 
 #[derive(Debug, Default)]
@@ -104,7 +105,7 @@ impl Broker {
         if key == HUB {
             self.calls = Some((first, now));
         }
-        let is_new = may_be_new && now < first + RENEWAL * 3 / 2 || self.awaits_part(now);
+        let is_new = may_be_new && now < first + RENEWAL * 3 / 2 || self.lacks_part(now);
         let mut words = Bulks(call);
         let answer = match words.next().unwrap_or_default() {
             b"lease" => {
@@ -221,7 +222,7 @@ impl Broker {
         self.handover.as_ref().filter(|it| it.term == previous)
     }
 
-    fn awaits_part(&self, now: Duration) -> bool {
+    fn lacks_part(&self, now: Duration) -> bool {
         self.inheritance().is_some_and(|it| now < it.at + PART_WAIT)
     }
 
@@ -254,7 +255,7 @@ impl Broker {
         for ((host, core), lease) in self.leases.get_mut(key).into_iter().flatten() {
             let topic = Topic::of_key(key);
             if lease.topics.0.contains_key(&topic) {
-                let push = lease.push(topic.as_bytes(), &[]);
+                let push = lease.push(topic.as_bytes(), &[], false);
                 self.pushes.push_back((host.clone(), *core, push));
             }
         }
@@ -282,6 +283,7 @@ impl Broker {
         match leases.get(&holder) {
             // A request that comes after its successor must not undo that one's changes.
             Some(lease) if lease.has_seen(new) => return Some(lease.receipt()),
+            Some(lease) if lease.follows(new) => return None,
             _ if old == 0 => drop(leases.insert(holder.clone(), Granted::new(new))),
             // The holder repeats the changes of a request whose answer it has not got.
             Some(lease) if lease.has_seen(old) => {}
@@ -302,11 +304,11 @@ impl Broker {
                 count = count.saturating_add(*subscribers);
                 is_held |= lease.holds(wanted);
             }
-            wanting.extend((count > 0).then(|| holder.clone()));
+            wanting.extend((count > 0).then(|| (holder.clone(), is_held)));
             if count > 0 && !lease.is_cut {
                 receivers = receivers.saturating_add(count);
                 must_wait |=
-                    is_held || lease.lacks_credit(push.len()) || self.is_congested(&holder.0, push);
+                    lease.lacks_room(push.len(), is_held) || self.is_congested(&holder.0, push);
             }
         }
         self.matcher.end(&search, now)?;
@@ -314,12 +316,13 @@ impl Broker {
             return Err(failure(FailureCode::Overloaded));
         }
         self.may_adopt = false;
-        for holder in wanting {
+        for (holder, is_held) in wanting {
             let leases = self.leases.get_mut(key).expect("the holder has a lease");
             match leases.get_mut(&holder).filter(|it| !it.is_cut) {
-                Some(lease) => self
-                    .pushes
-                    .push_back((holder.0, holder.1, lease.push(topic, text))),
+                Some(lease) => {
+                    self.pushes
+                        .push_back((holder.0, holder.1, lease.push(topic, text, is_held)))
+                }
                 None => drop(leases.remove(&holder)),
             }
         }

@@ -34,6 +34,8 @@ pub(super) struct Flow {
     credit_bytes: u64,
     /// The topics of the subscribers that lag behind.
     held: BTreeSet<Topic>,
+    /// The bytes of the short pushes of such topics, since no topic was held.
+    held_bytes: u64,
 }
 
 impl Granted {
@@ -48,6 +50,12 @@ impl Granted {
     /// Whether a request with this token has been applied to this lease, or has been overtaken.
     pub(super) const fn has_seen(&self, token: u64) -> bool {
         is_between(self.first_token, token, self.token)
+    }
+
+    /// Whether the same holder has begun this lease after the request with this token. The tokens of
+    /// another process begin at a random number.
+    pub(super) const fn follows(&self, token: u64) -> bool {
+        self.first_token.wrapping_sub(token) < 1 << 32
     }
 
     /// Applies the changes of a request, and its report. Returns `None` if there are too many topics.
@@ -78,25 +86,28 @@ impl Granted {
         self.flow.as_ref().is_some_and(|it| it.held.contains(topic))
     }
 
-    /// Whether the holder has yet to take so many pushes that one of this length has to wait.
-    pub(super) fn lacks_credit(&self, bytes: usize) -> bool {
+    /// Whether a push of this length has to wait: for the holder, or for a subscriber if its topic `is_held`.
+    pub(super) fn lacks_room(&self, bytes: usize, is_held: bool) -> bool {
         // Publishers do not queue, so a short message needs room that long ones cannot take.
         let reserve = if bytes <= SHORT_BYTES_MAX {
             SHORT_RESERVE_BYTES
         } else {
             0
         };
-        let is_spent = |it: &Flow| it.pushed_bytes >= it.credit_bytes.saturating_add(reserve);
-        self.flow.as_ref().is_some_and(is_spent)
+        self.flow.as_ref().is_some_and(|it| {
+            it.pushed_bytes >= it.credit_bytes.saturating_add(reserve)
+                || is_held && it.held_bytes >= reserve
+        })
     }
 
     /// Encodes the next push, and counts it.
-    pub(super) fn push(&mut self, topic: &[u8], text: &[u8]) -> Vec<u8> {
+    pub(super) fn push(&mut self, topic: &[u8], text: &[u8], is_held: bool) -> Vec<u8> {
         let mut push = bulks::pack([topic, text, &self.token.to_le_bytes()]);
         if let Some(flow) = &mut self.flow {
             flow.pushes = flow.pushes.wrapping_add(1);
             bulks::extend(&mut push, [&flow.pushes.to_le_bytes()[..]]);
             flow.pushed_bytes = flow.pushed_bytes.wrapping_add(push.len() as u64);
+            flow.held_bytes += if is_held { push.len() as u64 } else { 0 };
         }
         push
     }
@@ -116,6 +127,7 @@ impl Flow {
             pushed_bytes,
             credit_bytes: pushed_bytes,
             held: BTreeSet::new(),
+            held_bytes: 0,
         }
     }
 
@@ -123,6 +135,9 @@ impl Flow {
         let mut words = Bulks(report);
         self.credit_bytes = bulks::number(words.array::<1>()[0]);
         self.held = words.map(Topic::from_bytes).collect();
+        if self.held.is_empty() {
+            self.held_bytes = 0;
+        }
     }
 }
 

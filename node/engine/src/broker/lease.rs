@@ -1,7 +1,7 @@
 //! A core's side of its lease at one broker. It sends only the changes, one request at a time. A
 //! broker that lacks the last token refuses them, and then gets all topics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::key::Key;
@@ -23,10 +23,11 @@ pub struct Lease {
     home: Key,
     host: NodeName,
     core: u8,
-    /// The number of subscribers of each topic, and the numbers that the broker may not know.
+    /// The number of subscribers of each topic, and the changes that the broker may not know.
     counts: BTreeMap<Topic, u64>,
     unsent: BTreeMap<Topic, u64>,
-    sent: BTreeMap<Topic, u64>,
+    removed: BTreeSet<Topic>,
+    sent: BTreeSet<Topic>,
     /// The token that the broker has confirmed, or 0, and the last one that was sent.
     token: u64,
     last_token: u64,
@@ -44,7 +45,8 @@ impl Lease {
             core,
             counts: BTreeMap::new(),
             unsent: BTreeMap::new(),
-            sent: BTreeMap::new(),
+            removed: BTreeSet::new(),
+            sent: BTreeSet::new(),
             token: 0,
             last_token: seed,
             first_token: seed,
@@ -53,17 +55,21 @@ impl Lease {
 
     /// Sets the number of subscribers of a topic.
     pub fn set(&mut self, topic: &Topic, count: u64) {
-        self.unsent.insert(topic.clone(), count);
-        match count {
-            0 => self.counts.remove(topic),
-            _ => self.counts.insert(topic.clone(), count),
-        };
+        if count == 0 {
+            self.counts.remove(topic);
+            self.unsent.remove(topic);
+            self.removed.insert(topic.clone());
+        } else {
+            self.counts.insert(topic.clone(), count);
+            self.unsent.insert(topic.clone(), count);
+            self.removed.remove(topic);
+        }
     }
 
     /// Whether all changes have gone into requests.
     #[must_use]
     pub fn is_sent(&self) -> bool {
-        self.unsent.is_empty()
+        self.unsent.is_empty() && self.removed.is_empty()
     }
 
     /// Whether there are no subscribers.
@@ -99,10 +105,10 @@ impl Lease {
             &self.last_token.to_le_bytes(),
         ]);
         while call.len() < proto::limits::VALUE_BYTES_MAX
-            && let Some((topic, count)) = self.unsent.pop_first()
+            && let Some((topic, count)) = self.pop_change()
         {
             bulks::extend(&mut call, [topic.as_bytes(), &count.to_le_bytes()]);
-            self.sent.insert(topic, count);
+            self.sent.insert(topic);
         }
         Request::call(self.home, Edit::Broker, call)
     }
@@ -119,8 +125,8 @@ impl Lease {
                 return true;
             }
             Answer::Failed(_) => {
-                for (topic, count) in sent {
-                    self.unsent.entry(topic).or_insert(count);
+                for topic in sent {
+                    self.set(&topic, self.counts.get(&topic).copied().unwrap_or(0));
                 }
             }
             _ => self.begin_anew(),
@@ -128,10 +134,17 @@ impl Lease {
         false
     }
 
+    /// Removals come first, or additions could exceed the broker's limit on their way.
+    fn pop_change(&mut self) -> Option<(Topic, u64)> {
+        let removal = self.removed.pop_first().map(|it| (it, 0));
+        removal.or_else(|| self.unsent.pop_first())
+    }
+
     /// Lets the next requests replace all topics at the broker.
     pub(super) fn begin_anew(&mut self) {
         self.token = 0;
         self.unsent = self.counts.clone();
+        self.removed.clear();
     }
 }
 

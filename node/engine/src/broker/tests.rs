@@ -152,6 +152,38 @@ fn a_lost_answer_and_a_cut_without_messages_are_no_loss() {
 }
 
 #[test]
+fn a_first_request_that_comes_late_does_not_replace_the_lease() {
+    let mut rig = Rig::new();
+    rig.feed = Feed::new(HUB, host("a:1"), 0, 1 << 40);
+    rig.feed.set(&channel("news"), 1);
+    let Action::Change(late) = rig.feed.request().action else {
+        panic!("a call is a change")
+    };
+    rig.feed
+        .handle_answer(&Answer::Failed(failure(FailureCode::Unknown)), rig.now);
+    assert!(rig.renew());
+    rig.broker
+        .handle_call(HUB, &late.operand, false, rig.now)
+        .unwrap();
+    assert!(!rig.loses());
+}
+
+#[test]
+fn additions_do_not_overtake_removals() {
+    let mut rig = Rig::new();
+    for changes in [&[("z", 1)][..], &[("z", 0), ("a", 1)]] {
+        for (prefix, count) in changes {
+            for number in 0..Topic::PER_CORE_MAX {
+                rig.feed.set(&channel(&format!("{prefix}{number}")), *count);
+            }
+        }
+        while !rig.feed.lease().is_sent() {
+            assert!(rig.renew());
+        }
+    }
+}
+
+#[test]
 fn a_broker_that_stays_silent_is_a_loss() {
     let mut rig = Rig::new();
     rig.feed.request();
@@ -173,9 +205,14 @@ fn publishers_wait_for_the_window_and_for_the_topics_of_a_laggard_only() {
     assert!(rig.feed.has_news() && rig.feed.hold([&channel("news")]));
     rig.renew();
     assert_eq!(
-        [rig.publish("news", &[3]), rig.publish("chat", &long)],
+        [rig.publish("news", &long), rig.publish("chat", &long)],
         [None, Some(1)]
     );
+    // Short messages pass a laggard for a while.
+    let passed = (0..99).take_while(|_| rig.publish("news", &[3; 10_000]).is_some());
+    assert_eq!(passed.count(), 27);
+    let pushes = rig.pushes();
+    rig.deliver(&pushes);
     assert!(rig.feed.hold([]) && rig.feed.has_news());
     rig.renew();
     assert_eq!(rig.publish("news", &[3]), Some(1));

@@ -72,9 +72,7 @@ impl Gateway {
     /// it, and a long message for its subscribers, so it gets more time. The owner may be stuck, so that has an end.
     pub(crate) fn note_busy(&mut self, index: u16, now: Now) {
         let operation = self.operations.at(index);
-        if operation.length == Length::Granted
-            || operation.held_bytes() > batch::BYTES_FULL
-        {
+        if operation.length == Length::Granted || operation.held_bytes() > batch::BYTES_FULL {
             let since = *operation.busy_since.get_or_insert(now.mono);
             if now.mono < since + self.request_deadline * BUSY_DEADLINES_MAX {
                 self.renew_line(index, now);

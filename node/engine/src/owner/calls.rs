@@ -17,7 +17,7 @@ use super::replies::Asked;
 use super::replies::Until;
 use super::txn::{Trace, Txn};
 use super::{Owner, WATCH_TIME};
-use crate::broker::{HUB, is_publish};
+use crate::broker::{HUB, needs_confirmation};
 use crate::request::{Terms, failure};
 
 #[derive(Debug, Default)]
@@ -135,7 +135,7 @@ impl Owner {
     ) -> Result<Vec<u8>, Failed> {
         self.note_tenure(now);
         let slot = request.key.slot();
-        if is_publish(words) && self.must_confirm(false) {
+        if self.confirms(request, words) {
             // The subscribers may be at another broker.
             if !self.replica.is_serving(slot) {
                 return Err(self.replica.doubt_error(slot));
@@ -149,7 +149,12 @@ impl Owner {
             .handle_call(request.key, words, may_be_new, now.mono)
     }
 
-    /// A message is acknowledged like a read: only a broker that has not been replaced knows all subscribers.
+    /// Unlike a value, a missed message cannot be read again. So `reads = local` does not apply.
+    fn confirms(&self, request: &Request<&[u8]>, words: &[u8]) -> bool {
+        needs_confirmation(request.key, words) && self.must_confirm(true)
+    }
+
+    /// The broker answers like a read: only one that has not been replaced knows all subscribers and messages.
     fn answer_for_broker(
         &mut self,
         terms: &Terms,
@@ -159,10 +164,10 @@ impl Owner {
         now: Now,
     ) -> Option<Answer<&[u8]>> {
         let slot = request.key.slot();
-        if !is_publish(words) || !self.must_confirm(false) || self.use_lease(slot, now) {
+        if !self.confirms(request, words) || self.use_lease(slot, now) {
             return Some(self.seen.insert(Outcome::answer(bytes.into())).as_deref());
         }
-        // The message is on its way, so the call fails like a write, and is never repeated.
+        // The call has taken effect, so it fails like a write, and the gateway does not repeat it.
         let place = self.replies.push(terms, Asked::Write, true, 0);
         self.replies.set_answer(place, Outcome::answer(&bytes[..]));
         self.replies.wait(place, None);

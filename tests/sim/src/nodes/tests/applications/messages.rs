@@ -21,7 +21,7 @@ fn a_subscriber_gets_every_acknowledged_message_or_is_closed() {
             for _ in 0..3 {
                 talk.trial.fail();
                 let lasting =
-                    Duration::from_millis([300, 1_000, 3_000, 8_000][talk.trial.dice.index(4)]);
+                    Duration::from_millis([300, 1_000, 3_000, 20_000][talk.trial.dice.index(4)]);
                 talk.run_for(lasting);
                 talk.come_back();
                 talk.run_for(seconds(8));
@@ -30,7 +30,7 @@ fn a_subscriber_gets_every_acknowledged_message_or_is_closed() {
             talk.drops_one_in = Some(20);
             talk.run_for(seconds(2));
             talk.drops_one_in = None;
-            talk.run_for(seconds(12));
+            talk.run_for(seconds(14));
             talk.check();
         },
     );
@@ -83,6 +83,8 @@ struct Host {
 struct Subscriber {
     node: usize,
     confirmed_at: Option<Duration>,
+    /// The last time at which its node has run, and has left it open.
+    seen_at: Duration,
     got: Vec<usize>,
 }
 
@@ -152,6 +154,7 @@ impl<'a> Talk<'a> {
                 .push(std::mem::replace(&mut host.subscriber, new()));
             host.renew_at = Duration::ZERO;
         }
+        host.subscriber.seen_at = world.now();
         if host.asked.is_none() && (world.now() >= host.renew_at || host.feed.has_news()) {
             host.asked = world
                 .ask(node, host.core, Asked::Key(host.feed.request()))
@@ -215,7 +218,6 @@ impl<'a> Talk<'a> {
     }
 
     fn check(&self) {
-        let now = self.trial.world.now();
         let open = self.hosts.iter().flatten().map(|it| (&it.subscriber, true));
         for (subscriber, is_open) in open.chain(self.closed.iter().map(|it| (it, false))) {
             let places =
@@ -231,12 +233,17 @@ impl<'a> Talk<'a> {
             );
             // Both sides of a partition have a broker, unless the ring needs a majority.
             if self.trial.world.setup().doubt.needs_majority {
-                self.check_whole(subscriber, &places, is_open.then(|| now - seconds(6)));
+                self.check_whole(
+                    subscriber,
+                    &places,
+                    subscriber.seen_at.checked_sub(seconds(9)),
+                );
             }
         }
     }
 
-    /// An open subscriber must have the messages that were acknowledged by the time `due`.
+    /// A subscriber must have the messages that were acknowledged by the time `due`, or its node would have
+    /// closed it earlier.
     fn check_whole(
         &self,
         subscriber: &Subscriber,
