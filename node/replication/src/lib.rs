@@ -123,9 +123,9 @@ pub use self::host::placement::{Placement, choose_hosts};
 pub use self::host::probation::PROBATION;
 pub use self::output::Output;
 pub use self::replica::Replica;
+pub use self::report::{CopiesReport, DoubtReport};
 #[doc(hidden)]
 pub use self::report::{Tenure, WorkCounts};
-pub use self::report::{CopiesReport, DoubtReport};
 pub use self::rounds::Question;
 pub use self::rules::Protocol;
 pub use self::rules::ranked::{Choice, choose, rank_of};

@@ -10,7 +10,7 @@
 //! | `buffers_max`: spare buffers | the same `share` | Idle and waiting clients give them back. If idle connections alone fill the limit, some are closed. |
 //! | `buffers_max`: transactions and WATCH | the same `share` | A transaction beyond a shard's equal part is refused, unless an eighth is free. The watched keys have a limit for each connection. |
 //! | unread messages | `front::subscribers` | Publishers of a lagging subscriber's channels wait, and one that does not read is closed. |
-//! | subscriptions of a shard | `front::subscribers` | A connection may take only half of those that the others leave. |
+//! | subscriptions of a shard | `front::subscribers` | A client has a limit of its own. A full shard closes its largest subscriber for a much smaller one. |
 //! | the engine's tables of operations and replies | `Core::has_room_for` | Parked clients get half of them. Pipelines wait from three quarters on, and the rest is for the allowances. |
 //! | requests of commands on many slots, such as WAIT, FLUSHDB and EXEC | `front::asks` | These commands get equal parts, and at least one request each. |
 //! | a shard's time for scripts, and the broker's for patterns | `engine::owner::calls`, `engine::broker` | Further programs and costly matches wait, while plain commands go on. A script ends at `script_time_max`. |

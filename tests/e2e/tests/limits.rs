@@ -8,6 +8,7 @@ mod handshakes;
 mod pools;
 mod shared_memory;
 mod subscribers;
+mod waiting;
 
 use std::net::SocketAddr;
 
@@ -24,6 +25,7 @@ fn pools_and_bursts_are_served() {
     pools::idle_native_clients_give_their_buffers_back(&hosts, 20);
     pools::all_https_requests_are_answered(https, 200);
     subscribers::all_get_a_burst(&hosts, 200, 100);
+    subscribers::a_burst_of_long_messages_closes_no_reader(&hosts, 20, 40);
     handshakes::no_client_waits_for_an_acknowledgement(&hosts, https);
     handshakes::warnings_of_rustls_are_limited(&hosts, 20);
 }
@@ -38,6 +40,8 @@ fn pools_and_bursts_of_ten_times_the_size_are_served() {
     pools::idle_redis_clients_give_their_buffers_back(&hosts, 2_000);
     pools::idle_native_clients_give_their_buffers_back(&hosts, 200);
     handshakes::warnings_of_rustls_are_limited(&hosts, 200);
+    subscribers::a_burst_of_long_messages_closes_no_reader(&hosts, 200, 40);
+    subscribers::a_burst_of_long_messages_closes_no_reader(&hosts, 20, 200);
     drop(hosts);
     let (hosts, _) = start(&[]);
     // The sockets take a whole burst, and the kernel drops packets when they exceed `tcp_mem`. So each has at most 1 GB.

@@ -23,6 +23,7 @@ mod redis_py;
 mod scan;
 mod scripts;
 mod sentinel;
+mod subscribers;
 mod turns;
 
 use std::net::SocketAddr;

@@ -420,7 +420,7 @@ fn counters() -> [Row; 70] {
         ("api_slow_subscribers", "Subscribers closed as too slow", None, |c| c.api.slow_subscribers),
         ("store_expired", "Records removed when they expired", None, |c| c.shard.expired),
         ("store_refused_full", "Puts refused at the memory cap", None, |c| c.shard.refused_full),
-        ("tombstones_dropped", "Tombstones dropped early", None, |c| c.memory.dropped_tombstones),
+        ("tombstones_dropped", "Tombstones dropped early that a copy may lack", None, |c| c.memory.dropped_tombstones),
         ("gateway_requests", "Requests sent to other nodes", None, |c| c.counters.gateway_requests),
         ("owner_requests", "Requests served for other nodes", None, |c| c.counters.owner_requests),
         ("mailbox_hops", "Requests handed to another core", None, |c| c.counters.mailbox_hops),

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use engine::request::AHEAD_MAX;
@@ -248,6 +248,13 @@ impl ApiConnections {
             let now = shell.now().mono;
             let displace = |_: &usize| self.displace(now, &|it| !it.awaits_memory.get());
             let displaced = (0..excess).take_while(displace).count();
+            shell.warn("connections", |left_out| {
+                tracing::warn!(
+                    max,
+                    left_out,
+                    "a shard has all the connections that the limit of open files allows, so idle ones are closed and new ones wait"
+                );
+            });
             let left = self.open() - displaced;
             let ended = async {
                 while self.open() > left.min(room) {
@@ -268,10 +275,19 @@ impl ApiConnections {
             let now = self.shell.last_turn();
             for (_, connection) in places.iter() {
                 if connection.has_stopped_reading(now) && connection.is_subscriber() {
-                    self.subscribers.close_if_slow(&self.shell, connection);
+                    self.subscribers
+                        .laggards
+                        .close_if_lagging(&self.shell, connection);
                 }
             }
         }
+    }
+
+    /// Parks the clients whose oldest request has not ended since the last call, and returns their number.
+    pub(crate) fn park_stalled(&self) -> usize {
+        let park = |it: &ApiConnection| it.account.park_if_stalled(|| it.queue.borrow().oldest());
+        let places = self.places.borrow();
+        places.iter().filter(|(_, it)| park(it)).count()
     }
 
     /// Closes silent connections if memory has been scarce for a while, and no long value has moved.
@@ -290,6 +306,12 @@ impl ApiConnections {
         }
         let now = self.shell.last_turn();
         let stall = buffers.note_stall(now);
+        if is_short {
+            static TOLD: Once = Once::new();
+            TOLD.call_once(|| {
+                tracing::info!("buffers_max is reached, so long requests and replies wait");
+            });
+        }
         if now < self.next_relief.get().max(stall.since + REST_MIN) {
             return;
         }
@@ -298,7 +320,10 @@ impl ApiConnections {
             let places = self.places.borrow();
             let mut all = places.iter().map(|(_, it)| it);
             let holder = all.find(|it| it.account.has_overdraft() && it.is_owing());
-            holder.inspect(|it| it.end());
+            if let Some(holder) = holder {
+                holder.end();
+                self.warn_of_relief();
+            }
             return buffers.end_stall();
         }
         // A client that has stopped within a request looks like one that waits, until its turn comes.
@@ -316,12 +341,24 @@ impl ApiConnections {
             });
         }
         let relieve = |_| {
-            self.displace(now, &is_stalled)
-                || are_too_many && self.displace(now, &ApiConnection::is_shrunk)
+            let has_closed = self.displace(now, &is_stalled);
+            if has_closed {
+                self.warn_of_relief();
+            }
+            has_closed || are_too_many && self.displace(now, &ApiConnection::is_shrunk)
         };
         if !(0..RELIEFS_PER_TURN).all(relieve) {
             self.next_relief.set(now + ROOM_PAUSE);
         }
+    }
+
+    fn warn_of_relief(&self) {
+        self.shell.warn("stalled buffers", |left_out| {
+            tracing::warn!(
+                left_out,
+                "closing a client that has stopped sending or reading, because others need its part of buffers_max"
+            );
+        });
     }
 
     fn idle_bytes(&self, now: Duration) -> usize {

@@ -374,6 +374,11 @@ impl ApiQueue {
         self.backlog.add_message(message);
     }
 
+    /// The bytes of its own output that the writer has not taken.
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.backlog.memory() + self.output.len() + self.answers_bytes()
+    }
+
     /// The bytes of the unsent messages that it shares with other subscribers.
     pub(super) const fn message_bytes(&self) -> usize {
         self.backlog.message_bytes()

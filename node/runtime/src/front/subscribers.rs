@@ -1,25 +1,27 @@
-//! The subscribers on one core: keeps their leases at the brokers, and gives them their messages.
+//! The subscribers on one core: knows their topics, and gives them their messages.
+
+mod laggards;
+mod leases;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher as _, RandomState};
 use std::rc::Rc;
 
-use engine::broker::{HUB, Lease, RENEWAL, Topic, Topics};
-use monoio::time;
+use engine::broker::{HUB, Topic, Topics};
 use proto::key::Key;
-use proto::message::Answer;
 use redis_commands::bulks::{self, Bulks};
 use redis_commands::channels::SWITCH_MASTER;
 use redis_commands::reply;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
+use self::laggards::Laggards;
+use self::leases::Kept;
+pub(super) use self::leases::confirm;
 use super::backlog::Chunk;
 use super::connection::ApiConnection;
 use super::connections::ApiConnections;
-use crate::admission::share::{Part, Share};
-use crate::count::bump;
-use crate::io::notify::{Notify, race};
+use super::resp;
+use crate::admission::share::Part;
 use crate::shell::Shell;
 
 #[derive(Default)]
@@ -31,41 +33,36 @@ pub(crate) struct Subscribers {
     leases: RefCell<BTreeMap<Key, Rc<Kept>>>,
     /// The sum of [`weight`] over all subscriptions.
     weight: Cell<usize>,
-    /// The memory of the messages that a subscriber has not read yet.
-    unread: Rc<Share>,
-    pub(crate) closed: Cell<u64>,
-}
-
-struct Kept {
-    lease: RefCell<Lease>,
-    changed: Notify,
-    waiting: RefCell<Vec<oneshot::Sender<Result<(), String>>>>,
+    pub(crate) laggards: Laggards,
 }
 
 impl Subscribers {
-    pub(super) fn check_room(&self, topics: &[Topic]) -> Result<(), String> {
-        if self.weight.get() + topics.iter().map(weight).sum::<usize>() <= Topic::PER_CORE_MAX {
-            return Ok(());
+    /// Takes a push of a broker.
+    pub(crate) fn deliver(&self, shell: &Shell, push: &[u8]) {
+        let home = Topic::from_bytes(Bulks(push).array::<1>()[0]).home();
+        if home != HUB {
+            return self.wake(&home);
         }
-        Err(format!(
-            "ERR the clients of a core have at most {} subscriptions, and fewer with patterns or long names",
-            Topic::PER_CORE_MAX
-        ))
+        let Some(kept) = self.leases.borrow().get(&HUB).cloned() else {
+            return;
+        };
+        let now = shell.last_turn();
+        if kept.feed.borrow_mut().handle_push(push, now) {
+            self.pass_on(shell, push);
+        }
+        while let Some(push) = { kept.feed.borrow_mut().poll_push(now) } {
+            self.pass_on(shell, &push);
+        }
+        if self.laggards.have_changed() || kept.feed.borrow().has_news() {
+            kept.hurry();
+        }
     }
 
-    pub(crate) fn deliver(&self, shell: &Shell, push: &[u8]) {
+    fn pass_on(&self, shell: &Shell, push: &[u8]) {
         let [topic, text] = Bulks(push).array();
         let topic = Topic::from_bytes(topic);
-        if topic == Topic::of_key(&topic.home()) {
-            return self.wake(&topic.home());
-        }
-        if !self
-            .leases
-            .borrow()
-            .get(&HUB)
-            .is_some_and(|it| it.lease.borrow().covers(push))
-        {
-            return;
+        if topic == Topic::of_key(&HUB) {
+            return self.wake(&HUB);
         }
         // A node of an older release lets its clients publish there.
         if topic.name() != SWITCH_MASTER {
@@ -80,63 +77,67 @@ impl Subscribers {
         }
     }
 
-    /// Gives a message to its subscribers, and closes those that are too far behind.
+    /// Gives a message to its subscribers. A long text is stored once, however they have subscribed.
     fn push(&self, shell: &Shell, topic: &Topic, text: &[u8]) {
+        let is_apart = text.len() > JOINED_BYTES_MAX;
+        let mut text_chunk = None;
         for (wanted, clients) in self.clients.borrow().matching(topic.as_bytes()) {
             let words: &[&[u8]] = match wanted.sign() {
                 Topic::PATTERN => &[b"pmessage", wanted.name(), topic.name(), text],
                 Topic::SHARD => &[b"smessage", topic.name(), text],
                 _ => &[b"message", topic.name(), text],
             };
-            // The message for each version of the protocol.
-            let mut encoded = [None, None];
-            for client in clients.values() {
-                self.close_if_slow(shell, client);
-                if !client.has_ended() {
-                    let is_resp3 = client.speaks_resp3();
-                    client.push(
-                        encoded[usize::from(is_resp3)]
-                            .get_or_insert_with(|| self.encode(shell, words, is_resp3)),
-                    );
+            let joined = &words[..words.len() - usize::from(is_apart)];
+            // The start of the message for each version of the protocol.
+            let mut heads = [None, None];
+            for client in clients.values().filter(|it| !it.has_ended()) {
+                let is_resp3 = client.speaks_resp3();
+                let head = heads[usize::from(is_resp3)].get_or_insert_with(|| {
+                    self.encode(shell, Some((words.len(), is_resp3)), joined)
+                });
+                client.push(head);
+                let mut bytes = head.bytes().len();
+                if is_apart {
+                    client
+                        .push(text_chunk.get_or_insert_with(|| self.encode(shell, None, &[text])));
+                    bytes += text.len();
                 }
+                self.laggards.note_pushed(shell, client, bytes);
             }
         }
     }
 
-    fn encode(&self, shell: &Shell, words: &[&[u8]], is_resp3: bool) -> Rc<Chunk> {
+    /// `start` has the number of all words and the protocol, if these words begin the message.
+    fn encode(&self, shell: &Shell, start: Option<(usize, bool)>, words: &[&[u8]]) -> Rc<Chunk> {
         let mut bytes = Vec::with_capacity(words.iter().map(|it| it.len() + FRAMING_BYTES).sum());
-        reply::push(&mut bytes, words.len(), is_resp3);
-        bulks::extend(&mut bytes, words.iter().copied());
-        Chunk::message(bytes, [&shell.admission.memory, &self.unread].map(Part::of))
-    }
-
-    pub(super) fn close_if_slow(&self, shell: &Shell, client: &ApiConnection) {
-        if !client.has_ended() && self.is_too_slow(shell, client) {
-            bump(&self.closed, 1);
-            shell.warn("subscriber", |left_out| {
-                    tracing::warn!(
-                        left_out,
-                        "closing a subscriber that does not read its messages in time: they exceed 32 MiB, or the room in buffers_max"
-                    );
-                });
-            client.end();
+        if let Some((count, is_resp3)) = start {
+            reply::push(&mut bytes, count, is_resp3);
         }
+        bulks::extend(&mut bytes, words.iter().copied());
+        let shares = [&shell.admission.memory, &self.laggards.unread];
+        Chunk::message(bytes, shares.map(Part::of))
     }
 
-    /// Publishers do not wait for subscribers, so only a cap bounds the unread messages.
-    fn is_too_slow(&self, shell: &Shell, client: &ApiConnection) -> bool {
-        let (buffers, memory) = (&shell.admission.buffers, &shell.admission.memory);
-        let own_bytes = client.account.memory.held();
-        let unread_bytes = own_bytes + client.queue.borrow().message_bytes();
-        // A subscriber must not pay for the memory of other clients.
-        let is_to_blame = own_bytes > SCARCE_BYTES_MAX
-            || unread_bytes > SCARCE_BYTES_MAX && self.unread.taken() > buffers.equal_part() / 2;
-        // Those that have stopped reading go first, which usually leaves room for the others.
-        let is_scarce = || match client.has_stopped_reading(shell.last_turn()) {
-            true => !buffers.has_backlog_room(),
-            false => memory.free() == 0,
-        };
-        unread_bytes > UNREAD_BYTES_MAX || is_to_blame && is_scarce()
+    /// Closes the subscribers after a message may have been lost. Their libraries connect again, and
+    /// catch up. The messages of `+switch-master` come from this node, and are never lost.
+    fn close_all(&self, shell: &Shell) {
+        let (topics, mut closed) = (self.clients.borrow(), 0_usize);
+        let is_own = |it: &Topic| it.sign() == Topic::CHANNEL && it.name() == SWITCH_MASTER;
+        for (_, clients) in topics.0.iter().filter(|(topic, _)| !is_own(topic)) {
+            for client in clients.values().filter(|it| !it.has_ended()) {
+                client.end();
+                closed += 1;
+            }
+        }
+        if closed > 0 {
+            shell.warn("lost messages", |left_out| {
+                tracing::warn!(
+                    closed,
+                    left_out,
+                    "closing subscribers, because they may have missed a message: the broker has failed, or has not reached this shard"
+                );
+            });
+        }
     }
 
     fn wake(&self, key: &Key) {
@@ -144,6 +145,48 @@ impl Subscribers {
             let _ = watcher.try_send(());
         }
     }
+}
+
+/// Checks that the client at `place`, whose subscriptions have the weight `own`, may add some.
+/// If the core is full, a client with twice as many has to go.
+pub(super) fn make_room(
+    api: &Rc<ApiConnections>,
+    place: u32,
+    own: usize,
+    added: usize,
+) -> Result<(), String> {
+    let refuse = |whose: &str, max: usize| {
+        let why =
+            format!("{whose} at most {max} subscriptions, and fewer with patterns or long names");
+        api.shell.warn("subscriptions", |left_out| {
+            tracing::warn!(left_out, "refusing a subscriber: {why}");
+        });
+        Err(format!("ERR {why}"))
+    };
+    if own + added > Topic::PER_CORE_MAX {
+        return refuse("a client has", Topic::PER_CORE_MAX);
+    }
+    while api.subscribers.weight.get() + added > CORE_WEIGHT_MAX {
+        let places = api.places.borrow();
+        let others = places
+            .iter()
+            .map(|(_, it)| it)
+            .filter(|it| it.place != place);
+        let largest = others.max_by_key(|it| it.subscription_weight());
+        let Some(largest) = largest.filter(|it| it.subscription_weight() >= 2 * (own + added))
+        else {
+            return refuse("the clients of a core have", CORE_WEIGHT_MAX);
+        };
+        api.shell.warn("largest subscriber", |left_out| {
+            tracing::warn!(
+                left_out,
+                "closing the client with the most subscriptions, because those of a core have at most {CORE_WEIGHT_MAX}"
+            );
+        });
+        largest.end();
+        resp::unsubscribe_all(api, largest);
+    }
+    Ok(())
 }
 
 pub(super) fn set(
@@ -166,22 +209,11 @@ pub(super) fn set(
     } else {
         clients.remove(&client.place)
     };
-    lease(api, HUB)
-        .lease
-        .borrow_mut()
-        .set(topic, clients.len() as u64);
+    api.subscribers.laggards.note_subscribed(client);
+    leases::set(api, HUB, topic, clients.len() as u64);
     if clients.is_empty() {
         topics.remove(topic);
     }
-}
-
-/// Waits until the broker of channels has the changes so far.
-pub(super) async fn confirm(api: &Rc<ApiConnections>) -> Result<(), String> {
-    let (sender, confirmed) = oneshot::channel();
-    lease(api, HUB).waiting.borrow_mut().push(sender);
-    confirmed
-        .await
-        .unwrap_or_else(|_| Err("CLUSTERDOWN this node stops".into()))
 }
 
 /// Wakes a watcher whenever its key may have changed.
@@ -192,93 +224,11 @@ pub(crate) fn watch(api: &Rc<ApiConnections>, key: Key, watcher: mpsc::Sender<()
         .entry(key)
         .or_default()
         .push(watcher);
-    lease(api, key)
-        .lease
-        .borrow_mut()
-        .set(&Topic::of_key(&key), 1);
-}
-
-/// The lease at the server of `home`, which is renewed after this turn.
-fn lease(api: &Rc<ApiConnections>, home: Key) -> Rc<Kept> {
-    let mut leases = api.subscribers.leases.borrow_mut();
-    let kept = leases.entry(home).or_insert_with(|| {
-        let lease = Lease::new(
-            home,
-            api.name.clone(),
-            api.shell.number,
-            RandomState::new().hash_one(home),
-        );
-        let kept = Rc::new(Kept {
-            lease: lease.into(),
-            changed: Notify::default(),
-            waiting: RefCell::default(),
-        });
-        let (owner, own) = (Rc::clone(api), Rc::clone(&kept));
-        api.shell.spawn(async move {
-            let _ = race(keep(&owner, home, &own), owner.closing.opened()).await;
-            owner.subscribers.leases.borrow_mut().remove(&home);
-        });
-        kept
-    });
-    kept.changed.notify();
-    Rc::clone(kept)
-}
-
-/// Renews a lease as long as it has subscribers.
-async fn keep(
-    api: &ApiConnections,
-    home: Key,
-    Kept {
-        lease,
-        changed,
-        waiting,
-    }: &Kept,
-) {
-    let mut covered = Vec::new();
-    loop {
-        let _ = race(changed.notified(), time::sleep(RENEWAL)).await;
-        api.subscribers
-            .watchers
-            .borrow_mut()
-            .retain(|key, watchers| {
-                watchers.retain(|it| !it.is_closed());
-                let is_over = *key == home && watchers.is_empty();
-                if is_over {
-                    lease.borrow_mut().set(&Topic::of_key(key), 0);
-                }
-                !is_over
-            });
-        covered.append(&mut waiting.borrow_mut());
-        let is_renewal = !lease.borrow().is_new() && lease.borrow().is_sent();
-        let request = lease.borrow_mut().request();
-        let is_whole = lease.borrow().is_sent();
-        let answer = api.asks.ask(&api.shell, NO_PLACE, request).await;
-        let is_taken = lease.borrow_mut().handle_answer(&answer.borrowed());
-        if !(is_taken && is_renewal) {
-            api.subscribers.wake(&home);
-        }
-        let result = match &answer {
-            Answer::Failed(failed) => Err(reply::reason(failed)),
-            _ if is_taken && is_whole => Ok(()),
-            _ => {
-                changed.notify();
-                continue;
-            }
-        };
-        covered
-            .drain(..)
-            .for_each(|it| drop(it.send(result.clone())));
-        if lease.borrow().is_empty()
-            && (lease.borrow().is_sent() || result.is_err())
-            && waiting.borrow().is_empty()
-        {
-            return;
-        }
-    }
+    leases::set(api, key, &Topic::of_key(&key), 1);
 }
 
 /// Names take memory in several places, and the broker tries each pattern on each message.
-fn weight(topic: &Topic) -> usize {
+pub(super) fn weight(topic: &Topic) -> usize {
     (1 + topic.name().len() / 128)
         * if topic.sign() == Topic::PATTERN {
             10
@@ -287,9 +237,9 @@ fn weight(topic: &Topic) -> usize {
         }
 }
 
-const NO_PLACE: u32 = u32::MAX;
+/// It leaves room for others beside a client at its own limit. A broker takes a third more.
+const CORE_WEIGHT_MAX: usize = Topic::PER_CORE_MAX / 2 * 3;
 /// Room for the length and the line ends of a word.
 const FRAMING_BYTES: usize = 16;
-/// The unread bytes that a subscriber may have, usually and when `buffers_max` is nearly used.
-const UNREAD_BYTES_MAX: usize = 32 << 20;
-const SCARCE_BYTES_MAX: usize = 256 << 10;
+/// A text up to this length is copied for each pattern, because a chunk of its own would cost more.
+const JOINED_BYTES_MAX: usize = 512;

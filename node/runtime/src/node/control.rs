@@ -347,7 +347,7 @@ impl ApiReport {
         Self {
             split_transactions: counts.split_transactions.get(),
             refusals: counts.refusals.counts(),
-            slow_subscribers: api.subscribers.closed.get(),
+            slow_subscribers: api.subscribers.laggards.closed.get(),
             connections: counts.connections.get(),
             commands: counts.commands.get(),
             gets: counts.gets.get(),

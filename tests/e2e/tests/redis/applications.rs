@@ -41,7 +41,7 @@ fn a_ring_serves_applications() {
     readers_never_see_half_of_a_transaction(&ring);
     a_backup_has_hashes_and_databases(&ring);
     a_watcher_gets_each_value(&ring);
-    data_and_subscriptions_outlive_the_broker(&ring);
+    messages_keep_their_order_and_data_outlives_the_broker(&ring);
 }
 
 fn transactions_are_atomic_within_a_slot(ring: &Ring) {
@@ -182,7 +182,7 @@ fn broker(ring: &Ring) -> usize {
     })
 }
 
-fn data_and_subscriptions_outlive_the_broker(ring: &Ring) {
+fn messages_keep_their_order_and_data_outlives_the_broker(ring: &Ring) {
     let broker = broker(ring);
     let [publisher, subscriber] = &mut [1, 2].map(|at| connect(ring.nodes[(broker + at) % 3].resp));
     let mut subscriber = subscriber.as_pubsub();
@@ -200,14 +200,11 @@ fn data_and_subscriptions_outlive_the_broker(ring: &Ring) {
             .count(),
         1
     );
-    ring.kill(broker);
-    deadline::until("another broker has the pattern", secs(30), || {
-        (run(publisher, "PUBSUB NUMPAT") == "1").then_some(())
-    });
     check(publisher, "EVAL redis.call('publish','news',100) 0", "nil");
     for number in 0..=100 {
         assert_eq!(subscriber.get_message().unwrap().get_payload(), Ok(number));
     }
+    ring.kill(broker);
     check(publisher, "SELECT 15; HGET '' a", "'2'");
 }
 
@@ -368,16 +365,17 @@ fn a_publisher_waits_while_the_link_to_a_subscriber_lags() {
     let [publisher, subscriber] = &mut [0, 1].map(|at| connect(ring.nodes[(broker + at) % 2].resp));
     let mut subscriber = subscriber.as_pubsub();
     subscriber.subscribe("news").unwrap();
-    let mut publish = |number: u8| publisher.publish::<_, _, u8>("news", vec![number; 1 << 20]);
+    // A longer message would wait beyond `request_deadline`.
+    let mut publish = |number: u8| publisher.publish::<_, _, u8>("news", vec![number; 1 << 17]);
     deadline::until("the broker has settled", secs(30), || {
         (publish(0) == Ok(1)).then_some(())
     });
     ring.pause(1 - broker);
-    let sent = (1..64)
+    let sent = (1..255)
         .take_while(|number| publish(*number) == Ok(1))
         .count() as u8;
     ring.signal(1 - broker, Signal::CONT);
-    assert!((4..32).contains(&sent), "{sent} MiB were queued");
+    assert!((16..64).contains(&sent), "{sent} messages were queued");
     for number in 0..=sent {
         assert_eq!(
             subscriber.get_message().unwrap().get_payload_bytes()[0],

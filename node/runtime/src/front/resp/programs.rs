@@ -82,11 +82,7 @@ pub(crate) fn answer(
         return queue.end(number, |_, _, out| write(&outcome, replies, out));
     }
     Task::new(connections, connection, number).spawn(async move |task, out| {
-        let mut lists = messages(&outcome).filter(|it| !it.is_empty()).peekable();
-        while let Some(list) = lists.next() {
-            task.publish_all(list, lists.peek().is_none()).await;
-        }
-        write(&outcome, replies, out);
+        write(&task.conclude(outcome).await, replies, out);
     });
 }
 

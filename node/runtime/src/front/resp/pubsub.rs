@@ -21,11 +21,21 @@ pub(super) struct Subscriptions {
     topics: BTreeSet<Topic>,
     /// Replies count these channels apart from the other topics.
     sharded: usize,
+    /// The sum of [`subscribers::weight`] over the topics.
+    weight: usize,
 }
 
 impl Subscriptions {
     pub(super) fn is_empty(&self) -> bool {
         self.topics.is_empty()
+    }
+
+    pub(super) const fn weight(&self) -> usize {
+        self.weight
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Topic> {
+        self.topics.iter()
     }
 
     pub(super) fn with_sign(&self, sign: u8) -> impl Iterator<Item = &Topic> {
@@ -47,6 +57,10 @@ impl Subscriptions {
         };
         if is_change {
             subscribers::set(&task.connections, &task.connection, topic, is_in);
+            match is_in {
+                true => self.weight += subscribers::weight(topic),
+                false => self.weight -= subscribers::weight(topic),
+            }
         }
         if is_change && topic.sign() == Topic::SHARD {
             self.sharded = if is_in {
@@ -84,7 +98,10 @@ pub(super) fn subscribe(turn: &mut Turn<'_>) -> Done {
     };
     let (is_in, mut topics) = (!name.ends_with(b"unsubscribe"), topics(turn, 1, sign)?);
     if is_in {
-        turn.connections.subscribers.check_room(&topics)?;
+        let own = &turn.session.subscriptions;
+        let new = BTreeSet::from_iter(topics.iter().filter(|it| !own.topics.contains(*it)));
+        let added = new.into_iter().map(subscribers::weight).sum();
+        subscribers::make_room(turn.connections, turn.connection.place, own.weight, added)?;
     }
     let (own, mut replies) = (&mut turn.session.subscriptions, Vec::new());
     let mut write = |topic: Option<&Topic>, own: &Subscriptions| {

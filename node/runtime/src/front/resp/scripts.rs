@@ -47,9 +47,9 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
     push(&mut program);
     let request = program.request_within(key, turn.connections.value_max)?;
     if !has_slot {
-        return turn.alone(async move |task, out| {
+        return turn.alone_with_values(async move |task, out| {
             let answer = ask_keyless(task, request).await;
-            task.conclude(answer).await.write(out);
+            task.conclude(task.outcome(&answer)).await.write(out);
         });
     }
     turn.admit(&request.borrowed())?;
@@ -106,5 +106,5 @@ fn add(turn: &mut Turn<'_>, source: &[u8], origin: Origin) -> Result<Script, Str
     }
     *turn.work += source.len() / 16;
     turn.connections.interpreter.borrow_mut().check(source)?;
-    Ok(cache::add(hash, source, origin))
+    Ok(cache::add(hash, source, origin, turn.session.id))
 }

@@ -116,6 +116,18 @@ impl ApiConnection {
         matches!(&self.protocol, Protocol::Resp(session) if !session.borrow().subscriptions.is_empty())
     }
 
+    pub(in crate::front) fn subscription_weight(&self) -> usize {
+        match &self.protocol {
+            Protocol::Resp(session) => session.borrow().subscriptions.weight(),
+            Protocol::Dht => 0,
+        }
+    }
+
+    /// The topics to which a Redis client has subscribed.
+    pub(in crate::front) fn topics(&self) -> Vec<engine::broker::Topic> {
+        self.session().subscriptions.iter().cloned().collect()
+    }
+
     pub(in crate::front) fn speaks_resp3(&self) -> bool {
         self.session().is_resp3
     }

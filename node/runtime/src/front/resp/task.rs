@@ -1,5 +1,6 @@
 //! Commands that take several steps run as tasks. Their answers keep their places among the others.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::Rc;
 
@@ -16,6 +17,7 @@ use redis_commands::{bulks, channels, reply};
 
 use super::transaction::{self, Step};
 use super::{Done, Served, Stop, Turn};
+use crate::front::asks::Width;
 use crate::front::connection::ApiConnection;
 use crate::front::connections::ApiConnections;
 use crate::front::ordered::Access;
@@ -25,6 +27,7 @@ pub(super) struct Task {
     pub(super) connections: Rc<ApiConnections>,
     pub(super) connection: Rc<ApiConnection>,
     number: u32,
+    width: Width,
 }
 
 /// The work of a task, which writes its reply.
@@ -41,8 +44,22 @@ impl Turn<'_> {
         }
     }
 
-    /// Runs a job after the earlier commands, and before the later ones.
+    /// Runs a job after the earlier commands, and before the later ones. The job waits for others and fetches no
+    /// values, so its client holds no room meanwhile.
     pub(super) fn alone(&mut self, job: impl Job) -> Done {
+        self.alone_as(Shape::Integer, job)?;
+        if self.session.awaits_task {
+            self.connection.account.park(1);
+        }
+        Ok(())
+    }
+
+    /// The same for a job that needs room, because its reply may have values.
+    pub(super) fn alone_with_values(&mut self, job: impl Job) -> Done {
+        self.alone_as(Shape::Raw, job)
+    }
+
+    fn alone_as(&mut self, shape: Shape, job: impl Job) -> Done {
         if self.session.transaction.is_some() {
             return transaction::queue(self, 0, |_| {
                 Step::Job(Box::new(|task, out| Box::pin(job(task, out))))
@@ -50,7 +67,7 @@ impl Turn<'_> {
         }
         self.await_earlier()?;
         self.session.awaits_task = true;
-        self.spawn(None, 0, job);
+        self.spawn_as(shape, None, 0, job);
         Ok(())
     }
 
@@ -66,7 +83,18 @@ impl Turn<'_> {
 
     /// Runs a job beside the other commands. It may have started a write of the slot `written`.
     pub(super) fn spawn(&mut self, written: Option<Slot>, held_bytes: usize, job: impl Job) {
-        let (task, form) = (self.task(), self.form(Shape::Raw));
+        self.spawn_as(Shape::Integer, written, held_bytes, job);
+    }
+
+    /// The same for a reply of any shape, which decides whether the client needs room for values.
+    pub(super) fn spawn_as(
+        &mut self,
+        shape: Shape,
+        written: Option<Slot>,
+        held_bytes: usize,
+        job: impl Job,
+    ) {
+        let (task, form) = (self.task(), self.form(shape));
         let access = written.map_or(Access::Other, |_| Access::Write);
         self.queue
             .start((*self.first_key, written), form, access, held_bytes);
@@ -91,6 +119,7 @@ impl Task {
             connections: Rc::clone(connections),
             connection: Rc::clone(connection),
             number,
+            width: Width::default(),
         }
     }
 
@@ -103,6 +132,7 @@ impl Task {
                     connections,
                     connection,
                     number,
+                    ..
                 },
             ) = (Vec::new(), &self);
             job(&self, &mut reply).await;
@@ -134,7 +164,7 @@ impl Task {
     }
 
     pub(super) async fn run(&self, program: Request<Vec<u8>>) -> Outcome {
-        self.conclude(self.ask(program).await).await
+        self.conclude(self.outcome(&self.ask(program).await)).await
     }
 
     /// The outcome of a program whose errors reach the client.
@@ -146,25 +176,39 @@ impl Task {
         Outcome::of(&answer.borrowed())
     }
 
-    /// Publishes the messages of a single command, whose writes are stored now.
-    pub(super) async fn conclude(&self, answer: Answer<Vec<u8>>) -> Outcome {
-        let outcome = self.outcome(&answer);
-        if let Outcome::Done { messages, .. } = &outcome {
-            self.publish_all(Bulks(messages).array::<1>()[0], true)
-                .await;
+    /// Publishes the messages of a program's commands, whose writes are stored now. A command whose
+    /// message is not acknowledged gets an error in place of its reply.
+    pub(super) async fn conclude(&self, mut outcome: Outcome) -> Outcome {
+        let Outcome::Done { replies, messages } = &mut outcome else {
+            return outcome;
+        };
+        let lists = Bulks(messages).enumerate();
+        let mut lists = lists.filter(|(_, it)| !it.is_empty()).peekable();
+        let mut errors = BTreeMap::<_, Vec<u8>>::new();
+        while let Some((index, list)) = lists.next() {
+            if let Err(why) = self.publish_all(list, lists.peek().is_none()).await {
+                reply::error(errors.entry(index).or_default(), &why);
+            }
+        }
+        if !errors.is_empty() {
+            let all = Bulks(replies).enumerate();
+            *replies =
+                bulks::pack(all.map(|(index, it)| errors.get(&index).map_or(it, Vec::as_slice)));
         }
         outcome
     }
 
     /// `are_last` says that the command publishes nothing after these messages.
-    pub(super) async fn publish_all(&self, messages: &[u8], are_last: bool) {
+    pub(super) async fn publish_all(&self, messages: &[u8], are_last: bool) -> Result<(), String> {
         let mut messages = Bulks(messages).groups().peekable();
         while let Some(message) = messages.next() {
             let is_last = are_last && messages.peek().is_none();
-            if self.publish(message, is_last).await.is_err() {
-                break;
-            }
+            // `TIMEOUT` tells the client that the command may have taken effect.
+            self.publish(message, is_last).await.map_err(|why| {
+                format!("TIMEOUT the command has run, but some of its messages may not be published: {why}")
+            })?;
         }
+        Ok(())
     }
 
     pub(super) async fn answer_publish(
@@ -222,6 +266,7 @@ impl Task {
     }
 
     pub(super) async fn ask(&self, request: Request<Vec<u8>>) -> Answer<Vec<u8>> {
+        let _permit = self.connections.asks.permit(&self.width).await;
         self.connection.written.note(&request);
         self.connections
             .asks

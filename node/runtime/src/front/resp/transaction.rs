@@ -12,7 +12,7 @@ use proto::message::Request;
 use proto::slot::Slot;
 use redis_commands::bulks::Bulks;
 use redis_commands::program::{CROSS_SLOT, Outcome, Program};
-use redis_commands::reply;
+use redis_commands::reply::{self, Shape};
 
 use super::commands::Command;
 use super::keys::common_key;
@@ -346,7 +346,8 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
             .find(|it| it.is_write())
             .map(|it| it.key.slot());
         let answers = Vec::from_iter(requests.iter().map(|it| (it.key.slot(), turn.start(it))));
-        turn.spawn(
+        turn.spawn_as(
+            Shape::Raw,
             written,
             held_bytes(queued_bytes, answers.len()),
             async move |task, out| {
@@ -367,7 +368,7 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
         return Ok(());
     }
     turn.connection.kept_bytes.set(queued_bytes);
-    turn.alone(async move |task, out| {
+    turn.alone_with_values(async move |task, out| {
         for Planned {
             requests,
             steps,
@@ -530,7 +531,10 @@ async fn answer(task: &Task, steps: Vec<Step>, outcomes: Vec<(Slot, Outcome)>, o
             }
             Step::Slot(slot) => {
                 let done = next(slot);
-                task.publish_all(done.unwrap_or_default().1, false).await;
+                if let Err(why) = task.publish_all(done.unwrap_or_default().1, false).await {
+                    reply::error(out, &why);
+                    continue;
+                }
                 done.map(|(reply, _)| out.extend(reply))
             }
             Step::Parts(slots) => merge(
