@@ -34,7 +34,11 @@ impl Mark {
     }
 }
 
-/// All that a host keeps in its log about a slot, besides the records.
+#[doc(hidden)]
+pub use self::Standing as HardState;
+
+/// The hard state: all that a host keeps in its log about a slot, besides the records and their
+/// rank.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Standing {
     /// The highest term that the host has accepted.
@@ -52,8 +56,8 @@ pub struct Standing {
     pub floor: u64,
 }
 
-impl Standing {
-    /// The standing of a host that has never heard of the slot.
+impl HardState {
+    /// The hard state of a host that has never heard of the slot.
     pub const BLANK: Self = Self {
         term: Term { counter: 0, tie: 0 },
         mark: None,

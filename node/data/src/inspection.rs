@@ -1,6 +1,6 @@
 //! Describes the entries of a segment for `chordite wal inspect`, without their values.
 
-mod standing;
+mod hard_state;
 
 use files::utc;
 use proto::label::Kind;
@@ -10,7 +10,7 @@ use storage::wal::entry::{Entry, Placed};
 use storage::wal::names::SegmentNumber;
 use storage::wal::reader::{Piece, Reader};
 
-use self::standing::StandingReport;
+use self::hard_state::HardStateReport;
 
 /// Reads a segment. The box keeps the checksums in this crate, which is optimised.
 pub fn pieces(segment: &[u8], salt: u64) -> Box<dyn Iterator<Item = Piece<'_>> + '_> {
@@ -56,7 +56,8 @@ pub struct RecordReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     batch_bytes: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    standing: Option<StandingReport>,
+    #[serde(rename = "standing")]
+    hard_state: Option<HardStateReport>,
 }
 
 impl RecordReport {
@@ -100,7 +101,7 @@ impl RecordReport {
             },
             Entry::Standing(entry) => Self {
                 kind: "mark",
-                standing: Some(StandingReport::of(*entry)),
+                hard_state: Some(HardStateReport::of(*entry)),
                 ..bare
             },
             Entry::DroppedSlot(slot) => Self {
@@ -124,9 +125,9 @@ impl RecordReport {
             kind,
             ..
         } = self;
-        let what = match (&self.key, &self.version, self.slot, &self.standing) {
+        let what = match (&self.key, &self.version, self.slot, &self.hard_state) {
             (Some(key), Some(version), ..) => format!("{key}  {version}"),
-            (.., Some(standing)) => standing.line(),
+            (.., Some(hard_state)) => hard_state.line(),
             (_, _, Some(slot), _) => format!("slot {slot}"),
             _ => format!(
                 "durable up to {}, {} bytes",

@@ -16,6 +16,7 @@ pub mod distrust;
 pub mod encrypted;
 pub mod export;
 pub mod folder;
+mod hard_states;
 #[doc(hidden)]
 pub mod inspection;
 pub mod keys;
@@ -27,6 +28,5 @@ pub mod rebuild;
 pub mod rewrite;
 pub mod segments;
 pub mod set_aside;
-mod standings;
 mod survey;
 pub mod watch;

@@ -271,9 +271,9 @@ fn fill(
     for ((shard, path), store) in new.shards().zip(survivors.stores()) {
         let config = layout.log(shard);
         let state = (survivors.stamp(), survivors.now());
-        let standings = survivors.standings(shard);
+        let hard_states = survivors.hard_states(shard);
         let entries =
-            writing::write_shard(store, &standings, &path, config, new.key, state, watch)?;
+            writing::write_shard(store, &hard_states, &path, config, new.key, state, watch)?;
         written.push(entries);
     }
     check(new, &written, layout, watch)

@@ -126,13 +126,13 @@ impl Survey {
             Entry::Standing(entry) => {
                 self.has_format_3 = true;
                 self.has_ranks |= entry.rank().is_some() || !entry.positions().is_empty();
-                let standing = entry.standing();
-                if standing.term == Term::default() && standing.mark.is_none() {
+                let hard_state = entry.hard_state();
+                if hard_state.term == Term::default() && hard_state.mark.is_none() {
                     return;
                 }
                 let claimed = self
                     .claims
-                    .entry(standing.term.tie)
+                    .entry(hard_state.term.tie)
                     .or_insert_with(|| SlotSet::up_to(Slot::new(SLOTS - 1)));
                 for slot in entry.slots() {
                     claimed.set(slot, true);

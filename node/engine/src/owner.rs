@@ -137,7 +137,7 @@ pub struct Owner {
     watched: Box<[Duration; 256]>,
     /// The last reply to a write that did not have to wait.
     seen: Option<Answer<ShortValue>>,
-    /// The state of the log that the copies know: the last lsn and the last standing on the disk,
+    /// The state of the log that the copies know: the last lsn and the last hard state on the disk,
     /// and whether it is stuck and full.
     committed: (Lsn, u64, [bool; 2]),
     pub(crate) marking: Marking,

@@ -551,8 +551,8 @@ impl Leadership {
 
     /// Makes the first mark of a slot that had none. An owner goes on without a claim.
     pub(crate) fn found(&mut self, origin: u64, cx: &mut Context<'_>) {
-        let standing = cx.standing();
-        let counter = standing.term.counter + u64::from(standing.term != Term::default());
+        let hard_state = cx.hard_state();
+        let counter = hard_state.term.counter + u64::from(hard_state.term != Term::default());
         let unmarked_term = self.term;
         self.term = cx.host.rules.term(counter).expect("the marks have begun");
         let mut group = Group::found(self.term, origin, cx);
@@ -614,7 +614,7 @@ fn take_copies(
             }
         }
     }
-    let may_push = cx.protocol().shares_during_claim() && !cx.standing().is_stale;
+    let may_push = cx.protocol().shares_during_claim() && !cx.hard_state().is_stale;
     let left = cx.host.reach.left.clone();
     repair.choose_source(
         |it| may_push && evidence.is_keeper(it) && !left.contains(it),

@@ -1,7 +1,7 @@
 //! The records of a shard, as replication reads and writes them.
 
 use proto::key::Key;
-use proto::mark::Standing;
+use proto::mark::HardState;
 use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
 use proto::slot::{Slot, SlotSet};
@@ -14,7 +14,7 @@ use storage::wal::log::AppendError;
 use storage::wal::names::Lsn;
 
 /// The records of a core, as the copies see them. The provided methods walk the whole slot, and
-/// keep no standings.
+/// keep no hard states.
 pub trait Copies {
     /// Applies a record that has a version.
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError>;
@@ -136,13 +136,13 @@ pub trait Copies {
         self.bound(slot, None, 1).is_none()
     }
 
-    /// The last standing that was set for a slot.
-    fn standing(&self, _slot: Slot) -> &Standing {
-        &Standing::BLANK
+    /// The last hard state that was set for a slot.
+    fn standing(&self, _slot: Slot) -> &HardState {
+        &HardState::BLANK
     }
 
-    /// Logs a standing behind all records so far, and returns its ticket. Tickets ascend.
-    fn set_standing(&mut self, _slot: Slot, _standing: Standing) -> u64 {
+    /// Logs a hard state behind all records so far, and returns its ticket. Tickets ascend.
+    fn set_standing(&mut self, _slot: Slot, _hard_state: HardState) -> u64 {
         0
     }
 
@@ -157,7 +157,7 @@ pub trait Copies {
     #[doc(hidden)]
     fn tied_slots(&self, tie: u64, slots: &[Slot]) -> SlotSet {
         let is_tied = |slot: &Slot| match self.standing(*slot) {
-            Standing {
+            HardState {
                 mark: Some(_),
                 term,
                 ..
@@ -172,7 +172,7 @@ pub trait Copies {
         None
     }
 
-    /// Logs a rank as a part of the slot's standing, and returns its ticket.
+    /// Logs a rank as a part of the slot's hard state, and returns its ticket.
     fn set_rank(&mut self, _slot: Slot, _rank: Option<Rank>) -> u64 {
         0
     }
@@ -182,7 +182,7 @@ pub trait Copies {
         0
     }
 
-    /// Puts all standings into the log ahead of the next record. Returns whether the log takes them.
+    /// Puts all hard states into the log ahead of the next record. Returns whether the log takes them.
     fn flush_standings(&mut self) -> bool {
         true
     }
@@ -199,7 +199,7 @@ pub trait Copies {
         Err(WriteError::NotOpen)
     }
 
-    /// The ticket up to which all standings are on the disk.
+    /// The ticket up to which all hard states are on the disk.
     fn standings_synced(&self) -> u64 {
         0
     }
@@ -228,7 +228,7 @@ pub trait Copies {
         false
     }
 
-    /// Whether the log takes no standings, for a reason that lasts.
+    /// Whether the log takes no hard states, for a reason that lasts.
     fn is_stuck(&self) -> bool {
         false
     }
@@ -316,12 +316,12 @@ impl Copies for Shard {
         self.is_small(slot)
     }
 
-    fn standing(&self, slot: Slot) -> &Standing {
-        self.standing(slot)
+    fn standing(&self, slot: Slot) -> &HardState {
+        self.hard_state(slot)
     }
 
-    fn set_standing(&mut self, slot: Slot, standing: Standing) -> u64 {
-        self.set_standing(slot, standing)
+    fn set_standing(&mut self, slot: Slot, hard_state: HardState) -> u64 {
+        self.set_hard_state(slot, hard_state)
     }
 
     fn epoch(&self, tie: u64) -> Option<u64> {
@@ -346,7 +346,7 @@ impl Copies for Shard {
     }
 
     fn flush_standings(&mut self) -> bool {
-        self.flush_standings()
+        self.flush_hard_states()
     }
 
     fn replace(
@@ -360,7 +360,7 @@ impl Copies for Shard {
     }
 
     fn standings_synced(&self) -> u64 {
-        self.standings_synced()
+        self.hard_states_synced()
     }
 
     fn is_full(&self) -> bool {

@@ -71,7 +71,7 @@ pub(crate) struct Host {
     pub(crate) is_gone: bool,
     /// Whether it leaves on purpose. It finishes its writes before it counts as leaving.
     pub(crate) is_retired: bool,
-    /// The ticket of the last standing that was set.
+    /// The ticket of the last hard state that was set.
     pub(crate) ticket: u64,
     /// See [`crate::DoubtReport`].
     pub(crate) presumed: u64,

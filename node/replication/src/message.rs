@@ -143,7 +143,7 @@ pub struct Authority {
 pub struct CopyInfo {
     pub(crate) holding: Box<Holding>,
     /// Whether `holding` has more than the digest. A host without marks tells nothing else.
-    pub(crate) has_standing: bool,
+    pub(crate) has_hard_state: bool,
     pub(crate) rank: Option<Rank>,
 }
 
@@ -159,7 +159,7 @@ impl Request {
             Self::Claim { at_ms, .. } | Self::Compare { at_ms, .. } | Self::List { at_ms, .. } => {
                 Some(*at_ms)
             }
-            Self::Offer { copy, at_ms, .. } if !copy.has_standing => Some(*at_ms),
+            Self::Offer { copy, at_ms, .. } if !copy.has_hard_state => Some(*at_ms),
             _ => None,
         }
     }
@@ -167,7 +167,7 @@ impl Request {
     /// Whether only a host with marks can answer.
     pub(crate) const fn needs_marks(&self) -> bool {
         match self {
-            Self::Offer { copy, .. } => copy.has_standing,
+            Self::Offer { copy, .. } => copy.has_hard_state,
             Self::CompareRange { .. }
             | Self::Mark { .. }
             | Self::Dismiss(_)
@@ -196,7 +196,7 @@ impl CopyInfo {
         });
         Self {
             holding,
-            has_standing: false,
+            has_hard_state: false,
             rank: None,
         }
     }

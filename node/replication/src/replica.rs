@@ -134,7 +134,7 @@ impl Replica {
     pub fn distrust(&mut self, copies: &mut impl Copies, now: Now) {
         self.step_each(self.slots.all(), copies, now, |_, cx| {
             if cx.protocol().ranks_copies()
-                && (cx.standing().mark.is_some() || cx.copies.has_records(cx.slot))
+                && (cx.hard_state().mark.is_some() || cx.copies.has_records(cx.slot))
             {
                 cx.log_rank(Some(Rank::default()));
             }
@@ -151,7 +151,7 @@ impl Replica {
     pub fn handle_absence(&mut self, copies: &mut impl Copies, now: Now) {
         self.step_each(self.slots.all(), copies, now, |_, cx| {
             if cx.copies.has_records(cx.slot) {
-                cx.log(|standing| standing.is_stale = true);
+                cx.log(|hard_state| hard_state.is_stale = true);
             }
         });
     }
@@ -529,7 +529,7 @@ impl Replica {
         });
     }
 
-    /// Call this when the log has committed more records or standings, or is stuck.
+    /// Call this when the log has committed more records or hard states, or is stuck.
     pub fn handle_committed(&mut self, copies: &mut impl Copies, now: Now) {
         self.receipts
             .flush(copies.committed(), &mut self.host.outbox.outputs);

@@ -61,7 +61,7 @@ pub(crate) enum Loss {
     Refusal,
 }
 
-/// The record and the standing that the disk has to have before a slot can go on.
+/// The record and the hard state that the disk has to have before a slot can go on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct DiskWait {
     pub(crate) lsn: Lsn,

@@ -81,7 +81,7 @@ impl Request {
                 at_ms,
                 is_gone,
             }) => Self::Offer {
-                copy: with_standing(holding, rank),
+                copy: with_hard_state(holding, rank),
                 at_ms,
                 is_gone,
             },
@@ -193,7 +193,7 @@ impl Request {
                 is_gone,
             } => {
                 let (digest, holding) = (copy.holding.digest, copy.holding);
-                let ask = match copy.has_standing {
+                let ask = match copy.has_hard_state {
                     true => Ask::Group(GroupAsk::Offer {
                         holding,
                         at_ms,
@@ -247,7 +247,7 @@ impl Response {
                 clock,
             },
             Reply::Group(GroupReply::Held { holding, clock }) => Self::Held {
-                copy: with_standing(holding, rank),
+                copy: with_hard_state(holding, rank),
                 clock,
             },
             Reply::Follows { host } => Self::Follows { host },
@@ -286,7 +286,7 @@ impl Response {
             _ => None,
         };
         let reply = match self {
-            Self::Held { copy, clock } if copy.has_standing => {
+            Self::Held { copy, clock } if copy.has_hard_state => {
                 let holding = copy.holding;
                 Reply::Group(GroupReply::Held { holding, clock })
             }
@@ -359,10 +359,10 @@ fn write_of(number: u64) -> Option<u64> {
     (number != PUSHED).then_some(number)
 }
 
-const fn with_standing(holding: Box<Holding>, rank: Option<Rank>) -> CopyInfo {
+const fn with_hard_state(holding: Box<Holding>, rank: Option<Rank>) -> CopyInfo {
     CopyInfo {
         holding,
-        has_standing: true,
+        has_hard_state: true,
         rank,
     }
 }

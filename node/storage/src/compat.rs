@@ -1,6 +1,7 @@
 //! Released items that the product no longer uses.
 
 use proto::key::Key;
+use proto::mark::HardState;
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -9,6 +10,7 @@ use crate::slice::Slice;
 use crate::store::Store;
 use crate::store::delta::BASE_BYTES_MIN;
 use crate::wal::buffer::{BLOCK_BYTES, Buffer};
+use crate::wal::hard_state::HardStateEntry;
 use crate::wal::log::{Fate, Log};
 
 impl Log {
@@ -30,6 +32,23 @@ impl Log {
 }
 
 impl Shard {
+    /// The hard state of a slot.
+    #[must_use]
+    pub fn standing(&self, slot: Slot) -> &HardState {
+        self.hard_state(slot)
+    }
+
+    /// Logs the hard state of a slot, and returns its ticket.
+    pub fn set_standing(&mut self, slot: Slot, standing: HardState) -> u64 {
+        self.set_hard_state(slot, standing)
+    }
+
+    /// The ticket up to which the hard states are durable.
+    #[must_use]
+    pub const fn standings_synced(&self) -> u64 {
+        self.hard_states_synced()
+    }
+
     /// Removes all records of a slot, because other hosts have them. While a write of the slot is
     /// in flight, or the log refuses writes, the records stay. That does no harm.
     pub fn drop_slot(&mut self, slot: Slot) {
@@ -49,5 +68,14 @@ impl Buffer {
     /// Fills with zeros up to the end of the block.
     pub fn pad(&mut self) {
         self.resize(self.len().next_multiple_of(BLOCK_BYTES));
+    }
+}
+
+#[expect(clippy::elidable_lifetime_names, reason = "the released form")]
+impl<'a> HardStateEntry<'a> {
+    /// The hard state of the entry's slots.
+    #[must_use]
+    pub fn standing(self) -> HardState {
+        self.hard_state()
     }
 }

@@ -9,6 +9,7 @@
 mod apply;
 mod drafts;
 mod dropping;
+mod hard_states;
 mod in_flight;
 mod limit;
 mod mirror;
@@ -16,7 +17,6 @@ mod pending;
 mod replay;
 #[doc(hidden)]
 pub mod replay_limit;
-mod standings;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +28,7 @@ use proto::slot::Slot;
 use proto::time::{Now, earliest};
 use thiserror::Error;
 
+use self::hard_states::HardStates;
 use self::in_flight::InFlight;
 use self::limit::Cause;
 #[doc(hidden)]
@@ -38,7 +39,6 @@ use self::pending::Pending;
 pub use self::replay::{end_replay, restore};
 #[doc(hidden)]
 pub use self::replay_limit::extended;
-use self::standings::Standings;
 use super::pool::{Lender, Replicas};
 use super::slice::Slice;
 use super::store::record::RecordRef;
@@ -69,7 +69,7 @@ pub struct Shard {
     store: Store,
     backing: Backing,
     in_flight: InFlight,
-    standings: Standings,
+    hard_states: HardStates,
     committed: Lsn,
     dropped: VecDeque<Dropped>,
     /// Slots whose records have left the store, although the log has lost the entry that says so.
@@ -195,7 +195,7 @@ impl Shard {
             store: Store::new(StoreLimits { memory_max }, config.seed),
             backing: Backing::Memory,
             in_flight: InFlight::new(),
-            standings: Standings::default(),
+            hard_states: HardStates::default(),
             committed: Lsn(0),
             dropped: VecDeque::new(),
             lost_drops: Vec::new(),
@@ -321,7 +321,7 @@ impl Shard {
             false => sweep.filter(|_| !self.keeps_expired),
         };
         let log = match &self.backing {
-            Backing::Open(_) if self.standings.are_due() => Some(Duration::ZERO),
+            Backing::Open(_) if self.hard_states.are_due() => Some(Duration::ZERO),
             Backing::Open(log) => log.poll_timeout(),
             Backing::Recovering(it) if replay_limit::must_pause(&self.store, it.memory_max) => {
                 self.store.next_report()
@@ -377,7 +377,7 @@ impl Shard {
             return None;
         };
         let was_held_up = log.held_up().is_some();
-        self.standings.append(log, self.stamp);
+        self.hard_states.append(log, self.stamp);
         if was_held_up && log.held_up().is_none() {
             // The positions have left the oldest segments, which compaction can free now.
             self.has_compacted = false;
@@ -591,7 +591,7 @@ impl Shard {
     pub fn is_log_at_rest(&self) -> bool {
         match &self.backing {
             Backing::Open(log) => {
-                log.is_at_rest() && (self.standings.are_appended() || self.is_stuck())
+                log.is_at_rest() && (self.hard_states.are_appended() || self.is_stuck())
             }
             Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => true,
         }

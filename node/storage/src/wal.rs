@@ -11,9 +11,12 @@ pub mod batch;
 pub mod buffer;
 pub mod cipher;
 mod compaction;
+mod compat;
 pub mod disk;
 pub mod entry;
 mod flight;
+#[doc(hidden)]
+pub mod hard_state;
 pub mod header;
 pub mod log;
 mod maker;
@@ -26,5 +29,6 @@ pub mod report;
 pub mod settings;
 #[doc(hidden)]
 pub mod sharing;
-pub mod standing;
 mod syncs;
+
+pub use self::compat::standing;

@@ -10,7 +10,7 @@ use super::decoder::Decoder;
 use super::encode::append;
 use super::kind;
 use crate::key::Key;
-use crate::mark::{GROUP_HOSTS_MAX, Mark, Standing, Term};
+use crate::mark::{GROUP_HOSTS_MAX, HardState, Mark, Term};
 use crate::message::Message;
 use crate::message::copies::{Ask, Reply};
 use crate::message::group::{GroupAsk, GroupReply, Holding, Mandate};
@@ -107,14 +107,14 @@ fn mark(mark: &Mark) -> wire::Mark {
 }
 
 fn holding(holding: &Holding) -> wire::Holding {
-    let standing = &holding.standing;
+    let hard_state = &holding.standing;
     wire::Holding {
         digest: holding.digest,
-        term: term(standing.term),
-        mark: standing.mark.as_ref().map(mark),
-        name: standing.name.as_ref().map(|name| name.as_str().into()),
-        is_void: standing.is_void,
-        is_stale: standing.is_stale,
+        term: term(hard_state.term),
+        mark: hard_state.mark.as_ref().map(mark),
+        name: hard_state.name.as_ref().map(|name| name.as_str().into()),
+        is_void: hard_state.is_void,
+        is_stale: hard_state.is_stale,
         is_live: holding.is_live,
     }
 }
@@ -254,7 +254,7 @@ fn read_holding(holding: &wire::ArchivedHolding, known: Option<&Decoder>) -> Opt
         },
         None => None,
     };
-    let standing = Standing {
+    let hard_state = HardState {
         term: read_term(&holding.term),
         mark,
         name,
@@ -264,7 +264,7 @@ fn read_holding(holding: &wire::ArchivedHolding, known: Option<&Decoder>) -> Opt
     };
     Some(Box::new(Holding {
         digest: holding.digest.to_native(),
-        standing,
+        standing: hard_state,
         is_live: holding.is_live,
     }))
 }

@@ -2,7 +2,7 @@
 //! new ring send them.
 
 use crate::key::Key;
-use crate::mark::{Mark, Standing, Term};
+use crate::mark::{HardState, Mark, Term};
 
 /// The authority of a host that claims or serves a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -41,7 +41,7 @@ pub enum GroupAsk {
         /// Whether the sender has no room for the records, so that the receiver has to serve.
         is_full: bool,
     },
-    /// Like `Spare`, with the sender's standing.
+    /// Like `Spare`, with the sender's hard state.
     Offer {
         /// The sender's copy.
         holding: Box<Holding>,
@@ -90,8 +90,8 @@ pub enum GroupReply {
 pub struct Holding {
     /// The digest of the records.
     pub digest: u64,
-    /// Its term and its mark.
-    pub standing: Standing,
+    /// Its hard state.
+    pub standing: HardState,
     /// Whether it has had all records, and has been sent every write since.
     pub is_live: bool,
 }

@@ -43,7 +43,7 @@ impl<'a> Coverage<'a> {
     pub(super) fn of(slot: Slot, sources: &'a [Source], rules: Rules) -> Self {
         let newest = sources
             .iter()
-            .filter_map(|it| it.standings.get(slot)?.mark.as_ref())
+            .filter_map(|it| it.hard_states.get(slot)?.mark.as_ref())
             .max();
         Self {
             slot,
@@ -74,7 +74,7 @@ impl<'a> Coverage<'a> {
     /// Whether the copies have ranks, and none of them surely has all acknowledged writes.
     pub(super) fn lacks_choice(&self) -> bool {
         let has_rank = |source: &Source| {
-            let logged = source.standings.rank(self.slot);
+            let logged = source.hard_states.rank(self.slot);
             logged.is_some_and(|it| matches!(it.state, RankState::Whole | RankState::Partial))
         };
         self.sources.iter().any(has_rank) && self.chosen().is_none()
@@ -86,7 +86,7 @@ impl<'a> Coverage<'a> {
             return !self.sets_aside(source);
         };
         let mark = source
-            .standings
+            .hard_states
             .get(self.slot)
             .and_then(|it| it.mark.as_ref());
         ptr::eq(source, chosen)
@@ -107,7 +107,7 @@ impl<'a> Coverage<'a> {
     /// A copy of another origin may be the only one of its values.
     pub(super) fn sets_aside(&self, source: &Source) -> bool {
         let mark = source
-            .standings
+            .hard_states
             .get(self.slot)
             .and_then(|it| it.mark.as_ref());
         self.is_stale(source)
@@ -131,17 +131,17 @@ impl<'a> Coverage<'a> {
 
     /// A copy without a mark of the newest origin counts as lost.
     fn rank(&self, source: &Source) -> Rank {
-        match source.standings.get(self.slot) {
-            Some(standing) if self.is_marked(source) => {
-                rank_of(standing, source.rank(self.slot), || false)
+        match source.hard_states.get(self.slot) {
+            Some(hard_state) if self.is_marked(source) => {
+                rank_of(hard_state, source.rank(self.slot), || false)
             }
             _ => Rank::default(),
         }
     }
 
     fn is_marked(&self, source: &Source) -> bool {
-        let standing = source.standings.get(self.slot).filter(|it| !it.is_void);
-        standing
+        let hard_state = source.hard_states.get(self.slot).filter(|it| !it.is_void);
+        hard_state
             .and_then(|it| it.mark.as_ref())
             .is_some_and(|it| self.is_related(it))
     }
@@ -149,7 +149,7 @@ impl<'a> Coverage<'a> {
     fn is_stale(&self, source: &Source) -> bool {
         source.stamp < self.rules.stale_stamp
             || source
-                .standings
+                .hard_states
                 .get(self.slot)
                 .is_some_and(|it| it.is_stale)
     }

@@ -1,4 +1,4 @@
-//! One folder of an export: its lock, the standings of its slots, and reading its records.
+//! One folder of an export: its lock, the hard states of its slots, and reading its records.
 
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -14,17 +14,17 @@ use storage::wal::entry::Entry;
 use storage::wal::recovery::RecoveryConfig;
 
 use super::ExportError;
+use crate::hard_states::HardStates;
 use crate::manifest::Manifest;
 use crate::rewrite::generation::Generation;
 use crate::rewrite::survivors::Survivors;
 use crate::rewrite::watch::{Phase, Watch};
 use crate::rewrite::{RewriteError, reading};
-use crate::standings::Standings;
 use crate::{distrust, folder, keys};
 
 pub(super) struct Source {
     pub(super) manifest: Manifest,
-    pub(super) standings: Standings,
+    pub(super) hard_states: HardStates,
     /// The greatest stamp in the log, which tells about when the node last ran.
     pub(super) stamp: u64,
     /// Whether the node has founded a ring, has never met another node, and has the logs of all shards.
@@ -50,7 +50,7 @@ impl Source {
             .shards()
             .all(|(_, path)| reading::segment_bytes(&path).is_ok_and(|bytes| bytes > 0));
         let mut source = Self {
-            standings: Standings::default(),
+            hard_states: HardStates::default(),
             is_distrusted: distrust::is_declared(dir),
             stamp: 0,
             is_whole_ring: manifest.level == Level::Founding && has_logs,
@@ -60,14 +60,14 @@ impl Source {
             manifest,
             _lock: lock,
         };
-        let mut standings = Standings::default();
+        let mut hard_states = HardStates::default();
         source.stamp = source.read(watch, |entry| {
-            standings.apply(entry);
+            hard_states.apply(entry);
             Ok(())
         })?;
         // Marks from before a ring gave way to an older one say nothing about its copies now.
         if !source.is_old_format() {
-            source.standings = standings;
+            source.hard_states = hard_states;
         }
         Ok(source)
     }
@@ -77,19 +77,19 @@ impl Source {
     }
 
     pub(super) fn has_marks(&self) -> bool {
-        self.standings.has_marks()
+        self.hard_states.has_marks()
     }
 
     /// The rank that the node would have in its log after its next start.
     pub(super) fn rank(&self, slot: Slot) -> Option<Rank> {
-        let rank = self.standings.rank(slot);
+        let rank = self.hard_states.rank(slot);
         let is_lost = self.is_distrusted && rank.is_none_or(|it| it.state != RankState::Foreign);
         if is_lost { Some(Rank::default()) } else { rank }
     }
 
     pub(super) fn floor(&self, slot: Slot) -> u64 {
-        let standing = self.standings.get(slot).filter(|it| !it.is_void);
-        standing.map_or(0, |it| it.floor)
+        let hard_state = self.hard_states.get(slot).filter(|it| !it.is_void);
+        hard_state.map_or(0, |it| it.floor)
     }
 
     /// The newest records of some slots, in one store. Every deleted or expired value leaves a

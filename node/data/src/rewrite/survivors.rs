@@ -9,18 +9,18 @@ use storage::shard::{end_replay, extended, replay_limit, restore, second_pass};
 use storage::store::record::Record;
 use storage::store::{Store, StoreLimits};
 use storage::wal::entry::Entry;
+use storage::wal::hard_state::EncodedHardState;
 use storage::wal::names::{FileName, SegmentNumber};
 use storage::wal::recovery::RecoveryError;
-use storage::wal::standing::EncodedStanding;
 
+use crate::hard_states::HardStates;
 use crate::pool;
-use crate::standings::Standings;
 
 pub(crate) struct Survivors {
     stores: Vec<Store>,
     /// The equal part of each store.
     memory_max: u64,
-    standings: Standings,
+    hard_states: HardStates,
     /// The greatest version stamp seen.
     stamp: u64,
     now: Now,
@@ -49,7 +49,7 @@ impl Survivors {
         Self {
             stores: (0..shards).map(store).collect(),
             memory_max,
-            standings: Standings::default(),
+            hard_states: HardStates::default(),
             stamp: 0,
             now,
             lost: Vec::new(),
@@ -59,7 +59,7 @@ impl Survivors {
     /// Applies an entry of a log. The logs may be read in any order, but the entries of each
     /// one must keep theirs: an order to forget lets an older version follow.
     pub(crate) fn apply(&mut self, entry: &Entry<'_>) -> Result<(), String> {
-        self.standings.apply(entry);
+        self.hard_states.apply(entry);
         let shards = self.stores.len();
         let only = |slot| shard_of(slot, shards)..shard_of(slot, shards) + 1;
         let concerned = match entry {
@@ -151,7 +151,7 @@ impl Survivors {
 
     /// Call this after the last log. It fails if the node would not start with these records.
     pub(super) fn judge_memory(&mut self) -> Result<(), RecoveryError> {
-        let has_marks = self.standings.has_marks();
+        let has_marks = self.hard_states.has_marks();
         let mut stores = self.stores.iter_mut();
         stores.try_for_each(|it| replay_limit::end(it, self.memory_max, has_marks))
     }
@@ -174,9 +174,9 @@ impl Survivors {
         self.stores.iter().map(Store::tombstones).sum()
     }
 
-    /// The entries with the standings and ranks of a new shard's slots.
-    pub(crate) fn standings(&self, shard: u16) -> Vec<EncodedStanding> {
-        self.standings
+    /// The entries with the hard states and ranks of a new shard's slots.
+    pub(crate) fn hard_states(&self, shard: u16) -> Vec<EncodedHardState> {
+        self.hard_states
             .entries(|slot| shard_of(slot, self.stores.len()) == usize::from(shard))
     }
 

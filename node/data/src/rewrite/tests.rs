@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use files::exit::Exit;
 use proto::key::Key;
-use proto::mark::{Standing, Term};
+use proto::mark::{HardState, Term};
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -17,8 +17,8 @@ use proto::version::Version;
 use storage::store::record::Record;
 use storage::wal::cipher::MasterKey;
 use storage::wal::entry::Entry;
+use storage::wal::hard_state::EncodedHardState;
 use storage::wal::recovery::{RecoveryConfig, RecoveryError};
-use storage::wal::standing::EncodedStanding;
 use tempfile::TempDir;
 
 use super::generation::Generation;
@@ -27,9 +27,9 @@ use super::watch::{Progress, Watch};
 use super::writing::Writer;
 use super::{Layout, RewriteError, reading, reshard};
 use crate::folder::{DataFolder, Owner};
+use crate::hard_states::HardStates;
 use crate::keys::Keys;
 use crate::manifest::{Manifest, generation_path};
-use crate::standings::Standings;
 
 const NOW_MS: u64 = 1_000_000_000;
 
@@ -484,11 +484,11 @@ fn ranks_survive_other_shards_without_the_records_at_their_positions() {
         state: RankState::Partial,
         ..Rank::whole(term, 5)
     };
-    let ranked = |rank, slots: &[_]| EncodedStanding::ranked(&Standing::BLANK, Some(rank), slots);
+    let ranked = |rank, slots: &[_]| EncodedHardState::ranked(&HardState::BLANK, Some(rank), slots);
     for encoded in [
         ranked(Rank::whole(term, 0), &[moved, key.slot()]),
         ranked(partial, &[repaired]),
-        EncodedStanding::of_positions(&[(moved, 6), (key.slot(), 6), (repaired, 6)]),
+        EncodedHardState::of_positions(&[(moved, 6), (key.slot(), 6), (repaired, 6)]),
     ] {
         writer.append(&Entry::Standing(encoded.entry())).unwrap();
     }
@@ -506,7 +506,7 @@ fn ranks_survive_other_shards_without_the_records_at_their_positions() {
     }
     writer.finish().unwrap();
     resharded(dir.path(), 3, &mut watch).unwrap();
-    let mut found = Standings::default();
+    let mut found = HardStates::default();
     for (shard, path) in Generation::new(dir.path(), 1, 3).shards() {
         let config = layout(3).recovery(shard, false);
         let read = reading::read_shard(&path, config, &mut watch, |entry| {
@@ -522,7 +522,7 @@ fn ranks_survive_other_shards_without_the_records_at_their_positions() {
 }
 
 #[test]
-fn the_last_standings_survive_other_shards_and_a_bad_byte() {
+fn the_last_hard_states_survive_other_shards_and_a_bad_byte() {
     let dir = tempfile::tempdir().unwrap();
     drop(DataFolder::open(dir.path(), &owner(1)).unwrap());
     let mut tell = |_: &Progress| Ok(());
@@ -531,12 +531,12 @@ fn the_last_standings_survive_other_shards_and_a_bad_byte() {
     let mut writer = Writer::new(&path, layout(1).log(0), 0, &mut watch);
     let mut wanted = BTreeMap::new();
     for step in [1, 50] {
-        let mut standing = Standing::default();
-        standing.term.counter = step as u64;
+        let mut hard_state = HardState::default();
+        hard_state.term.counter = step as u64;
         let slots: Vec<_> = Slot::all().step_by(step).collect();
-        let encoded = EncodedStanding::new(&standing, &slots);
+        let encoded = EncodedHardState::new(&hard_state, &slots);
         writer.append(&Entry::Standing(encoded.entry())).unwrap();
-        wanted.extend(slots.into_iter().map(|slot| (slot, standing.clone())));
+        wanted.extend(slots.into_iter().map(|slot| (slot, hard_state.clone())));
     }
     writer.finish().unwrap();
     resharded(dir.path(), 3, &mut watch).unwrap();
@@ -553,7 +553,7 @@ fn the_last_standings_survive_other_shards_and_a_bad_byte() {
             };
             for slot in entry.slots() {
                 assert_eq!(u16::from(slot.core(3)), shard);
-                found.insert(slot, entry.standing());
+                found.insert(slot, entry.hard_state());
             }
             Ok(())
         });

@@ -8,21 +8,21 @@ use proto::time::Now;
 use storage::store::{ScanCursor, Store};
 use storage::wal::cipher::MasterKey;
 use storage::wal::entry::Entry;
+use storage::wal::hard_state::EncodedHardState;
 use storage::wal::log::{AppendError, Log, LogStart};
 use storage::wal::names::{Lsn, SegmentNumber};
 use storage::wal::settings::LogConfig;
-use storage::wal::standing::EncodedStanding;
 
 use super::RewriteError;
 use super::watch::Watch;
 use crate::keys;
 use crate::segments::{Access, DiskFolder};
 
-/// Writes all records of `store` and the `standings` to the empty folder at `path`, and returns the
+/// Writes all records of `store` and the `hard_states` to the empty folder at `path`, and returns the
 /// number of entries. `now` is the time that decides which records have expired.
 pub(super) fn write_shard(
     store: &Store,
-    standings: &[EncodedStanding],
+    hard_states: &[EncodedHardState],
     path: &Path,
     config: LogConfig,
     key: Option<MasterKey>,
@@ -43,8 +43,8 @@ pub(super) fn write_shard(
         });
         written?;
     }
-    for standing in standings {
-        writer.append(&Entry::Standing(standing.entry()))?;
+    for hard_state in hard_states {
+        writer.append(&Entry::Standing(hard_state.entry()))?;
     }
     writer.finish()
 }

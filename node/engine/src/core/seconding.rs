@@ -103,12 +103,16 @@ impl Core {
     fn is_seconded(&self) -> bool {
         let shard = self.shard();
         let is_lone = |slot| {
-            let standing = shard.standing(slot);
-            standing.is_member() && standing.mark.as_ref().is_some_and(|it| it.group.len() == 1)
+            let hard_state = shard.hard_state(slot);
+            hard_state.is_member()
+                && hard_state
+                    .mark
+                    .as_ref()
+                    .is_some_and(|it| it.group.len() == 1)
         };
         shard.is_serving()
             && shard.has_marks()
-            && shard.standings_synced() >= self.replica().ticket()
+            && shard.hard_states_synced() >= self.replica().ticket()
             && !Slot::all().any(is_lone)
     }
 

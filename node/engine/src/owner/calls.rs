@@ -228,7 +228,7 @@ impl Owner {
         view.prepared = Some((request.key, probe));
         let absence = |key| Absence {
             process: self.tie,
-            term: self.shard.standing(slot).term.counter,
+            term: self.shard.hard_state(slot).term.counter,
             number: self.absences.number(key, now.mono),
         };
         let outcome = programs

@@ -246,12 +246,12 @@ impl Owner {
 
     /// The hosts in the marks that name this one.
     pub(crate) fn marked_hosts(&self) -> Vec<NodeName> {
-        let standings = Slot::all()
-            .map(|slot| self.shard.standing(slot))
+        let hard_states = Slot::all()
+            .map(|slot| self.shard.hard_state(slot))
             .filter(|it| it.is_member());
         let mut hosts = BTreeSet::new();
         hosts.extend(
-            standings
+            hard_states
                 .flat_map(|it| &it.mark)
                 .flat_map(|mark| mark.group.iter()),
         );
@@ -369,7 +369,7 @@ impl Owner {
         let is_stuck = self.replica.protocol().logs_marks() && self.shard.is_stuck();
         (
             self.shard.committed(),
-            self.shard.standings_synced(),
+            self.shard.hard_states_synced(),
             [is_stuck, self.shard.is_full()],
         )
     }

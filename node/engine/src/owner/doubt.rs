@@ -22,7 +22,7 @@ impl Owner {
         // A stale copy may have deleted values, and may be set aside with all that is written to it.
         let is_allowed = is_plain
             && self.replica.protocol().serves_in_doubt()
-            && !self.shard.standing(slot).is_stale;
+            && !self.shard.hard_state(slot).is_stale;
         (!is_allowed).then(|| self.replica.doubt_error(slot))
     }
 

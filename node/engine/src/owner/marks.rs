@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use proto::mark::Standing;
+use proto::mark::HardState;
 use proto::message::level::Level;
 use proto::slot::Slot;
 use proto::time::{Now, earliest};
@@ -74,7 +74,7 @@ impl Marking {
     pub(crate) fn has_distrusted(&self, shard: &Shard) -> bool {
         self.applied.is_some()
             && !self.distrusts
-            && self.distrust_ticket <= shard.standings_synced()
+            && self.distrust_ticket <= shard.hard_states_synced()
     }
 
     /// A folder from before the upgrade has no ranks yet, and gets them when the host hears of the upgrade.
@@ -108,7 +108,7 @@ impl Marking {
         }
         let was_off = shard.stamp() < stamp_at(now.wall_ms.saturating_sub(self.tombstone_age_ms));
         // A log with terms and without marks is not the one with which the host has founded.
-        self.is_founder &= Slot::all().all(|slot| *shard.standing(slot) == Standing::BLANK);
+        self.is_founder &= Slot::all().all(|slot| *shard.hard_state(slot) == HardState::BLANK);
         replica.set_ranks(self.knows_ranks, shard, now);
         self.apply(replica, shard, now);
         self.distrust(replica, shard, now);
@@ -132,8 +132,8 @@ impl Marking {
         if has_marks && before == Some(Level::Compatible) {
             // Marks from before the ring gave way to an older one say nothing about its copies now.
             for slot in Slot::all() {
-                if *shard.standing(slot) != Standing::BLANK {
-                    shard.set_standing(slot, Standing::BLANK);
+                if *shard.hard_state(slot) != HardState::BLANK {
+                    shard.set_hard_state(slot, HardState::BLANK);
                 }
             }
         }
@@ -155,7 +155,7 @@ impl Marking {
             // The last room on a full disk is for marks.
             if shard.refusal().is_none() {
                 shard.observe(stamp_at(now.wall_ms));
-                shard.set_standing(slot, shard.standing(slot).clone());
+                shard.set_hard_state(slot, shard.hard_state(slot).clone());
             }
         }
     }

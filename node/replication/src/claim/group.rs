@@ -96,9 +96,9 @@ impl Group {
         let newest = evidence.newest().filter(|_| verdict == Verdict::Known);
         group.previous_term.0 = newest.map(|it| it.term);
         for (host, holding) in evidence.answers() {
-            let standing = &holding.standing;
-            let is_named = standing.mark.is_some() && group.mark.names(host);
-            if *host != me && (is_named || standing.is_member()) {
+            let hard_state = &holding.standing;
+            let is_named = hard_state.mark.is_some() && group.mark.names(host);
+            if *host != me && (is_named || hard_state.is_member()) {
                 group.member(host).copy = match evidence.is_skipped(host) {
                     true => CopyState::Unseen,
                     false => CopyState::Merged,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::mark::{GROUP_HOSTS_MAX, Mark, Standing, Term};
+use proto::mark::{GROUP_HOSTS_MAX, HardState, Mark, Term};
 use proto::message::ReplyTo;
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
@@ -99,29 +99,29 @@ impl Context<'_> {
         self.copies.digest(self.slot, (None, None), at_ms)
     }
 
-    pub(crate) fn standing(&self) -> &Standing {
-        let standing = self.copies.standing(self.slot);
+    pub(crate) fn hard_state(&self) -> &HardState {
+        let hard_state = self.copies.standing(self.slot);
         if self.protocol().logs_marks() {
-            standing
+            hard_state
         } else {
-            &Standing::BLANK
+            &HardState::BLANK
         }
     }
 
-    /// Changes the standing, and logs it if it differs.
-    pub(crate) fn log(&mut self, change: impl FnOnce(&mut Standing)) {
-        let mut standing = self.standing().clone();
-        change(&mut standing);
-        if self.protocol().logs_marks() && standing != *self.standing() {
-            assert!(standing.term >= self.standing().term, "terms ascend");
-            self.contest(standing.term);
-            self.host.ticket = self.copies.set_standing(self.slot, standing);
+    /// Changes the hard state, and logs it if it differs.
+    pub(crate) fn log(&mut self, change: impl FnOnce(&mut HardState)) {
+        let mut hard_state = self.hard_state().clone();
+        change(&mut hard_state);
+        if self.protocol().logs_marks() && hard_state != *self.hard_state() {
+            assert!(hard_state.term >= self.hard_state().term, "terms ascend");
+            self.contest(hard_state.term);
+            self.host.ticket = self.copies.set_standing(self.slot, hard_state);
         }
     }
 
     /// This term is about to replace the slot's present one, whose owner may have a promise.
     pub(crate) fn contest(&mut self, term: Term) {
-        let tie = self.standing().term.tie;
+        let tie = self.hard_state().term.tie;
         if tie != term.tie {
             self.host.promises.contest(tie, self.now.mono);
         }
@@ -133,8 +133,8 @@ impl Context<'_> {
     }
 
     pub(crate) fn log_term(&mut self, term: Term) {
-        if term > self.standing().term {
-            self.log(|standing| standing.term = term);
+        if term > self.hard_state().term {
+            self.log(|hard_state| hard_state.term = term);
         }
     }
 
@@ -142,17 +142,17 @@ impl Context<'_> {
     pub(crate) fn log_mark(&mut self, mark: &mut Mark, is_complete: bool) {
         mark.group = intern(&mut self.host.groups.0, &mark.group);
         let name = self.host.name().clone();
-        self.log(|standing| {
-            standing.term = standing.term.max(mark.term);
-            (standing.mark, standing.name) = (Some(mark.clone()), Some(name));
-            standing.is_void &= !is_complete;
-            standing.is_stale &= !is_complete;
+        self.log(|hard_state| {
+            hard_state.term = hard_state.term.max(mark.term);
+            (hard_state.mark, hard_state.name) = (Some(mark.clone()), Some(name));
+            hard_state.is_void &= !is_complete;
+            hard_state.is_stale &= !is_complete;
         });
     }
 
     /// The rank of this host's copy, if the ring keeps ranks.
     pub(crate) fn rank(&self) -> Option<Rank> {
-        let standing = self.standing();
+        let hard_state = self.hard_state();
         if planted::takes(Shortcut::RankByStamp)
             && self.copies.rank(self.slot).is_some_and(|it| it.is_whole())
         {
@@ -163,7 +163,7 @@ impl Context<'_> {
         }
         self.protocol().ranks_copies().then(|| {
             let has_records = || self.copies.has_records(self.slot);
-            ranked::rank_of(standing, self.copies.rank(self.slot), has_records)
+            ranked::rank_of(hard_state, self.copies.rank(self.slot), has_records)
         })
     }
 
@@ -176,7 +176,7 @@ impl Context<'_> {
         }
     }
 
-    /// Whether a standing is on the disk. A host whose log is stuck must still hand over its records.
+    /// Whether a hard state is on the disk. A host whose log is stuck must still hand over its records.
     pub(crate) fn is_logged(&self, ticket: u64) -> bool {
         ticket <= self.copies.standings_synced()
             || self.protocol().trusts_unlogged_marks() && self.copies.is_stuck()
@@ -185,9 +185,9 @@ impl Context<'_> {
     /// Adds the host whose copy replaces this one to the group of this host's mark. That host's own mark
     /// may never reach its disk, and a newest mark whose hosts have no copy leaves the slot in doubt.
     pub(crate) fn point_to(&mut self, owner: &NodeName) {
-        let standing = self.standing();
-        let is_needed = standing.is_member() && !self.protocol().changes_need_majority();
-        let mark = standing
+        let hard_state = self.hard_state();
+        let is_needed = hard_state.is_member() && !self.protocol().changes_need_majority();
+        let mark = hard_state
             .mark
             .clone()
             .filter(|it| is_needed && !it.names(owner) && it.group.len() < GROUP_HOSTS_MAX);
@@ -205,7 +205,7 @@ impl Context<'_> {
         if self.copies.is_stuck() || self.copies.is_storing(self.slot) {
             return false;
         }
-        self.log(|standing| (standing.is_void, standing.floor) = (true, 0));
+        self.log(|hard_state| (hard_state.is_void, hard_state.floor) = (true, 0));
         self.host.floors.0.exact.remove(&self.slot);
         let mut records = Vec::new();
         if self.may_drop() {
@@ -214,7 +214,7 @@ impl Context<'_> {
         }
         let is_done = !self.copies.has_records(self.slot);
         if is_done {
-            self.log(|standing| standing.is_stale = false);
+            self.log(|hard_state| hard_state.is_stale = false);
         } else {
             self.host.setting_aside.insert(self.slot);
         }

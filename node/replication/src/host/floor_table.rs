@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::mark::Standing;
+use proto::mark::HardState;
 use proto::slot::{Slot, SlotSet};
 use storage::store::Eviction;
 
@@ -16,7 +16,7 @@ pub(crate) struct Floors {
     pub(crate) live: Option<SlotSet>,
     /// The floors that have changed since the start.
     pub(crate) exact: BTreeMap<Slot, u64>,
-    /// The log gets this bound of all floors, so that many slots have equal standings.
+    /// The log gets this bound of all floors, so that many slots have equal hard states.
     pub(crate) bound: u64,
 }
 
@@ -24,17 +24,17 @@ impl Floors {
     pub(crate) fn log(&mut self, slots: Vec<Slot>, live: SlotSet, copies: &mut impl Copies) {
         let mut unlogged = Vec::new();
         for slot in slots {
-            let (floor, standing) = (copies.dropped_stamp(slot), copies.standing(slot));
+            let (floor, hard_state) = (copies.dropped_stamp(slot), copies.standing(slot));
             let is_complete = || {
                 self.live.as_ref().map_or_else(
-                    || standing.is_member(),
+                    || hard_state.is_member(),
                     |it| it.contains(slot) || live.contains(slot),
                 )
             };
             if floor > 0
-                && !standing.is_void
+                && !hard_state.is_void
                 && is_complete()
-                && self.raise(slot, floor, standing.floor)
+                && self.raise(slot, floor, hard_state.floor)
             {
                 unlogged.push(slot);
             }
@@ -42,7 +42,7 @@ impl Floors {
         for slot in unlogged {
             copies.set_standing(
                 slot,
-                Standing {
+                HardState {
                     floor: self.bound,
                     ..copies.standing(slot).clone()
                 },

@@ -23,17 +23,17 @@ pub(crate) fn tell(to: ReplyTo, cx: &mut Context<'_>) {
 
 /// The floor of this host's copy, if it has one.
 pub(crate) fn own(cx: &Context<'_>) -> Option<u64> {
-    let (floors, standing) = (&cx.host.floors.0, cx.standing());
+    let (floors, hard_state) = (&cx.host.floors.0, cx.hard_state());
     if floors.eviction == Eviction::None {
         return None;
     }
     let is_rising =
-        !standing.is_void && floors.live.as_ref().is_some_and(|it| it.contains(cx.slot));
+        !hard_state.is_void && floors.live.as_ref().is_some_and(|it| it.contains(cx.slot));
     let floor = floors
         .exact
         .get(&cx.slot)
         .copied()
-        .unwrap_or(standing.floor);
+        .unwrap_or(hard_state.floor);
     Some(floor.max(if is_rising {
         cx.copies.dropped_stamp(cx.slot)
     } else {
@@ -44,10 +44,10 @@ pub(crate) fn own(cx: &Context<'_>) -> Option<u64> {
 
 /// This copy has all records of one with this floor.
 pub(crate) fn inherit(floor: u64, cx: &mut Context<'_>) {
-    let logged = cx.standing().floor;
+    let logged = cx.hard_state().floor;
     if floor > 0 && cx.host.floors.0.raise(cx.slot, floor, logged) {
         let bound = cx.host.floors.0.bound;
-        cx.log(|standing| standing.floor = bound);
+        cx.log(|hard_state| hard_state.floor = bound);
     }
 }
 

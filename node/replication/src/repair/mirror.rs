@@ -30,7 +30,7 @@ pub(crate) fn begin_change(
         return Ok(());
     };
     // A whole copy begins no change that it cannot complete, because a claim may need it if the sender fails. To try and
-    // then undo would log two standings at each refusal, and use up the reserve of a full log.
+    // then undo would log two hard states at each refusal, and use up the reserve of a full log.
     if rank.is_whole()
         && let Some(error) = cx.copies.refusal_for(cx.slot, records, intake)
     {

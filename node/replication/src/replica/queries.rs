@@ -137,7 +137,7 @@ impl Replica {
         self.host.work.0
     }
 
-    /// The ticket of the last standing that was set.
+    /// The ticket of the last hard state that was set.
     #[doc(hidden)]
     pub const fn ticket(&self) -> u64 {
         self.host.ticket

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use proto::chord::{OwnMember, RoutingView};
 use proto::key::Key;
-use proto::mark::{Mark, Standing, Term};
+use proto::mark::{HardState, Mark, Term};
 use proto::message::RequestId;
 use proto::message::copies::{Ask, Reply};
 use proto::message::group::Mandate;
@@ -334,12 +334,12 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
         origin: 7,
         group: [me.clone()].into(),
     };
-    let stale = Standing {
+    let stale = HardState {
         term: term(4),
         mark: Some(mark),
         name: Some(me),
         is_stale: true,
-        ..Standing::BLANK
+        ..HardState::BLANK
     };
     node.records.set_standing(node.slot, stale);
     let mandate = Mandate {
@@ -353,9 +353,12 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
         at_ms: 0,
     };
     node.ask(0, Ask::InTerm(mandate, Box::new(compare)));
-    let standing = node.records.standing(node.slot);
-    assert!(standing.is_void && standing.is_member(), "{standing:?}");
-    assert!(standing.mark.as_ref().unwrap().names(&node.others[0]));
+    let hard_state = node.records.standing(node.slot);
+    assert!(
+        hard_state.is_void && hard_state.is_member(),
+        "{hard_state:?}"
+    );
+    assert!(hard_state.mark.as_ref().unwrap().names(&node.others[0]));
 }
 
 /// Regression: a slot that waited for its next claim kept its requests until the rings had merged.

@@ -45,7 +45,7 @@ impl Replica {
         if let Some(slot) = self.host.setting_aside.pop_first() {
             self.step(slot, copies, now, |state, cx| {
                 // A claim may need the copy after all, and merge other records into it.
-                if cx.standing().is_stale && state.leadership.is_replica() {
+                if cx.hard_state().is_stale && state.leadership.is_replica() {
                     cx.set_aside();
                 }
             });

@@ -5,7 +5,7 @@
 mod tests;
 
 use proto::key::Key;
-use proto::mark::{Standing, Term};
+use proto::mark::{HardState, Term};
 use proto::message::copies::Entry;
 use proto::message::group::CopyState;
 use proto::planted::{self, Shortcut};
@@ -39,12 +39,12 @@ struct Run {
 
 /// The rank of a copy whose log has the rank `logged`, or none yet.
 pub fn rank_of(
-    standing: &Standing,
+    hard_state: &HardState,
     logged: Option<Rank>,
     has_records: impl FnOnce() -> bool,
 ) -> Rank {
-    let (term, state) = match (logged, &standing.mark) {
-        _ if standing.is_void => return Rank::default(),
+    let (term, state) = match (logged, &hard_state.mark) {
+        _ if hard_state.is_void => return Rank::default(),
         (Some(rank), _) => return rank,
         (None, Some(mark)) => (mark.term, RankState::Unranked),
         (None, None) if has_records() => (Term::default(), RankState::Foreign),

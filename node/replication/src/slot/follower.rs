@@ -167,7 +167,7 @@ impl Follower {
     pub(crate) fn holding(&self, digest: u64, cx: &Context<'_>) -> Holding {
         Holding {
             digest,
-            standing: cx.standing().clone(),
+            standing: cx.hard_state().clone(),
             is_live: self.is_live,
         }
     }
@@ -239,7 +239,7 @@ impl Follower {
         }
         if !is_stored {
             if planted::is(Bug::RefusalCostsMark) {
-                cx.log(|standing| standing.mark = None);
+                cx.log(|hard_state| hard_state.mark = None);
             }
             mirror::end_refused_change(cx);
             self.lapse(cx.tip);
@@ -273,14 +273,14 @@ impl Follower {
         let is_in_sync = copy == CopyState::InSync;
         self.has_led &= copy == CopyState::Unseen || !has_shown;
         if cx
-            .standing()
+            .hard_state()
             .mark
             .as_ref()
             .map_or(is_in_sync, |own| *own <= mark)
         {
             cx.log_mark(&mut mark, is_in_sync);
-            if copy == CopyState::Merged && has_shown && cx.standing().is_stale {
-                cx.log(|standing| standing.is_stale = false);
+            if copy == CopyState::Merged && has_shown && cx.hard_state().is_stale {
+                cx.log(|hard_state| hard_state.is_stale = false);
             }
             let is_member = mark.names(cx.host.name());
             self.is_live = is_member && (self.is_live || is_in_sync);
@@ -321,7 +321,7 @@ impl Follower {
             Answer::Marked(..) => (false, cx.host.ticket),
         };
         if matches!(answer, Answer::Held { .. } | Answer::Compared { .. }) {
-            self.shown_in = Some(cx.standing().term);
+            self.shown_in = Some(cx.hard_state().term);
         }
         if is_early {
             return self.send(to, answer, cx);
@@ -378,7 +378,7 @@ impl Follower {
         }
     }
 
-    /// The log takes no standing. The sender goes on without this host, which counts for no majority.
+    /// The log takes no hard state. The sender goes on without this host, which counts for no majority.
     fn refuse(&mut self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
         self.lapse(cx.tip);
         cx.reply(to, Response::Failed);
@@ -424,7 +424,7 @@ impl Follower {
     fn describe(&self, digest: u64, cx: &Context<'_>) -> CopyInfo {
         CopyInfo {
             holding: Box::new(self.holding(digest, cx)),
-            has_standing: cx.protocol().logs_marks(),
+            has_hard_state: cx.protocol().logs_marks(),
             rank: cx.rank(),
         }
     }
@@ -530,8 +530,8 @@ impl Follower {
     /// Whether the next owner may need this host's mark, even without records. An owner can lose the slot
     /// before it is in the group. The group then still follows it, and offers nothing for minutes.
     fn has_needed_mark(&self, cx: &Context<'_>) -> bool {
-        let standing = cx.standing();
-        standing.is_member() || self.has_led && standing.mark.is_some() && !cx.host.is_leaving
+        let hard_state = cx.hard_state();
+        hard_state.is_member() || self.has_led && hard_state.mark.is_some() && !cx.host.is_leaving
     }
 
     /// Plans the next offer, unless there is one.
@@ -590,15 +590,15 @@ impl Follower {
             Response::Release if cx.host.is_leaving => {
                 (self.is_owing, self.is_needed) = (false, false);
             }
-            Response::Release if cx.standing().is_member() => {}
+            Response::Release if cx.hard_state().is_member() => {}
             Response::Release => {
                 self.lapse(cx.tip);
                 cx.tip.lose();
                 cx.log_rank(cx.copies.rank(cx.slot).map(|_| Rank::default()));
-                cx.log(|standing| {
-                    standing.mark.take_if(|_| planted::is(Bug::MarkDropped));
-                    standing.is_void = standing.mark.is_some();
-                    standing.floor = 0;
+                cx.log(|hard_state| {
+                    hard_state.mark.take_if(|_| planted::is(Bug::MarkDropped));
+                    hard_state.is_void = hard_state.mark.is_some();
+                    hard_state.floor = 0;
                 });
                 cx.host.floors.0.exact.remove(&cx.slot);
                 self.drop_records(cx);

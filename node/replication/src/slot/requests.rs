@@ -149,12 +149,12 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         cx.tip.note_comparison(expected);
-        if cx.standing().is_stale && digest == cx.digest(at_ms) {
-            cx.log(|standing| standing.is_stale = false);
+        if cx.hard_state().is_stale && digest == cx.digest(at_ms) {
+            cx.log(|hard_state| hard_state.is_stale = false);
         }
         // A host that cannot log its mark counts for no majority, however equal its copy is.
         let is_useless = !cx.protocol().trusts_unlogged_marks() && cx.copies.is_stuck();
-        let origin = cx.standing().mark.as_ref().map(|it| it.origin);
+        let origin = cx.hard_state().mark.as_ref().map(|it| it.origin);
         let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
         // A mirror brings back no deleted value, so a stale copy may stay.
         if is_useless || expected.is_none() && !clear_stale(requester.0, mandate, cx) {
@@ -188,7 +188,7 @@ impl SlotState {
             return cx.reply(to, Response::Follows { host });
         }
         match mandate {
-            Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.standing().term => {}
+            Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.hard_state().term => {}
             Some(it) if !accept_term(it.term, to, cx) => return,
             // The claimant has not heard of the upgrade yet, and retries when it has.
             None if cx.protocol().checks_terms() => return cx.reply(to, follows_itself(cx)),
@@ -279,8 +279,8 @@ impl SlotState {
     ) -> bool {
         // A claim need not reach the hosts outside the group. They hear of it from its first request.
         let is_later = mandate
-            .is_some_and(|it| it.origin.is_some() && it.term > cx.standing().term)
-            && !cx.standing().is_member();
+            .is_some_and(|it| it.origin.is_some() && it.term > cx.hard_state().term)
+            && !cx.hard_state().is_member();
         let other = match self.leadership.is_replica() {
             true => self
                 .followed()
@@ -421,12 +421,12 @@ impl SlotState {
                 return None;
             }
             Progress::Wait
-        } else if self.leadership.is_replica() && !cx.standing().is_member() {
+        } else if self.leadership.is_replica() && !cx.hard_state().is_member() {
             Progress::Stranger
         } else {
             Progress::Ready
         };
-        let term = cx.standing().term;
+        let term = cx.hard_state().term;
         Some(Response::Progress(term, progress))
     }
 
@@ -582,7 +582,7 @@ fn is_willing(
 
 /// Logs a term, or tells the sender the higher one that this host has.
 fn accept_term(term: Term, to: ReplyTo, cx: &mut Context<'_>) -> bool {
-    let own = cx.standing().term;
+    let own = cx.hard_state().term;
     if term < own {
         cx.reply(to, Response::Outdated(own));
     }
@@ -632,27 +632,32 @@ fn has_rank(cx: &Context<'_>) -> bool {
 /// Sets a stale copy aside if the sender's slot is known without it. Returns whether the copy may
 /// be merged now.
 fn clear_stale(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
-    if !cx.standing().is_stale {
+    if !cx.hard_state().is_stale {
         return true;
     }
     let Some(origin) = mandate.and_then(|it| it.origin) else {
         return false;
     };
-    if cx.standing().mark.iter().all(|mark| mark.origin == origin) {
+    if cx
+        .hard_state()
+        .mark
+        .iter()
+        .all(|mark| mark.origin == origin)
+    {
         cx.point_to(from);
         return cx.set_aside();
     }
     // The sender's copy does not stem from this one, which may be the only one of its values.
-    cx.log(|standing| standing.is_stale = false);
+    cx.log(|hard_state| hard_state.is_stale = false);
     true
 }
 
 /// Whether this host is in the slot's group, and the other one is not. If both are full, only this one can serve
 /// reads and deletes, because the other has no room for the records.
 fn has_better_copy(other: &NodeName, cx: &Context<'_>) -> bool {
-    let standing = cx.standing();
-    standing.is_member()
-        && standing
+    let hard_state = cx.hard_state();
+    hard_state.is_member()
+        && hard_state
             .mark
             .as_ref()
             .is_some_and(|it| !it.group.contains(other))

@@ -7,11 +7,11 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
+use super::hard_states::HardStates;
 use super::in_flight::Write;
 use super::limit::Cause;
 use super::replay::{end_replay, restore, restore_keeping};
 use super::replay_limit::{self, show_full};
-use super::standings::Standings;
 use super::{Applied, Backing, Found, Shard, ShardCounters, WriteError, pending, second_pass};
 use crate::store::delta::Delta;
 use crate::store::record::Record;
@@ -418,13 +418,13 @@ impl Shard {
             for (at, placed) in batch.entries().enumerate() {
                 if at.is_multiple_of(WARM_RECORDS) {
                     let next = writes.clone().take(WARM_RECORDS.min(count - at));
-                    warm(&self.store, &self.standings, next);
+                    warm(&self.store, &self.hard_states, next);
                 }
                 let write = writes.next().expect("a committed write was in flight");
                 assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
                 let origin = Origin::new(write.slot, batch.segment().0);
                 if let Entry::Record(record) = &placed.entry {
-                    self.standings
+                    self.hard_states
                         .commit_record(record, write.slot, batch.segment());
                 }
                 match (&placed.entry, write.promise) {
@@ -472,7 +472,7 @@ impl Shard {
             });
             self.dropped.push_back(dropped);
         }
-        self.standings.settle(log);
+        self.hard_states.settle(log);
         if let Some(error) = log.unsettled() {
             self.backing = Backing::Failed(error);
         }
@@ -482,7 +482,7 @@ impl Shard {
         let Backing::Open(log) = &mut self.backing else {
             return;
         };
-        self.standings.renew_demands(log);
+        self.hard_states.renew_demands(log);
         let wall_ms = if self.keeps_expired { 0 } else { now.wall_ms };
         let now = Now { wall_ms, ..now };
         let repeated = log.compact_with(&mut self.store, now, |store, record| {
@@ -525,9 +525,9 @@ impl Shard {
             .handle_disk_grouped(done, |segment, entries| {
                 for entry in entries {
                     match entry {
-                        Entry::Standing(entry) => self.standings.restore(*entry, segment),
+                        Entry::Standing(entry) => self.hard_states.restore(*entry, segment),
                         Entry::Record(record) => {
-                            self.standings
+                            self.hard_states
                                 .restore_record(record, record.key.slot(), segment);
                         }
                         Entry::Commit(_) | Entry::DroppedSlot(_) => {}
@@ -576,7 +576,7 @@ impl Shard {
             None => (outcome, reading.recovery.report().clone()),
         };
         self.recovered = Some(report);
-        let has_marks = self.standings.has_marks();
+        let has_marks = self.hard_states.has_marks();
         let outcome =
             replay_limit::end(&mut self.store, reading.memory_max, has_marks).and(outcome);
         let replayed = end_replay(&mut self.store, self.stamp, now);
@@ -591,7 +591,7 @@ impl Shard {
                 let mut log = Log::new(reading.config, start, now)
                     .with_encryption(reading.encryption.take())
                     .reusing(&reading.files);
-                log.set_demands(self.standings.demands());
+                log.set_demands(self.hard_states.demands());
                 Backing::Open(Box::new(log))
             }
             Err(error) => Backing::Failed(error),
@@ -607,10 +607,14 @@ fn is_stale(record: &Record<'_>, old: Newest) -> bool {
 
 /// Prefetches all that the commit of these writes changes.
 #[inline(never)]
-fn warm<'a>(store: &Store, standings: &Standings, writes: impl Iterator<Item = &'a Write> + Clone) {
+fn warm<'a>(
+    store: &Store,
+    hard_states: &HardStates,
+    writes: impl Iterator<Item = &'a Write> + Clone,
+) {
     for write in writes.clone() {
         store.warm_again(write.probe, &write.key, write.slot);
-        standings.warm(write.slot);
+        hard_states.warm(write.slot);
     }
     writes.for_each(|it| store.warm_link(it.probe, it.slot));
 }

@@ -92,8 +92,8 @@ impl Shard {
         }
     }
 
-    /// Returns whether the records of a slot may go. The log must first have the standing that says so.
+    /// Returns whether the records of a slot may go. The log must first have the hard state that says so.
     fn prepare_drop(&mut self, slot: Slot) -> bool {
-        self.is_serving() && !self.is_storing(slot) && self.flush_standings()
+        self.is_serving() && !self.is_storing(slot) && self.flush_hard_states()
     }
 }

@@ -73,7 +73,7 @@ impl Shard {
     pub(super) fn cause_of(&self, slot: Slot, intake: Intake) -> Cause {
         match intake {
             Intake::Claim => Cause::Repair,
-            _ if !self.standing(slot).is_member() => Cause::NewSlot,
+            _ if !self.hard_state(slot).is_member() => Cause::NewSlot,
             Intake::Stream => Cause::Stream,
             Intake::Repair => Cause::Repair,
         }

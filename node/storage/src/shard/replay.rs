@@ -50,7 +50,7 @@ pub(super) fn restore_keeping(
             store.drop_slot(*slot);
             replay::drop_orphans(store, *slot, |_, _| true);
         } else if let Entry::Standing(entry) = entry {
-            replay::note_standing(store, &entry.standing(), entry.slots());
+            replay::note_hard_state(store, &entry.hard_state(), entry.slots());
         }
     }
     replay::prune_expired(store, *stamp);

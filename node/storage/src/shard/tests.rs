@@ -3,9 +3,9 @@
 mod deltas;
 mod dropping;
 mod full;
+mod hard_states;
 mod loans;
 mod reuse;
-mod standings;
 
 use proto::slot::Slot;
 use proto::version::Version;

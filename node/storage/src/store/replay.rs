@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use proto::key::{KEY_BYTES, Key};
-use proto::mark::{Standing, Term};
+use proto::mark::{HardState, Term};
 use proto::message::copies::Copied;
 use proto::planted::{self, Bug, Shortcut};
 use proto::slot::Slot;
@@ -30,7 +30,7 @@ pub(super) struct Replay {
     added_bytes: u64,
     /// For each key, the last delta whose base is missing.
     orphans: BTreeMap<(Slot, Key), Orphan>,
-    /// The slots whose last standing says that this host has no complete copy.
+    /// The slots whose last hard state says that this host has no complete copy.
     incomplete: BTreeSet<Slot>,
     /// `None` if the caller reads the log only once.
     dropping: Option<second_pass::Dropping>,
@@ -57,11 +57,11 @@ pub(crate) fn end(store: &mut Store, stamp: u64, now: Now) -> Option<(Key, u64)>
 }
 
 /// A host drops a copy from memory before the log has committed that, and a full disk may lose those
-/// entries. Compaction then frees the bases of deltas. That is no damage, because the standing already
+/// entries. Compaction then frees the bases of deltas. That is no damage, because the hard state already
 /// says that the copy does not count.
-pub(crate) fn note_standing(store: &mut Store, standing: &Standing, slots: Vec<Slot>) {
+pub(crate) fn note_hard_state(store: &mut Store, hard_state: &HardState, slots: Vec<Slot>) {
     let is_incomplete =
-        standing.is_void || standing.mark.is_none() && standing.term != Term::default();
+        hard_state.is_void || hard_state.mark.is_none() && hard_state.term != Term::default();
     for slot in slots {
         if is_incomplete {
             store.replay.get_or_insert_default().incomplete.insert(slot);

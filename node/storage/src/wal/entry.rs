@@ -11,8 +11,8 @@ use xxhash_rust::const_xxh3::const_custom_default_secret;
 use xxhash_rust::xxh3::{xxh3_64_with_secret, xxh3_64_with_seed};
 
 use super::buffer::Buffer;
+use super::hard_state::HardStateEntry;
 use super::names::Lsn;
-use super::standing::StandingEntry;
 use crate::store::record::Record;
 
 /// An entry of a log.
@@ -23,7 +23,7 @@ use crate::store::record::Record;
 /// offset  bytes  field
 ///      0      8  checksum: XXH3 of everything after it, seeded with the segment's salt
 ///      8      4  length of the entry with this header, without the padding after it
-///     12      1  kind: 1 commit, 2 record, 3 dropped slot, 4 group, 5 standing
+///     12      1  kind: 1 commit, 2 record, 3 dropped slot, 4 group, 5 hard state
 ///     13      1  flags of a record: 1 tombstone, 2 has an end, 4 has a label
 ///     14      2  zeros
 ///     16      8  lsn
@@ -64,8 +64,8 @@ pub enum Entry<'a> {
     ///     26     22  zeros
     /// ```
     DroppedSlot(Slot),
-    /// The standing of some slots. It replaces their earlier ones.
-    Standing(StandingEntry<'a>),
+    /// The hard state of some slots. It replaces their earlier ones.
+    Standing(HardStateEntry<'a>),
 }
 
 /// The fields of an [`Entry::Commit`].
@@ -144,7 +144,7 @@ impl<'a> Entry<'a> {
             [KIND_DROPPED_SLOT, 0, 0, 0] if length == FORMAT_1_DELETE_BYTES => {
                 Self::Record(record_at(TOMBSTONE, body)?)
             }
-            [KIND_STANDING, 0, 0, 0] => Self::Standing(StandingEntry::decode(body)?),
+            [KIND_HARD_STATE, 0, 0, 0] => Self::Standing(HardStateEntry::decode(body)?),
             _ => return None,
         };
         Some(Placed {
@@ -173,10 +173,10 @@ impl<'a> Entry<'a> {
                 entry[HEAD_BYTES..HEAD_BYTES + 2].copy_from_slice(&slot.number().to_le_bytes());
                 return out.extend(&entry);
             }
-            Self::Standing(standing) => {
+            Self::Standing(hard_state) => {
                 let end = out.len() + self.padded_bytes();
-                out.extend(&entry_head([KIND_STANDING, 0], self.length(), lsn));
-                out.extend(standing.as_bytes());
+                out.extend(&entry_head([KIND_HARD_STATE, 0], self.length(), lsn));
+                out.extend(hard_state.as_bytes());
                 return out.resize(end);
             }
             Self::Record(record) => record,
@@ -231,7 +231,7 @@ impl<'a> Entry<'a> {
             Self::Commit(_) => COMMIT_BYTES,
             Self::Record(record) => RECORD_BYTES + record.body_bytes(),
             Self::DroppedSlot(_) => DROPPED_SLOT_BYTES,
-            Self::Standing(standing) => HEAD_BYTES + standing.as_bytes().len(),
+            Self::Standing(hard_state) => HEAD_BYTES + hard_state.as_bytes().len(),
         }
     }
 }
@@ -413,7 +413,7 @@ pub(super) const KIND_COMMIT: u8 = 1;
 pub(super) const KIND_RECORD: u8 = 2;
 pub(super) const KIND_DROPPED_SLOT: u8 = 3;
 pub(super) const KIND_GROUP: u8 = 4;
-pub(super) const KIND_STANDING: u8 = 5;
+pub(super) const KIND_HARD_STATE: u8 = 5;
 
 /// The flags of records.
 const TOMBSTONE: u8 = 1;

@@ -77,7 +77,7 @@ pub struct Log {
     written: Lsn,
     durable: Lsn,
     /// The lsn of the last record that a stall has made void. Until it is durable, a power cut may bring the
-    /// dropped records back, so the standings that count on their absence wait.
+    /// dropped records back, so the hard states that count on their absence wait.
     voided: Lsn,
     /// The greatest version stamp given or seen.
     stamp: u64,

@@ -11,7 +11,7 @@ use proto::planted::{self, Bug};
 use super::buffer::BLOCK_BYTES;
 use super::entry::{
     ALIGN_BYTES, COMMIT_BYTES, Checksums, DROPPED_SLOT_BYTES, Entry, FLAGS_MAX,
-    FORMAT_1_DELETE_BYTES, KIND_COMMIT, KIND_DROPPED_SLOT, KIND_RECORD, KIND_STANDING,
+    FORMAT_1_DELETE_BYTES, KIND_COMMIT, KIND_DROPPED_SLOT, KIND_HARD_STATE, KIND_RECORD,
     LONG_COMMIT_BYTES, LONG_ENTRY_BYTES_MAX, Placed, RECORD_BYTES,
 };
 use super::names::Lsn;
@@ -172,7 +172,7 @@ impl<'a> Reader<'a> {
         let has_kind = matches!(
             rest.get(12..16),
             Some([
-                KIND_COMMIT | KIND_RECORD | KIND_GROUP | KIND_DROPPED_SLOT | KIND_STANDING,
+                KIND_COMMIT | KIND_RECORD | KIND_GROUP | KIND_DROPPED_SLOT | KIND_HARD_STATE,
                 _,
                 0,
                 0
@@ -341,7 +341,7 @@ impl<'a> Reader<'a> {
             }
             KIND_RECORD | KIND_GROUP => (RECORD_BYTES..=LONG_ENTRY_BYTES_MAX).contains(&length),
             KIND_DROPPED_SLOT => matches!(length, DROPPED_SLOT_BYTES | FORMAT_1_DELETE_BYTES),
-            KIND_STANDING => (COMMIT_BYTES..=LONG_ENTRY_BYTES_MAX).contains(&length),
+            KIND_HARD_STATE => (COMMIT_BYTES..=LONG_ENTRY_BYTES_MAX).contains(&length),
             _ => false,
         };
         // Lsns only grow within a segment. This saves hashing most old records of a recycled file.

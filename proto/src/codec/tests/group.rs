@@ -1,14 +1,14 @@
 //! The messages of a ring that keeps marks.
 
 use super::*;
-use crate::mark::{GROUP_HOSTS_MAX, Mark, Standing, Term};
+use crate::mark::{GROUP_HOSTS_MAX, HardState, Mark, Term};
 use crate::message::group::{CopyState, GroupAsk, GroupReply, Holding, Mandate, Progress};
 
 const TERM: Term = Term { counter: 3, tie: 4 };
 
 pub(super) fn samples() -> Vec<Message<'static>> {
     let (clock, digest, at_ms, member) = (5, 6, 7, 8);
-    let standing = Standing {
+    let hard_state = HardState {
         floor: 0,
         term: TERM,
         mark: Some(mark(7501..7503)),
@@ -18,7 +18,7 @@ pub(super) fn samples() -> Vec<Message<'static>> {
     };
     let holding = Box::new(Holding {
         digest,
-        standing,
+        standing: hard_state,
         is_live: true,
     });
     let asks = [

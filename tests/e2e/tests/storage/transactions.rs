@@ -4,7 +4,7 @@ use harness::random::Dice;
 use harness::rounds::sweep;
 use proto::key::{ALL_DATABASES, Key};
 use proto::label::Kind;
-use proto::mark::Standing;
+use proto::mark::HardState;
 use proto::time::Now;
 use proto::version::{Version, stamp_at};
 use sim::disk::DiskImage;
@@ -13,7 +13,7 @@ use storage::shard::{Phase, Shard};
 use storage::store::record::Record;
 use storage::wal::settings::SyncPolicy;
 
-use super::standings::{start, step};
+use super::hard_states::{start, step};
 
 const KEYS: u8 = 4;
 
@@ -56,11 +56,11 @@ fn every_power_cut_leaves_all_of_a_transaction_or_none() {
                 && dice.one_in(8)
             {
                 floors.push((
-                    shard.set_standing(
+                    shard.set_hard_state(
                         slot,
-                        Standing {
+                        HardState {
                             floor: number.into(),
-                            ..Standing::BLANK
+                            ..HardState::BLANK
                         },
                     ),
                     number,
@@ -70,7 +70,7 @@ fn every_power_cut_leaves_all_of_a_transaction_or_none() {
                 step(&mut shard, &mut disk, now, &mut dice);
                 let floor = floors
                     .iter()
-                    .rfind(|it| it.0 <= shard.standings_synced())
+                    .rfind(|it| it.0 <= shard.hard_states_synced())
                     .unwrap()
                     .1;
                 let durable = if sync == SyncPolicy::Always {
@@ -81,7 +81,7 @@ fn every_power_cut_leaves_all_of_a_transaction_or_none() {
                 for (_, choice) in CrashChoice::plan(disk.loose_count(), 1, &mut dice) {
                     let (after, _) = start(&disk.crash(&choice), sync, dice.roll());
                     assert!(
-                        last(&after) >= durable && after.standing(slot).floor >= floor.into(),
+                        last(&after) >= durable && after.hard_state(slot).floor >= floor.into(),
                         "seed {seed}, transaction {number}: {choice:?}"
                     );
                     images += 1;

@@ -531,8 +531,8 @@ impl Cast {
         };
         let is_fenced = is_store && !rules::may_store(self, world, to, from);
         let appended = world.hosts[to].log.appended();
-        let standing = world.hosts[to].log.standing(slot);
-        let outsider_term = (!standing.is_member()).then_some(standing.term);
+        let hard_state = world.hosts[to].log.standing(slot);
+        let outsider_term = (!hard_state.is_member()).then_some(hard_state.term);
         let (request, mut confirmed) = (packet.request, None);
         let asker = ReplyTo {
             core: 0,

@@ -1,12 +1,12 @@
 //! The records of one host: a shard without a store, whose disk writes end when the search says so.
 //!
-//! Entries become durable in their order. A standing gets its entry only at the end of a turn or when
+//! Entries become durable in their order. A hard state gets its entry only at the end of a turn or when
 //! the machine flushes it, so later records can overtake it.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::key::Key;
-use proto::mark::Standing;
+use proto::mark::HardState;
 use proto::message::copies::Copied;
 use proto::rank::Rank;
 use proto::slot::Slot;
@@ -30,11 +30,11 @@ pub struct Log {
     /// Entries that the log has dropped, and that a crash may still find on the disk.
     dropped: Vec<(Entry, u64)>,
     committed: Lsn,
-    /// Whether the standing and the position wait for their entries.
+    /// Whether the hard state and the position wait for their entries.
     is_changed: bool,
     is_raised: bool,
-    /// The number of standings that have become durable.
-    standings_synced: u64,
+    /// The number of hard states that have become durable.
+    hard_states_synced: u64,
     /// The changes of the tie that a probe can ask for, since the last crash.
     epoch: u64,
     /// Whether the memory takes no values, and whether the disk takes nothing.
@@ -46,7 +46,7 @@ pub struct Log {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct State {
     records: BTreeMap<Key, Copied>,
-    standing: Standing,
+    hard_state: HardState,
     rank: Option<Rank>,
     position: u64,
     /// The greatest stamp, also of records that are gone.
@@ -57,7 +57,7 @@ struct State {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Entry {
     Records(Vec<Copied>),
-    Standing(Standing, Option<Rank>),
+    Standing(HardState, Option<Rank>),
     Position(u64),
     Drop,
 }
@@ -71,14 +71,14 @@ impl Log {
         }
     }
 
-    /// Appends the standing, if it has changed.
+    /// Appends the hard state, if it has changed.
     pub(super) fn end_turn(&mut self) {
         if std::mem::take(&mut self.is_raised) {
             self.append(Entry::Position(self.memory.position));
         }
         if std::mem::take(&mut self.is_changed) {
             self.append(Entry::Standing(
-                self.memory.standing.clone(),
+                self.memory.hard_state.clone(),
                 self.memory.rank,
             ));
         }
@@ -90,7 +90,7 @@ impl Log {
             return;
         };
         self.committed.0 += entry.lsns();
-        self.standings_synced += u64::from(matches!(entry, Entry::Standing(..)));
+        self.hard_states_synced += u64::from(matches!(entry, Entry::Standing(..)));
         for copied in entry.records() {
             // A restart lets the higher version win, and the memory may have dropped that one.
             if self.memory.records.remove(&copied.entry.key).is_some() {
@@ -119,7 +119,7 @@ impl Log {
         !self.is_stalled && (!self.in_flight.is_empty() || self.is_changed)
     }
 
-    /// Whether a standing waits for the end of the turn.
+    /// Whether a hard state waits for the end of the turn.
     pub(super) const fn is_in_turn(&self) -> bool {
         !self.is_stalled && self.is_changed
     }
@@ -130,8 +130,8 @@ impl Log {
     }
 
     #[must_use]
-    pub const fn durable_standing(&self) -> &Standing {
-        &self.disk.standing
+    pub const fn durable_standing(&self) -> &HardState {
+        &self.disk.hard_state
     }
 
     pub(super) const fn durable_rank(&self) -> Option<Rank> {
@@ -169,7 +169,7 @@ impl Log {
         self.memory.records.retain(|_, it| it.value.is_some());
     }
 
-    /// The disk has no room. The log drops the records on their way, and keeps the standings for later.
+    /// The disk has no room. The log drops the records on their way, and keeps the hard states for later.
     pub(super) fn stall(&mut self) {
         self.dropped = self.in_flight.iter().cloned().collect();
         self.in_flight.retain(|(entry, _)| entry.lsns() == 0);
@@ -231,7 +231,7 @@ impl Log {
 
     fn append(&mut self, entry: Entry) {
         // Without marks no promise rests on the stamp in an entry, and fewer states differ.
-        let has_marks = self.memory.standing != Standing::BLANK;
+        let has_marks = self.memory.hard_state != HardState::BLANK;
         let stamp = if has_marks { self.memory.stamp } else { 0 };
         self.in_flight.push_back((entry, stamp));
     }
@@ -275,12 +275,12 @@ impl Log {
         Ok(())
     }
 
-    /// The ticket of the entry that the standing gets next.
+    /// The ticket of the entry that the hard state gets next.
     fn change(&mut self) -> u64 {
         self.is_changed = true;
         let entries = self.in_flight.iter();
-        let standings = entries.filter(|(entry, _)| matches!(entry, Entry::Standing(..)));
-        self.standings_synced + standings.count() as u64 + 1
+        let hard_states = entries.filter(|(entry, _)| matches!(entry, Entry::Standing(..)));
+        self.hard_states_synced + hard_states.count() as u64 + 1
     }
 }
 
@@ -306,7 +306,7 @@ impl State {
         self.stamp = self.stamp.max(stamp);
         match entry {
             Entry::Records(records) => records.iter().for_each(|it| self.put(it)),
-            Entry::Standing(standing, rank) => (self.standing, self.rank) = (standing, rank),
+            Entry::Standing(hard_state, rank) => (self.hard_state, self.rank) = (hard_state, rank),
             Entry::Position(position) => self.position = self.position.max(position),
             Entry::Drop => self.records.clear(),
         }
@@ -382,14 +382,14 @@ impl Copies for Log {
         self.drop_all();
     }
 
-    fn standing(&self, _: Slot) -> &Standing {
-        &self.memory.standing
+    fn standing(&self, _: Slot) -> &HardState {
+        &self.memory.hard_state
     }
 
-    fn set_standing(&mut self, _: Slot, standing: Standing) -> u64 {
-        let tie = |it: &Standing| it.mark.as_ref().map(|_| it.term.tie);
-        self.epoch += u64::from(tie(&standing) != tie(&self.memory.standing));
-        self.memory.standing = standing;
+    fn set_standing(&mut self, _: Slot, hard_state: HardState) -> u64 {
+        let tie = |it: &HardState| it.mark.as_ref().map(|_| it.term.tie);
+        self.epoch += u64::from(tie(&hard_state) != tie(&self.memory.hard_state));
+        self.memory.hard_state = hard_state;
         self.change()
     }
 
@@ -428,7 +428,7 @@ impl Copies for Log {
     }
 
     fn standings_synced(&self) -> u64 {
-        self.standings_synced
+        self.hard_states_synced
     }
 
     fn is_full(&self) -> bool {

@@ -149,7 +149,7 @@ pub enum Step {
     /// A write in a ring with ranks.
     Change(Number, Change),
     Read(Number),
-    /// A host appends its standing to its log.
+    /// A host appends its hard state to its log.
     EndTurn(Number),
     /// Only the first disk write of a host ends.
     SyncFirst(Number),

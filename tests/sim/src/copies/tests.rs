@@ -171,9 +171,9 @@ fn a_refused_probe_is_not_sent_again() {
     let mut story = Story::ranked();
     // Host 2 has answered a later claim, and host 0 has not heard of it.
     let log = &mut story.world.hosts[2].log;
-    let mut standing = log.standing(story.cast.slot).clone();
-    standing.term.counter += 1;
-    log.set_standing(story.cast.slot, standing);
+    let mut hard_state = log.standing(story.cast.slot).clone();
+    hard_state.term.counter += 1;
+    log.set_standing(story.cast.slot, hard_state);
     let is_probing = |it: &Story| {
         let mut packets = it.world.links.get(&(0, 2)).into_iter().flatten();
         packets.any(|it| matches!(it.content, Content::Probes(_)))

@@ -348,7 +348,7 @@ fn version(lsn: u64) -> Version {
 fn lsn_of(entry: &Entry<'_>) -> u64 {
     match entry {
         Entry::Record(record) => record.version.stamp,
-        Entry::Standing(entry) => entry.standing().term.counter,
+        Entry::Standing(entry) => entry.hard_state().term.counter,
         Entry::DroppedSlot(slot) => u64::from(slot.number()),
         Entry::Commit(_) => panic!("a recovery keeps commit records for itself: {entry:?}"),
     }

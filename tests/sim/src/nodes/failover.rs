@@ -312,7 +312,7 @@ impl Failover {
             return None;
         }
         let is_undisputed = |slot: &Slot| {
-            let term = |it: &Core| it.shard().standing(*slot).term;
+            let term = |it: &Core| it.shard().hard_state(*slot).term;
             self.world.cores().all(|other| term(other) <= term(core))
         };
         let served = Slot::all().filter(|it| core.replica().is_serving(*it));

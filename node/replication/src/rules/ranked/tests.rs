@@ -46,11 +46,11 @@ fn a_copy_without_a_logged_rank_is_unranked_foreign_or_lost() {
         origin: 1,
         group: [].into(),
     };
-    let marked = Standing {
+    let marked = HardState {
         mark: Some(mark),
-        ..Standing::BLANK
+        ..HardState::BLANK
     };
-    let void = Standing {
+    let void = HardState {
         is_void: true,
         ..marked.clone()
     };
@@ -58,8 +58,8 @@ fn a_copy_without_a_logged_rank_is_unranked_foreign_or_lost() {
     assert_eq!(rank_of(&marked, Some(logged), || true), logged);
     assert_eq!(rank_of(&marked, None, || true), rank(Unranked, 3, 0));
     assert_eq!(rank_of(&void, Some(logged), || true).state, Lost);
-    assert_eq!(rank_of(&Standing::BLANK, None, || true).state, Foreign);
-    assert_eq!(rank_of(&Standing::BLANK, None, || false).state, Lost);
+    assert_eq!(rank_of(&HardState::BLANK, None, || true).state, Foreign);
+    assert_eq!(rank_of(&HardState::BLANK, None, || false).state, Lost);
 }
 
 #[test]

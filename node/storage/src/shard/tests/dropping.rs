@@ -1,11 +1,11 @@
 //! Slots that are dropped, and long values that are freed.
 
 use proto::label::Kind;
-use proto::mark::{Mark, Standing, Term};
+use proto::mark::{HardState, Mark, Term};
 
 use super::*;
 use crate::store::delta::Delta;
-use crate::wal::standing::EncodedStanding;
+use crate::wal::hard_state::EncodedHardState;
 
 const ROOMY: ShardConfig = ShardConfig {
     memory_max: 1 << 30,
@@ -41,17 +41,17 @@ fn a_delta_without_its_base_is_no_damage_in_a_copy_that_was_dropped() {
         origin: 1,
         group: [proto::peer::NodeName::parse("a:1").unwrap()].into(),
     };
-    let standings =
+    let hard_states =
         [(Some(&mark), false), (Some(&mark), true), (None, false)].map(|(mark, is_void)| {
-            let standing = Standing {
+            let hard_state = HardState {
                 term,
                 mark: mark.cloned(),
                 is_void,
-                ..Standing::BLANK
+                ..HardState::BLANK
             };
-            EncodedStanding::new(&standing, &[key.slot()])
+            EncodedHardState::new(&hard_state, &[key.slot()])
         });
-    let [kept, void, unmarked] = standings.each_ref().map(|it| Entry::Standing(it.entry()));
+    let [kept, void, unmarked] = hard_states.each_ref().map(|it| Entry::Standing(it.entry()));
     let starts = |entries: &[Entry<'_>]| {
         let (mut store, now) = (Shard::new(CONFIG).store, Now::at_ms(1));
         restore(&mut store, &mut 0, SegmentNumber(1), entries, now).unwrap();

@@ -1,6 +1,6 @@
 //! A shard whose memory or disk is full.
 
-use super::standings::marked;
+use super::hard_states::marked;
 use super::*;
 use crate::wal::disk::{DiskErrorKind, DiskOp};
 
@@ -39,7 +39,7 @@ fn the_values_have_a_limit_for_each_cause() {
     assert!(written < 1.0 && shard.memory().bytes_used <= CONFIG.memory_max);
     let of_new_slot = fill(&mut shard, copy);
     assert!(!shard.lacks_memory());
-    shard.set_standing(name(0).slot(), marked(0));
+    shard.set_hard_state(name(0).slot(), marked(0));
     let streamed = fill(&mut shard, copy);
     let repaired = fill(&mut shard, |it, record, slot| {
         it.replace_record(record, slot, false, now())
@@ -73,7 +73,7 @@ fn a_repair_is_judged_by_what_it_adds_in_all() {
 fn the_fullest_log_of_a_replica_opens() {
     let mut disk = MemoryDisk::default();
     let (mut shard, slot) = (started(&mut disk, 1_000), name(0).slot());
-    shard.set_standing(slot, marked(0));
+    shard.set_hard_state(slot, marked(0));
     for number in 0.. {
         let mut record = Record::new(name(number), version(1, 1), 900_000, b"");
         record.end_ms = 990_000;
@@ -86,10 +86,10 @@ fn the_fullest_log_of_a_replica_opens() {
     assert_eq!(started(&mut disk, 1_000).store().len(), shard.store().len());
 }
 
-/// Regression: a standing could reach the disk before the batch whose records the log had made void. After a
+/// Regression: a hard state could reach the disk before the batch whose records the log had made void. After a
 /// power cut, a copy then counted as whole although it had a record of a dropped repair.
 #[test]
-fn a_standing_follows_a_dropped_record_only_when_its_removal_is_durable() {
+fn a_hard_state_follows_a_dropped_record_only_when_its_removal_is_durable() {
     let mut disk = MemoryDisk::default();
     let sync = SyncPolicy::Never;
     let mut shard = Shard::with_log(CONFIG, LogConfig { sync, ..LOG }, &[]);
@@ -103,7 +103,7 @@ fn a_standing_follows_a_dropped_record_only_when_its_removal_is_durable() {
     disk.write_error = None;
 
     let (ticket, later) = (
-        shard.set_standing(key(1).slot(), marked(0)),
+        shard.set_hard_state(key(1).slot(), marked(0)),
         Now::at_ms(9_000),
     );
     shard.handle_timeout(later);
@@ -117,5 +117,5 @@ fn a_standing_follows_a_dropped_record_only_when_its_removal_is_durable() {
         [false, true, false, true],
         "two writes, each with a sync"
     );
-    assert_eq!(shard.standings_synced(), ticket);
+    assert_eq!(shard.hard_states_synced(), ticket);
 }

@@ -1,6 +1,6 @@
 //! The room that a log keeps for the time when its disk is full.
 //!
-//! Deletes and standings take room too, a block for each batch, and compaction needs up to a segment to free
+//! Deletes and hard states take room too, a block for each batch, and compaction needs up to a segment to free
 //! one. So a log prepares a *reserve* of further segments, and counts as full as soon as it cannot renew it.
 //! Half of the room that is left then is the *floor*, which only compaction uses:
 //!
@@ -9,7 +9,7 @@
 //! | below 3/2 | compaction runs, however little it gains |
 //! | below 5/4 | the deletes of clients wait for it |
 //! | below 9/8 | the log refuses repairs, and deletes while compaction runs |
-//! | below 1 | standings wait for it |
+//! | below 1 | hard states wait for it |
 
 use super::{Log, State};
 use crate::wal::buffer::BLOCK_BYTES;
@@ -99,8 +99,8 @@ impl Log {
     #[cold]
     fn is_short(&self, may_delete: bool) -> bool {
         if self.is_full() {
-            let lacks_room =
-                self.room() < self.floor() / 4 * 5 || self.ready_room() < 2 * self.standings_room();
+            let lacks_room = self.room() < self.floor() / 4 * 5
+                || self.ready_room() < 2 * self.hard_states_room();
             return may_delete && lacks_room && self.is_freeing();
         }
         // Values that are faster than the disk prepares segments would use up the reserve.
@@ -127,13 +127,13 @@ impl Log {
         };
         let has_room = self.is_full()
             && self.stall.is_none()
-            && self.ready_room() >= bytes + self.standings_room()
+            && self.ready_room() >= bytes + self.hard_states_room()
             && is_admitted();
         self.refusal().filter(|_| !has_room)
     }
 
-    /// Whether standings wait for compaction. They must not if it waits for them.
-    pub(super) fn holds_up_standings(&self) -> bool {
+    /// Whether hard states wait for compaction. They must not if it waits for them.
+    pub(super) fn holds_up_hard_states(&self) -> bool {
         self.is_full()
             && self.room() < self.floor()
             && self.is_freeing()
@@ -176,11 +176,11 @@ impl Log {
             + self.segment_bytes().saturating_sub(self.tail.offset + open)
     }
 
-    /// The last room, which records leave to standings.
-    fn standings_room(&self) -> u64 {
+    /// The last room, which records leave to hard states.
+    fn hard_states_room(&self) -> u64 {
         match self.demands.live_bytes {
             0 => 0,
-            _ => STANDINGS_BYTES_MIN.max(self.segment_bytes() / STANDINGS_PART),
+            _ => HARD_STATES_BYTES_MIN.max(self.segment_bytes() / HARD_STATES_PART),
         }
     }
 
@@ -189,11 +189,11 @@ impl Log {
     }
 }
 
-/// Short segments get a reserve of up to this size, because a hand-over logs the standings of thousands of slots.
+/// Short segments get a reserve of up to this size, because a hand-over logs the hard states of thousands of slots.
 const RESERVE_BYTES: u64 = 2 << 20;
 
 /// Records leave one part in this many of the last segment.
-const STANDINGS_PART: u64 = 16;
+const HARD_STATES_PART: u64 = 16;
 
-/// A block for standings, and one for the empty batch that attests the last delete.
-const STANDINGS_BYTES_MIN: u64 = 2 * BLOCK_BYTES as u64;
+/// A block for hard states, and one for the empty batch that attests the last delete.
+const HARD_STATES_BYTES_MIN: u64 = 2 * BLOCK_BYTES as u64;

@@ -17,14 +17,14 @@ use crate::wal::names::{Lsn, SegmentNumber};
 use crate::wal::report::AppendError;
 use crate::wal::settings::SyncPolicy;
 
-/// The demands that the standings of a shard make on its log.
+/// The demands that the hard states of a shard make on its log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Demands {
     /// This segment and the later ones must not be freed.
     pub(crate) oldest: Option<SegmentNumber>,
     /// This entry has to become durable, whatever `fsync` says.
     pub(crate) awaited: Option<Lsn>,
-    /// The bytes that all standings need; 0 if there are none.
+    /// The bytes that all hard states need; 0 if there are none.
     pub(crate) live_bytes: u64,
 }
 
@@ -230,15 +230,18 @@ impl Log {
         self.demands = demands;
     }
 
-    /// Appends the entry of a standing, and returns its place; `None` if that is not possible now.
+    /// Appends the entry of a hard state, and returns its place; `None` if that is not possible now.
     /// A committed batch does not list the entry, and a stall does not make it void.
-    pub(crate) fn append_standing(
+    pub(crate) fn append_hard_state(
         &mut self,
         entry: &Entry<'_>,
         stamp: u64,
     ) -> Option<(Lsn, SegmentNumber)> {
         let bytes = entry.padded_bytes();
-        if !self.takes_standing(bytes) || self.durable < self.voided || self.holds_up_standings() {
+        if !self.takes_hard_state(bytes)
+            || self.durable < self.voided
+            || self.holds_up_hard_states()
+        {
             return None;
         }
         if !self.open.as_ref().is_some_and(|open| open.has_room(bytes)) {
@@ -249,9 +252,9 @@ impl Log {
         Some((self.appended, self.tail.plan.number))
     }
 
-    /// Whether the entry of a standing with `bytes` can be appended, now or when the disk has caught
+    /// Whether the entry of a hard state with `bytes` can be appended, now or when the disk has caught
     /// up.
-    pub(crate) fn takes_standing(&self, bytes: usize) -> bool {
+    pub(crate) fn takes_hard_state(&self, bytes: usize) -> bool {
         let segment_bytes = u64::from(self.config.segment_bytes);
         let fits_tail = || {
             self.end_after(bytes) <= segment_bytes
@@ -264,7 +267,7 @@ impl Log {
         has_room && fits_any && !self.is_poisoned() && self.stall.is_none()
     }
 
-    /// Whether compaction cannot free its segments before standings are appended again. Returns the
+    /// Whether compaction cannot free its segments before hard states are appended again. Returns the
     /// last of these segments.
     pub(crate) fn held_up(&self) -> Option<SegmentNumber> {
         let last = self.compaction.segments().checked_sub(1)?;
@@ -272,7 +275,7 @@ impl Log {
         (self.demands.oldest? <= last).then_some(last)
     }
 
-    /// Counts standings that are appended again as work of compaction.
+    /// Counts hard states that are appended again as work of compaction.
     pub(crate) fn note_moved(&mut self, bytes: u64) {
         self.compaction.moved_bytes += bytes;
     }

@@ -8,7 +8,7 @@ use data::manifest::Manifest;
 use harness::serve::Plan;
 use harness::workdir;
 use proto::key::Key;
-use proto::mark::{Mark, Standing, Term};
+use proto::mark::{HardState, Mark, Term};
 use proto::message::level::Level;
 use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
@@ -17,9 +17,9 @@ use proto::version::{Version, stamp_at};
 use storage::store::record::Record;
 use storage::wal::buffer::{BLOCK_BYTES, Buffer};
 use storage::wal::entry::{Commit, Entry};
+use storage::wal::hard_state::EncodedHardState;
 use storage::wal::header::SegmentHeader;
 use storage::wal::names::{Lsn, SegmentNumber};
-use storage::wal::standing::EncodedStanding;
 
 use super::{expect, values};
 
@@ -55,7 +55,7 @@ fn a_floor_hides_only_the_values_that_the_ring_may_evict() {
         dir,
         "b",
         3,
-        &Standing {
+        &HardState {
             floor: version(2).stamp,
             ..group("ab", 1)
         },
@@ -109,7 +109,7 @@ fn a_majority_of_whole_copies_is_enough_only_with_refuse_and_damage_never_passes
         dir,
         "b",
         1,
-        &Standing {
+        &HardState {
             is_void: true,
             ..group("abc", 1)
         },
@@ -125,16 +125,16 @@ fn a_majority_of_whole_copies_is_enough_only_with_refuse_and_damage_never_passes
 #[test]
 fn the_highest_whole_copy_is_taken_alone() {
     let dir = &workdir::create("ranks");
-    let standing = group("abc", 2);
+    let hard_state = group("abc", 2);
     let write_ranked = |host, counter, state, entries: &[Entry<'_>]| {
         let rank = Rank {
             term: Term { counter, tie: 1 },
             position: 0,
             state,
         };
-        let ranked = EncodedStanding::ranked(&standing, Some(rank), &[Slot::of_name(b"t")]);
+        let ranked = EncodedHardState::ranked(&hard_state, Some(rank), &[Slot::of_name(b"t")]);
         let entries = [&[Entry::Standing(ranked.entry())], entries].concat();
-        write(dir, host, 3, &standing, &entries);
+        write(dir, host, 3, &hard_state, &entries);
     };
     // The ring went on without a's last writes, and a mirror has taken one of them back on b.
     let (kept, key) = (put("{t}kept", 1, 0), Key::from_name("{t}kept"));
@@ -168,13 +168,13 @@ fn copies_outside_the_group_bring_back_no_deleted_value() {
     let dir = &workdir::create("outside");
     let (kept, lock) = (put("{t}kept", 1, 0), put("{t}lock", 2, 0));
     let (slot, present) = (Slot::of_name(b"t"), group("abc", 2));
-    let write_ranked = |host, standing: &Standing, rank, entries: &[Entry<'_>]| {
-        let ranked = EncodedStanding::ranked(standing, Some(rank), &[slot]);
+    let write_ranked = |host, hard_state: &HardState, rank, entries: &[Entry<'_>]| {
+        let ranked = EncodedHardState::ranked(hard_state, Some(rank), &[slot]);
         let entries = [&[Entry::Standing(ranked.entry())], entries].concat();
-        write(dir, host, 3, standing, &entries);
+        write(dir, host, 3, hard_state, &entries);
     };
     let whole = Rank::whole(present.term, 0);
-    let delete = EncodedStanding::of_positions(&[(slot, version(3).stamp)]);
+    let delete = EncodedHardState::of_positions(&[(slot, version(3).stamp)]);
     for host in ["a", "b", "c"] {
         write_ranked(
             host,
@@ -183,13 +183,13 @@ fn copies_outside_the_group_bring_back_no_deleted_value() {
             &[kept, Entry::Standing(delete.entry())],
         );
     }
-    let released = Standing {
+    let released = HardState {
         is_void: true,
         ..present.clone()
     };
     write_ranked("former", &present, whole, &[kept, lock]);
     write_ranked("released", &released, Rank::default(), &[kept, lock]);
-    write_ranked("substitute", &Standing::BLANK, Rank::default(), &[lock]);
+    write_ranked("substitute", &HardState::BLANK, Rank::default(), &[lock]);
     let all = "--from a --from b --from c --from former --from released --from substitute";
     assert_eq!(names(dir, all), ["{t}kept"]);
 }
@@ -208,7 +208,13 @@ fn config(lines: &str) -> String {
 }
 
 /// Writes the folder of a host that has stopped at `hour`, and returns its only segment.
-fn write(dir: &Path, host: &str, hour: u64, standing: &Standing, entries: &[Entry<'_>]) -> PathBuf {
+fn write(
+    dir: &Path,
+    host: &str,
+    hour: u64,
+    hard_state: &HardState,
+    entries: &[Entry<'_>],
+) -> PathBuf {
     let (dir, stamp) = (dir.join(host), version(hour).stamp);
     let manifest = Manifest {
         format: 3,
@@ -232,8 +238,8 @@ fn write(dir: &Path, host: &str, hour: u64, standing: &Standing, entries: &[Entr
         stamp,
         batch_bytes: BLOCK_BYTES as u32,
     };
-    let standing = EncodedStanding::new(standing, &Vec::from_iter(Slot::all()));
-    let first = [Entry::Commit(commit), Entry::Standing(standing.entry())];
+    let hard_state = EncodedHardState::new(hard_state, &Vec::from_iter(Slot::all()));
+    let first = [Entry::Commit(commit), Entry::Standing(hard_state.entry())];
     let mut batch = Buffer::with_capacity(BLOCK_BYTES);
     for (lsn, entry) in (1..).zip(first.iter().chain(entries)) {
         entry.encode(Lsn(lsn), header.salt, &mut batch);
@@ -245,14 +251,14 @@ fn write(dir: &Path, host: &str, hour: u64, standing: &Standing, entries: &[Entr
     segment
 }
 
-/// A standing whose mark names a host for each letter.
-fn group(hosts: &str, counter: u64) -> Standing {
+/// A hard state whose mark names a host for each letter.
+fn group(hosts: &str, counter: u64) -> HardState {
     let term = Term { counter, tie: 1 };
     let group = hosts
         .chars()
         .map(|host| NodeName::parse(&format!("{host}:1")).expect("a name"))
         .collect();
-    Standing {
+    HardState {
         term,
         mark: Some(Mark {
             term,
@@ -260,7 +266,7 @@ fn group(hosts: &str, counter: u64) -> Standing {
             origin: 1,
             group,
         }),
-        ..Standing::BLANK
+        ..HardState::BLANK
     }
 }
 

@@ -34,7 +34,7 @@ fn a_slot_is_served_after_the_only_member_of_its_group_has_set_its_copy_aside() 
     world.start(0, &[1]);
     let is_void = |world: &World, slot: Slot| {
         let core = world.core(0, slot.core(world.setup().cores));
-        core.is_some_and(|it| it.shard().standing(slot).is_void)
+        core.is_some_and(|it| it.shard().hard_state(slot).is_void)
     };
     let until = world.now() + seconds(60);
     while !(0..20).any(|it| is_void(&world, key(it).slot())) {

@@ -26,7 +26,8 @@ pub(super) struct SegmentReport {
     puts: u64,
     deletes: u64,
     /// Entries with the term and the mark of some slots.
-    standings: u64,
+    #[serde(rename = "standings")]
+    hard_states: u64,
     /// Records that a later start has cut off; they were never acknowledged.
     void: u64,
     /// Bytes of the header's block and of all records.
@@ -116,7 +117,7 @@ impl SegmentReport {
             Entry::Commit(_) => self.batches += 1,
             Entry::Record(record) if record.value.is_some() => self.puts += 1,
             Entry::Record(_) | Entry::DroppedSlot(_) => self.deletes += 1,
-            Entry::Standing(_) => self.standings += 1,
+            Entry::Standing(_) => self.hard_states += 1,
         }
         self.used_bytes += placed.bytes as u64;
         self.first_lsn = self.first_lsn.or(Some(placed.lsn.0));

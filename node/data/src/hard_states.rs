@@ -1,28 +1,28 @@
-//! The last standing and the rank of each slot in the logs of a folder, as its node would restore
+//! The last hard state and the rank of each slot in the logs of a folder, as its node would restore
 //! them.
 
 use std::collections::BTreeMap;
 use std::iter;
 
-use proto::mark::Standing;
+use proto::mark::HardState;
 use proto::rank::Rank;
 use proto::slot::Slot;
 use storage::wal::entry::Entry;
-use storage::wal::standing::{EncodedStanding, STANDING_COPIES};
+use storage::wal::hard_state::{EncodedHardState, HARD_STATE_COPIES};
 
 #[derive(Default)]
-pub(crate) struct Standings {
+pub(crate) struct HardStates {
     /// The rank of a whole copy has no position here, so that many slots are equal.
-    of_slot: BTreeMap<Slot, (Standing, Option<Rank>)>,
+    of_slot: BTreeMap<Slot, (HardState, Option<Rank>)>,
     /// The greatest stamp of each slot. Its record may have ended since.
     positions: BTreeMap<Slot, u64>,
 }
 
-impl Standings {
+impl HardStates {
     pub(crate) fn apply(&mut self, entry: &Entry<'_>) {
         match entry {
             Entry::Standing(entry) => {
-                let ranked = iter::repeat((entry.standing(), entry.rank()));
+                let ranked = iter::repeat((entry.hard_state(), entry.rank()));
                 self.of_slot.extend(entry.slots().into_iter().zip(ranked));
                 for (slot, stamp) in entry.positions() {
                     self.raise(slot, stamp);
@@ -35,8 +35,8 @@ impl Standings {
         }
     }
 
-    pub(crate) fn get(&self, slot: Slot) -> Option<&Standing> {
-        self.of_slot.get(&slot).map(|(standing, _)| standing)
+    pub(crate) fn get(&self, slot: Slot) -> Option<&HardState> {
+        self.of_slot.get(&slot).map(|(hard_state, _)| hard_state)
     }
 
     pub(crate) fn rank(&self, slot: Slot) -> Option<Rank> {
@@ -51,8 +51,8 @@ impl Standings {
         self.of_slot.values().any(|(it, _)| it.mark.is_some())
     }
 
-    /// The entries that give some slots the same standings and ranks in a new log.
-    pub(crate) fn entries(&self, is_wanted: impl Fn(Slot) -> bool) -> Vec<EncodedStanding> {
+    /// The entries that give some slots the same hard states and ranks in a new log.
+    pub(crate) fn entries(&self, is_wanted: impl Fn(Slot) -> bool) -> Vec<EncodedHardState> {
         let (mut equals, mut positions) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for (&slot, ranked) in self.of_slot.iter().filter(|(slot, _)| is_wanted(**slot)) {
             equals.entry(ranked).or_default().push(slot);
@@ -61,15 +61,17 @@ impl Standings {
                 .filter(|it| it.is_whole() && it.position > 0);
             positions.extend(rank.map(|it| (slot, it.position)));
         }
-        let standings = equals
+        let hard_states = equals
             .iter()
-            .map(|((standing, rank), slots)| EncodedStanding::ranked(standing, *rank, slots));
+            .map(|((hard_state, rank), slots)| EncodedHardState::ranked(hard_state, *rank, slots));
         let positions = positions.chunks(POSITIONS_IN_ENTRY_MAX);
         let entries = positions
-            .map(EncodedStanding::of_positions)
-            .chain(standings);
+            .map(EncodedHardState::of_positions)
+            .chain(hard_states);
         let entries = Vec::from_iter(entries);
-        iter::repeat_n(entries, STANDING_COPIES).flatten().collect()
+        iter::repeat_n(entries, HARD_STATE_COPIES)
+            .flatten()
+            .collect()
     }
 
     fn raise(&mut self, slot: Slot, stamp: u64) {

@@ -1,6 +1,6 @@
-//! The entry of a log that gives one standing to some slots, byte by byte.
+//! The entry of a log that gives one hard state to some slots, byte by byte.
 
-use proto::mark::{Mark, Standing, Term};
+use proto::mark::{HardState, Mark, Term};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot};
@@ -27,35 +27,36 @@ use proto::slot::{SLOTS, Slot};
 /// term is followed by pairs of a slot in 2 bytes and a stamp in 8. The position of a whole copy is
 /// the greatest of these stamps and of those of the slot's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct StandingEntry<'a>(&'a [u8]);
+pub struct HardStateEntry<'a>(&'a [u8]);
 
-/// Owns the bytes of a [`StandingEntry`].
+/// Owns the bytes of a [`HardStateEntry`].
 #[derive(Clone, Debug)]
-pub struct EncodedStanding(Vec<u8>);
+pub struct EncodedHardState(Vec<u8>);
 
-impl<'a> StandingEntry<'a> {
+impl<'a> HardStateEntry<'a> {
     /// The entry with these fields, if they are valid.
     #[cold]
     pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
-        standing_in(bytes).map(|_| Self(bytes))
+        hard_state_in(bytes).map(|_| Self(bytes))
     }
 
-    /// The standing of its slots.
+    /// The hard state of its slots.
     #[must_use]
-    pub fn standing(self) -> Standing {
-        standing_in(self.0).expect("the entry was checked").0
+    #[doc(hidden)]
+    pub fn hard_state(self) -> HardState {
+        hard_state_in(self.0).expect("the entry was checked").0
     }
 
-    /// The rank of its slots. See [`StandingEntry::positions`] for the position of a whole copy.
+    /// The rank of its slots. See [`HardStateEntry::positions`] for the position of a whole copy.
     #[must_use]
     pub fn rank(self) -> Option<Rank> {
-        standing_in(self.0).expect("the entry was checked").1
+        hard_state_in(self.0).expect("the entry was checked").1
     }
 
     /// Slots whose positions are at least these stamps.
     #[must_use]
     pub fn positions(self) -> Vec<(Slot, u64)> {
-        let (.., positions) = standing_in(self.0).expect("the entry was checked");
+        let (.., positions) = hard_state_in(self.0).expect("the entry was checked");
         let position = |[low, high, stamp @ ..]: &[u8; POSITION_BYTES]| {
             (
                 Slot::new(u16::from_le_bytes([*low, *high])),
@@ -82,11 +83,11 @@ impl<'a> StandingEntry<'a> {
     }
 }
 
-impl EncodedStanding {
-    /// Encodes the standing of these slots.
+impl EncodedHardState {
+    /// Encodes the hard state of these slots.
     #[must_use]
-    pub fn new(standing: &Standing, slots: &[Slot]) -> Self {
-        Self::ranked(standing, None, slots)
+    pub fn new(hard_state: &HardState, slots: &[Slot]) -> Self {
+        Self::ranked(hard_state, None, slots)
     }
 
     /// Encodes the positions of slots.
@@ -102,25 +103,25 @@ impl EncodedStanding {
         out
     }
 
-    /// Encodes the standing and the rank of these slots.
+    /// Encodes the hard state and the rank of these slots.
     #[must_use]
-    pub fn ranked(standing: &Standing, rank: Option<Rank>, slots: &[Slot]) -> Self {
+    pub fn ranked(hard_state: &HardState, rank: Option<Rank>, slots: &[Slot]) -> Self {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        let flags = flag(standing.mark.is_some(), HAS_MARK)
-            | flag(standing.name.is_some(), HAS_NAME)
-            | flag(standing.is_void, VOID)
-            | flag(standing.is_stale, STALE)
-            | flag(standing.floor > 0, HAS_FLOOR)
+        let flags = flag(hard_state.mark.is_some(), HAS_MARK)
+            | flag(hard_state.name.is_some(), HAS_NAME)
+            | flag(hard_state.is_void, VOID)
+            | flag(hard_state.is_stale, STALE)
+            | flag(hard_state.floor > 0, HAS_FLOOR)
             | flag(rank.is_some(), HAS_RANK);
         let mut out = Self(flags.to_le_bytes().to_vec());
         out.put_slots(slots);
-        out.put_term(standing.term);
-        if standing.floor > 0 {
-            out.0.extend(standing.floor.to_le_bytes());
+        out.put_term(hard_state.term);
+        if hard_state.floor > 0 {
+            out.0.extend(hard_state.floor.to_le_bytes());
         }
         out.0.extend(rank.into_iter().flat_map(Rank::to_bytes));
-        standing.name.iter().for_each(|name| out.put_name(name));
-        if let Some(mark) = &standing.mark {
+        hard_state.name.iter().for_each(|name| out.put_name(name));
+        if let Some(mark) = &hard_state.mark {
             out.put_term(mark.term);
             out.0.extend(mark.step.to_le_bytes());
             out.0.extend(mark.origin.to_le_bytes());
@@ -131,8 +132,8 @@ impl EncodedStanding {
 
     /// The entry.
     #[must_use]
-    pub fn entry(&self) -> StandingEntry<'_> {
-        StandingEntry(&self.0)
+    pub fn entry(&self) -> HardStateEntry<'_> {
+        HardStateEntry(&self.0)
     }
 
     fn put_slots(&mut self, slots: &[Slot]) {
@@ -164,36 +165,36 @@ pub(crate) fn slots_bytes(slots: usize) -> usize {
     BITMAP_BYTES.min(2 * slots)
 }
 
-/// The standing, the rank and the positions.
-type Content<'a> = (Standing, Option<Rank>, &'a [[u8; POSITION_BYTES]]);
+/// The hard state, the rank and the positions.
+type Content<'a> = (HardState, Option<Rank>, &'a [[u8; POSITION_BYTES]]);
 
-fn standing_in(bytes: &[u8]) -> Option<Content<'_>> {
+fn hard_state_in(bytes: &[u8]) -> Option<Content<'_>> {
     let mut fields = Fields(bytes);
     let (flags, _) = fields.head()?;
-    let mut standing = Standing {
+    let mut hard_state = HardState {
         term: fields.term()?,
         is_void: flags & VOID != 0,
         is_stale: flags & STALE != 0,
-        ..Standing::default()
+        ..HardState::default()
     };
     if flags & HAS_FLOOR != 0 {
-        standing.floor = u64::from_le_bytes(fields.array()?);
+        hard_state.floor = u64::from_le_bytes(fields.array()?);
     }
     let rank = match flags & HAS_RANK {
         0 => None,
         _ => Some(Rank::from_bytes(&fields.array()?)?),
     };
     if flags & HAS_NAME != 0 {
-        standing.name = Some(fields.name()?);
+        hard_state.name = Some(fields.name()?);
     }
     if flags & HAS_MARK != 0 {
-        standing.mark = Some(fields.mark()?);
+        hard_state.mark = Some(fields.mark()?);
     }
     let (positions, rest) = match flags {
         HAS_POSITIONS => fields.0.as_chunks(),
         _ => (&[][..], fields.0),
     };
-    rest.is_empty().then_some((standing, rank, positions))
+    rest.is_empty().then_some((hard_state, rank, positions))
 }
 
 /// The fields that are not read yet.
@@ -241,7 +242,7 @@ fn bit_of(slot: Slot) -> (usize, u8) {
 }
 
 /// Each entry is written so many times, so that one bad byte does not cost its slots their mark.
-pub const STANDING_COPIES: usize = 2;
+pub const HARD_STATE_COPIES: usize = 2;
 
 const BITMAP_BYTES: usize = SLOTS as usize / 8;
 

@@ -3,10 +3,10 @@
 use proto::mark::Term;
 use proto::rank::Rank;
 use serde::Serialize;
-use storage::wal::standing::StandingEntry;
+use storage::wal::hard_state::HardStateEntry;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(super) struct StandingReport {
+pub(super) struct HardStateReport {
     slots: Vec<u16>,
     term: String,
     mark: Option<MarkReport>,
@@ -38,22 +38,22 @@ struct MarkReport {
     group: Vec<String>,
 }
 
-impl StandingReport {
-    pub(super) fn of(entry: StandingEntry<'_>) -> Self {
-        let standing = entry.standing();
+impl HardStateReport {
+    pub(super) fn of(entry: HardStateEntry<'_>) -> Self {
+        let hard_state = entry.hard_state();
         Self {
             slots: entry.slots().iter().map(|slot| slot.number()).collect(),
-            term: show(standing.term),
-            mark: standing.mark.map(|mark| MarkReport {
+            term: show(hard_state.term),
+            mark: hard_state.mark.map(|mark| MarkReport {
                 term: show(mark.term),
                 step: mark.step,
                 origin: format!("{:016x}", mark.origin),
                 group: mark.group.iter().map(ToString::to_string).collect(),
             }),
-            name: standing.name.map(|name| name.to_string()),
-            is_void: standing.is_void,
-            is_stale: standing.is_stale,
-            floor: standing.floor,
+            name: hard_state.name.map(|name| name.to_string()),
+            is_void: hard_state.is_void,
+            is_stale: hard_state.is_stale,
+            floor: hard_state.floor,
             rank: entry.rank().map(RankReport::of),
             positions: (entry.positions().into_iter())
                 .map(|(slot, stamp)| (slot.number(), stamp))
@@ -105,15 +105,15 @@ fn show(term: Term) -> String {
 
 #[cfg(test)]
 mod tests {
-    use proto::mark::{Mark, Standing};
+    use proto::mark::{HardState, Mark};
     use proto::peer::NodeName;
     use proto::slot::Slot;
-    use storage::wal::standing::EncodedStanding;
+    use storage::wal::hard_state::EncodedHardState;
 
     use super::*;
 
     #[test]
-    fn a_standing_shows_its_slots_and_its_group() {
+    fn a_hard_state_shows_its_slots_and_its_group() {
         let term = Term { counter: 2, tie: 3 };
         let group = ["a:1", "b:2"].map(|it| NodeName::parse(it).unwrap()).into();
         let mark = Some(Mark {
@@ -122,14 +122,14 @@ mod tests {
             origin: 5,
             group,
         });
-        let standing = Standing {
+        let hard_state = HardState {
             term,
             mark,
             is_void: true,
-            ..Standing::default()
+            ..HardState::default()
         };
-        let encoded = EncodedStanding::new(&standing, &[7, 9].map(Slot::new));
-        let report = StandingReport::of(encoded.entry());
+        let encoded = EncodedHardState::new(&hard_state, &[7, 9].map(Slot::new));
+        let report = HardStateReport::of(encoded.entry());
         assert_eq!(report.slots, [7, 9]);
         assert_eq!(
             report.line(),
@@ -139,15 +139,15 @@ mod tests {
 
     #[test]
     fn ranks_and_positions_are_shown() {
-        let line = |encoded: EncodedStanding| StandingReport::of(encoded.entry()).line();
+        let line = |encoded: EncodedHardState| HardStateReport::of(encoded.entry()).line();
         let (term, slot) = (Term { counter: 2, tie: 3 }, Slot::new(7));
         let rank = Rank {
             term,
             position: 9,
             state: proto::rank::RankState::Partial,
         };
-        let shown = line(EncodedStanding::ranked(
-            &Standing::BLANK,
+        let shown = line(EncodedHardState::ranked(
+            &HardState::BLANK,
             Some(rank),
             &[slot],
         ));
@@ -156,7 +156,7 @@ mod tests {
             "{shown}"
         );
         assert_eq!(
-            line(EncodedStanding::of_positions(&[(slot, 9)])),
+            line(EncodedHardState::of_positions(&[(slot, 9)])),
             "slot 7, position 9"
         );
     }

@@ -1,9 +1,9 @@
-//! Power cuts at every step of a shard that logs standings, compacts them, and starts again.
+//! Power cuts at every step of a shard that logs hard states, compacts them, and starts again.
 
 use harness::random::Dice;
 use harness::rounds::sweep;
 use proto::key::Key;
-use proto::mark::Standing;
+use proto::mark::HardState;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
@@ -14,7 +14,7 @@ use storage::store::record::Record;
 use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 
 #[test]
-fn a_synced_standing_survives_every_power_cut_with_the_records_before_it() {
+fn a_synced_hard_state_survives_every_power_cut_with_the_records_before_it() {
     for sync in [SyncPolicy::Always, SyncPolicy::Never] {
         let (mut dice, mut image) = (Dice::new(1), DiskImage::default());
         for life in 0..sweep(2, 4) {
@@ -31,7 +31,7 @@ fn live(mut image: DiskImage, sync: SyncPolicy, first: u64, dice: &mut Dice) -> 
         .collect();
     for counter in first..first + STEPS {
         let now = Now::at_ms((counter - first) * 5);
-        // Most groups change only at the start, so that compaction has to move their standings.
+        // Most groups change only at the start, so that compaction has to move their hard states.
         let group = dice.index(if counter < 30 { GROUPS } else { 2 });
         let version = Version {
             stamp: counter,
@@ -39,9 +39,9 @@ fn live(mut image: DiskImage, sync: SyncPolicy, first: u64, dice: &mut Dice) -> 
         };
         let record = Record::new(key(group), version, 0, &[1; 3_000]);
         if dice.one_in(3) && shard.apply(&record, None, now).is_ok() {
-            let mut standing = Standing::default();
-            standing.term.counter = counter;
-            let tickets = slots(group).map(|slot| shard.set_standing(slot, standing.clone()));
+            let mut hard_state = HardState::default();
+            hard_state.term.counter = counter;
+            let tickets = slots(group).map(|slot| shard.set_hard_state(slot, hard_state.clone()));
             set.push((tickets.max().unwrap(), group, counter));
         }
         shard.handle_timeout(now);
@@ -50,18 +50,18 @@ fn live(mut image: DiskImage, sync: SyncPolicy, first: u64, dice: &mut Dice) -> 
         let (found, _) = start(&image, sync, 0);
         let terms: Vec<_> = (0..GROUPS).map(|group| term(&found, group)).collect();
         for (ticket, group, least) in &set {
-            let is_kept = terms[*group] >= *least || *ticket > shard.standings_synced();
+            let is_kept = terms[*group] >= *least || *ticket > shard.hard_states_synced();
             assert!(is_kept, "{sync:?}: term {least} is lost at step {counter}");
         }
     }
-    assert!(shard.standings_synced() > set[set.len() / 2].0);
+    assert!(shard.hard_states_synced() > set[set.len() / 2].0);
     assert!(matches!(shard.phase(), Phase::Open(log) if log.segments_freed > 1));
     image
 }
 
 /// The term of a group. All its slots must have it, and the record before it must be there.
 fn term(shard: &Shard, group: usize) -> u64 {
-    let mut terms = slots(group).map(|slot| shard.standing(slot).term.counter);
+    let mut terms = slots(group).map(|slot| shard.hard_state(slot).term.counter);
     let term = terms.next().unwrap();
     assert!(terms.all(|other| other == term));
     let record = shard.store().record(&key(group));

@@ -1,6 +1,6 @@
-//! The standings of a shard's slots, and their way into the log.
+//! The hard states and ranks of a shard's slots, and their way into the log.
 //!
-//! A standing is visible at once. Its slot is *changed* until the end of the turn. Its entry is then
+//! A hard state is visible at once. Its slot is *changed* until the end of the turn. Its entry is then
 //! *ready* until the log takes it, and *unsynced* until it is durable. Entries keep their order, so
 //! the last one of a slot in the log is the newest.
 
@@ -10,7 +10,7 @@ mod ties;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use proto::mark::Standing;
+use proto::mark::HardState;
 use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot, SlotSet};
 
@@ -19,22 +19,23 @@ use self::table::{Ranked, Table};
 use super::{Backing, Shard};
 use crate::store::record::Record;
 use crate::wal::entry::Entry;
+use crate::wal::hard_state::{EncodedHardState, HARD_STATE_COPIES, HardStateEntry};
 use crate::wal::log::{Demands, Log};
 use crate::wal::names::{Lsn, SegmentNumber};
-use crate::wal::standing::{EncodedStanding, STANDING_COPIES, StandingEntry};
 
 impl Shard {
-    /// The last standing that was set for a slot, durable or not; the default if there is none.
+    /// The last hard state that was set for a slot, durable or not; the default if there is none.
     #[inline]
     #[must_use]
-    pub fn standing(&self, slot: Slot) -> &Standing {
-        &self.standings.table.get(slot).0
+    #[doc(hidden)]
+    pub fn hard_state(&self, slot: Slot) -> &HardState {
+        &self.hard_states.table.get(slot).0
     }
 
     /// The last rank that was set for a slot. That of a whole copy moves on with each committed write.
     #[must_use]
     pub fn rank(&self, slot: Slot) -> Option<Rank> {
-        let rank = self.standings.table.get(slot).1?;
+        let rank = self.hard_states.table.get(slot).1?;
         Some(if rank.is_whole() {
             Rank::whole(rank.term, self.position(slot))
         } else {
@@ -45,80 +46,82 @@ impl Shard {
     /// The greatest stamp that a slot with a rank has committed, or was given as its position.
     #[doc(hidden)]
     pub fn position(&self, slot: Slot) -> u64 {
-        self.standings.positions.get(slot)
+        self.hard_states.positions.get(slot)
     }
 
-    /// Sets the rank of a slot, which the log gets as a part of its standing. The records of a whole copy
+    /// Sets the rank of a slot, which the log gets as a part of its hard state. The records of a whole copy
     /// must be committed up to its position.
     pub fn set_rank(&mut self, slot: Slot, mut rank: Option<Rank>) -> u64 {
         if let Some(rank) = rank.as_mut().filter(|it| it.is_whole()) {
-            // Without their positions, many slots have equal standings.
+            // Without their positions, many slots have equal hard states.
             let (position, has_log) = (std::mem::take(&mut rank.position), self.has_log());
             self.observe(position);
-            self.standings.positions.raise(slot, position, has_log);
+            self.hard_states.positions.raise(slot, position, has_log);
         }
-        self.set_ranked(slot, (self.standing(slot).clone(), rank))
+        self.set_ranked(slot, (self.hard_state(slot).clone(), rank))
     }
 
-    /// Appends all standings now, so that they precede the next record in the log. Returns whether the
+    /// Appends all hard states now, so that they precede the next record in the log. Returns whether the
     /// log has taken them.
     #[doc(hidden)]
-    pub fn flush_standings(&mut self) -> bool {
+    pub fn flush_hard_states(&mut self) -> bool {
         if let Backing::Open(log) = &mut self.backing {
-            self.standings.append(log, self.stamp);
+            self.hard_states.append(log, self.stamp);
         }
-        self.standings.are_appended()
+        self.hard_states.are_appended()
     }
 
     /// The slots with a mark whose highest term has this tie, if there are any, and a number above 0
     /// that changes whenever they do.
     #[doc(hidden)]
     pub fn tied_slots(&self, tie: u64) -> Option<(u64, &SlotSet)> {
-        self.standings.table.ties.get(tie)
+        self.hard_states.table.ties.get(tie)
     }
 
     /// Whether any slot has a mark.
     #[must_use]
     pub const fn has_marks(&self) -> bool {
-        self.standings.has_marks()
+        self.hard_states.has_marks()
     }
 
-    /// Sets the standing of a slot, and returns a ticket for [`Shard::standings_synced`]. The log
-    /// gets it at the end of the turn, even if it is unchanged. Slots that get equal standings in one
+    /// Sets the hard state of a slot, and returns a ticket for [`Shard::hard_states_synced`]. The log
+    /// gets it at the end of the turn, even if it is unchanged. Slots that get equal hard states in one
     /// turn survive a crash together or not at all.
-    pub fn set_standing(&mut self, slot: Slot, standing: Standing) -> u64 {
-        self.set_ranked(slot, (standing, self.standings.table.get(slot).1))
+    #[doc(hidden)]
+    pub fn set_hard_state(&mut self, slot: Slot, hard_state: HardState) -> u64 {
+        self.set_ranked(slot, (hard_state, self.hard_states.table.get(slot).1))
     }
 
-    fn set_ranked(&mut self, slot: Slot, standing: Ranked) -> u64 {
-        self.standings.table.set(slot, standing);
-        self.standings.ticket += 1;
+    fn set_ranked(&mut self, slot: Slot, hard_state: Ranked) -> u64 {
+        self.hard_states.table.set(slot, hard_state);
+        self.hard_states.ticket += 1;
         if self.has_log() {
-            self.standings.change(slot);
+            self.hard_states.change(slot);
         } else {
-            self.standings.synced = self.standings.ticket;
+            self.hard_states.synced = self.hard_states.ticket;
         }
-        self.standings.ticket
+        self.hard_states.ticket
     }
 
-    /// All standings up to this ticket are durable, and so are the records before them that the log
+    /// All hard states up to this ticket are durable, and so are the records before them that the log
     /// has not dropped.
     #[must_use]
-    pub const fn standings_synced(&self) -> u64 {
-        self.standings.synced
+    #[doc(hidden)]
+    pub const fn hard_states_synced(&self) -> u64 {
+        self.hard_states.synced
     }
 
-    /// Whether standings cannot be logged, because the disk has failed or has no room at all. The
+    /// Whether hard states cannot be logged, because the disk has failed or has no room at all. The
     /// shard logs them by itself when there is room again.
     #[inline]
     #[must_use]
     pub fn is_stuck(&self) -> bool {
-        let next = self.standings.ready.front();
+        let next = self.hard_states.ready.front();
         let bytes = || next.map_or(0, |next| next.entry().padded_bytes());
         match &self.backing {
             Backing::Memory | Backing::Recovering(_) => false,
             Backing::Open(log) => {
-                (next.is_some() || !log.is_healthy()) && !log.takes_standing(bytes())
+                (next.is_some() || !log.is_healthy()) && !log.takes_hard_state(bytes())
             }
             Backing::Failed(_) => true,
         }
@@ -126,7 +129,7 @@ impl Shard {
 }
 
 #[derive(Default)]
-pub(super) struct Standings {
+pub(super) struct HardStates {
     table: Table,
     positions: Positions,
     changed: Vec<Slot>,
@@ -145,36 +148,36 @@ pub(super) struct Standings {
 }
 
 struct Ready {
-    encoded: EncodedStanding,
+    encoded: EncodedHardState,
     /// The ticket that is synced with this entry, if it is the last one of a turn.
     ticket: Option<u64>,
 }
 
-impl Standings {
+impl HardStates {
     pub(super) const fn has_marks(&self) -> bool {
         self.table.has_marks()
     }
 
-    /// Whether the log has taken all standings.
+    /// Whether the log has taken all hard states.
     #[inline]
     pub(super) fn are_appended(&self) -> bool {
         self.changed.is_empty() && self.positions.are_logged() && self.ready.is_empty()
     }
 
-    /// Whether standings wait only for the end of a turn.
+    /// Whether hard states wait only for the end of a turn.
     pub(super) fn are_due(&self) -> bool {
         !self.changed.is_empty() && self.ready.is_empty()
     }
 
     /// Applies an entry that a recovery has read.
-    pub(super) fn restore(&mut self, entry: StandingEntry<'_>, segment: SegmentNumber) {
-        let (standing, slots) = ((entry.standing(), entry.rank()), entry.slots());
-        if standing.1.is_some_and(|it| it.is_whole()) {
+    pub(super) fn restore(&mut self, entry: HardStateEntry<'_>, segment: SegmentNumber) {
+        let (hard_state, slots) = ((entry.hard_state(), entry.rank()), entry.slots());
+        if hard_state.1.is_some_and(|it| it.is_whole()) {
             self.positions.note_whole();
         }
         for &slot in &slots {
             if !self.is_changed.as_ref().is_some_and(|it| it.contains(slot)) {
-                self.table.set(slot, standing.clone());
+                self.table.set(slot, hard_state.clone());
             }
         }
         self.place(entry, segment);
@@ -226,7 +229,7 @@ impl Standings {
             if self.ready.is_empty() {
                 self.encode();
             }
-            let Some((lsn, segment)) = log.append_standing(&self.ready[0].entry(), stamp) else {
+            let Some((lsn, segment)) = log.append_hard_state(&self.ready[0].entry(), stamp) else {
                 break;
             };
             let appended = self.ready.pop_front().map(|ready| (lsn, segment, ready));
@@ -255,7 +258,7 @@ impl Standings {
         log.set_demands(self.demands());
     }
 
-    /// Tells the log about the standings that were set in this turn.
+    /// Tells the log about the hard states that were set in this turn.
     #[inline]
     pub(super) fn renew_demands(&self, log: &mut Log) {
         if !self.are_appended() {
@@ -290,25 +293,25 @@ impl Standings {
     fn encode(&mut self) {
         let (mut changed, table) = (std::mem::take(&mut self.changed), &self.table);
         self.is_changed = None;
-        // Neighbouring slots mostly have equal standings, and this sort makes use of such runs.
+        // Neighbouring slots mostly have equal hard states, and this sort makes use of such runs.
         changed.sort_by_key(|slot| (table.number(*slot), slot.number()));
         let equals = changed.chunk_by(|one, other| table.number(*one) == table.number(*other));
         let encode = |slots: &[Slot]| {
-            let (standing, rank) = table.get(slots[0]);
-            EncodedStanding::ranked(standing, *rank, slots)
+            let (hard_state, rank) = table.get(slots[0]);
+            EncodedHardState::ranked(hard_state, *rank, slots)
         };
         // A copy must not be whole in the log before its position is there.
         let mut entries = self.positions.encode();
         entries.extend(equals.map(encode));
-        for encoded in std::iter::repeat_n(entries, STANDING_COPIES).flatten() {
+        for encoded in std::iter::repeat_n(entries, HARD_STATE_COPIES).flatten() {
             let ticket = None;
             self.ready.push_back(Ready { encoded, ticket });
         }
         self.ready.back_mut().expect("a slot has changed").ticket = Some(self.ticket);
     }
 
-    /// Logs the standings again that need a segment up to `last`, and returns their bytes. Other
-    /// slots with equal standings go along, so that scattered entries become one.
+    /// Logs the hard states again that need a segment up to `last`, and returns their bytes. Other
+    /// slots with equal hard states go along, so that scattered entries become one.
     fn move_from(&mut self, last: SegmentNumber) -> u64 {
         let placed = Slot::all().zip(&self.segments);
         let old = placed.filter(|(_, segment)| segment.is_some_and(|it| it <= last));
@@ -328,7 +331,7 @@ impl Standings {
     }
 
     /// Notes that an entry is durable in a segment.
-    fn place(&mut self, entry: StandingEntry<'_>, segment: SegmentNumber) {
+    fn place(&mut self, entry: HardStateEntry<'_>, segment: SegmentNumber) {
         for (slot, stamp) in entry.positions() {
             self.positions.note(slot, stamp, segment);
         }

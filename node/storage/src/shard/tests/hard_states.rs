@@ -1,6 +1,6 @@
-//! Standings on their way through a log that is compacted, runs full or fails.
+//! Hard states on their way through a log that is compacted, runs full or fails.
 
-use proto::mark::{GROUP_HOSTS_MAX, Mark, Standing, Term};
+use proto::mark::{GROUP_HOSTS_MAX, HardState, Mark, Term};
 use proto::peer::NodeName;
 
 use super::*;
@@ -8,10 +8,10 @@ use crate::wal::disk::{DiskErrorKind, DiskOp};
 
 const SLOT: Slot = Slot::new(5);
 
-pub(super) fn marked(counter: u64) -> Standing {
+pub(super) fn marked(counter: u64) -> HardState {
     let (name, term) = (NodeName::parse("a:1").unwrap(), Term { counter, tie: 3 });
     let group = [name.clone()].into();
-    Standing {
+    HardState {
         floor: 0,
         term,
         mark: Some(Mark {
@@ -33,7 +33,7 @@ fn fresh() -> (Shard, MemoryDisk, Now) {
 
 fn assert_survives(shard: &Shard, disk: &MemoryDisk) {
     let again = started(&mut disk.clone(), 1_000);
-    assert!(Slot::all().all(|slot| again.standing(slot) == shard.standing(slot)));
+    assert!(Slot::all().all(|slot| again.hard_state(slot) == shard.hard_state(slot)));
     assert_eq!(
         (again.has_marks(), again.stamp()),
         (shard.has_marks(), shard.stamp())
@@ -41,48 +41,48 @@ fn assert_survives(shard: &Shard, disk: &MemoryDisk) {
 }
 
 #[test]
-fn without_a_log_a_standing_is_synced_at_once() {
+fn without_a_log_a_hard_state_is_synced_at_once() {
     let mut shard = Shard::new(CONFIG);
     assert_eq!(
-        shard.set_standing(SLOT, marked(1)),
-        shard.standings_synced()
+        shard.set_hard_state(SLOT, marked(1)),
+        shard.hard_states_synced()
     );
-    assert!(shard.has_marks() && *shard.standing(SLOT) == marked(1));
-    shard.set_standing(SLOT, Standing::default());
+    assert!(shard.has_marks() && *shard.hard_state(SLOT) == marked(1));
+    shard.set_hard_state(SLOT, HardState::default());
     assert!(!shard.has_marks() && !shard.is_stuck());
 }
 
 #[test]
-fn the_longest_standing_fits_the_smallest_segment_and_a_stop_writes_it() {
+fn the_longest_hard_state_fits_the_smallest_segment_and_a_stop_writes_it() {
     let (mut shard, mut disk, now) = fresh();
     let host = vec!["h".repeat(63); 4].join(".");
     let name = |port| NodeName::parse(&format!("{host}:{port}")).unwrap();
     let mut longest = marked(1);
     longest.mark.as_mut().unwrap().group = (10_000..).take(GROUP_HOSTS_MAX).map(name).collect();
     for slot in Slot::all() {
-        shard.set_standing(slot, longest.clone());
+        shard.set_hard_state(slot, longest.clone());
     }
-    let ticket = shard.set_standing(SLOT, Standing::default());
+    let ticket = shard.set_hard_state(SLOT, HardState::default());
     shard.close_log();
     assert!(!shard.is_log_at_rest() && !shard.is_storing(SLOT));
     run(&mut shard, &mut disk, now);
-    assert!(shard.is_log_at_rest() && shard.standings_synced() == ticket);
+    assert!(shard.is_log_at_rest() && shard.hard_states_synced() == ticket);
     assert_survives(&shard, &disk);
 }
 
 #[test]
-fn an_unchanged_standing_is_synced_with_the_stamp_whatever_fsync_says() {
+fn an_unchanged_hard_state_is_synced_with_the_stamp_whatever_fsync_says() {
     let (mut disk, now, sync) = (MemoryDisk::default(), Now::at_ms(1_000), SyncPolicy::Never);
     let mut shard = Shard::with_log(CONFIG, LogConfig { sync, ..LOG }, &[]);
     run(&mut shard, &mut disk, now);
     for stamp in [7, 8] {
         shard.observe(stamp);
-        let ticket = shard.set_standing(SLOT, marked(1));
-        while shard.standings_synced() < ticket {
+        let ticket = shard.set_hard_state(SLOT, marked(1));
+        while shard.hard_states_synced() < ticket {
             let job = shard.poll_job(now).unwrap();
             let is_sync = matches!(job.op, DiskOp::Sync { .. });
             shard.handle_disk(disk.carry_out(job), now);
-            assert_eq!(shard.standings_synced() == ticket, is_sync);
+            assert_eq!(shard.hard_states_synced() == ticket, is_sync);
         }
         assert_eq!(shard.appended(), shard.committed());
         assert_survives(&shard, &disk);
@@ -90,13 +90,13 @@ fn an_unchanged_standing_is_synced_with_the_stamp_whatever_fsync_says() {
 }
 
 #[test]
-fn compaction_keeps_the_last_standings_and_comes_to_rest() {
+fn compaction_keeps_the_last_hard_states_and_comes_to_rest() {
     let (mut shard, mut disk, now) = fresh();
     for slot in Slot::all() {
-        shard.set_standing(slot, marked(u64::from(slot.number() % 900)));
+        shard.set_hard_state(slot, marked(u64::from(slot.number() % 900)));
     }
     for counter in 0..400 {
-        shard.set_standing(SLOT, marked(counter));
+        shard.set_hard_state(SLOT, marked(counter));
         run(&mut shard, &mut disk, now);
     }
     let moved = compact(&mut shard, &mut disk);
@@ -106,9 +106,9 @@ fn compaction_keeps_the_last_standings_and_comes_to_rest() {
 }
 
 #[test]
-fn deletes_leave_room_for_standings_and_refused_ones_are_retried() {
+fn deletes_leave_room_for_hard_states_and_refused_ones_are_retried() {
     let (mut shard, mut disk, now) = fresh();
-    shard.set_standing(SLOT, marked(0));
+    shard.set_hard_state(SLOT, marked(0));
     disk.is_full = true;
     // Compaction frees the padding of small batches, so only live tombstones can use up the room.
     let is_refused = |number: u32| {
@@ -122,44 +122,44 @@ fn deletes_leave_room_for_standings_and_refused_ones_are_retried() {
     assert!((0..10_000).any(is_refused));
     assert!(!shard.is_stuck());
     let tickets = [1, 2, 3, 4].map(|counter| {
-        let ticket = shard.set_standing(SLOT, marked(counter));
+        let ticket = shard.set_hard_state(SLOT, marked(counter));
         run(&mut shard, &mut disk, now);
         ticket
     });
-    assert!((tickets[0]..tickets[3]).contains(&shard.standings_synced()));
+    assert!((tickets[0]..tickets[3]).contains(&shard.hard_states_synced()));
     assert!(shard.is_stuck() && shard.is_log_at_rest());
     disk.is_full = false;
     run(&mut shard, &mut disk, Now::at_ms(9_000));
-    assert!(!shard.is_stuck() && shard.standings_synced() >= tickets[3]);
+    assert!(!shard.is_stuck() && shard.hard_states_synced() >= tickets[3]);
     assert_survives(&shard, &disk);
 }
 
 #[test]
-fn standings_that_were_dropped_with_their_segment_are_appended_again() {
+fn hard_states_that_were_dropped_with_their_segment_are_appended_again() {
     let (mut shard, mut disk, now) = fresh();
     disk.is_full = true;
-    let set = |number| shard.set_standing(Slot::new(number), marked(number.into()));
+    let set = |number| shard.set_hard_state(Slot::new(number), marked(number.into()));
     let ticket = (0..900).map(set).max().unwrap();
     run(&mut shard, &mut disk, now);
     assert!(shard.poll_dropped().is_some() && shard.is_stuck());
-    assert_eq!(shard.standings_synced(), 0);
+    assert_eq!(shard.hard_states_synced(), 0);
     disk.is_full = false;
     compact(&mut shard, &mut disk);
-    assert!(shard.standings_synced() >= ticket);
+    assert!(shard.hard_states_synced() >= ticket);
     assert_survives(&shard, &disk);
 }
 
 #[test]
-fn a_standing_outlasts_a_stall_but_not_a_broken_disk() {
+fn a_hard_state_outlasts_a_stall_but_not_a_broken_disk() {
     for (error, heals) in [(DiskErrorKind::Full, true), (DiskErrorKind::Broken, false)] {
         let (mut shard, mut disk, now) = fresh();
         disk.write_error = Some(error);
-        let ticket = shard.set_standing(SLOT, marked(1));
+        let ticket = shard.set_hard_state(SLOT, marked(1));
         run(&mut shard, &mut disk, now);
-        assert!(shard.is_stuck() && shard.standings_synced() < ticket);
+        assert!(shard.is_stuck() && shard.hard_states_synced() < ticket);
         disk.write_error = None;
         compact(&mut shard, &mut disk);
-        assert_eq!(shard.standings_synced() == ticket, heals);
+        assert_eq!(shard.hard_states_synced() == ticket, heals);
         assert_eq!(started(&mut disk, 5_000).has_marks(), heals);
     }
 }
@@ -181,7 +181,7 @@ fn a_log_beyond_the_cap_opens_if_it_has_marks_and_its_slot_goes_in_steps() {
         unmarked.phase(),
         Phase::Failed(RecoveryError::Memory { .. })
     ));
-    shard.set_standing(slot, marked(0));
+    shard.set_hard_state(slot, marked(0));
     run(&mut shard, &mut disk, now);
     let mut shard = started(&mut disk, 1_000);
     for left in [11_808, 3_616, 0] {

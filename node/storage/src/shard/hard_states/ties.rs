@@ -47,7 +47,7 @@ impl Ties {
 
 #[cfg(test)]
 mod tests {
-    use proto::mark::{Mark, Standing, Term};
+    use proto::mark::{HardState, Mark, Term};
     use proto::peer::NodeName;
 
     use super::*;
@@ -72,12 +72,12 @@ mod tests {
             (own, Some(mark.clone()), true),
             (later, Some(mark), false),
         ] {
-            shard.set_standing(
+            shard.set_hard_state(
                 Slot::new(1),
-                Standing {
+                HardState {
                     term,
                     mark,
-                    ..Standing::BLANK
+                    ..HardState::BLANK
                 },
             );
             assert_eq!(shard.tied_slots(7).is_some(), is_tied);

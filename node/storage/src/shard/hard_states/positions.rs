@@ -9,8 +9,8 @@ use proto::planted::{self, Shortcut};
 use proto::slot::{SLOTS, Slot};
 
 use crate::store::prefetch;
+use crate::wal::hard_state::EncodedHardState;
 use crate::wal::names::SegmentNumber;
-use crate::wal::standing::EncodedStanding;
 
 #[derive(Default)]
 pub(super) struct Positions {
@@ -98,12 +98,12 @@ impl Positions {
     }
 
     /// The entries of the positions that are to be logged.
-    pub(super) fn encode(&mut self) -> Vec<EncodedStanding> {
+    pub(super) fn encode(&mut self) -> Vec<EncodedHardState> {
         let slots = std::mem::take(&mut self.unlogged);
         let positions = Vec::from_iter(slots.into_iter().map(|slot| (slot, self.get(slot))));
         positions
             .chunks(ENTRY_SLOTS_MAX)
-            .map(EncodedStanding::of_positions)
+            .map(EncodedHardState::of_positions)
             .collect()
     }
 }
