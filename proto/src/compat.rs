@@ -1,7 +1,9 @@
 //! Released items that the product no longer uses.
 
+use crate::key::Key;
 use crate::planted::Bug;
 use crate::server_tls::Session;
+use crate::slot::Slot;
 
 impl Bug {
     /// The bugs of the first release. The other lists have the later ones too.
@@ -30,4 +32,17 @@ impl Session {
         self.seal(plaintext);
         self.transmit(out);
     }
+}
+
+impl Key {
+    /// The key of the flush tombstone of a slot and a database.
+    #[must_use]
+    pub fn flush_mark(slot: Slot, database: u8) -> Self {
+        Self::flush_tombstone(slot, database)
+    }
+}
+
+/// Terms, memberships and hard states.
+pub mod mark {
+    pub use crate::membership::{GROUP_HOSTS_MAX, Mark, Standing, Term};
 }

@@ -17,8 +17,8 @@ pub const ALL_DATABASES: u8 = 32;
 
 const OTHER_DATABASE: [u8; 7] = [0xf7, 0x1c, 0xa9, 0x5e, 0xd2, 0x83, 0xdb];
 
-/// The bytes of a flush mark between its slot and its database. They sort first within a slot.
-const FLUSH_MARK: [u8; 28] = *b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xf7\x1c\xa9\x5e\xd2\x83\xdb\0flush\0";
+/// The bytes of a flush tombstone between its slot and its database. They sort first within a slot.
+const FLUSH_BYTES: [u8; 28] = *b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xf7\x1c\xa9\x5e\xd2\x83\xdb\0flush\0";
 
 /// The slot of a database that lies in a single one. These slots are spread over the ring, and over
 /// the cores of a node.
@@ -110,23 +110,24 @@ impl Key {
     /// The key whose tombstone deletes all older records of a slot: those of one database, or of all
     /// for [`ALL_DATABASES`].
     #[must_use]
-    pub fn flush_mark(slot: Slot, database: u8) -> Self {
+    #[doc(hidden)]
+    pub fn flush_tombstone(slot: Slot, database: u8) -> Self {
         let mut bytes = [0; KEY_BYTES];
         bytes[1..3].copy_from_slice(&slot.number().to_be_bytes());
-        bytes[3..KEY_BYTES - 1].copy_from_slice(&FLUSH_MARK);
+        bytes[3..KEY_BYTES - 1].copy_from_slice(&FLUSH_BYTES);
         bytes[KEY_BYTES - 1] = database;
         Self(bytes)
     }
 
-    /// The database, if this is a [`Key::flush_mark`].
+    /// The database, if this is a [`Key::flush_tombstone`].
     #[inline]
     #[must_use]
     pub fn flushed_database(&self) -> Option<u8> {
-        let [first, _, _, mark @ .., database] = &self.0;
-        (*first == 0 && *mark == FLUSH_MARK && *database <= ALL_DATABASES).then_some(*database)
+        let [first, _, _, middle @ .., database] = &self.0;
+        (*first == 0 && *middle == FLUSH_BYTES && *database <= ALL_DATABASES).then_some(*database)
     }
 
-    /// Whether this is a flush mark that concerns `other`, a key of the same slot.
+    /// Whether this is a flush tombstone that concerns `other`, a key of the same slot.
     #[inline]
     #[must_use]
     pub fn flushes(&self, other: &Self) -> bool {

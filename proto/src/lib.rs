@@ -46,7 +46,8 @@ pub mod label;
 pub mod lifetimes;
 pub mod limits;
 pub mod link;
-pub mod mark;
+#[doc(hidden)]
+pub mod membership;
 pub mod message;
 #[doc(hidden)]
 pub mod payload;
@@ -64,3 +65,5 @@ pub mod tls;
 pub mod version;
 mod wire;
 pub mod work;
+
+pub use compat::mark;

@@ -81,19 +81,19 @@ pub enum Bug {
     SurplusCounted,
     /// A host answers a claim without logging its term.
     TermNotLogged,
-    /// A host drops its mark together with the records.
+    /// A host drops its membership together with the records.
     MarkDropped,
     /// Half of a group make a slot known without `doubt_wait`.
     HalfAtOnce,
     /// Half of a group never make a slot known.
     HalfNever,
-    /// A claimant serves before the others have its first mark.
+    /// A claimant serves before the others have its first membership.
     ServesBeforeMark,
-    /// A first mark leaves out the hosts that have not answered.
+    /// A first membership leaves out the hosts that have not answered.
     AbsentForgotten,
     /// A serving host removes a host in reach without dismissing it.
     NoDismiss,
-    /// A host that refuses a record loses its mark.
+    /// A host that refuses a record loses its membership.
     RefusalCostsMark,
     /// With `minority = refuse`, a group shrinks without waiting for a majority.
     ChangeUnconfirmed,
@@ -162,7 +162,7 @@ pub enum Shortcut {
     NoGapCheck,
     /// A copy ranks by the greatest stamp of its records.
     RankByStamp,
-    /// A copy ranks by the term of its mark, even if it is not in sync.
+    /// A copy ranks by the term of its membership, even if it is not in sync.
     RankByMark,
     /// A partial copy ranks below all others.
     PartialHasNoRank,
@@ -202,7 +202,7 @@ pub enum Shortcut {
     /// The epochs of each process begin at 0.
     #[doc(hidden)]
     EpochRestartsAtZero,
-    /// A peer confirms the slots of which it has no mark.
+    /// A peer confirms the slots of which it has no membership.
     #[doc(hidden)]
     EmptyDiskConfirms,
     /// The reads of a slot keep waiting when its term ends.

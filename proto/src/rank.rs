@@ -1,7 +1,7 @@
 //! Ranks: how far a copy has followed the history of its slot. With `minority = refuse`, a claimant
 //! chooses one copy by its rank instead of merging all (docs/design/replication.md#ranks).
 
-use crate::mark::Term;
+use crate::membership::Term;
 
 /// The place of a copy in the history of its slot.
 ///
@@ -24,7 +24,7 @@ pub enum RankState {
     Whole,
     /// The copy has acknowledged no write above this rank, and a repair has changed it since.
     Partial,
-    /// The copy stems from a time without ranks. The term is that of its last mark then.
+    /// The copy stems from a time without ranks. The term is that of its last membership then.
     Unranked,
     /// The copy is new, dropped, salvaged or restored. It counts for no majority.
     #[default]

@@ -433,7 +433,7 @@ pub(crate) struct Mandate {
 }
 
 #[derive(Archive, Serialize)]
-pub(crate) struct Mark {
+pub(crate) struct Membership {
     pub(crate) term: [u64; 2],
     pub(crate) step: u32,
     pub(crate) origin: u64,
@@ -445,7 +445,7 @@ pub(crate) struct Mark {
 pub(crate) struct Holding {
     pub(crate) digest: u64,
     pub(crate) term: [u64; 2],
-    pub(crate) mark: Option<Mark>,
+    pub(crate) membership: Option<Membership>,
     pub(crate) name: Option<Box<str>>,
     pub(crate) is_void: bool,
     pub(crate) is_stale: bool,
@@ -454,8 +454,8 @@ pub(crate) struct Holding {
 
 #[derive(Archive, Serialize)]
 pub(crate) enum GroupAsk {
-    Mark {
-        mark: Mark,
+    Membership {
+        membership: Membership,
         clock: u64,
         copy: u8,
     },
@@ -483,7 +483,7 @@ pub(crate) enum GroupAsk {
 pub(crate) enum GroupReply {
     Held { holding: Holding, clock: u64 },
     Outdated([u64; 2]),
-    Marked([u64; 2], u32, u8),
+    MembershipLogged([u64; 2], u32, u8),
     Dismissed([u64; 2]),
     Progress([u64; 2], u8),
     Floor(u64),

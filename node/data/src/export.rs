@@ -136,7 +136,7 @@ impl Export {
     pub fn gaps(&self) -> Option<Gaps> {
         let mut gaps = Gaps {
             is_old_format: self.sources.iter().any(Source::is_old_format)
-                && !self.sources.iter().any(Source::has_marks),
+                && !self.sources.iter().any(Source::has_memberships),
             ..Gaps::default()
         };
         for coverage in Slot::all().map(|slot| Coverage::of(slot, &self.sources, self.rules)) {

@@ -115,7 +115,7 @@ pub enum DataFolderError {
         path.display()
     )]
     ShardMissing { path: PathBuf },
-    /// The settings need marks, which the ring of this folder does not keep yet.
+    /// The settings need memberships, which the ring of this folder does not keep yet.
     #[error(
         "minority = refuse needs an upgraded ring: start all nodes with minority = serve, and run \
          `chordite upgrade` first"

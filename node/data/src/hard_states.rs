@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::iter;
 
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::rank::Rank;
 use proto::slot::Slot;
 use storage::wal::entry::Entry;
@@ -47,7 +47,7 @@ impl HardStates {
         Some(rank)
     }
 
-    pub(crate) fn has_marks(&self) -> bool {
+    pub(crate) fn has_memberships(&self) -> bool {
         self.of_slot.values().any(|(it, _)| it.mark.is_some())
     }
 

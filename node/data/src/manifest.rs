@@ -152,7 +152,7 @@ pub const FORMAT_UPGRADED: u32 = 3;
 /// The version of a folder whose logs may have ranks.
 pub const FORMAT_RANKED: u32 = 4;
 
-/// The version of a folder whose logs may have deltas, sets and flush marks, with or without ranks.
+/// The version of a folder whose logs may have deltas, sets and flush tombstones, with or without ranks.
 pub const FORMAT_DELTAS: u32 = 5;
 
 pub const FILE: &str = "manifest.json";

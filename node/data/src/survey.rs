@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::path::Path;
 
 use proto::label;
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::slot::{SLOTS, Slot, SlotSet};
 use proto::version::Version;
 use storage::wal::buffer::BLOCK_BYTES;

@@ -242,25 +242,25 @@ impl Core {
         assert!(self.is_recovered(), "a core first reads its log");
         self.now = now;
         if let Some(ring) = &mut self.ring {
-            ring.remember_hosts(&self.owner.marked_hosts(), now);
+            ring.remember_hosts(&self.owner.group_hosts(), now);
             ring.start(now);
         }
     }
 
     /// Gives core 0 a roster, with the hosts that an earlier process has stored. Without any, it
-    /// takes those in the marks. Call this between the recovery and [`Core::start`].
+    /// takes those in the memberships. Call this between the recovery and [`Core::start`].
     pub fn restore_roster(&mut self, stored: Option<Remembered>, now: Now) {
         let Some(ring) = &mut self.ring else { return };
         let remembered = stored.unwrap_or_else(|| {
             let mut remembered = Remembered::default();
-            let marked = self.owner.marked_hosts().into_iter();
-            remembered.members.extend(marked.map(|it| (it, 0)));
+            let group_hosts = self.owner.group_hosts().into_iter();
+            remembered.members.extend(group_hosts.map(|it| (it, 0)));
             remembered
         });
         ring.remember_hosts(&Vec::from_iter(remembered.members.keys().cloned()), now);
-        // Without marks, a host that starts alone would take the others' keys for absent.
+        // Without memberships, a host that starts alone would take the others' keys for absent.
         let has_left = remembered.gone.contains_key(&self.config.name);
-        if self.capabilities.sends_names && self.owner.shard().has_marks() && !has_left {
+        if self.capabilities.sends_names && self.owner.shard().has_memberships() && !has_left {
             ring.allow_restart();
         }
         let name = self.config.name.clone();
@@ -275,7 +275,7 @@ impl Core {
     /// The hosts in the groups that this one belongs to, whether they run or not.
     #[must_use]
     pub fn group_hosts(&self) -> Vec<NodeName> {
-        self.owner.marked_hosts()
+        self.owner.group_hosts()
     }
 
     /// The roster, if this core has one.
@@ -590,7 +590,7 @@ impl Core {
     /// Whether the log has the effect of [`Builder::is_distrusted`], or the ring has no ranks.
     #[must_use]
     pub fn has_distrusted(&self) -> bool {
-        self.owner.marking.has_distrusted(self.shard())
+        self.owner.memberships.has_distrusted(self.shard())
     }
 
     /// Makes the slots that are in doubt now known, with the records of the hosts in reach. Returns

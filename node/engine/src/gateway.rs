@@ -194,7 +194,7 @@ impl Gateway {
     /// Whether a line may have requests in progress.
     #[inline]
     fn holds_line(&self, line: Line) -> bool {
-        self.runs.is_marked(line) || self.order.holds(line) || self.stragglers.has(line)
+        self.runs.may_have(line) || self.order.holds(line) || self.stragglers.has(line)
     }
 
     /// Whether a request on a key of this node has to wait here, because an earlier one of its connection
@@ -495,7 +495,7 @@ impl Gateway {
         let Some(line) = self.operations.at(index).line else {
             return Some(index);
         };
-        if let Some(member) = self.runs.marking(line) {
+        if let Some(member) = self.runs.member_with_bit(line) {
             self.promote(member, cx.router);
         }
         if self.order.join(line, index, Access::of(request)) {

@@ -19,7 +19,7 @@ mod doubt;
 mod eviction;
 mod forming;
 mod lines;
-mod marks;
+mod memberships;
 pub(crate) mod queries;
 mod reads;
 mod recency;
@@ -66,7 +66,7 @@ use self::clocks::PeerClocks;
 use self::disk_watch::DiskWatch;
 use self::eviction::Evictor;
 use self::forming::Forming;
-use self::marks::Marking;
+use self::memberships::Memberships;
 use self::queries::Queries;
 #[doc(hidden)]
 pub use self::reads::ReadCounts;
@@ -140,7 +140,7 @@ pub struct Owner {
     /// The state of the log that the copies know: the last lsn and the last hard state on the disk,
     /// and whether it is stuck and full.
     committed: (Lsn, u64, [bool; 2]),
-    pub(crate) marking: Marking,
+    pub(crate) memberships: Memberships,
     /// Records that were set aside, until the shell saves them.
     set_aside: Vec<Copied>,
     /// Hosts that forward their requests to this one, although its view does not name them.
@@ -247,7 +247,7 @@ impl Owner {
             watched: Box::new([Duration::ZERO; _]),
             seen: None,
             committed: (Lsn(0), 0, [false; 2]),
-            marking: Marking::new(tie, config.shard.tombstone_age_ms),
+            memberships: Memberships::new(tie, config.shard.tombstone_age_ms),
             set_aside: Vec::new(),
             forwarders: BTreeSet::new(),
             sweep: Sweep::default(),
@@ -274,7 +274,7 @@ impl Owner {
     pub fn recover_with(&mut self, files: &[FoundFile], encryption: Option<Encryption>) {
         if let Some(log) = self.config.log {
             if files.is_empty() {
-                self.marking.handle_empty_log();
+                self.memberships.handle_empty_log();
             }
             self.shard = Shard::with_encrypted_log(self.config.shard, log, encryption, files);
             self.shard.set_eviction(self.evictor.policy);
@@ -524,8 +524,9 @@ impl Owner {
         }
         self.watch_disk(now);
         let stalled = self.replica.run_timers(&mut self.shard, now);
-        self.marking.check_distrust(&self.replica, &self.shard, now);
-        self.marking
+        self.memberships
+            .check_distrust(&self.replica, &self.shard, now);
+        self.memberships
             .handle_timeout(Slot::new(self.config.core.into()), &mut self.shard, now);
         self.update_is_alone();
         if self.evictor.is_on() {
@@ -546,7 +547,7 @@ impl Owner {
             copies,
             self.settling.due().or(self.settling.merged_at),
             self.forming.as_ref().map(Forming::ends_at),
-            self.marking.poll_timeout(),
+            self.memberships.poll_timeout(),
             self.disk_watch.poll_timeout(),
             self.evictor.poll_timeout(self.shard.store()),
         ];

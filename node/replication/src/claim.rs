@@ -1,7 +1,7 @@
 //! The claim of a slot: whether this host claims or serves it, in which term, and whether it is known.
 //!
 //! ```text
-//! Replica -> CatchingUp -> Claiming -> Known | InDoubt | Unmarked -> Replica
+//! Replica -> CatchingUp -> Claiming -> Known | InDoubt | NoMembership -> Replica
 //! ```
 
 pub(crate) mod catch_up;
@@ -11,7 +11,7 @@ pub(crate) mod group;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::message::group::{Holding, Mandate};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
@@ -65,8 +65,8 @@ enum Role {
     Replica,
     CatchingUp(Box<CatchUp>),
     Claiming(Box<Evidence>),
-    /// Serves in a ring that keeps no marks.
-    Unmarked,
+    /// Serves in a ring that keeps no memberships.
+    NoMembership,
     Known(Box<Group>),
     InDoubt(Box<Evidence>),
 }
@@ -115,7 +115,7 @@ impl Leadership {
 
     /// Whether this host leads, and its copy may be sent to others as complete.
     pub(crate) const fn is_complete(&self) -> bool {
-        matches!(self.role, Role::Known(_) | Role::Unmarked)
+        matches!(self.role, Role::Known(_) | Role::NoMembership)
     }
 
     /// Whether this host answers all requests.
@@ -179,7 +179,7 @@ impl Leadership {
     }
 
     pub(crate) fn mandate(&self, clock: u64, host: &Host) -> Option<Mandate> {
-        let origin = self.group().map(|group| group.mark.origin);
+        let origin = self.group().map(|group| group.membership.origin);
         host.protocol().checks_terms().then_some(Mandate {
             term: self.term,
             clock,
@@ -395,15 +395,15 @@ impl Leadership {
         );
         // A replica that the ring does not name would forget its claim while it waits.
         let may_wait = self.is_named && !std::mem::take(&mut self.is_successor);
-        // A host that knows no other one goes on to ask those in its mark, so it needs their credit.
-        let marked = own
+        // A host that knows no other one goes on to ask those in its membership, so it needs their credit.
+        let group_hosts = own
             .standing
             .mark
             .iter()
             .filter(|_| hosts.is_empty())
-            .flat_map(|mark| mark.group.iter());
-        let marked = Vec::from_iter(marked.filter(|it| *it != host.name()));
-        if may_wait && !cx.admit(Work::Claim, hosts.iter().chain(marked)) {
+            .flat_map(|membership| membership.group.iter());
+        let group_hosts = Vec::from_iter(group_hosts.filter(|it| *it != host.name()));
+        if may_wait && !cx.admit(Work::Claim, hosts.iter().chain(group_hosts)) {
             return false;
         }
         if cx.protocol().advances_clock_early() {
@@ -509,7 +509,7 @@ impl Leadership {
         self.refused = 0;
         if !cx.protocol().may_doubt() {
             take_head_start(cx.copies, cx.now);
-            self.role = Role::Unmarked;
+            self.role = Role::NoMembership;
             return;
         }
         let verdict = evidence.verdict(criteria);
@@ -549,15 +549,19 @@ impl Leadership {
         (self.is_caught_up, self.has_rival) = (false, false);
     }
 
-    /// Makes the first mark of a slot that had none. An owner goes on without a claim.
+    /// Makes the first membership of a slot that had none. An owner goes on without a claim.
     pub(crate) fn found(&mut self, origin: u64, cx: &mut Context<'_>) {
         let hard_state = cx.hard_state();
         let counter = hard_state.term.counter + u64::from(hard_state.term != Term::default());
-        let unmarked_term = self.term;
-        self.term = cx.host.rules.term(counter).expect("the marks have begun");
+        let former_term = self.term;
+        self.term = cx
+            .host
+            .rules
+            .term(counter)
+            .expect("the memberships have begun");
         let mut group = Group::found(self.term, origin, cx);
-        if self.role == Role::Unmarked {
-            group.previous_term.0 = Some(unmarked_term);
+        if self.role == Role::NoMembership {
+            group.previous_term.0 = Some(former_term);
             self.protocol = cx.protocol().without_claim();
             self.role = Role::Known(Box::new(group));
         }

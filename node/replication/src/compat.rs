@@ -156,10 +156,20 @@ impl Replica {
         }
     }
 
-    /// Whether the ring keeps marks.
+    /// Keeps memberships from now on. `tie` is a random number of this core and process.
+    pub fn begin_marks(&mut self, tie: u64, founds: bool, copies: &mut impl Copies, now: Now) {
+        self.begin_memberships(tie, founds, copies, now);
+    }
+
+    /// Ends the memberships, because the ring has given way to one with old nodes.
+    pub fn end_marks(&mut self, copies: &mut impl Copies, now: Now) {
+        self.end_memberships(copies, now);
+    }
+
+    /// Whether the ring keeps memberships.
     #[must_use]
     pub const fn keeps_marks(&self) -> bool {
-        self.protocol().logs_marks()
+        self.protocol().logs_memberships()
     }
 
     /// Call this at the time given by [`Replica::poll_timeout`].

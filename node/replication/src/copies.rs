@@ -1,7 +1,7 @@
 //! The records of a shard, as replication reads and writes them.
 
 use proto::key::Key;
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
 use proto::slot::{Slot, SlotSet};
@@ -152,8 +152,8 @@ pub trait Copies {
         None
     }
 
-    /// Those of a core's `slots` that have a mark, and whose highest term has this tie. A host that has
-    /// lost its disk adopts the term of any write, but gets a mark only after a new claim.
+    /// Those of a core's `slots` that have a membership, and whose highest term has this tie. A host that has
+    /// lost its disk adopts the term of any write, but gets a membership only after a new claim.
     #[doc(hidden)]
     fn tied_slots(&self, tie: u64, slots: &[Slot]) -> SlotSet {
         let is_tied = |slot: &Slot| match self.standing(*slot) {

@@ -77,7 +77,7 @@ pub(crate) struct Host {
     pub(crate) presumed: u64,
     pub(crate) given_up: u64,
     pub(crate) work: Unhashed<WorkCounts>,
-    /// The groups of recent marks. Most slots have the same group as many others.
+    /// The groups of recent memberships. Most slots have the same group as many others.
     groups: Unhashed<BTreeSet<Arc<[NodeName]>>>,
 }
 

@@ -1,7 +1,7 @@
 //! The messages that hosts send each other about one slot. The module `wire` translates them.
 
 use proto::key::Key;
-use proto::mark::{Mark, Term};
+use proto::membership::{Membership, Term};
 use proto::message::copies::{Copied, Entry};
 use proto::message::group::{CopyState, Holding, Mandate, Progress};
 use proto::peer::NodeName;
@@ -60,9 +60,9 @@ pub enum Request {
         at_ms: u64,
         is_gone: bool,
     },
-    /// Log this mark. The sender takes the receiver's copy to be in this state and at this rank.
-    Mark {
-        mark: Mark,
+    /// Log this membership. The sender takes the receiver's copy to be in this state and at this rank.
+    Membership {
+        membership: Membership,
         clock: u64,
         copy: CopyState,
         expected: Option<Rank>,
@@ -115,8 +115,8 @@ pub enum Response {
         has_all: bool,
         are_in_sync: bool,
     },
-    /// The mark with this term and step is on the disk.
-    Marked(Term, u32, CopyState),
+    /// The membership with this term and step is on the disk.
+    MembershipLogged(Term, u32, CopyState),
     /// The host is no longer live.
     Dismissed(Term),
     /// The answer to `CatchUp`, with the highest term that the host knows.
@@ -142,7 +142,7 @@ pub struct Authority {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct CopyInfo {
     pub(crate) holding: Box<Holding>,
-    /// Whether `holding` has more than the digest. A host without marks tells nothing else.
+    /// Whether `holding` has more than the digest. A host without memberships tells nothing else.
     pub(crate) has_hard_state: bool,
     pub(crate) rank: Option<Rank>,
 }
@@ -164,12 +164,12 @@ impl Request {
         }
     }
 
-    /// Whether only a host with marks can answer.
-    pub(crate) const fn needs_marks(&self) -> bool {
+    /// Whether only a host with memberships can answer.
+    pub(crate) const fn needs_memberships(&self) -> bool {
         match self {
             Self::Offer { copy, .. } => copy.has_hard_state,
             Self::CompareRange { .. }
-            | Self::Mark { .. }
+            | Self::Membership { .. }
             | Self::Dismiss(_)
             | Self::CatchUp { .. }
             | Self::Floor(_) => true,

@@ -246,7 +246,7 @@ impl Repair {
     pub(crate) fn rely_on(&mut self, is_relied_on: impl Fn(&NodeName) -> bool) {
         for session in &mut self.sessions {
             session.is_relied_on = is_relied_on(&session.host);
-            // The host checks its first mark against its last comparison, so that one has to end first.
+            // The host checks its first membership against its last comparison, so that one has to end first.
             if session.way == Way::Push && !session.is_relied_on {
                 self.in_sync.retain(|it| *it != session.host);
             }

@@ -37,7 +37,7 @@ use crate::output::Output;
 use crate::repair::mirror;
 use crate::slot::table::Slots;
 use crate::slot::{Loss, SlotState};
-use crate::stream::queue::Mark;
+use crate::stream::queue::Delivery;
 use crate::stream::receipts::Receipts;
 
 /// The copies of a core's slots.
@@ -65,7 +65,7 @@ pub struct Replica {
 
 impl Replica {
     /// The copies of `slots`, which are those of one core of the host `name`, in ascending order.
-    /// The host follows no other one, serves nothing, and keeps no marks.
+    /// The host follows no other one, serves nothing, and keeps no memberships.
     #[must_use]
     pub fn new(
         config: ReplicaConfig,
@@ -94,17 +94,24 @@ impl Replica {
         self.host.rules.set_doubt(rules);
     }
 
-    /// Keeps marks from now on. `tie` is a random number of this core and process. The slots that this host
-    /// serves get their first marks, and all slots if it `founds` the ring.
-    pub fn begin_marks(&mut self, tie: u64, founds: bool, copies: &mut impl Copies, now: Now) {
-        self.host.rules.set_marks(Some(tie));
+    /// Keeps memberships from now on. `tie` is a random number of this core and process. The slots that this host
+    /// serves get their first memberships, and all slots if it `founds` the ring.
+    #[doc(hidden)]
+    pub fn begin_memberships(
+        &mut self,
+        tie: u64,
+        founds: bool,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.host.rules.set_memberships(Some(tie));
         self.host.rounds.begin(tie);
         if self.protocol().writes_need_majority() {
             self.host.promises.inherit(now.mono);
         }
         let floor = copies.stamp();
         self.tell_each(self.slots.all(), copies, now, |state, cx| {
-            state.begin_marks(founds.then_some(tie), floor, cx);
+            state.begin_memberships(founds.then_some(tie), floor, cx);
         });
     }
 
@@ -141,10 +148,11 @@ impl Replica {
         });
     }
 
-    /// Ends the marks, because the ring has given way to one with old nodes.
-    pub fn end_marks(&mut self, copies: &mut impl Copies, now: Now) {
-        self.host.rules.set_marks(None);
-        self.step_each(self.slots.all(), copies, now, SlotState::end_marks);
+    /// Ends the memberships, because the ring has given way to one with old nodes.
+    #[doc(hidden)]
+    pub fn end_memberships(&mut self, copies: &mut impl Copies, now: Now) {
+        self.host.rules.set_memberships(None);
+        self.step_each(self.slots.all(), copies, now, SlotState::end_memberships);
     }
 
     /// This host was off for longer than `tombstone_age`. Call this before any message.
@@ -314,7 +322,8 @@ impl Replica {
             } => {
                 let peer = self.host.outbox.senders.id(from);
                 self.host.outbox.senders.end_single(peer, number);
-                self.slots.mark(slot, peer, number, Mark::Stored);
+                self.slots
+                    .set_delivery(slot, peer, number, Delivery::Stored);
                 self.slots
                     .release_own(slot, &mut self.host, copies.committed());
                 self.after_answers(copies, now);

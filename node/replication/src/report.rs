@@ -1,6 +1,6 @@
 //! The reports on the copies of a core, for operators.
 
-use proto::mark::Term;
+use proto::membership::Term;
 use std::collections::BTreeSet;
 
 use proto::peer::NodeName;

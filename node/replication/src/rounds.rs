@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::message::probe::{Confirmed, Probes};
 use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::planted::{self, Shortcut};

@@ -5,7 +5,7 @@ pub(crate) mod known;
 pub(crate) mod ranked;
 
 use proto::doubt::DoubtRules;
-use proto::mark::Term;
+use proto::membership::Term;
 
 /// The protocol that a ring runs. It changes when the ring is upgraded, and a claim keeps the one with
 /// which it began.
@@ -14,10 +14,10 @@ pub struct Protocol(Variant);
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 enum Variant {
-    /// Format 2: no terms and no marks. A claim merges all copies that it can reach.
+    /// Format 2: no terms and no memberships. A claim merges all copies that it can reach.
     #[default]
-    Unmarked,
-    /// `minority = serve` from format 3 on: marks tell whether a claim has merged a complete copy.
+    NoMemberships,
+    /// `minority = serve` from format 3 on: memberships tell whether a claim has merged a complete copy.
     Merging,
     /// `minority = refuse` at format 3 and in open rings: writes and claims need a majority.
     MajorityMerging,
@@ -51,23 +51,23 @@ decisions! {
     /// The hosts of a slot's group count even if the ring does not list them.
     remembers_groups: Merging | MajorityMerging | Ranked;
     /// The owner fetches the records of a host that leaves, and does not wait for its offer.
-    fetches_from_leavers: Unmarked;
+    fetches_from_leavers: NoMemberships;
 
     // Whether a slot is known. The module `known` has the verdict.
 
     /// Requests carry the term of their sender, and a host refuses lower terms.
     checks_terms: Merging | MajorityMerging | Ranked;
-    /// Each host logs the terms and marks of its slots, and shows them in answers and offers.
-    logs_marks: Merging | MajorityMerging | Ranked;
+    /// Each host logs the terms and memberships of its slots, and shows them in answers and offers.
+    logs_memberships: Merging | MajorityMerging | Ranked;
     /// A claim that reaches no complete copy leaves the slot in doubt.
     may_doubt: Merging | MajorityMerging | Ranked;
     /// A slot in doubt still shows the values that it has, and stores plain writes.
-    serves_in_doubt: Unmarked | Merging;
+    serves_in_doubt: NoMemberships | Merging;
     /// A program can read wherever a plain read can, because a slot in doubt takes neither.
     queries_every_slot: Ranked;
     /// A claimant logs its term even if no other host has answered. With majorities, a partitioned host
     /// would return with a higher term and depose the owner.
-    logs_unanswered_terms: Unmarked | Merging;
+    logs_unanswered_terms: NoMemberships | Merging;
 
     // Which copy counts.
 
@@ -75,8 +75,8 @@ decisions! {
     ranks_copies: Ranked;
     /// A distrusted copy keeps that state until it is merged, because an upgrade may still rank it.
     defers_distrust: MajorityMerging;
-    /// A host whose log is stuck goes on with the marks in its memory. A majority cannot rest on those.
-    trusts_unlogged_marks: Unmarked | Merging;
+    /// A host whose log is stuck goes on with the memberships in its memory. A majority cannot rest on those.
+    trusts_unlogged_memberships: NoMemberships | Merging;
 
     // Which quorum holds.
 
@@ -93,24 +93,24 @@ decisions! {
 
     /// The owner assigns stamps only up to a bound that a majority has logged.
     bounds_stamps: MajorityMerging | Ranked;
-    /// A claimant sets its clock ahead when it begins to claim. With marks it waits until the slot is
+    /// A claimant sets its clock ahead when it begins to claim. With memberships it waits until the slot is
     /// known, because a host that starts alone may have a wrong clock.
-    advances_clock_early: Unmarked;
-    /// Each write and mark names the position that precedes it, so that a replica notices a gap.
+    advances_clock_early: NoMemberships;
+    /// Each write and membership names the position that precedes it, so that a replica notices a gap.
     checks_gaps: Ranked;
     /// A host that leaves still stores writes, because a majority may need it until the group changes.
     stores_while_leaving: MajorityMerging | Ranked;
     /// A command on several keys of a slot is one step, and is not repeated key by key after a failover.
     keeps_commands_whole: Ranked;
     /// A gateway may resend a write that has perhaps been applied.
-    resends_writes: Unmarked | Merging;
+    resends_writes: NoMemberships | Merging;
 
     // Which way repair goes.
 
     /// A comparison makes the replica equal to the owner, and takes no records from it.
     mirrors: Ranked;
     /// A claimant gives the records that only it has to another host of the group before it serves.
-    shares_during_claim: Unmarked | Merging;
+    shares_during_claim: NoMemberships | Merging;
     /// A comparison of a large slot skips the ranges of keys whose digests are equal.
     skips_equal_ranges: Merging | MajorityMerging | Ranked;
     /// An owner takes the records of a comparison even above its memory cap. Otherwise a full ring
@@ -119,24 +119,24 @@ decisions! {
 }
 
 impl Protocol {
-    /// The protocol of a ring with these settings, once its format has marks or ranks.
+    /// The protocol of a ring with these settings, once its format has memberships or ranks.
     #[must_use]
-    pub const fn of(doubt: DoubtRules, has_marks: bool, has_ranks: bool) -> Self {
-        Self(match (has_marks, doubt.needs_majority, has_ranks) {
-            (false, ..) => Variant::Unmarked,
+    pub const fn of(doubt: DoubtRules, has_memberships: bool, has_ranks: bool) -> Self {
+        Self(match (has_memberships, doubt.needs_majority, has_ranks) {
+            (false, ..) => Variant::NoMemberships,
             (true, false, _) => Variant::Merging,
             (true, true, false) => Variant::MajorityMerging,
             (true, true, true) => Variant::Ranked,
         })
     }
 
-    /// Whether a claim that began with the protocol `claimed` still holds. Marks begin and end without
+    /// Whether a claim that began with the protocol `claimed` still holds. Memberships begin and end without
     /// a new claim, but only a claim gives a copy its first rank.
     pub(crate) const fn continues(self, claimed: Self) -> bool {
         self.ranks_copies() == claimed.ranks_copies()
     }
 
-    /// The protocol of an owner that gets its first mark without a claim, and so without a rank.
+    /// The protocol of an owner that gets its first membership without a claim, and so without a rank.
     pub(crate) const fn without_claim(self) -> Self {
         match self.0 {
             Variant::Ranked => Self(Variant::MajorityMerging),
@@ -149,9 +149,9 @@ impl Protocol {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Rules {
     doubt: DoubtRules,
-    /// The tie of this core's terms, if the ring keeps marks.
+    /// The tie of this core's terms, if the ring keeps memberships.
     tie: Option<u64>,
-    /// Whether all hosts know ranks, and the settings allow them. The marks may begin later.
+    /// Whether all hosts know ranks, and the settings allow them. The memberships may begin later.
     pub(crate) allows_ranks: bool,
     protocol: Protocol,
 }
@@ -181,8 +181,8 @@ impl Rules {
         self.update();
     }
 
-    /// Begins the marks with the tie of this process, or ends them.
-    pub(crate) const fn set_marks(&mut self, tie: Option<u64>) {
+    /// Begins the memberships with the tie of this process, or ends them.
+    pub(crate) const fn set_memberships(&mut self, tie: Option<u64>) {
         self.tie = tie;
         self.update();
     }

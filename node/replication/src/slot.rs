@@ -32,7 +32,7 @@ use crate::repair::Repair;
 use crate::repair::session::Sending;
 use crate::stream::Stream;
 use crate::stream::priming::Priming;
-use crate::stream::queue::Mark;
+use crate::stream::queue::Delivery;
 use crate::unhashed::Unhashed;
 
 /// This host's part in one slot.
@@ -127,30 +127,30 @@ impl SlotState {
             && self
                 .leadership
                 .group()
-                .is_none_or(|it| it.mark.group.len() == 1)
+                .is_none_or(|it| it.membership.group.len() == 1)
     }
 
     /// Whether all replicas are in sync and in the group, and no other host may have newer records.
     pub(crate) fn is_in_sync(&self, replicas: &[NodeName], committed: Lsn) -> bool {
         let is_asking = self.repair.sessions.iter().any(|it| !it.pushes)
             || !self.repair.has_committed(committed);
-        let is_marked = self
+        let has_membership = self
             .leadership
             .group()
             .is_none_or(|it| it.is_settled(replicas));
         self.leadership.is_known()
             && !is_asking
-            && is_marked
+            && has_membership
             && replicas.iter().all(|it| self.repair.is_in_sync(it))
     }
 
     /// The progress of this host's disk for which a step waits, if any does.
     pub(crate) fn disk_wait(&self, committed: Lsn) -> Option<DiskWait> {
-        let mark = self.leadership.group().and_then(Group::ticket);
+        let membership = self.leadership.group().and_then(Group::ticket);
         let waits = [
             self.follower.disk_wait(),
             self.repair.is_waiting(committed).then_some(DiskWait::NEXT),
-            mark.map(|ticket| DiskWait {
+            membership.map(|ticket| DiskWait {
                 ticket,
                 ..DiskWait::NEXT
             }),
@@ -354,7 +354,7 @@ impl SlotState {
     fn choose_deputy(&self, cx: &Context<'_>) -> Option<NodeName> {
         let host = &*cx.host;
         let group = match self.leadership.group() {
-            Some(group) => &group.mark.group,
+            Some(group) => &group.membership.group,
             // A claim on a full disk fails by itself, but one on a hanging disk would never end.
             None => {
                 &self
@@ -419,15 +419,15 @@ impl SlotState {
             .claim(self.follower.holding(0, cx), &mut self.repair, cx)
         {
             self.follower.unfollow();
-            self.follower.has_led = cx.protocol().logs_marks();
+            self.follower.has_led = cx.protocol().logs_memberships();
             cx.tip.lose();
-            // A host without room is nearer to the slot, and may have its only mark.
+            // A host without room is nearer to the slot, and may have its only membership.
             for host in self.learners.hosts() {
                 if self.repair.session(host).is_none() {
                     self.leadership.ask(host, false, &mut self.repair, cx);
                 }
             }
-            if cx.protocol().logs_marks() {
+            if cx.protocol().logs_memberships() {
                 self.repair.wait_for_disk(cx);
             }
         }
@@ -499,7 +499,7 @@ impl SlotState {
             let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
             // The founder of a ring would build the groups of all slots, only to hand them over.
             let is_passing = !self.leadership.is_named
-                && group.is_some_and(|it| it.mark.group.len() == 1)
+                && group.is_some_and(|it| it.membership.group.len() == 1)
                 && cx.host.reach.expects_claims(cx.now.mono)
                 && !cx.copies.has_records(slot);
             let may_wait = |other: &NodeName, cx: &Context<'_>| {
@@ -543,10 +543,10 @@ impl SlotState {
             if session.pushes
                 && let Some(queue) = cx.stream.queue_mut()
             {
-                queue.mark_all(
+                queue.set_deliveries(
                     cx.host.outbox.senders.id(&session.host),
                     session.covers,
-                    Mark::Stored,
+                    Delivery::Stored,
                 );
             }
         }
@@ -612,7 +612,7 @@ impl SlotState {
         self.step_down(host, now);
         self.leadership.set_named(false, now);
         self.follower.unfollow();
-        let is_member = host.protocol().logs_marks() && copies.standing(slot).is_member();
+        let is_member = host.protocol().logs_memberships() && copies.standing(slot).is_member();
         let is_needed =
             copies.committed() < copies.appended() || copies.has_records(slot) || is_member;
         self.follower.owe(was_leading && is_needed, is_needed, now);
@@ -640,7 +640,7 @@ impl SlotState {
         let peer = cx.host.outbox.senders.find(host);
         if let Some(queue) = cx.stream.queue_mut() {
             if let Some(peer) = peer {
-                queue.mark_all(peer, Lsn(u64::MAX), Mark::Missed);
+                queue.set_deliveries(peer, Lsn(u64::MAX), Delivery::Missed);
             }
             // The other hosts get their full time to answer again.
             queue.extend_waits(Duration::MAX, cx.now.mono);
@@ -725,8 +725,14 @@ impl SlotState {
         self.gate.drain(cx);
     }
 
-    /// The ring begins to keep marks. An owner marks the slots that it serves, and a founder marks all.
-    pub(crate) fn begin_marks(&mut self, founding: Option<u64>, floor: u64, cx: &mut Context<'_>) {
+    /// The ring begins to keep memberships. An owner logs one for each slot that it serves, and a founder
+    /// for all slots.
+    pub(crate) fn begin_memberships(
+        &mut self,
+        founding: Option<u64>,
+        floor: u64,
+        cx: &mut Context<'_>,
+    ) {
         if self.leadership.is_leading() || founding.is_some() {
             self.leadership.found(founding.unwrap_or_default(), cx);
             self.repair.reset();
@@ -737,8 +743,8 @@ impl SlotState {
         }
     }
 
-    /// The ring has given way to one without marks.
-    pub(crate) fn end_marks(&mut self, cx: &mut Context<'_>) {
+    /// The ring has given way to one without memberships.
+    pub(crate) fn end_memberships(&mut self, cx: &mut Context<'_>) {
         self.learners = Learners::default();
         self.follower.has_led = false;
         self.resign(cx);

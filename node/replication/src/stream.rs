@@ -67,7 +67,7 @@ struct Stamps {
 }
 
 impl Stream {
-    /// Begins to stamp above `floor`. The first mark confirms the bound.
+    /// Begins to stamp above `floor`. The first membership confirms the bound.
     pub(crate) const fn open(&mut self, floor: u64) {
         let bound = floor.saturating_add(STAMPS_AHEAD);
         self.stamps = Stamps {
@@ -139,7 +139,7 @@ impl Stream {
             entry: entry_of(record),
             expiry_ms: record.expiry_ms,
             value: record.value,
-            // A ring without marks may have hosts that know no names.
+            // A ring without memberships may have hosts that know no names.
             name: mandate.and(record.name),
             kind: if mandate.is_some() || record.is_delta() {
                 record.kind

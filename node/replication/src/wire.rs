@@ -85,8 +85,12 @@ impl Request {
                 at_ms,
                 is_gone,
             },
-            Ask::Group(GroupAsk::Mark { mark, clock, copy }) => Self::Mark {
-                mark,
+            Ask::Group(GroupAsk::Mark {
+                mark: membership,
+                clock,
+                copy,
+            }) => Self::Membership {
+                membership,
                 clock,
                 copy,
                 expected,
@@ -207,12 +211,19 @@ impl Request {
                 };
                 (ask, copy.rank)
             }
-            Self::Mark {
-                mark,
+            Self::Membership {
+                membership,
                 clock,
                 copy,
                 expected,
-            } => (Ask::Group(GroupAsk::Mark { mark, clock, copy }), expected),
+            } => (
+                Ask::Group(GroupAsk::Mark {
+                    mark: membership,
+                    clock,
+                    copy,
+                }),
+                expected,
+            ),
             Self::CatchUp {
                 vnode: member,
                 digest,
@@ -269,7 +280,9 @@ impl Response {
                 are_in_sync: are_level,
             },
             Reply::Group(GroupReply::Outdated(term)) => Self::Outdated(term),
-            Reply::Group(GroupReply::Marked(term, step, copy)) => Self::Marked(term, step, copy),
+            Reply::Group(GroupReply::Marked(term, step, copy)) => {
+                Self::MembershipLogged(term, step, copy)
+            }
             Reply::Group(GroupReply::Dismissed(term)) => Self::Dismissed(term),
             Reply::Group(GroupReply::Progress(term, progress)) => Self::Progress(term, progress),
             Reply::Group(GroupReply::Floor(floor)) => Self::Floor(floor),
@@ -316,7 +329,9 @@ impl Response {
                 are_level: are_in_sync,
             },
             Self::Outdated(term) => Reply::Group(GroupReply::Outdated(term)),
-            Self::Marked(term, step, copy) => Reply::Group(GroupReply::Marked(term, step, copy)),
+            Self::MembershipLogged(term, step, copy) => {
+                Reply::Group(GroupReply::Marked(term, step, copy))
+            }
             Self::Dismissed(term) => Reply::Group(GroupReply::Dismissed(term)),
             Self::Progress(term, progress) => Reply::Group(GroupReply::Progress(term, progress)),
             Self::Floor(floor) => Reply::Group(GroupReply::Floor(floor)),

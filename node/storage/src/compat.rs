@@ -1,7 +1,7 @@
 //! Released items that the product no longer uses.
 
 use proto::key::Key;
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -32,6 +32,12 @@ impl Log {
 }
 
 impl Shard {
+    /// Whether any slot has a membership.
+    #[must_use]
+    pub const fn has_marks(&self) -> bool {
+        self.has_memberships()
+    }
+
     /// The hard state of a slot.
     #[must_use]
     pub fn standing(&self, slot: Slot) -> &HardState {

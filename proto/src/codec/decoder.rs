@@ -20,7 +20,7 @@ pub struct Decoder {
     /// An id is valid only under the parameters with which it was verified.
     params: RingParams,
     peers: RefCell<BTreeMap<Id, Peer>>,
-    /// Lists of hosts, by their text in the messages about marks.
+    /// Lists of hosts, by their text in the messages about memberships.
     groups: RefCell<BTreeMap<Box<str>, Arc<[NodeName]>>>,
     /// The memory for the next list of members.
     list: RefCell<Vec<Peer>>,

@@ -10,7 +10,7 @@ use super::decoder::Decoder;
 use super::encode::append;
 use super::kind;
 use crate::key::Key;
-use crate::mark::{GROUP_HOSTS_MAX, HardState, Mark, Term};
+use crate::membership::{GROUP_HOSTS_MAX, HardState, Membership, Term};
 use crate::message::Message;
 use crate::message::copies::{Ask, Reply};
 use crate::message::group::{GroupAsk, GroupReply, Holding, Mandate};
@@ -33,8 +33,8 @@ pub(super) fn append_ask(out: &mut Vec<u8>, ask: &GroupAsk) {
             mark: ref it,
             clock,
             copy,
-        } => Written::Mark {
-            mark: mark(it),
+        } => Written::Membership {
+            membership: membership(it),
             clock,
             copy: copy.to_byte(),
         },
@@ -84,7 +84,9 @@ pub(super) fn append_reply(out: &mut Vec<u8>, reply: &GroupReply) {
             clock,
         },
         GroupReply::Outdated(it) => Written::Outdated(term(it)),
-        GroupReply::Marked(it, step, copy) => Written::Marked(term(it), step, copy.to_byte()),
+        GroupReply::Marked(it, step, copy) => {
+            Written::MembershipLogged(term(it), step, copy.to_byte())
+        }
         GroupReply::Floor(floor) => Written::Floor(floor),
         GroupReply::Dismissed(it) => Written::Dismissed(term(it)),
         GroupReply::Progress(it, progress) => Written::Progress(term(it), progress.to_byte()),
@@ -96,12 +98,12 @@ const fn term(term: Term) -> [u64; 2] {
     [term.counter, term.tie]
 }
 
-fn mark(mark: &Mark) -> wire::Mark {
-    let names: Vec<_> = mark.group.iter().map(NodeName::as_str).collect();
-    wire::Mark {
-        term: term(mark.term),
-        step: mark.step,
-        origin: mark.origin,
+fn membership(membership: &Membership) -> wire::Membership {
+    let names: Vec<_> = membership.group.iter().map(NodeName::as_str).collect();
+    wire::Membership {
+        term: term(membership.term),
+        step: membership.step,
+        origin: membership.origin,
         group: names.join(" ").into(),
     }
 }
@@ -111,7 +113,7 @@ fn holding(holding: &Holding) -> wire::Holding {
     wire::Holding {
         digest: holding.digest,
         term: term(hard_state.term),
-        mark: hard_state.mark.as_ref().map(mark),
+        membership: hard_state.mark.as_ref().map(membership),
         name: hard_state.name.as_ref().map(|name| name.as_str().into()),
         is_void: hard_state.is_void,
         is_stale: hard_state.is_stale,
@@ -135,8 +137,12 @@ pub(super) fn read_ask(
 ) -> Option<Message<'static>> {
     use wire::ArchivedGroupAsk as Read;
     let ask = match ask {
-        Read::Mark { mark, clock, copy } => GroupAsk::Mark {
-            mark: read_mark(mark, known)?,
+        Read::Membership {
+            membership,
+            clock,
+            copy,
+        } => GroupAsk::Mark {
+            mark: read_membership(membership, known)?,
             clock: clock.to_native(),
             copy: Code::from_byte(*copy)?,
         },
@@ -188,7 +194,7 @@ pub(super) fn read_reply(
             clock: clock.to_native(),
         },
         Read::Outdated(term) => GroupReply::Outdated(read_term(term)),
-        Read::Marked(term, step, copy) => {
+        Read::MembershipLogged(term, step, copy) => {
             GroupReply::Marked(read_term(term), step.to_native(), Code::from_byte(*copy)?)
         }
         Read::Floor(floor) => GroupReply::Floor(floor.to_native()),
@@ -233,18 +239,21 @@ fn read_hosts(text: &str, known: Option<&Decoder>) -> Option<Arc<[NodeName]>> {
     }
 }
 
-fn read_mark(mark: &wire::ArchivedMark, known: Option<&Decoder>) -> Option<Mark> {
-    Some(Mark {
-        term: read_term(&mark.term),
-        step: mark.step.to_native(),
-        origin: mark.origin.to_native(),
-        group: read_hosts(&mark.group, known)?,
+fn read_membership(
+    membership: &wire::ArchivedMembership,
+    known: Option<&Decoder>,
+) -> Option<Membership> {
+    Some(Membership {
+        term: read_term(&membership.term),
+        step: membership.step.to_native(),
+        origin: membership.origin.to_native(),
+        group: read_hosts(&membership.group, known)?,
     })
 }
 
 fn read_holding(holding: &wire::ArchivedHolding, known: Option<&Decoder>) -> Option<Box<Holding>> {
-    let mark = match holding.mark.as_ref() {
-        Some(mark) => Some(read_mark(mark, known)?),
+    let membership = match holding.membership.as_ref() {
+        Some(membership) => Some(read_membership(membership, known)?),
         None => None,
     };
     let name = match holding.name.as_deref() {
@@ -256,7 +265,7 @@ fn read_holding(holding: &wire::ArchivedHolding, known: Option<&Decoder>) -> Opt
     };
     let hard_state = HardState {
         term: read_term(&holding.term),
-        mark,
+        mark: membership,
         name,
         is_void: holding.is_void,
         is_stale: holding.is_stale,

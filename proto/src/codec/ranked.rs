@@ -9,7 +9,7 @@
 use super::encode::frame;
 use super::{DecodeError, decode, encode, kind};
 use crate::frame::HEADER_BYTES;
-use crate::mark::Term;
+use crate::membership::Term;
 use crate::message::probe::{Confirmed, Probes};
 use crate::message::{Message, RequestId};
 use crate::peer::RingParams;

@@ -67,10 +67,10 @@ pub enum Ask {
         /// its place.
         is_gone: bool,
     },
-    /// A `Claim`, `Store` or `Compare` in a ring that keeps marks. A host with a higher term
+    /// A `Claim`, `Store` or `Compare` in a ring that keeps memberships. A host with a higher term
     /// answers [`GroupReply::Outdated`].
     InTerm(Mandate, Box<Ask>),
-    /// A request that only a ring with marks knows.
+    /// A request that only a ring with memberships knows.
     Group(GroupAsk),
 }
 
@@ -153,7 +153,7 @@ pub enum Reply {
         /// The records.
         records: Vec<Copied>,
     },
-    /// An answer that only a ring with marks knows.
+    /// An answer that only a ring with memberships knows.
     Group(GroupReply),
 }
 

@@ -2,7 +2,7 @@
 //! new ring send them.
 
 use crate::key::Key;
-use crate::mark::{HardState, Mark, Term};
+use crate::membership::{HardState, Membership, Term};
 
 /// The authority of a host that claims or serves a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -11,17 +11,17 @@ pub struct Mandate {
     pub term: Term,
     /// A version stamp that later claimants have to exceed.
     pub clock: u64,
-    /// The origin of its mark, if the slot is known.
+    /// The origin of its membership, if the slot is known.
     pub origin: Option<u64>,
 }
 
 /// A request. `at_ms` is the sender's wall clock: records that have ended by then do not count.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum GroupAsk {
-    /// Log this mark. Answered by `Marked`.
+    /// Log this membership. Answered by `Marked`.
     Mark {
-        /// The mark.
-        mark: Mark,
+        /// The membership.
+        mark: Membership,
         /// See [`Mandate::clock`].
         clock: u64,
         /// The state of the receiver's copy.
@@ -75,7 +75,7 @@ pub enum GroupReply {
     },
     /// The host has accepted this higher term. Nothing was done.
     Outdated(Term),
-    /// The mark with this term and step is on the disk. The state is that of the request.
+    /// The membership with this term and step is on the disk. The state is that of the request.
     Marked(Term, u32, CopyState),
     /// The host is not live any more.
     Dismissed(Term),

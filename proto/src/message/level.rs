@@ -7,7 +7,7 @@
 //! format 4, whose copies have ranks. There, an old node is one that knows only format 3.
 //!
 //! Every ring with an authority has a third one, the *delta level*, for format 5: deltas, sets, sorted
-//! sets, flush marks and the databases from 16 on.
+//! sets, flush tombstones and the databases from 16 on.
 
 use crate::peer::NodeName;
 

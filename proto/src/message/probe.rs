@@ -1,7 +1,7 @@
 //! Probes: an owner asks whether it still serves its slots, before it gives an answer for which it
 //! has written nothing. Holders answer from memory.
 
-use crate::mark::Term;
+use crate::membership::Term;
 use crate::slot::Slot;
 
 /// The probes of a turn for one core of a holder. Answered by [`Confirmed`].

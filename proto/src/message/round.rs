@@ -35,7 +35,7 @@ pub struct RoundAnswer {
     pub cores: u8,
     /// A number that changes whenever the set does, if the core keeps one.
     pub epoch: Option<u64>,
-    /// The slots with a mark whose highest term has the tie, unless the probe has named this epoch.
+    /// The slots with a membership whose highest term has the tie, unless the probe has named this epoch.
     pub slots: Option<SlotSet>,
     /// Whether the core has made the promise.
     pub has_promised: bool,

@@ -91,7 +91,7 @@ pub struct Streamed<'a> {
     pub slot: Slot,
     /// The sender's virtual node that is nearest to the slot.
     pub member: u16,
-    /// The sender's authority, if the ring keeps marks.
+    /// The sender's authority, if the ring keeps memberships.
     pub mandate: Option<Mandate>,
     /// Its key, version and end.
     pub entry: Entry,

@@ -4,7 +4,7 @@
 //!
 //! `plan` has the events, `world` the hosts, and `cast` what an event does. `log` replaces a shard.
 //! `judge` checks a state, and `rules` single actions. `search` takes random walks, and `explore`
-//! visits all states. `steps` lists the possible events. In a plan with marks, `promises` checks
+//! visits all states. `steps` lists the possible events. In a plan with memberships, `promises` checks
 //! those of known slots, and `cases` has a story for each of their rules.
 //!
 //! A plan with ranks has two keys, and the further events of `ranked`. `history` is its only judge.
@@ -47,7 +47,7 @@
 //! - If hosts join, the slot has two copies instead of three, so that one host takes the place of
 //!   another. There are three hosts, or four if three join. For the rest: the random walks have
 //!   three copies on four hosts.
-//! - The ring keeps no marks. For the rest: `--marks`, `--ranks`, and the random walks.
+//! - The ring keeps no memberships. For the rest: `--marks`, `--ranks`, and the random walks.
 //! - Hosts number their requests, and states that differ only in these numbers count as one.
 //!
 //! With `--states 8000000`, 52 of the 56 triples are complete, and no state breaks a promise. All

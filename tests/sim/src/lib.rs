@@ -5,6 +5,7 @@
 
 pub mod churn;
 pub mod commands;
+mod compat;
 pub mod copies;
 pub mod disk;
 pub mod fuzz;

@@ -11,6 +11,8 @@ mod checks;
 mod clients;
 mod clock;
 mod clock_history;
+#[doc(hidden)]
+pub mod coverage;
 mod drive;
 mod entries;
 pub mod failover;
@@ -28,7 +30,6 @@ mod ledger;
 mod life;
 mod link;
 mod liveness;
-pub mod marks;
 mod net;
 mod node_events;
 mod observe;
@@ -66,3 +67,5 @@ pub use self::world::World;
 
 #[cfg(test)]
 mod tests;
+
+pub use crate::compat::marks;

@@ -5,7 +5,7 @@
 use std::ptr;
 use std::time::Duration;
 
-use proto::mark::Mark;
+use proto::membership::Membership;
 use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
@@ -36,7 +36,7 @@ pub(super) struct Coverage<'a> {
     slot: Slot,
     sources: &'a [Source],
     rules: Rules,
-    newest: Option<&'a Mark>,
+    newest: Option<&'a Membership>,
 }
 
 impl<'a> Coverage<'a> {
@@ -85,12 +85,12 @@ impl<'a> Coverage<'a> {
         let Some(chosen) = self.chosen() else {
             return !self.sets_aside(source);
         };
-        let mark = source
+        let membership = source
             .hard_states
             .get(self.slot)
             .and_then(|it| it.mark.as_ref());
         ptr::eq(source, chosen)
-            || mark.is_some_and(|it| !self.is_related(it))
+            || membership.is_some_and(|it| !self.is_related(it))
             || source
                 .rank(self.slot)
                 .is_some_and(|it| it.state == RankState::Foreign)
@@ -106,13 +106,13 @@ impl<'a> Coverage<'a> {
     /// Whether a folder is left out, because the ring has kept the slot without it for too long.
     /// A copy of another origin may be the only one of its values.
     pub(super) fn sets_aside(&self, source: &Source) -> bool {
-        let mark = source
+        let membership = source
             .hard_states
             .get(self.slot)
             .and_then(|it| it.mark.as_ref());
         self.is_stale(source)
             && self.chosen().is_none()
-            && mark.is_none_or(|it| self.is_related(it))
+            && membership.is_none_or(|it| self.is_related(it))
             && self.is_known_from(|it| !self.is_stale(it))
     }
 
@@ -122,24 +122,25 @@ impl<'a> Coverage<'a> {
             .iter()
             .filter_map(|host| self.source(host))
             .filter(|it| counts(it));
-        let (hosts, marked) = (
+        let (hosts, with_membership) = (
             self.group().len(),
-            given.clone().filter(|it| self.is_marked(it)).count(),
+            given.clone().filter(|it| self.has_membership(it)).count(),
         );
-        given.count() == hosts && marked > 0 || self.rules.needs_majority && marked * 2 > hosts
+        given.count() == hosts && with_membership > 0
+            || self.rules.needs_majority && with_membership * 2 > hosts
     }
 
-    /// A copy without a mark of the newest origin counts as lost.
+    /// A copy without a membership of the newest origin counts as lost.
     fn rank(&self, source: &Source) -> Rank {
         match source.hard_states.get(self.slot) {
-            Some(hard_state) if self.is_marked(source) => {
+            Some(hard_state) if self.has_membership(source) => {
                 rank_of(hard_state, source.rank(self.slot), || false)
             }
             _ => Rank::default(),
         }
     }
 
-    fn is_marked(&self, source: &Source) -> bool {
+    fn has_membership(&self, source: &Source) -> bool {
         let hard_state = source.hard_states.get(self.slot).filter(|it| !it.is_void);
         hard_state
             .and_then(|it| it.mark.as_ref())
@@ -154,12 +155,12 @@ impl<'a> Coverage<'a> {
                 .is_some_and(|it| it.is_stale)
     }
 
-    fn is_related(&self, mark: &Mark) -> bool {
-        self.newest.is_some_and(|it| it.origin == mark.origin)
+    fn is_related(&self, membership: &Membership) -> bool {
+        self.newest.is_some_and(|it| it.origin == membership.origin)
     }
 
     fn group(&self) -> &[NodeName] {
-        self.newest.map_or(&[], |mark| &mark.group)
+        self.newest.map_or(&[], |membership| &membership.group)
     }
 
     fn source(&self, host: &NodeName) -> Option<&Source> {

@@ -65,7 +65,7 @@ impl Source {
             hard_states.apply(entry);
             Ok(())
         })?;
-        // Marks from before a ring gave way to an older one say nothing about its copies now.
+        // Memberships from before a ring gave way to an older one say nothing about its copies now.
         if !source.is_old_format() {
             source.hard_states = hard_states;
         }
@@ -76,8 +76,8 @@ impl Source {
         self.manifest.level == Level::Compatible
     }
 
-    pub(super) fn has_marks(&self) -> bool {
-        self.hard_states.has_marks()
+    pub(super) fn has_memberships(&self) -> bool {
+        self.hard_states.has_memberships()
     }
 
     /// The rank that the node would have in its log after its next start.

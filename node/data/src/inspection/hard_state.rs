@@ -1,6 +1,6 @@
-//! Shows an entry with the term, the mark and the rank of some slots, or with their positions.
+//! Shows an entry with the term, the membership and the rank of some slots, or with their positions.
 
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::rank::Rank;
 use serde::Serialize;
 use storage::wal::hard_state::HardStateEntry;
@@ -9,8 +9,9 @@ use storage::wal::hard_state::HardStateEntry;
 pub(super) struct HardStateReport {
     slots: Vec<u16>,
     term: String,
-    mark: Option<MarkReport>,
-    /// The host's own name when it got the mark.
+    #[serde(rename = "mark")]
+    membership: Option<MembershipReport>,
+    /// The host's own name when it got the membership.
     name: Option<String>,
     is_void: bool,
     is_stale: bool,
@@ -31,7 +32,7 @@ struct RankReport {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-struct MarkReport {
+struct MembershipReport {
     term: String,
     step: u32,
     origin: String,
@@ -44,11 +45,11 @@ impl HardStateReport {
         Self {
             slots: entry.slots().iter().map(|slot| slot.number()).collect(),
             term: show(hard_state.term),
-            mark: hard_state.mark.map(|mark| MarkReport {
-                term: show(mark.term),
-                step: mark.step,
-                origin: format!("{:016x}", mark.origin),
-                group: mark.group.iter().map(ToString::to_string).collect(),
+            membership: hard_state.mark.map(|membership| MembershipReport {
+                term: show(membership.term),
+                step: membership.step,
+                origin: format!("{:016x}", membership.origin),
+                group: membership.group.iter().map(ToString::to_string).collect(),
             }),
             name: hard_state.name.map(|name| name.to_string()),
             is_void: hard_state.is_void,
@@ -71,14 +72,23 @@ impl HardStateReport {
             [slot] => format!("slot {slot}"),
             slots => format!("{} slots", slots.len()),
         };
-        let mark = self.mark.as_ref().map_or("no mark".to_owned(), |mark| {
-            let group = mark.group.join(" ");
-            format!("mark {} step {} for {group}", mark.term, mark.step)
-        });
+        let membership = self
+            .membership
+            .as_ref()
+            .map_or("no mark".to_owned(), |membership| {
+                let group = membership.group.join(" ");
+                format!(
+                    "mark {} step {} for {group}",
+                    membership.term, membership.step
+                )
+            });
         let void = if self.is_void { ", dropped" } else { "" };
         let stale = if self.is_stale { ", stale" } else { "" };
         let rank = self.rank.as_ref().map_or(String::new(), RankReport::words);
-        format!("{slots}, term {}, {mark}{void}{stale}{rank}", self.term)
+        format!(
+            "{slots}, term {}, {membership}{void}{stale}{rank}",
+            self.term
+        )
     }
 }
 
@@ -105,7 +115,7 @@ fn show(term: Term) -> String {
 
 #[cfg(test)]
 mod tests {
-    use proto::mark::{HardState, Mark};
+    use proto::membership::{HardState, Membership};
     use proto::peer::NodeName;
     use proto::slot::Slot;
     use storage::wal::hard_state::EncodedHardState;
@@ -116,7 +126,7 @@ mod tests {
     fn a_hard_state_shows_its_slots_and_its_group() {
         let term = Term { counter: 2, tie: 3 };
         let group = ["a:1", "b:2"].map(|it| NodeName::parse(it).unwrap()).into();
-        let mark = Some(Mark {
+        let membership = Some(Membership {
             term,
             step: 4,
             origin: 5,
@@ -124,7 +134,7 @@ mod tests {
         });
         let hard_state = HardState {
             term,
-            mark,
+            mark: membership,
             is_void: true,
             ..HardState::default()
         };

@@ -104,7 +104,7 @@ impl Survivors {
             Entry::Record(record) if record.shown(self.now.wall_ms).is_none() => {
                 let end_ms = self.now.wall_ms + tombstone_age.as_secs() * 1_000;
                 let tombstone = Record::tombstone(record.key, record.version, end_ms);
-                // A later delta may prolong the value, and a flush mark has its effect however old it is.
+                // A later delta may prolong the value, and a flush tombstone has its effect however old it is.
                 if record.value.is_some() || record.key.flushed_database().is_some() {
                     self.apply(entry)?;
                 }
@@ -151,9 +151,9 @@ impl Survivors {
 
     /// Call this after the last log. It fails if the node would not start with these records.
     pub(super) fn judge_memory(&mut self) -> Result<(), RecoveryError> {
-        let has_marks = self.hard_states.has_marks();
+        let has_memberships = self.hard_states.has_memberships();
         let mut stores = self.stores.iter_mut();
-        stores.try_for_each(|it| replay_limit::end(it, self.memory_max, has_marks))
+        stores.try_for_each(|it| replay_limit::end(it, self.memory_max, has_memberships))
     }
 
     pub(crate) fn observe(&mut self, stamp: u64) {

@@ -9,7 +9,7 @@ use std::{fs, io};
 
 use files::exit::Exit;
 use proto::key::Key;
-use proto::mark::{HardState, Term};
+use proto::membership::{HardState, Term};
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::time::Now;

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::peer::NodeName;
 use redis_commands::bulks::{self, Bulks};
 

@@ -1,6 +1,6 @@
 //! A broker and the feed of one core, without a network between them.
 
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::message::{Action, Answer};
 use redis_commands::program::Outcome;
 

@@ -3,7 +3,7 @@
 //! Each format from 3 on has a [level](Levels) of its own. Only a ring with an authority follows those
 //! of formats 4 and 5, because a stranger could raise them in an open ring. Format 4 also needs
 //! `minority = refuse`. The later levels are always told first, so that a new host has ranks from the
-//! moment at which it keeps marks.
+//! moment at which it keeps memberships.
 //!
 //! After any call that takes `&mut self`, read [`Formats::capabilities`], and call
 //! [`Formats::poll_output`] until it returns `None`, before any other output of the core.
@@ -34,11 +34,11 @@ pub(crate) struct Formats {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Format {
-    /// Names of keys, marks, and databases.
+    /// Names of keys, memberships, and databases.
     #[default]
     Names = 3,
     Ranks = 4,
-    /// Deltas, sets, flush marks, and the databases from 16 on.
+    /// Deltas, sets, flush tombstones, and the databases from 16 on.
     Deltas = 5,
 }
 
@@ -204,8 +204,8 @@ impl Capabilities {
             }
             _ => {}
         }
-        let is_mark = request.key.flushed_database().is_some();
-        let needs_deltas = is_mark
+        let is_membership = request.key.flushed_database().is_some();
+        let needs_deltas = is_membership
             || request.key.database() >= DATABASES
             || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash && Payload::of(Kind::Hash, it.operand).needs_format_5());
         if !needs_deltas {
@@ -214,8 +214,8 @@ impl Capabilities {
         match (self.deltas, request.action) {
             (Support::Unknown, _) => Err(failure(FailureCode::NotMember)),
             (Support::Off, _) => Err(invalid(NEEDS_FORMAT_5.into())),
-            // A flush mark can only be deleted.
-            (_, Action::Put { .. } | Action::Change(_)) if is_mark && !request.is_call() => {
+            // A flush tombstone can only be deleted.
+            (_, Action::Put { .. } | Action::Change(_)) if is_membership && !request.is_call() => {
                 Err(invalid("this key is reserved for FLUSHDB".into()))
             }
             _ => Ok(()),

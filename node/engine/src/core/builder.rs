@@ -141,7 +141,7 @@ impl Builder {
         if self.staggers_frames {
             core.owner.replica.stagger_frames();
         }
-        core.owner.marking.distrusts = self.is_distrusted;
+        core.owner.memberships.distrusts = self.is_distrusted;
         if let Some(ring) = &mut core.ring {
             match self.founding_rule {
                 Some(rule) if stored.names == Level::Joining => drop(ring.set_founding_rule(rule)),

@@ -118,7 +118,7 @@ impl Core {
     /// until they are mirrored. Call this before any input, at each start until
     /// [`Core::has_distrusted`] is true.
     pub fn distrust_copies(&mut self) {
-        self.owner.marking.distrusts = true;
+        self.owner.memberships.distrusts = true;
     }
 
     /// Whether copies have ranks: the ring writes format 4.

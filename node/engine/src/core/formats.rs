@@ -26,7 +26,7 @@ impl Core {
         newest as u8
     }
 
-    /// Whether the ring writes format 5: deltas, sets, flush marks and the databases from 16 on.
+    /// Whether the ring writes format 5: deltas, sets, flush tombstones and the databases from 16 on.
     #[inline]
     #[must_use]
     pub const fn has_format_5(&self) -> bool {
@@ -39,10 +39,10 @@ impl Core {
     #[inline]
     #[must_use]
     pub fn protocol(&self) -> Protocol {
-        let has_marks = self.capabilities.names == Support::On;
+        let has_memberships = self.capabilities.names == Support::On;
         Protocol::of(
             self.formats.doubt_rules,
-            has_marks,
+            has_memberships,
             self.capabilities.has_ranks,
         )
     }

@@ -1,7 +1,7 @@
 //! Holds the slots of a founder back until each of them has a second host.
 //!
-//! A founder marks all slots with itself as their only host, and is then a majority alone. That is right for a
-//! lone host. But if other hosts have voted for it, users count on their disks. The marks cannot tell these cases
+//! A founder logs a membership for all slots, with itself as their only host, and is then a majority alone. That is right for a
+//! lone host. But if other hosts have voted for it, users count on their disks. The memberships cannot tell these cases
 //! apart, and a ring may also shrink to one host later. So the manifest has the state of this wait.
 
 use std::time::Duration;
@@ -20,7 +20,7 @@ use super::mail::Mail;
 #[derive(Debug, Default)]
 pub(super) struct Wait {
     state: Seconding,
-    /// When the core looks at its marks next, as long as it waits.
+    /// When the core looks at its memberships next, as long as it waits.
     check_at: Option<Duration>,
     /// On core 0: the number of cores that wait no longer.
     cores_done: u8,
@@ -111,7 +111,7 @@ impl Core {
                     .is_some_and(|it| it.group.len() == 1)
         };
         shard.is_serving()
-            && shard.has_marks()
+            && shard.has_memberships()
             && shard.hard_states_synced() >= self.replica().ticket()
             && !Slot::all().any(is_lone)
     }

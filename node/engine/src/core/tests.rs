@@ -7,7 +7,7 @@ use std::time::Duration;
 use proto::codec::{self, kind};
 use proto::frame::Frame;
 use proto::key::Key;
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::message::copies::{Ask, Reply};
 use proto::message::group::{GroupReply, Mandate};
 use proto::message::{Answer, FailureCode, LookupMode, Message, Notify, Request, RequestId, Role};

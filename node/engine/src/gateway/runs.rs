@@ -30,7 +30,7 @@ pub(crate) struct Runs {
     first: u64,
     unsent: u64,
     /// A bit for the low part of the line of each member. No two members have the same bit.
-    marks: Vec<u64>,
+    filter: Vec<u64>,
     pub(super) members: usize,
     pub(super) held_bytes: usize,
     /// The room for the long answers to all requests in progress. `None` is no limit.
@@ -83,7 +83,7 @@ impl Gateway {
         let number = self.run_for(place, slot, bytes, Some(cx))?;
         let (runs, is_write) = (&mut self.runs, request.is_write());
         let flags = if is_write { 0 } else { runs.flags_for(asker) };
-        runs.flip_mark(line);
+        runs.flip_bit(line);
         let run = &mut runs.runs[(number - runs.first) as usize];
         if let Some(id) = request.write_id() {
             let is_repeated = !self.sends_once && request.is_repeatable();
@@ -187,7 +187,7 @@ impl Gateway {
         let id = RequestId::of(self.core, TAG_MEMBER, core.into(), 0);
         run::begin(&mut frame, id);
         runs.held_bytes += frame.len();
-        runs.marks.resize(MARK_WORDS, 0);
+        runs.filter.resize(FILTER_WORDS, 0);
         runs.runs.push_back(Run {
             id: RequestId::of(self.core, TAG_MEMBER | DIRECT, 0, number as u32),
             host: host.name.clone(),
@@ -238,15 +238,16 @@ impl Runs {
     }
 
     /// Whether a line may have a member.
-    pub(super) fn is_marked(&self, line: Line) -> bool {
-        let (word, bit) = mark(line);
-        self.marks.get(word).is_some_and(|it| it & bit != 0)
+    pub(super) fn may_have(&self, line: Line) -> bool {
+        let (word, bit) = filter_bit(line);
+        self.filter.get(word).is_some_and(|it| it & bit != 0)
     }
 
-    /// The member that has the mark of a line.
-    pub(super) fn marking(&self, line: Line) -> Option<RequestId> {
-        let is_it = |it: &Option<Member>| it.is_some_and(|it| mark(it.line) == mark(line));
-        let mut runs = self.is_marked(line).then(|| self.runs.iter().rev())?;
+    /// The member that has the bit of a line.
+    pub(super) fn member_with_bit(&self, line: Line) -> Option<RequestId> {
+        let is_it =
+            |it: &Option<Member>| it.is_some_and(|it| filter_bit(it.line) == filter_bit(line));
+        let mut runs = self.may_have(line).then(|| self.runs.iter().rev())?;
         runs.find_map(|run| Some(run.id_of(run.requests.iter().rposition(is_it)?)))
     }
 
@@ -273,7 +274,7 @@ impl Runs {
         if run.members == 0 && (index as u64) < self.unsent - self.first {
             self.free(index);
         }
-        self.flip_mark(member.expect("the member was found").line);
+        self.flip_bit(member.expect("the member was found").line);
     }
 
     /// The run whose number has these lowest bits.
@@ -302,9 +303,9 @@ impl Runs {
         u16::from(self.string_readers.contains(asker)) * batch::TYPE_SUFFICES
     }
 
-    fn flip_mark(&mut self, line: Line) {
-        let (word, bit) = mark(line);
-        self.marks[word] ^= bit;
+    fn flip_bit(&mut self, line: Line) {
+        let (word, bit) = filter_bit(line);
+        self.filter[word] ^= bit;
     }
 }
 
@@ -330,13 +331,13 @@ impl Run {
     }
 }
 
-const fn mark(line: Line) -> (usize, u64) {
-    ((line.0 >> 6) as usize % MARK_WORDS, 1 << (line.0 % 64))
+const fn filter_bit(line: Line) -> (usize, u64) {
+    ((line.0 >> 6) as usize % FILTER_WORDS, 1 << (line.0 % 64))
 }
 
-/// With so many marks, about one in a hundred requests meets that of another line at the default of
-/// `requests_max`. The marks still fit into the fastest cache.
-const MARK_WORDS: usize = 1024;
+/// With so many bits, about one in a hundred requests meets that of another line at the default of
+/// `requests_max`. The filter still fits into the fastest cache.
+const FILTER_WORDS: usize = 1024;
 
 /// The most buffers that are kept for later runs, and the largest of them.
 const SPARE_MAX: usize = 32;

@@ -32,7 +32,8 @@ use super::settling::Change;
 impl Owner {
     /// Takes over a new routing view. The copies follow when it has settled.
     pub fn handle_view(&mut self, view: &SharedView, now: Now) {
-        self.marking.begin(&mut self.replica, &mut self.shard, now);
+        self.memberships
+            .begin(&mut self.replica, &mut self.shard, now);
         let followed = self.replica.places().view();
 
         let is_joining = !followed.is_serving() && view.is_serving() && !view.hops.is_empty();
@@ -102,7 +103,7 @@ impl Owner {
     /// Gives an idle disk a write and a sync, which show whether it hangs.
     pub(crate) fn probe_disk(&mut self, now: Now) {
         if self.disk_watch.needs_probe(now.mono) {
-            self.marking.hasten_heartbeat(now.mono);
+            self.memberships.hasten_heartbeat(now.mono);
         }
     }
 
@@ -160,7 +161,8 @@ impl Owner {
         request: Request,
         now: Now,
     ) {
-        self.marking.begin(&mut self.replica, &mut self.shard, now);
+        self.memberships
+            .begin(&mut self.replica, &mut self.shard, now);
         if let Some(at_ms) = request.at_ms() {
             self.peer_clocks.note(from, at_ms, now);
         }
@@ -202,7 +204,8 @@ impl Owner {
         records: &[Appended<'_>],
         now: Now,
     ) {
-        self.marking.begin(&mut self.replica, &mut self.shard, now);
+        self.memberships
+            .begin(&mut self.replica, &mut self.shard, now);
         let mut probes = std::mem::take(&mut self.probes);
         probes.clear();
         probes.extend(records.iter().map(|it| {
@@ -244,8 +247,8 @@ impl Owner {
         self.replica.handle_probes(to, probes, &self.shard)
     }
 
-    /// The hosts in the marks that name this one.
-    pub(crate) fn marked_hosts(&self) -> Vec<NodeName> {
+    /// The hosts in the memberships that name this one.
+    pub(crate) fn group_hosts(&self) -> Vec<NodeName> {
         let hard_states = Slot::all()
             .map(|slot| self.shard.hard_state(slot))
             .filter(|it| it.is_member());
@@ -253,7 +256,7 @@ impl Owner {
         hosts.extend(
             hard_states
                 .flat_map(|it| &it.mark)
-                .flat_map(|mark| mark.group.iter()),
+                .flat_map(|membership| membership.group.iter()),
         );
         hosts.into_iter().cloned().collect()
     }
@@ -261,14 +264,14 @@ impl Owner {
     /// The ring has this level, or had it once.
     pub(crate) fn handle_level(&mut self, level: Level, now: Now) {
         self.may_evict = level.writes_format_3();
-        self.marking
+        self.memberships
             .handle_level(level, &mut self.replica, &mut self.shard, now);
         self.update_is_alone();
     }
 
     /// All hosts of the ring know ranks, or no longer.
     pub(crate) fn handle_ranks(&mut self, knows_ranks: bool, now: Now) {
-        self.marking
+        self.memberships
             .handle_ranks(knows_ranks, &mut self.replica, &mut self.shard, now);
         self.update_is_alone();
     }
@@ -366,7 +369,7 @@ impl Owner {
 
     #[inline]
     fn log_state(&self) -> (Lsn, u64, [bool; 2]) {
-        let is_stuck = self.replica.protocol().logs_marks() && self.shard.is_stuck();
+        let is_stuck = self.replica.protocol().logs_memberships() && self.shard.is_stuck();
         (
             self.shard.committed(),
             self.shard.hard_states_synced(),

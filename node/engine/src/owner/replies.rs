@@ -151,7 +151,7 @@ impl Replies {
         waiter.stamp = stamp;
     }
 
-    /// Marks a read that has to be repeated. It stays in its line, so that no later read overtakes it meanwhile.
+    /// Notes that a read has to be repeated. It stays in its line, so that no later read overtakes it meanwhile.
     pub(super) fn void(&mut self, place: usize) {
         self.waiters[place].is_void = true;
         self.changed.push(place);

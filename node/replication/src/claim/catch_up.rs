@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::message::ReplyTo;
 use proto::message::group::Progress;
 use proto::peer::NodeName;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::mark::Mark;
+use proto::membership::Membership;
 use proto::message::group::Holding;
 use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
@@ -15,8 +15,8 @@ use crate::rules::ranked::{self, Choice};
 pub(crate) struct Evidence {
     /// The hosts that were asked, in the order of their names.
     witnesses: Vec<Witness>,
-    /// The newest mark in any answer, also in one that was removed.
-    newest: Option<Mark>,
+    /// The newest membership in any answer, also in one that was removed.
+    newest: Option<Membership>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -99,8 +99,8 @@ impl Evidence {
 
     /// Whether a host's copy does not stem from the founding that the group goes back to.
     pub(crate) fn is_foreign(&self, host: &NodeName) -> bool {
-        let mark = self.answer(host).and_then(|it| it.standing.mark.as_ref());
-        mark.is_some_and(|it| Some(it.origin) != self.origin())
+        let membership = self.answer(host).and_then(|it| it.standing.mark.as_ref());
+        membership.is_some_and(|it| Some(it.origin) != self.origin())
             || self
                 .rank(host)
                 .is_some_and(|it| it.state == RankState::Foreign)
@@ -113,7 +113,7 @@ impl Evidence {
     ) -> Option<Choice<&'a NodeName>> {
         let answers = self.answers().filter(|(host, it)| counts(host, it));
         let ranks = answers.map(|(host, holding)| {
-            let rank = self.rank(host).filter(|_| self.is_marked(holding));
+            let rank = self.rank(host).filter(|_| self.has_membership(holding));
             (host, rank.unwrap_or_default())
         });
         self.has_ranks()
@@ -149,7 +149,7 @@ impl Evidence {
         let live = self.answers().map(|(_, it)| it).filter(|it| it.is_live);
         let others = live
             .flat_map(|it| &it.standing.mark)
-            .flat_map(|mark| mark.group.iter());
+            .flat_map(|membership| membership.group.iter());
         let named = self.group().chain(others);
         named
             .filter(|host| !self.has_asked(host))
@@ -157,17 +157,19 @@ impl Evidence {
             .collect()
     }
 
-    pub(crate) const fn newest(&self) -> Option<&Mark> {
+    pub(crate) const fn newest(&self) -> Option<&Membership> {
         self.newest.as_ref()
     }
 
     pub(crate) fn origin(&self) -> Option<u64> {
-        self.newest.as_ref().map(|mark| mark.origin)
+        self.newest.as_ref().map(|membership| membership.origin)
     }
 
-    /// The group of the newest mark.
+    /// The group of the newest membership.
     pub(crate) fn group(&self) -> impl Iterator<Item = &NodeName> {
-        self.newest.iter().flat_map(|mark| mark.group.iter())
+        self.newest
+            .iter()
+            .flat_map(|membership| membership.group.iter())
     }
 
     pub(crate) fn is_in_group(&self, host: &NodeName) -> bool {
@@ -176,7 +178,7 @@ impl Evidence {
 
     /// Whether a host of the group has answered with a copy that was complete once.
     pub(crate) fn is_keeper(&self, host: &NodeName) -> bool {
-        self.answer(host).is_some_and(|it| self.is_marked(it)) && self.is_in_group(host)
+        self.answer(host).is_some_and(|it| self.has_membership(it)) && self.is_in_group(host)
     }
 
     /// Whether the whole group has answered, and a live host among them.
@@ -193,8 +195,12 @@ impl Evidence {
         keepers > 0 && keepers * 2 >= self.group().count()
     }
 
-    fn is_marked(&self, holding: &Holding) -> bool {
-        let origin = holding.standing.mark.as_ref().map(|mark| mark.origin);
+    fn has_membership(&self, holding: &Holding) -> bool {
+        let origin = holding
+            .standing
+            .mark
+            .as_ref()
+            .map(|membership| membership.origin);
         origin.is_some() && origin == self.origin() && !holding.standing.is_void
     }
 
@@ -210,8 +216,8 @@ impl Evidence {
             .answers()
             .filter(|(host, it)| it.standing.is_stale && !self.is_skipped(host));
         let unwanted = stale.filter(|(host, holding)| {
-            let mut marks = holding.standing.mark.iter();
-            let is_related = marks.all(|mark| Some(mark.origin) == self.origin());
+            let mut memberships = holding.standing.mark.iter();
+            let is_related = memberships.all(|membership| Some(membership.origin) == self.origin());
             let without = self.judge(criteria, |_, it| !it.standing.is_stale);
             match self.verdict(criteria) {
                 Verdict::InDoubt => true,
@@ -230,8 +236,8 @@ impl Evidence {
             votes.hosts += 1;
             if let Some(holding) = self.answer(host).filter(|it| counts(host, it)) {
                 votes.answered += 1;
-                votes.marked += usize::from(self.is_marked(holding));
-                votes.has_live |= holding.is_live && self.is_marked(holding);
+                votes.with_membership += usize::from(self.has_membership(holding));
+                votes.has_live |= holding.is_live && self.has_membership(holding);
             }
         }
         criteria.verdict(votes, self.choose(None, counts) != Some(Choice::Wait))

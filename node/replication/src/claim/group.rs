@@ -1,11 +1,11 @@
-//! The group of a known slot, as its owner keeps it. The owner sends out the first mark, adds hosts
+//! The group of a known slot, as its owner keeps it. The owner sends out the first membership, adds hosts
 //! that are in sync, and removes those that are away or replaced. One change ends before the next
 //! one begins.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::mark::{GROUP_HOSTS_MAX, Mark, Term};
+use proto::membership::{GROUP_HOSTS_MAX, Membership, Term};
 use proto::message::group::CopyState;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
@@ -21,14 +21,14 @@ use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Group {
-    pub(crate) mark: Mark,
-    /// The ticket of the mark, until this host's disk has it. No other host gets it before.
+    pub(crate) membership: Membership,
+    /// The ticket of the membership, until this host's disk has it. No other host gets it before.
     ticket: Option<u64>,
-    /// The hosts of the mark before, while a change is in progress.
+    /// The hosts of the membership before, while a change is in progress.
     former: Option<Arc<[NodeName]>>,
-    /// Whether the first mark is out, so that clients may be answered.
+    /// Whether the first membership is out, so that clients may be answered.
     pub(crate) is_open: bool,
-    /// The hosts that get the marks, and those that are being removed.
+    /// The hosts that get the memberships, and those that are being removed.
     members: Vec<Member>,
     /// The latest term in which a host may have served before. No decision of replication depends on it.
     pub(crate) previous_term: Unhashed<Option<Term>>,
@@ -38,7 +38,7 @@ pub(crate) struct Group {
 struct Member {
     host: NodeName,
     copy: CopyState,
-    /// The step and the state in the last mark that was sent, and in the last one confirmed.
+    /// The step and the state in the last membership that was sent, and in the last one confirmed.
     sent: Option<(u32, CopyState)>,
     confirmed: Option<(u32, CopyState)>,
     /// When it was last asked.
@@ -54,19 +54,19 @@ enum Tenure {
     /// It was sent `Dismiss`.
     Dismissing,
     Dismissed,
-    /// It could not be dismissed, and gets no marks.
+    /// It could not be dismissed, and gets no memberships.
     Unreachable,
 }
 
 impl Group {
-    /// Logs a mark that no other host has to confirm, because there was none before.
+    /// Logs a membership that no other host has to confirm, because there was none before.
     pub(crate) fn found(term: Term, origin: u64, cx: &mut Context<'_>) -> Self {
         let mut group = Self::new(term, origin, vec![cx.host.name().clone()], cx);
         group.is_open = true;
         group
     }
 
-    /// Logs the first mark of a claim.
+    /// Logs the first membership of a claim.
     pub(crate) fn succeed(
         term: Term,
         evidence: &Evidence,
@@ -92,12 +92,12 @@ impl Group {
                 .any(|(host, it)| it.standing.is_stale && evidence.is_keeper(host));
         let origin = evidence.origin().filter(|_| !is_lost && !is_guess);
         let mut group = Self::new(term, origin.unwrap_or(term.tie ^ term.counter), hosts, cx);
-        // An owner serves only once enough hosts have its mark, and the claim of a known slot has met one.
+        // An owner serves only once enough hosts have its membership, and the claim of a known slot has met one.
         let newest = evidence.newest().filter(|_| verdict == Verdict::Known);
         group.previous_term.0 = newest.map(|it| it.term);
         for (host, holding) in evidence.answers() {
             let hard_state = &holding.standing;
-            let is_named = hard_state.mark.is_some() && group.mark.names(host);
+            let is_named = hard_state.mark.is_some() && group.membership.names(host);
             if *host != me && (is_named || hard_state.is_member()) {
                 group.member(host).copy = match evidence.is_skipped(host) {
                     true => CopyState::Unseen,
@@ -106,7 +106,7 @@ impl Group {
             }
         }
         for host in evidence.missing() {
-            if group.mark.names(host) && !cx.protocol().changes_need_majority() {
+            if group.membership.names(host) && !cx.protocol().changes_need_majority() {
                 group.member(host).tenure = Tenure::Unreachable;
             }
         }
@@ -116,15 +116,15 @@ impl Group {
     fn new(term: Term, origin: u64, mut hosts: Vec<NodeName>, cx: &mut Context<'_>) -> Self {
         hosts.sort();
         hosts.dedup();
-        let mut mark = Mark {
+        let mut membership = Membership {
             term,
             step: 0,
             origin,
             group: hosts.into(),
         };
-        cx.log_mark(&mut mark, true);
+        cx.log_membership(&mut membership, true);
         Self {
-            mark,
+            membership,
             ticket: Some(cx.host.ticket),
             former: None,
             is_open: false,
@@ -137,12 +137,12 @@ impl Group {
         self.ticket
     }
 
-    /// Whether the group has all `replicas`, and every host has confirmed the mark.
+    /// Whether the group has all `replicas`, and every host has confirmed the membership.
     pub(crate) fn is_settled(&self, replicas: &[NodeName]) -> bool {
         let is_idle = self.is_open && self.ticket.is_none() && self.former.is_none();
         let has_all = replicas
             .iter()
-            .all(|host| self.mark.names(host) && self.counts(host));
+            .all(|host| self.membership.names(host) && self.counts(host));
         is_idle && has_all && !self.members.iter().any(Member::is_awaited)
     }
 
@@ -176,7 +176,7 @@ impl Group {
             .all(|group| is_majority(group, |host| host == me || has(host)))
     }
 
-    /// Whether a host has confirmed a mark of this term with all records, and has got all writes
+    /// Whether a host has confirmed a membership of this term with all records, and has got all writes
     /// since.
     pub(crate) fn counts(&self, host: &NodeName) -> bool {
         let confirmed = self.find(host).and_then(|it| it.confirmed);
@@ -195,7 +195,7 @@ impl Group {
         awaited.map(|it| (&it.host, it.since))
     }
 
-    pub(crate) fn handle_marked(&mut self, host: &NodeName, step: u32, copy: CopyState) {
+    pub(crate) fn handle_membership_logged(&mut self, host: &NodeName, step: u32, copy: CopyState) {
         if let Some(member) = self.find_mut(host)
             && let Some(sent) = member.sent.filter(|sent| sent.0 == step)
         {
@@ -209,7 +209,7 @@ impl Group {
         }
     }
 
-    /// A host has shown a mark that names it, so it gets the present mark.
+    /// A host has shown a membership that names it, so it gets the present membership.
     pub(crate) fn inform(&mut self, host: &NodeName, is_gone: bool) {
         let member = self.member(host);
         member.tenure = match member.tenure {
@@ -233,7 +233,7 @@ impl Group {
         others.for_each(Member::distrust);
     }
 
-    /// A host is out of reach. Returns false if the first mark has not reached it, so that the slot
+    /// A host is out of reach. Returns false if the first membership has not reached it, so that the slot
     /// has to be claimed again.
     #[must_use]
     pub(crate) fn lose(&mut self, host: &NodeName) -> bool {
@@ -242,15 +242,15 @@ impl Group {
             return true;
         };
         if matches!(member.tenure, Tenure::Stays | Tenure::Leaves) {
-            let is_marked = is_open || member.confirmed.is_some();
+            let has_membership = is_open || member.confirmed.is_some();
             self.members.retain(|it| it.host != *host);
-            return is_marked;
+            return has_membership;
         }
         (member.tenure, member.sent, member.confirmed) = (Tenure::Unreachable, None, None);
         true
     }
 
-    /// Sends the marks that are due, and begins the next change. `clock` goes with each mark, and so
+    /// Sends the memberships that are due, and begins the next change. `clock` goes with each membership, and so
     /// does the `position` of a slot with ranks.
     /// Hosts that `is_wanted` accepts stay although they are not replicas.
     pub(crate) fn advance(
@@ -267,7 +267,7 @@ impl Group {
             // A host whose log is stuck may serve, but no group may come to depend on it.
             if self
                 .ticket
-                .is_some_and(|ticket| self.mark.step > 0 || !cx.is_logged(ticket))
+                .is_some_and(|ticket| self.membership.step > 0 || !cx.is_logged(ticket))
             {
                 return;
             }
@@ -281,7 +281,7 @@ impl Group {
                     }
                 }
             }
-            self.send_marks(clock, position, cx);
+            self.send_memberships(clock, position, cx);
             self.is_open |=
                 planted::is(Bug::ServesBeforeMark) || planted::takes(Shortcut::ServesBeforeSync);
             if !self.is_confirmed(cx.host) {
@@ -291,9 +291,10 @@ impl Group {
             if self.ticket.is_some() {
                 return;
             }
-            let mark = &self.mark;
-            self.members
-                .retain(|it| mark.names(&it.host) || needs_majority && replicas.contains(&it.host));
+            let membership = &self.membership;
+            self.members.retain(|it| {
+                membership.names(&it.host) || needs_majority && replicas.contains(&it.host)
+            });
             let hosts = match needs_majority {
                 true => self.change_one(&replicas, cx),
                 false => self
@@ -305,18 +306,18 @@ impl Group {
         }
     }
 
-    fn send_marks(&mut self, clock: u64, position: Option<u64>, cx: &mut Context<'_>) {
+    fn send_memberships(&mut self, clock: u64, position: Option<u64>, cx: &mut Context<'_>) {
         for member in &mut self.members {
-            let wanted = Some((self.mark.step, member.copy));
+            let wanted = Some((self.membership.step, member.copy));
             if member.sent < wanted
                 && !matches!(member.tenure, Tenure::Unreachable | Tenure::Dismissing)
             {
-                let expected =
-                    position.map(|it| Rank::expected(self.mark.term, it, member.is_relied_on()));
+                let expected = position
+                    .map(|it| Rank::expected(self.membership.term, it, member.is_relied_on()));
                 (member.sent, member.since) = (wanted, cx.now.mono);
-                let (mark, copy) = (self.mark.clone(), member.copy);
-                let request = Request::Mark {
-                    mark,
+                let (membership, copy) = (self.membership.clone(), member.copy);
+                let request = Request::Membership {
+                    membership,
                     clock,
                     copy,
                     expected,
@@ -343,10 +344,10 @@ impl Group {
             "one change at a time"
         );
         assert!(hosts.contains(cx.host.name()), "the owner keeps the slot");
-        self.former = Some(std::mem::replace(&mut self.mark.group, hosts.into()));
-        self.mark.step += 1;
+        self.former = Some(std::mem::replace(&mut self.membership.group, hosts.into()));
+        self.membership.step += 1;
         cx.host.work.0.group_changes += 1;
-        cx.log_mark(&mut self.mark, true);
+        cx.log_membership(&mut self.membership, true);
         self.ticket = Some(cx.host.ticket);
     }
 
@@ -359,14 +360,14 @@ impl Group {
     ) -> Option<Vec<NodeName>> {
         let host = &*cx.host;
         let is_new = |it: &&NodeName| {
-            !self.mark.names(it) && repair.is_in_sync(it) && !host.reach.is_away(cx.slot, it)
+            !self.membership.names(it) && repair.is_in_sync(it) && !host.reach.is_away(cx.slot, it)
         };
         let new = replicas
             .iter()
             .filter(is_new)
-            .take(GROUP_HOSTS_MAX - self.mark.group.len());
+            .take(GROUP_HOSTS_MAX - self.membership.group.len());
         new.clone().next()?;
-        Some(self.mark.group.iter().chain(new).cloned().collect())
+        Some(self.membership.group.iter().chain(new).cloned().collect())
     }
 
     /// Dismisses the hosts that have to go. Returns the group without those that know it or cannot
@@ -377,7 +378,7 @@ impl Group {
         is_wanted: impl Fn(&NodeName) -> bool,
         cx: &mut Context<'_>,
     ) -> Option<Vec<NodeName>> {
-        let (hosts, term) = (Arc::clone(&self.mark.group), self.mark.term);
+        let (hosts, term) = (Arc::clone(&self.membership.group), self.membership.term);
         let is_complete = replicas.len() + 1 >= cx.host.placement.copies
             && replicas.iter().all(|it| self.counts(it));
         for host in hosts.iter() {
@@ -407,7 +408,7 @@ impl Group {
     /// The group with one host more or less, so that its majorities overlap with the present ones.
     fn change_one(&self, replicas: &[NodeName], cx: &Context<'_>) -> Option<Vec<NodeName>> {
         let host = &*cx.host;
-        let (me, hosts) = (host.name(), &self.mark.group);
+        let (me, hosts) = (host.name(), &self.membership.group);
         if planted::is(Bug::ChangeUnconfirmed)
             && hosts.iter().any(|it| host.reach.is_away(cx.slot, it))
         {
@@ -438,7 +439,7 @@ impl Group {
     }
 
     pub(crate) fn groups(&self) -> impl Iterator<Item = &[NodeName]> {
-        [&*self.mark.group]
+        [&*self.membership.group]
             .into_iter()
             .chain(self.former.as_deref())
     }

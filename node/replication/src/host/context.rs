@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::mark::{GROUP_HOSTS_MAX, HardState, Mark, Term};
+use proto::membership::{GROUP_HOSTS_MAX, HardState, Membership, Term};
 use proto::message::ReplyTo;
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
@@ -101,7 +101,7 @@ impl Context<'_> {
 
     pub(crate) fn hard_state(&self) -> &HardState {
         let hard_state = self.copies.standing(self.slot);
-        if self.protocol().logs_marks() {
+        if self.protocol().logs_memberships() {
             hard_state
         } else {
             &HardState::BLANK
@@ -112,7 +112,7 @@ impl Context<'_> {
     pub(crate) fn log(&mut self, change: impl FnOnce(&mut HardState)) {
         let mut hard_state = self.hard_state().clone();
         change(&mut hard_state);
-        if self.protocol().logs_marks() && hard_state != *self.hard_state() {
+        if self.protocol().logs_memberships() && hard_state != *self.hard_state() {
             assert!(hard_state.term >= self.hard_state().term, "terms ascend");
             self.contest(hard_state.term);
             self.host.ticket = self.copies.set_standing(self.slot, hard_state);
@@ -138,13 +138,13 @@ impl Context<'_> {
         }
     }
 
-    /// Logs a mark. `is_complete` says that this host has all records.
-    pub(crate) fn log_mark(&mut self, mark: &mut Mark, is_complete: bool) {
-        mark.group = intern(&mut self.host.groups.0, &mark.group);
+    /// Logs a membership. `is_complete` says that this host has all records.
+    pub(crate) fn log_membership(&mut self, membership: &mut Membership, is_complete: bool) {
+        membership.group = intern(&mut self.host.groups.0, &membership.group);
         let name = self.host.name().clone();
         self.log(|hard_state| {
-            hard_state.term = hard_state.term.max(mark.term);
-            (hard_state.mark, hard_state.name) = (Some(mark.clone()), Some(name));
+            hard_state.term = hard_state.term.max(membership.term);
+            (hard_state.mark, hard_state.name) = (Some(membership.clone()), Some(name));
             hard_state.is_void &= !is_complete;
             hard_state.is_stale &= !is_complete;
         });
@@ -179,23 +179,23 @@ impl Context<'_> {
     /// Whether a hard state is on the disk. A host whose log is stuck must still hand over its records.
     pub(crate) fn is_logged(&self, ticket: u64) -> bool {
         ticket <= self.copies.standings_synced()
-            || self.protocol().trusts_unlogged_marks() && self.copies.is_stuck()
+            || self.protocol().trusts_unlogged_memberships() && self.copies.is_stuck()
     }
 
-    /// Adds the host whose copy replaces this one to the group of this host's mark. That host's own mark
-    /// may never reach its disk, and a newest mark whose hosts have no copy leaves the slot in doubt.
+    /// Adds the host whose copy replaces this one to the group of this host's membership. That host's own membership
+    /// may never reach its disk, and a newest membership whose hosts have no copy leaves the slot in doubt.
     pub(crate) fn point_to(&mut self, owner: &NodeName) {
         let hard_state = self.hard_state();
         let is_needed = hard_state.is_member() && !self.protocol().changes_need_majority();
-        let mark = hard_state
+        let membership = hard_state
             .mark
             .clone()
             .filter(|it| is_needed && !it.names(owner) && it.group.len() < GROUP_HOSTS_MAX);
-        if let Some(mut mark) = mark {
-            let mut hosts = Vec::from_iter(mark.group.iter().chain([owner]).cloned());
+        if let Some(mut membership) = membership {
+            let mut hosts = Vec::from_iter(membership.group.iter().chain([owner]).cloned());
             hosts.sort();
-            mark.group = hosts.into();
-            self.log_mark(&mut mark, false);
+            membership.group = hosts.into();
+            self.log_membership(&mut membership, false);
         }
     }
 
@@ -222,7 +222,7 @@ impl Context<'_> {
         is_done
     }
 
-    /// A large slot loses records without an entry in the log, so its void mark has to be logged first.
+    /// A large slot loses records without an entry in the log, so its void membership has to be logged first.
     pub(crate) fn may_drop(&self) -> bool {
         self.is_logged(self.host.ticket) || self.copies.is_small(self.slot)
     }

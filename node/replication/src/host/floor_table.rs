@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::slot::{Slot, SlotSet};
 use storage::store::Eviction;
 

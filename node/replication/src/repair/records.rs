@@ -161,9 +161,9 @@ mod tests {
         );
         let (slot, version) = (key(0).slot(), |stamp| Version { stamp, source: 1 });
         let old = (0..50_000).map(|it| Record::new(key(it), version(1), 0, b"v"));
-        let mark = Record::tombstone(Key::flush_mark(slot, 0), version(2), 60_000);
+        let tombstone = Record::tombstone(Key::flush_tombstone(slot, 0), version(2), 60_000);
         let new = (0..50).map(|it| Record::new(key(it * 1_000), version(3), 0, b"v"));
-        for record in old.chain([mark]).chain(new) {
+        for record in old.chain([tombstone]).chain(new) {
             shard.apply(&record, None, now).unwrap();
         }
         let (mut after, mut pages, mut found) = (None, 0, 0);

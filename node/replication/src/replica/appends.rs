@@ -239,7 +239,7 @@ fn apply(
     let (mut first, stamp) = (unstreamed(&streamed), streamed.entry.version.stamp);
     copies.observe(stamp.max(mandate.map_or(0, |it| it.clock)));
     if others.is_empty() {
-        // A ring without marks may have hosts that know no names.
+        // A ring without memberships may have hosts that know no names.
         first.name = mandate.and(first.name);
         copies.apply_probed(&first, probe, slot, now).ok()?;
     } else {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use proto::chord::{OwnMember, RoutingView};
 use proto::key::Key;
-use proto::mark::{HardState, Mark, Term};
+use proto::membership::{HardState, Membership, Term};
 use proto::message::RequestId;
 use proto::message::copies::{Ask, Reply};
 use proto::message::group::Mandate;
@@ -321,14 +321,14 @@ fn a_refusal_does_not_outlast_the_next_claim() {
     assert!(!node.replica.host.reach.is_away(slot, &other));
 }
 
-/// Regression: the sender's log had failed, so it restarted with an older mark. The newest mark
+/// Regression: the sender's log had failed, so it restarted with an older membership. The newest membership
 /// named only a host without a copy, and the slot stayed in doubt although all hosts were back.
 #[test]
 fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
     let mut node = TestHost::new();
-    node.replica.host.rules.set_marks(Some(1));
+    node.replica.host.rules.set_memberships(Some(1));
     let (me, term) = (node.me.name().clone(), |counter| Term { counter, tie: 1 });
-    let mark = Mark {
+    let membership = Membership {
         term: term(4),
         step: 1,
         origin: 7,
@@ -336,7 +336,7 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
     };
     let stale = HardState {
         term: term(4),
-        mark: Some(mark),
+        mark: Some(membership),
         name: Some(me),
         is_stale: true,
         ..HardState::BLANK
@@ -379,7 +379,7 @@ fn a_slot_whose_claim_was_refused_passes_requests_on_during_a_merge() {
             node.now,
         );
         assert_eq!(node.replica.server(node.slot, Some(&other)), None);
-        node.replica.host.rules.set_marks(Some(1));
+        node.replica.host.rules.set_memberships(Some(1));
         if is_healed {
             // The host is alone and serves another slot. This one has not taken a step since.
             let alone = node.view(Vec::new());

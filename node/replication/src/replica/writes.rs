@@ -15,7 +15,7 @@ use crate::copies::Copies;
 use crate::message::{Authority, Request};
 use crate::rounds::voters::Link;
 use crate::slot::Loss;
-use crate::stream::queue::Mark;
+use crate::stream::queue::Delivery;
 use crate::stream::route::Peers;
 
 impl Replica {
@@ -273,11 +273,11 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
-        self.slots.mark(
+        self.slots.set_delivery(
             slot,
             self.host.outbox.senders.id(host),
             number,
-            Mark::Missed,
+            Delivery::Missed,
         );
         if number > self.slots.get_mut(slot).gate.closed_at.0
             && !self.host.reach.is_refusing(slot, host)

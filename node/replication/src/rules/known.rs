@@ -18,13 +18,13 @@ pub(crate) enum Verdict {
     InDoubt,
 }
 
-/// The answers from the group of the newest mark.
+/// The answers from the group of the newest membership.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Votes {
     pub(crate) hosts: usize,
     pub(crate) answered: usize,
-    /// The hosts that have answered with a mark, and whether one of them is live.
-    pub(crate) marked: usize,
+    /// The hosts that have answered with a membership, and whether one of them is live.
+    pub(crate) with_membership: usize,
     pub(crate) has_live: bool,
 }
 
@@ -40,13 +40,17 @@ pub(crate) struct Criteria {
 impl Criteria {
     /// `has_choice` is false if the copies have ranks, and these allow no choice yet.
     pub(crate) fn verdict(&self, votes: Votes, has_choice: bool) -> Verdict {
-        let (rules, hosts, marked) = (self.rules.doubt, votes.hosts, votes.marked);
+        let (rules, hosts, with_membership) =
+            (self.rules.doubt, votes.hosts, votes.with_membership);
         let is_over = |time: Option<Duration>, waited| time.is_some_and(|time| time <= waited);
         let (is_enough, is_half) = match rules.needs_majority {
-            true => (marked * 2 > hosts, false),
-            false => (votes.has_live, marked > 0 && marked * 2 >= hosts),
+            true => (with_membership * 2 > hosts, false),
+            false => (
+                votes.has_live,
+                with_membership > 0 && with_membership * 2 >= hosts,
+            ),
         };
-        let is_known = is_enough || votes.answered == hosts && marked > 0;
+        let is_known = is_enough || votes.answered == hosts && with_membership > 0;
         if is_known && has_choice || is_half && planted::is(Bug::HalfAtOnce) {
             Verdict::Known
         } else if is_half

@@ -5,7 +5,7 @@
 mod tests;
 
 use proto::key::Key;
-use proto::mark::{HardState, Term};
+use proto::membership::{HardState, Term};
 use proto::message::copies::Entry;
 use proto::message::group::CopyState;
 use proto::planted::{self, Shortcut};
@@ -46,7 +46,7 @@ pub fn rank_of(
     let (term, state) = match (logged, &hard_state.mark) {
         _ if hard_state.is_void => return Rank::default(),
         (Some(rank), _) => return rank,
-        (None, Some(mark)) => (mark.term, RankState::Unranked),
+        (None, Some(membership)) => (membership.term, RankState::Unranked),
         (None, None) if has_records() => (Term::default(), RankState::Foreign),
         (None, None) => (Term::default(), RankState::Lost),
     };
@@ -215,7 +215,7 @@ pub(crate) fn is_set_aside(own: &Record<'_>, replacement: &Record<'_>, wall_ms: 
     own.value.is_some() && !is_expired(own.expiry_ms, wall_ms) && own.version > replacement.version
 }
 
-// Rule 5: the mark that declares a copy in sync gives it the owner's rank and makes it whole, provided
+// Rule 5: the membership that declares a copy in sync gives it the owner's rank and makes it whole, provided
 // that the stream has had no gap since the comparison began.
 
 impl Tip {
@@ -229,7 +229,7 @@ impl Tip {
         self.run = None;
     }
 
-    /// Whether the copy lacks a write that a mark with this rank and this state counts on.
+    /// Whether the copy lacks a write that a membership with this rank and this state counts on.
     pub(crate) fn has_gap(&self, expected: Rank, copy: CopyState) -> bool {
         !self.is_at(expected)
             && (expected.is_whole() || copy == CopyState::InSync && !self.has_followed(expected))

@@ -1,4 +1,4 @@
-//! The part of a host that keeps a copy of a slot for another one: it stores the records and marks
+//! The part of a host that keeps a copy of a slot for another one: it stores the records and memberships
 //! of the host that it follows, asks whether its copy is still needed, and hands it over when it
 //! leaves the ring.
 
@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use proto::id::Id;
-use proto::mark::{Mark, Term};
+use proto::membership::{Membership, Term};
 use proto::message::ReplyTo;
 use proto::message::copies::Copied;
 use proto::message::group::{CopyState, Holding};
@@ -90,7 +90,7 @@ pub(crate) enum Answer {
     Stored {
         write: Option<u64>,
     },
-    Marked(Term, u32, CopyState),
+    MembershipLogged(Term, u32, CopyState),
 }
 
 /// The sender of a request, and where the answer goes.
@@ -247,23 +247,23 @@ impl Follower {
         is_stored
     }
 
-    /// Logs a mark. A host gets its first one only when it has all records.
-    pub(crate) fn take_mark(
+    /// Logs a membership. A host gets its first one only when it has all records.
+    pub(crate) fn take_membership(
         &mut self,
         requester: Requester<'_>,
-        mut mark: Mark,
+        mut membership: Membership,
         mut copy: CopyState,
         expected: Option<Rank>,
         cx: &mut Context<'_>,
     ) {
         let has_gap = expected.is_some_and(|it| cx.tip.has_gap(it, copy));
-        let has_shown = self.shown_in == Some(mark.term) && !has_gap;
+        let has_shown = self.shown_in == Some(membership.term) && !has_gap;
         if expected.is_some() {
-            // The term of the next mark says nothing about the records.
+            // The term of the next membership says nothing about the records.
             cx.log_rank(cx.rank());
         }
         if planted::takes(Shortcut::RankByMark) && cx.rank().is_some_and(|it| it.is_whole()) {
-            cx.log_rank(Some(Rank::whole(mark.term, 0)));
+            cx.log_rank(Some(Rank::whole(membership.term, 0)));
         }
         if copy == CopyState::InSync && !has_shown {
             // The owner means the copy before a restart, a pause or a refusal.
@@ -276,13 +276,13 @@ impl Follower {
             .hard_state()
             .mark
             .as_ref()
-            .map_or(is_in_sync, |own| *own <= mark)
+            .map_or(is_in_sync, |own| *own <= membership)
         {
-            cx.log_mark(&mut mark, is_in_sync);
+            cx.log_membership(&mut membership, is_in_sync);
             if copy == CopyState::Merged && has_shown && cx.hard_state().is_stale {
                 cx.log(|hard_state| hard_state.is_stale = false);
             }
-            let is_member = mark.names(cx.host.name());
+            let is_member = membership.names(cx.host.name());
             self.is_live = is_member && (self.is_live || is_in_sync);
             if is_member && is_in_sync && !cx.host.is_leaving {
                 // The owner has seen the copy, and needs it.
@@ -301,7 +301,11 @@ impl Follower {
         if let Some(rank) = rank.take_if(|_| !cx.copies.is_storing(cx.slot)) {
             log_whole(rank, cx);
         }
-        self.defer(requester, Answer::Marked(mark.term, mark.step, copy), cx);
+        self.defer(
+            requester,
+            Answer::MembershipLogged(membership.term, membership.step, copy),
+            cx,
+        );
         if let Some(last) = self.deferred.back_mut() {
             last.rank = rank;
         }
@@ -318,7 +322,7 @@ impl Follower {
             Answer::Stored { .. } => (planted::is(Bug::StoredBeforeDisk), 0),
             Answer::Held { .. } => (planted::is(Bug::HeldBeforeDisk), cx.host.ticket),
             Answer::Compared { .. } => (false, 0),
-            Answer::Marked(..) => (false, cx.host.ticket),
+            Answer::MembershipLogged(..) => (false, cx.host.ticket),
         };
         if matches!(answer, Answer::Held { .. } | Answer::Compared { .. }) {
             self.shown_in = Some(cx.hard_state().term);
@@ -357,7 +361,7 @@ impl Follower {
                     log_whole(rank, cx);
                     first.ticket = cx.host.ticket;
                 }
-                (Some(_), Answer::Marked(.., copy)) => *copy = CopyState::Merged,
+                (Some(_), Answer::MembershipLogged(.., copy)) => *copy = CopyState::Merged,
                 _ => {}
             }
             if !cx.is_logged(first.ticket) && !cx.copies.is_stuck() {
@@ -382,9 +386,9 @@ impl Follower {
     fn refuse(&mut self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
         self.lapse(cx.tip);
         cx.reply(to, Response::Failed);
-        if let Answer::Marked(term, step, copy) = answer {
+        if let Answer::MembershipLogged(term, step, copy) = answer {
             let copy = copy.min(CopyState::Merged);
-            self.send(to, Answer::Marked(term, step, copy), cx);
+            self.send(to, Answer::MembershipLogged(term, step, copy), cx);
         }
     }
 
@@ -392,7 +396,7 @@ impl Follower {
         let clock = cx.copies.stamp();
         let response = match answer {
             Answer::Held { at_ms } => {
-                if cx.protocol().logs_marks() {
+                if cx.protocol().logs_memberships() {
                     floors::tell(to, cx);
                 }
                 let copy = self.describe(cx.digest(at_ms), cx);
@@ -416,7 +420,9 @@ impl Follower {
                 }),
             },
             Answer::Stored { write } => Response::Stored { write },
-            Answer::Marked(term, step, copy) => Response::Marked(term, step, copy),
+            Answer::MembershipLogged(term, step, copy) => {
+                Response::MembershipLogged(term, step, copy)
+            }
         };
         cx.reply(to, response);
     }
@@ -424,7 +430,7 @@ impl Follower {
     fn describe(&self, digest: u64, cx: &Context<'_>) -> CopyInfo {
         CopyInfo {
             holding: Box::new(self.holding(digest, cx)),
-            has_hard_state: cx.protocol().logs_marks(),
+            has_hard_state: cx.protocol().logs_memberships(),
             rank: cx.rank(),
         }
     }
@@ -506,7 +512,7 @@ impl Follower {
         }
         // A host that leaves must not overlook records that are still on their way to its disk.
         let is_storing = cx.host.is_leaving && cx.copies.is_storing(cx.slot);
-        if !has_records && !is_storing && !self.has_needed_mark(cx) {
+        if !has_records && !is_storing && !self.has_needed_membership(cx) {
             (self.is_owing, self.is_needed) = (false, false);
             self.has_led = false;
             return;
@@ -527,9 +533,9 @@ impl Follower {
         self.send_offer(cx);
     }
 
-    /// Whether the next owner may need this host's mark, even without records. An owner can lose the slot
+    /// Whether the next owner may need this host's membership, even without records. An owner can lose the slot
     /// before it is in the group. The group then still follows it, and offers nothing for minutes.
-    fn has_needed_mark(&self, cx: &Context<'_>) -> bool {
+    fn has_needed_membership(&self, cx: &Context<'_>) -> bool {
         let hard_state = cx.hard_state();
         hard_state.is_member() || self.has_led && hard_state.mark.is_some() && !cx.host.is_leaving
     }
@@ -545,7 +551,7 @@ impl Follower {
         let has_copy = || {
             !self.deferred.is_empty()
                 || cx.copies.has_records(cx.slot)
-                || self.has_needed_mark(cx)
+                || self.has_needed_membership(cx)
                 || cx.copies.is_storing(cx.slot)
         };
         let is_awaited = self.is_owing || self.is_needed && cx.host.is_gone;

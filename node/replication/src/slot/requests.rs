@@ -2,7 +2,7 @@
 //! machine that it concerns.
 
 use proto::id::Id;
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::message::ReplyTo;
 use proto::message::copies::Copied;
 use proto::message::group::{Holding, Mandate, Progress};
@@ -92,18 +92,19 @@ impl SlotState {
                 let response = self.take_offer(from, &copy, at_ms, is_gone, cx);
                 cx.reply(to, response);
             }
-            Request::Mark { .. } | Request::Dismiss(_) if !self.leadership.is_replica() => {
+            Request::Membership { .. } | Request::Dismiss(_) if !self.leadership.is_replica() => {
                 cx.reply(to, follows_itself(cx));
             }
-            Request::Mark {
-                mark,
+            Request::Membership {
+                membership,
                 clock,
                 copy,
                 expected,
             } => {
                 cx.copies.observe(clock);
-                if accept_term(mark.term, to, cx) {
-                    self.follower.take_mark(requester, mark, copy, expected, cx);
+                if accept_term(membership.term, to, cx) {
+                    self.follower
+                        .take_membership(requester, membership, copy, expected, cx);
                 }
             }
             Request::Dismiss(term) => {
@@ -152,8 +153,8 @@ impl SlotState {
         if cx.hard_state().is_stale && digest == cx.digest(at_ms) {
             cx.log(|hard_state| hard_state.is_stale = false);
         }
-        // A host that cannot log its mark counts for no majority, however equal its copy is.
-        let is_useless = !cx.protocol().trusts_unlogged_marks() && cx.copies.is_stuck();
+        // A host that cannot log its membership counts for no majority, however equal its copy is.
+        let is_useless = !cx.protocol().trusts_unlogged_memberships() && cx.copies.is_stuck();
         let origin = cx.hard_state().mark.as_ref().map(|it| it.origin);
         let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
         // A mirror brings back no deleted value, so a stale copy may stay.
@@ -467,7 +468,7 @@ impl SlotState {
                     .standing
                     .mark
                     .iter()
-                    .any(|it| it.origin != group.mark.origin);
+                    .any(|it| it.origin != group.membership.origin);
             is_merged |= !is_foreign || self.repair.has_merged(from, None);
             if !is_merged {
                 self.claim_with(from, cx);
@@ -522,10 +523,10 @@ impl SlotState {
         }
         let mut is_surplus = !replicas.contains(from) && !self.learners.contains(from);
         if let Some(group) = self.leadership.group_mut() {
-            let is_member = group.mark.names(from);
+            let is_member = group.membership.names(from);
             if is_member
                 && !holding.is_live
-                && holding.standing.mark.as_ref() == Some(&group.mark)
+                && holding.standing.mark.as_ref() == Some(&group.membership)
                 && group.counts(from)
             {
                 group.distrust(from);
@@ -544,9 +545,9 @@ impl SlotState {
                     .senders
                     .is_lagging(it, host.outbox.number_at_change)
         };
-        // A replica that has confirmed the present mark has the writes that were sent before it.
-        let is_drained =
-            cx.stream.is_empty() || host.protocol().logs_marks() && holding.standing.mark.is_some();
+        // A replica that has confirmed the present membership has the writes that were sent before it.
+        let is_drained = cx.stream.is_empty()
+            || host.protocol().logs_memberships() && holding.standing.mark.is_some();
         let are_in_sync = is_surplus && has_all && is_drained && replicas.iter().all(is_in_sync);
         let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
         if (are_in_sync || is_early) && replicas.len() + 1 == host.placement.copies {
@@ -602,7 +603,7 @@ fn protocol_refusal(request: &Request, cx: &Context<'_>) -> Option<Response> {
         Request::Store { authority, .. } | Request::Compare { authority, .. } => {
             Some(authority.expected)
         }
-        Request::Mark { expected, .. } => Some(*expected),
+        Request::Membership { expected, .. } => Some(*expected),
         _ => None,
     };
     let is_valid = match request {
@@ -621,7 +622,8 @@ fn protocol_refusal(request: &Request, cx: &Context<'_>) -> Option<Response> {
         }
         _ => has_ranks || expected.flatten().is_none(),
     };
-    (!is_valid || request.needs_marks() && !cx.protocol().logs_marks()).then_some(Response::Failed)
+    (!is_valid || request.needs_memberships() && !cx.protocol().logs_memberships())
+        .then_some(Response::Failed)
 }
 
 /// Whether an owner with ranks has had a part in the copy.
@@ -642,7 +644,7 @@ fn clear_stale(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) 
         .hard_state()
         .mark
         .iter()
-        .all(|mark| mark.origin == origin)
+        .all(|membership| membership.origin == origin)
     {
         cx.point_to(from);
         return cx.set_aside();

@@ -95,7 +95,7 @@ impl SlotState {
             Response::Failed if is_current => self.abort_session(from, true, cx),
             Response::Held { copy, clock } => self.take_held(from, is_current, copy, clock, cx),
             Response::Floor(floor) => self.repair.note_floor(from, round, floor),
-            Response::Marked(..) | Response::Dismissed(_) | Response::Outdated(_) => {
+            Response::MembershipLogged(..) | Response::Dismissed(_) | Response::Outdated(_) => {
                 self.take_group_response(from, &response, cx);
             }
             Response::Progress(..) => {}
@@ -217,8 +217,8 @@ impl SlotState {
     fn take_group_response(&mut self, from: &NodeName, response: &Response, cx: &mut Context<'_>) {
         let own = self.leadership.term;
         match (response, self.leadership.group_mut()) {
-            (&Response::Marked(term, step, copy), Some(group)) if term == own => {
-                group.handle_marked(from, step, copy);
+            (&Response::MembershipLogged(term, step, copy), Some(group)) if term == own => {
+                group.handle_membership_logged(from, step, copy);
             }
             (&Response::Dismissed(term), Some(group)) if term == own => {
                 group.handle_dismissed(from);

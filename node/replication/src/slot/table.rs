@@ -6,7 +6,7 @@ mod writes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::slot::{SLOTS, Slot, SlotSet};
 use proto::time::Now;
 use storage::store::prefetch_whole;

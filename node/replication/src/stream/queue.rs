@@ -21,12 +21,12 @@ use crate::output::Output;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Queue {
-    /// The writes were sent to its targets, unless `marks` says otherwise.
+    /// The writes were sent to its targets, unless `deliveries` says otherwise.
     pub(crate) quorum: Arc<WriteQuorum>,
     /// In the order of their numbers and lsns.
     pub(crate) writes: VecDeque<Write>,
     /// The exceptions from the watermarks, by write and host. A shared queue has none.
-    marks: BTreeMap<(u64, PeerId), Mark>,
+    deliveries: BTreeMap<(u64, PeerId), Delivery>,
     /// The number of writes that have left. The place of a write counts these too.
     released: u64,
 }
@@ -47,7 +47,7 @@ pub(crate) struct Write {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Mark {
+pub(crate) enum Delivery {
     /// The host has the write once the watermark of its stream passes.
     Sent,
     /// Only a repair brings it to the host.
@@ -61,7 +61,7 @@ impl Queue {
         Self {
             quorum: Arc::clone(quorum),
             writes: VecDeque::new(),
-            marks: BTreeMap::new(),
+            deliveries: BTreeMap::new(),
             released: 0,
         }
     }
@@ -94,7 +94,7 @@ impl Queue {
     ) {
         let quorum = quorum.unwrap_or(&self.quorum);
         while let Some(first) = self.writes.front().filter(|it| it.lsn <= committed) {
-            let mut watermark = if self.marks.is_empty() {
+            let mut watermark = if self.deliveries.is_empty() {
                 u64::MAX
             } else {
                 first.number
@@ -118,12 +118,12 @@ impl Queue {
                 end(write, self.released);
                 self.writes.pop_front();
             }
-            while let Some(mark) = self
-                .marks
+            while let Some(delivery) = self
+                .deliveries
                 .first_entry()
                 .filter(|it| it.key().0 <= watermark)
             {
-                mark.remove();
+                delivery.remove();
             }
         }
         if self.writes.is_empty() {
@@ -142,23 +142,23 @@ impl Queue {
         iter::successors(at(place), move |it| at(it.previous))
     }
 
-    /// Marks the write with this number, unless it is answered or the host has it already.
-    pub(crate) fn mark(&mut self, peer: PeerId, number: u64, mark: Mark) {
+    /// Sets the delivery of the write with this number, unless it is answered or the host has it already.
+    pub(crate) fn set_delivery(&mut self, peer: PeerId, number: u64, delivery: Delivery) {
         if self
             .writes
             .binary_search_by_key(&number, |it| it.number)
             .is_ok()
-            && self.mark_of(peer, number) != Mark::Stored
+            && self.delivery_of(peer, number) != Delivery::Stored
         {
-            self.marks.insert((number, peer), mark);
+            self.deliveries.insert((number, peer), delivery);
         }
     }
 
-    /// Marks all writes up to an lsn.
-    pub(crate) fn mark_all(&mut self, peer: PeerId, upto: Lsn, mark: Mark) {
+    /// Sets the delivery of all writes up to an lsn.
+    pub(crate) fn set_deliveries(&mut self, peer: PeerId, upto: Lsn, delivery: Delivery) {
         let writes = self.writes.iter().filter(|it| it.lsn <= upto);
-        self.marks
-            .extend(writes.map(|it| ((it.number, peer), mark)));
+        self.deliveries
+            .extend(writes.map(|it| ((it.number, peer), delivery)));
     }
 
     /// Whether a write needs a repair to reach this host.
@@ -166,7 +166,7 @@ impl Queue {
         peer.is_none_or(|peer| {
             self.writes
                 .iter()
-                .any(|it| self.mark_of(peer, it.number) == Mark::Missed)
+                .any(|it| self.delivery_of(peer, it.number) == Delivery::Missed)
         })
     }
 
@@ -192,22 +192,22 @@ impl Queue {
             .for_each(|it| it.since = now);
     }
 
-    /// If a host has a write: the number up to which it has those after it too, apart from their marks.
+    /// If a host has a write: the number up to which it has those after it too, apart from their deliveries.
     #[inline]
     fn stored_upto(&self, peer: PeerId, write: &Write, senders: &Senders) -> Option<u64> {
-        match self.mark_of(peer, write.number) {
-            Mark::Sent => senders.watermark(peer, write.slot, write.number),
-            Mark::Missed => None,
-            Mark::Stored => Some(write.number),
+        match self.delivery_of(peer, write.number) {
+            Delivery::Sent => senders.watermark(peer, write.slot, write.number),
+            Delivery::Missed => None,
+            Delivery::Stored => Some(write.number),
         }
     }
 
     #[inline]
-    fn mark_of(&self, peer: PeerId, number: u64) -> Mark {
-        self.marks
+    fn delivery_of(&self, peer: PeerId, number: u64) -> Delivery {
+        self.deliveries
             .get(&(number, peer))
             .copied()
-            .unwrap_or_else(|| unmarked(&self.quorum, peer))
+            .unwrap_or_else(|| default_delivery(&self.quorum, peer))
     }
 
     /// The next writes go to other hosts, whose watermarks must not count for the earlier ones.
@@ -215,10 +215,12 @@ impl Queue {
     fn retarget(&mut self, quorum: &Arc<WriteQuorum>) {
         let former = std::mem::replace(&mut self.quorum, Arc::clone(quorum));
         for &(peer, _) in former.targets.iter().chain(&quorum.targets) {
-            let mark = unmarked(&former, peer);
-            if mark != unmarked(quorum, peer) {
+            let delivery = default_delivery(&former, peer);
+            if delivery != default_delivery(quorum, peer) {
                 for write in &self.writes {
-                    self.marks.entry((write.number, peer)).or_insert(mark);
+                    self.deliveries
+                        .entry((write.number, peer))
+                        .or_insert(delivery);
                 }
             }
         }
@@ -239,15 +241,15 @@ impl Hash for Queue {
             )
                 .hash(hasher);
         }
-        self.marks.iter().for_each(|it| it.hash(hasher));
+        self.deliveries.iter().for_each(|it| it.hash(hasher));
     }
 }
 
 #[inline]
-fn unmarked(quorum: &WriteQuorum, peer: PeerId) -> Mark {
+fn default_delivery(quorum: &WriteQuorum, peer: PeerId) -> Delivery {
     match quorum.targets.iter().any(|it| it.0 == peer) {
-        true => Mark::Sent,
-        false => Mark::Missed,
+        true => Delivery::Sent,
+        false => Delivery::Missed,
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::planted::{self, Bug};
 use proto::rank::Rank;
 use smallvec::SmallVec;
@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Route {
     pub(crate) vnode: u16,
-    /// The term and the origin, if the ring keeps marks.
+    /// The term and the origin, if the ring keeps memberships.
     pub(crate) mandate: Option<(Term, Option<u64>)>,
     pub(crate) targets: Peers,
     pub(crate) write_quorum: Arc<WriteQuorum>,

@@ -262,7 +262,7 @@ impl Senders {
     }
 
     /// Moves a watermark to the end of an acknowledgement, or just past the next write that is not stored. It
-    /// returns that write, which the caller has to mark at once. A write in the gap before the acknowledgement is
+    /// returns that write, whose delivery the caller has to set at once. A write in the gap before the acknowledgement is
     /// not stored, because a full mailbox drops frames.
     #[inline]
     pub(crate) fn advance(&mut self, id: PeerId, ack: &Ack, now: Duration) -> Option<(u64, Slot)> {
@@ -334,7 +334,7 @@ impl Senders {
         }
     }
 
-    /// Removes a write that was sent to a host by this time. The caller has to mark it at once.
+    /// Removes a write that was sent to a host by this time. The caller has to set its delivery at once.
     pub(crate) fn pop_overdue(&mut self, id: PeerId, by: Duration) -> Option<(u64, Slot)> {
         let peer = &mut self.peers[id.0 as usize];
         if peer.singles.front().is_some_and(|it| it.at <= by) {

@@ -1,4 +1,4 @@
-//! Checks whether FLUSHDB or FLUSHALL may run. A ring before format 5 has no flush marks, so there
+//! Checks whether FLUSHDB or FLUSHALL may run. A ring before format 5 has no flush tombstones, so there
 //! they scan and delete like any client.
 
 use engine::scan::ScanRequest;
@@ -14,7 +14,7 @@ pub(super) async fn run(
     node: &Node,
     scope: ScanRequest,
     is_all: bool,
-    has_marks: bool,
+    has_tombstones: bool,
 ) -> Result<(), String> {
     if !(node.current().config.is_dev || node.current().config.allows_flush) {
         return Err("ERR only nodes that `chordite dev` has started can remove all values at once, and those with `flush = allow`".into());
@@ -29,7 +29,7 @@ pub(super) async fn run(
     )
     .await
     .map_err(|Refusal(_, why)| format!("NOREPLICAS nothing was changed: {why}"))?;
-    if has_marks {
+    if has_tombstones {
         return Ok(());
     }
     if scope.database >= DATABASES && !is_all {

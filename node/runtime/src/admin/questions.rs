@@ -121,12 +121,13 @@ async fn write_answer(
                 ),
             }
         }
-        About::Flush { is_all, has_marks } => {
-            match flush::run(node, scope, *is_all, *has_marks).await {
-                Ok(()) => reply::ok(out),
-                Err(why) => reply::error(out, &why),
-            }
-        }
+        About::Flush {
+            is_all,
+            has_tombstones,
+        } => match flush::run(node, scope, *is_all, *has_tombstones).await {
+            Ok(()) => reply::ok(out),
+            Err(why) => reply::error(out, &why),
+        },
     }
     Ok(())
 }

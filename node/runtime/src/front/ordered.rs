@@ -151,8 +151,8 @@ struct Asked {
 
 struct Write {
     number: u32,
-    /// The [`mark`] of its key.
-    mark: u32,
+    /// The [`key_hash`] of its key.
+    key_hash: u32,
     held_bytes: u32,
 }
 
@@ -228,7 +228,7 @@ impl ApiQueue {
         self.in_flight() - usize::from(self.groups.is_open())
     }
 
-    /// A mark that stays the same while the oldest request is in progress.
+    /// A value that stays the same while the oldest request is in progress.
     pub(crate) fn oldest(&self) -> u64 {
         let write = self.writes.front().or(self.shard_writes.front());
         write.map_or(self.first_asked.into(), |it| 1 << 32 | u64::from(it.number))
@@ -504,7 +504,7 @@ impl ApiQueue {
     pub(crate) fn start_write(&mut self, number: u32, key: Key, held_bytes: usize, taker: Taker) {
         let write = Write {
             number,
-            mark: mark(&key),
+            key_hash: key_hash(&key),
             held_bytes: u32::try_from(held_bytes).unwrap_or(u32::MAX),
         };
         match taker {
@@ -745,8 +745,8 @@ pub(crate) fn load(bytes: usize) -> usize {
 
 /// Whether one of these PUTs is in progress and may have this key.
 fn has_write(writes: &VecDeque<Write>, key: &Key) -> bool {
-    let mark = mark(key);
-    writes.iter().any(|write| write.mark == mark)
+    let key_hash = key_hash(key);
+    writes.iter().any(|write| write.key_hash == key_hash)
 }
 
 fn remove_write(writes: &mut VecDeque<Write>, number: u32) -> Option<Write> {
@@ -756,10 +756,10 @@ fn remove_write(writes: &mut VecDeque<Write>, number: u32) -> Option<Write> {
 
 /// A short stand-in for a key. If two keys have the same one, a request waits without need.
 #[inline]
-fn mark(key: &Key) -> u32 {
+fn key_hash(key: &Key) -> u32 {
     let (words, _) = key.as_bytes().as_chunks();
-    let mix = |mark: u64, word: &[u8; 8]| {
-        (mark.rotate_left(29) ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    let mix = |hash: u64, word: &[u8; 8]| {
+        (hash.rotate_left(29) ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     };
     (words.iter().fold(0, mix) >> 32) as u32
 }

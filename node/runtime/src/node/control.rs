@@ -91,7 +91,7 @@ pub(crate) struct Health {
     pub(crate) lacks_second_host: bool,
     /// Whether the ring keeps copies and has other hosts.
     pub(crate) is_replicated: bool,
-    /// Whether the ring has other hosts, or the marks in the log show that it had some.
+    /// Whether the ring has other hosts, or the memberships in the log show that it had some.
     pub(crate) has_met_others: bool,
     pub(crate) protocol: Protocol,
     pub(crate) memory: ShardMemory,
@@ -127,7 +127,7 @@ impl Health {
             is_on_probation: core.replica().probation_end().is_some(),
             lacks_second_host: core.lacks_second_host(),
             is_replicated: core.replica().replication() > 1 && core.replica().places().has_others(),
-            has_met_others: core.replica().places().has_others() || core.shard().has_marks(),
+            has_met_others: core.replica().places().has_others() || core.shard().has_memberships(),
             protocol: core.replica().protocol(),
             memory: core.shard().memory(),
             refused_full: core.shard().counters().refused_full,

@@ -25,7 +25,7 @@ pub(super) struct Shards {
     dropped: u64,
     has_met_others: bool,
     has_given_up: bool,
-    logs_marks: bool,
+    logs_memberships: bool,
     mirrors: bool,
 }
 
@@ -131,7 +131,7 @@ impl Shards {
             dropped: shards.iter().map(|it| it.memory.dropped_tombstones).sum(),
             has_met_others: shards.iter().any(|it| it.has_met_others),
             has_given_up: shards.iter().any(|it| it.doubt.given_up > 0),
-            logs_marks: shards.iter().all(|it| it.protocol.logs_marks()),
+            logs_memberships: shards.iter().all(|it| it.protocol.logs_memberships()),
             mirrors: shards.iter().all(|it| it.protocol.mirrors()),
         }
     }
@@ -155,7 +155,7 @@ impl Risk {
             Self::None
         } else if eviction.may_evict(0) {
             // Floors stand in for all tombstones, if the ring logs them.
-            match shards.logs_marks {
+            match shards.logs_memberships {
                 true => Self::None,
                 false => Self::Unknown,
             }
@@ -220,7 +220,11 @@ mod tests {
         change: impl FnOnce(&mut Shards, &mut Hosts),
     ) -> Risk {
         let (mut shards, mut hosts) = (Shards::default(), Hosts::default());
-        (shards.has_met_others, shards.logs_marks, hosts.has_others) = (true, true, true);
+        (
+            shards.has_met_others,
+            shards.logs_memberships,
+            hosts.has_others,
+        ) = (true, true, true);
         shards.mirrors = minority == Minority::Refuse;
         change(&mut shards, &mut hosts);
         Risk::of(shards, hosts, minority, eviction)
@@ -261,9 +265,9 @@ mod tests {
 
     #[test]
     fn floors_end_the_risk_only_if_they_cover_all_values() {
-        let of = |eviction, logs_marks| {
+        let of = |eviction, logs_memberships| {
             risk(Minority::Refuse, eviction, |shards, hosts| {
-                (shards.logs_marks, hosts.is_any_down) = (logs_marks, true);
+                (shards.logs_memberships, hosts.is_any_down) = (logs_memberships, true);
             })
         };
         assert_eq!(of(Eviction::AllKeysLru, true), Risk::None);

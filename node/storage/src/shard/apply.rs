@@ -82,7 +82,7 @@ impl Shard {
         } else if self.has_log()
             && let Some(promise) = self.store.renewal(&place, record, now)
             && found.last.is_none()
-            && !self.in_flight.has_marks()
+            && !self.in_flight.has_flushes()
             && !self.store.flushes.is_purging()
         {
             self.append(probe, record, slot, Some(promise))
@@ -122,7 +122,7 @@ impl Shard {
     }
 
     /// Like [`Shard::apply_copy`], up to about twice the memory cap also for a slot that is new here. The next
-    /// start reads that much from a log with marks.
+    /// start reads that much from a log with memberships.
     pub fn apply_beyond_cap(
         &mut self,
         record: &Record<'_>,
@@ -445,7 +445,7 @@ impl Shard {
                         }
                     }
                     (Entry::Record(record), None) if record.is_forget() => {
-                        flushes::obey_mark(&mut self.store, record);
+                        flushes::obey_tombstone(&mut self.store, record);
                         self.store.remove_older(&record.key, record.version);
                     }
                     (Entry::Record(record), None) => {
@@ -576,9 +576,9 @@ impl Shard {
             None => (outcome, reading.recovery.report().clone()),
         };
         self.recovered = Some(report);
-        let has_marks = self.hard_states.has_marks();
+        let has_memberships = self.hard_states.has_memberships();
         let outcome =
-            replay_limit::end(&mut self.store, reading.memory_max, has_marks).and(outcome);
+            replay_limit::end(&mut self.store, reading.memory_max, has_memberships).and(outcome);
         let replayed = end_replay(&mut self.store, self.stamp, now);
         self.backing = match outcome.and_then(|start| replayed.map(|()| start)) {
             Ok(start) => {

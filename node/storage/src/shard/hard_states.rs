@@ -10,7 +10,7 @@ mod ties;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot, SlotSet};
 
@@ -71,17 +71,18 @@ impl Shard {
         self.hard_states.are_appended()
     }
 
-    /// The slots with a mark whose highest term has this tie, if there are any, and a number above 0
+    /// The slots with a membership whose highest term has this tie, if there are any, and a number above 0
     /// that changes whenever they do.
     #[doc(hidden)]
     pub fn tied_slots(&self, tie: u64) -> Option<(u64, &SlotSet)> {
         self.hard_states.table.ties.get(tie)
     }
 
-    /// Whether any slot has a mark.
+    /// Whether any slot has a membership.
     #[must_use]
-    pub const fn has_marks(&self) -> bool {
-        self.hard_states.has_marks()
+    #[doc(hidden)]
+    pub const fn has_memberships(&self) -> bool {
+        self.hard_states.has_memberships()
     }
 
     /// Sets the hard state of a slot, and returns a ticket for [`Shard::hard_states_synced`]. The log
@@ -154,8 +155,8 @@ struct Ready {
 }
 
 impl HardStates {
-    pub(super) const fn has_marks(&self) -> bool {
-        self.table.has_marks()
+    pub(super) const fn has_memberships(&self) -> bool {
+        self.table.has_memberships()
     }
 
     /// Whether the log has taken all hard states.

@@ -40,8 +40,8 @@ pub(super) struct InFlight {
     pub(super) drafts: Drafts,
     /// The names and expiries of the values among them that a script may list.
     names: Kept<(Vec<u8>, u64)>,
-    /// The number of the last write of a flush mark, or 0.
-    last_mark: u64,
+    /// The number of the last write of a flush tombstone, or 0.
+    last_flush: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -79,7 +79,7 @@ impl Last {
         (self.newest.end_ms != FORGET_END_MS).then_some(self.newest)
     }
 
-    /// This write of a flush mark, as it looks to a key that it deletes, whose own last write is `own`.
+    /// This write of a flush tombstone, as it looks to a key that it deletes, whose own last write is `own`.
     pub(super) fn flushing(mut self, own: Option<Self>) -> Self {
         self.lsn = own.map_or(self.lsn, |it| it.lsn.max(self.lsn));
         self.newest.end_ms = FORGET_END_MS;
@@ -97,7 +97,7 @@ impl InFlight {
             deltas: VecDeque::new(),
             drafts: Drafts::default(),
             names: VecDeque::new(),
-            last_mark: 0,
+            last_flush: 0,
         }
     }
 
@@ -152,7 +152,7 @@ impl InFlight {
             let (at, number) = (self.bucket(write.probe.hash()), self.next_number());
             before = std::mem::replace(&mut self.buckets[at], number);
             if write.promise.is_none() && write.key.flushed_database().is_some() {
-                self.last_mark = number;
+                self.last_flush = number;
             }
         }
         // Skip the write that this one replaces, so that a hot key does not make a long chain.
@@ -244,8 +244,8 @@ impl InFlight {
 
     /// Whether a flush may be in flight.
     #[inline]
-    pub(super) const fn has_marks(&self) -> bool {
-        self.last_mark >= self.first
+    pub(super) const fn has_flushes(&self) -> bool {
+        self.last_flush >= self.first
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
@@ -302,7 +302,7 @@ impl InFlight {
     /// Builds a new table with so many `buckets` from the writes.
     #[cold]
     fn rebuild(&mut self, buckets: usize) {
-        (self.buckets, self.last_mark) = (vec![0; buckets], 0);
+        (self.buckets, self.last_flush) = (vec![0; buckets], 0);
         for (write, _) in std::mem::take(&mut self.writes) {
             self.push(write);
         }

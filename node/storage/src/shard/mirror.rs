@@ -71,21 +71,21 @@ impl Shard {
             return Err(AppendError::Busy.into());
         }
         // The other copy has not seen these flushes, so they were never acknowledged.
-        for mark in self
+        for tombstone in self
             .store
             .flushes
-            .marks_above(record)
+            .tombstones_above(record)
             .into_iter()
             .filter(|_| !record.is_forget())
         {
-            self.forget_and_apply(&Record::forget(mark, 0), slot, now)?;
+            self.forget_and_apply(&Record::forget(tombstone, 0), slot, now)?;
         }
         let (forget, probe) = (
             Record::forget(record.key, self.stamp),
             self.store.probe(&record.key),
         );
         if !self.has_log() {
-            flushes::obey_mark(&mut self.store, &forget);
+            flushes::obey_tombstone(&mut self.store, &forget);
             self.store.remove_older(&forget.key, forget.version);
             self.committed = self.committed.next();
             return if record.is_forget() {

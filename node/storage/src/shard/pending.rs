@@ -47,7 +47,7 @@ impl<'a> Pending<'a> {
     #[inline(always)]
     pub fn last_write(self, probe: Probe, key: &Key) -> Option<Last> {
         let last = self.shard.in_flight.last(probe.hash(), key);
-        match self.shard.in_flight.has_marks() {
+        match self.shard.in_flight.has_flushes() {
             true => self.or_flush(last, key),
             false => last,
         }
@@ -58,13 +58,14 @@ impl<'a> Pending<'a> {
     fn or_flush(self, last: Option<Last>, key: &Key) -> Option<Last> {
         let held = || self.shard.store.record(key).map(|it| it.version);
         let stamp = last.map_or_else(held, |it| it.record().map(|it| it.version));
-        let mark = mark_above(
+        let tombstone = flush_above(
             &self.shard.in_flight,
             &self.shard.store,
             key,
             stamp.map_or(0, |it| it.stamp),
         );
-        mark.filter(|_| stamp.is_some())
+        tombstone
+            .filter(|_| stamp.is_some())
             .map(|it| it.flushing(last))
             .or(last)
     }
@@ -74,8 +75,8 @@ impl<'a> Pending<'a> {
     pub fn is_flushed(self, record: &Record<'_>) -> bool {
         let (key, stamp) = (&record.key, record.version.stamp);
         self.shard.store.is_flushed(key, stamp)
-            || self.shard.in_flight.has_marks()
-                && mark_above(&self.shard.in_flight, &self.shard.store, key, stamp).is_some()
+            || self.shard.in_flight.has_flushes()
+                && flush_above(&self.shard.in_flight, &self.shard.store, key, stamp).is_some()
     }
 
     /// The version and the end of a key's newest record, committed or not.
@@ -209,7 +210,7 @@ pub(super) fn fate(in_flight: &InFlight, store: &Store, record: &Record<'_>) -> 
             .then(|| in_flight.rebuild_value(store, key));
         return changed.flatten().map_or(Fate::Replaced, Fate::Changed);
     }
-    match in_flight.has_marks() && mark_above(in_flight, store, key, stamp).is_some() {
+    match in_flight.has_flushes() && flush_above(in_flight, store, key, stamp).is_some() {
         true => Fate::Replaced,
         false => Fate::Live,
     }
@@ -217,12 +218,15 @@ pub(super) fn fate(in_flight: &InFlight, store: &Store, record: &Record<'_>) -> 
 
 /// The flush in flight that deletes the version of a key with this stamp.
 #[cold]
-fn mark_above(in_flight: &InFlight, store: &Store, key: &Key, stamp: u64) -> Option<Last> {
-    let marks = [key.database(), ALL_DATABASES].map(|it| Key::flush_mark(key.slot(), it));
-    let marks = marks.iter().filter(|it| it.flushes(key));
-    let writes = marks.filter_map(|it| in_flight.last(store.probe(it).hash(), it));
+fn flush_above(in_flight: &InFlight, store: &Store, key: &Key, stamp: u64) -> Option<Last> {
+    let tombstones = [key.database(), ALL_DATABASES].map(|it| Key::flush_tombstone(key.slot(), it));
+    let tombstones = tombstones.iter().filter(|it| it.flushes(key));
+    let writes = tombstones.filter_map(|it| in_flight.last(store.probe(it).hash(), it));
     writes
-        .filter(|it| it.record().is_some_and(|mark| stamp < mark.version.stamp))
+        .filter(|it| {
+            it.record()
+                .is_some_and(|tombstone| stamp < tombstone.version.stamp)
+        })
         .max_by_key(|it| it.lsn)
 }
 

@@ -35,13 +35,13 @@ pub(super) fn must_pause(store: &Store, memory_max: u64) -> bool {
         && store.host_bytes() > store.for_host(part)
 }
 
-/// Gives a store that has all its records its usual limit. The last store of a host judges their sum, unless marks show
+/// Gives a store that has all its records its usual limit. The last store of a host judges their sum, unless memberships show
 /// that the host is a replica, which opens with all that it has taken.
-pub fn end(store: &mut Store, memory_max: u64, has_marks: bool) -> Result<(), RecoveryError> {
+pub fn end(store: &mut Store, memory_max: u64, has_memberships: bool) -> Result<(), RecoveryError> {
     let is_last = store.end_recovery(memory_max);
     // Released versions let moves fill the extended cap, and values then grow within their slots.
     let values_max = extended(memory_max).saturating_add(memory_max / 16);
-    if has_marks || !is_last || store.host_value_bytes() <= store.for_host(values_max) {
+    if has_memberships || !is_last || store.host_value_bytes() <= store.for_host(values_max) {
         return Ok(());
     }
     let reason = show_need(store.host_bytes(), store.for_host(memory_max));

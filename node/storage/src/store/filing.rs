@@ -216,7 +216,7 @@ impl Store {
     /// much memory, those that end first are dropped. If there is no memory for the new one either,
     /// the older record is removed without a tombstone, because a delete must always succeed.
     pub(crate) fn bury(&mut self, record: &Record<'_>, origin: Origin, now: Now) -> PutOutcome {
-        flushes::obey_mark(self, record);
+        flushes::obey_tombstone(self, record);
         let probe = self.probe(&record.key);
         if self.has_newer(&self.place(probe, &record.key), record, now) {
             return PutOutcome::Stale;
@@ -225,9 +225,9 @@ impl Store {
             && self.drop_tombstone()
         {}
         let place = self.place(probe, &record.key);
-        // A flush mark stands for many deletes, and is about to make room.
-        let is_mark = record.key.flushed_database().is_some();
-        let cap = is_mark.then(|| std::mem::replace(&mut self.terms.cap, u64::MAX));
+        // A flush tombstone stands for many deletes, and is about to make room.
+        let is_flush = record.key.flushed_database().is_some();
+        let cap = is_flush.then(|| std::mem::replace(&mut self.terms.cap, u64::MAX));
         let promised = self.promise(&place, record.body_bytes(), Before::Held);
         self.terms.cap = cap.unwrap_or(self.terms.cap);
         if let Ok(promise) = promised {

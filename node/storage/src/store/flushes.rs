@@ -1,4 +1,4 @@
-//! Flushes. The tombstone of a [`Key::flush_mark`] deletes the records of its slot and database that
+//! Flushes. The tombstone of a [`Key::flush_tombstone`] deletes the records of its slot and database that
 //! have lower stamps. They are hidden at once, and *purged* from memory in steps.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use crate::slice::Slice;
 /// The tables have a fixed size, and do not count towards the memory cap.
 #[derive(Default)]
 pub struct Flushes {
-    /// For each database that was flushed, and for all together, the stamp of each slot's mark. It is
+    /// For each database that was flushed, and for all together, the stamp of each slot's flush tombstone. It is
     /// empty until the first flush.
     stamps: Vec<Vec<u64>>,
     purges: BTreeMap<Slot, Purge>,
@@ -62,15 +62,15 @@ impl Flushes {
         !self.is_hidden(&record.key, record.version.stamp)
     }
 
-    /// The marks that have deleted a record.
-    pub(crate) fn marks_above(&self, record: &Record<'_>) -> Vec<Key> {
+    /// The flush tombstones that have deleted a record.
+    pub(crate) fn tombstones_above(&self, record: &Record<'_>) -> Vec<Key> {
         let slot = record.key.slot();
         let is_above = |database: &u8| record.version.stamp < self.stamp(*database, slot);
         let databases = [record.key.database(), ALL_DATABASES].into_iter();
-        let marks = databases
+        let tombstones = databases
             .filter(is_above)
-            .map(|it| Key::flush_mark(slot, it));
-        marks.filter(|it| it.flushes(&record.key)).collect()
+            .map(|it| Key::flush_tombstone(slot, it));
+        tombstones.filter(|it| it.flushes(&record.key)).collect()
     }
 
     /// Whether hidden records are left.
@@ -103,19 +103,26 @@ impl Flushes {
     }
 }
 
-/// Obeys a tombstone, if it is that of a mark. An order to forget the mark brings no record back.
+/// Obeys a tombstone, if it is that of a flush. An order to forget the flush tombstone brings no record back.
 #[inline]
-pub(crate) fn obey_mark(store: &mut Store, mark: &Record<'_>) {
-    match mark.key.flushed_database() {
-        Some(database) if mark.is_forget() => lift_flush(store, database, mark.key.slot()),
-        Some(database) if mark.value.is_none() => {
-            flush(store, database, mark.key.slot(), mark.version.stamp);
+pub(crate) fn obey_tombstone(store: &mut Store, tombstone: &Record<'_>) {
+    match tombstone.key.flushed_database() {
+        Some(database) if tombstone.is_forget() => {
+            lift_flush(store, database, tombstone.key.slot())
+        }
+        Some(database) if tombstone.value.is_none() => {
+            flush(
+                store,
+                database,
+                tombstone.key.slot(),
+                tombstone.version.stamp,
+            );
         }
         _ => {}
     }
 }
 
-/// The tallies take all present values of the slot for older than the mark. If a repair has
+/// The tallies take all present values of the slot for older than the flush tombstone. If a repair has
 /// brought newer ones first, the tallies lack these until the purge ends.
 #[cold]
 fn flush(store: &mut Store, database: u8, slot: Slot, stamp: u64) {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use proto::key::{KEY_BYTES, Key};
-use proto::mark::{HardState, Term};
+use proto::membership::{HardState, Term};
 use proto::message::copies::Copied;
 use proto::planted::{self, Bug, Shortcut};
 use proto::slot::Slot;
@@ -156,7 +156,7 @@ pub(crate) fn restore(
 fn note_whole(store: &mut Store, record: &Record<'_>, origin: Origin, is_gone: bool, now: Now) {
     let slot = || origin.slot.unwrap_or_else(|| record.key.slot());
     if record.key.flushed_database().is_some() && record.value.is_none() {
-        flushes::obey_mark(store, record);
+        flushes::obey_tombstone(store, record);
         flushes::purge(store, Slice::of(usize::MAX));
         drop_orphans(store, slot(), |key, it| {
             !record.is_forget() && record.key.flushes(key) && it.stamp < record.version.stamp

@@ -33,7 +33,7 @@ use crate::store::record::Record;
 ///
 /// Format 3 adds the label and the kinds 4 and 5 to format 2. A group contains the entries of a
 /// transaction's records, and has the lsn of the first. Their own checksums are zero, so all of them
-/// count or none. In format 5, a record may be a delta or a flush mark (`store/delta.rs`,
+/// count or none. In format 5, a record may be a delta or a flush tombstone (`store/delta.rs`,
 /// `store/flushes.rs`). [`super::cipher`] describes encrypted batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Entry<'a> {

@@ -1,6 +1,6 @@
 //! The entry of a log that gives one hard state to some slots, byte by byte.
 
-use proto::mark::{HardState, Mark, Term};
+use proto::membership::{HardState, Membership, Term};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot};
@@ -9,7 +9,7 @@ use proto::slot::{SLOTS, Slot};
 ///
 /// ```text
 /// offset  bytes  field
-///     24      4  flags: 1 has a mark, 2 has a name, 4 void, 8 stale, 16 has a floor,
+///     24      4  flags: 1 has a membership, 2 has a name, 4 void, 8 stale, 16 has a floor,
 ///                32 has a rank, 64 has positions
 ///     28      4  n
 ///     32      n  slots: 2 bytes for each, or a bitmap of all slots if n is 2,048
@@ -17,7 +17,7 @@ use proto::slot::{SLOTS, Slot};
 ///             8  floor, if it has one
 ///            25  rank, if it has one: see `Rank::to_bytes`. That of a whole copy has position 0
 ///                the host's own name, if it has one
-///            16  term of the mark, if there is one, and then:
+///            16  term of the membership, if there is one, and then:
 ///             4  step
 ///             8  origin
 ///                the names of the group, up to the end of the entry
@@ -107,7 +107,7 @@ impl EncodedHardState {
     #[must_use]
     pub fn ranked(hard_state: &HardState, rank: Option<Rank>, slots: &[Slot]) -> Self {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        let flags = flag(hard_state.mark.is_some(), HAS_MARK)
+        let flags = flag(hard_state.mark.is_some(), HAS_MEMBERSHIP)
             | flag(hard_state.name.is_some(), HAS_NAME)
             | flag(hard_state.is_void, VOID)
             | flag(hard_state.is_stale, STALE)
@@ -121,11 +121,11 @@ impl EncodedHardState {
         }
         out.0.extend(rank.into_iter().flat_map(Rank::to_bytes));
         hard_state.name.iter().for_each(|name| out.put_name(name));
-        if let Some(mark) = &hard_state.mark {
-            out.put_term(mark.term);
-            out.0.extend(mark.step.to_le_bytes());
-            out.0.extend(mark.origin.to_le_bytes());
-            mark.group.iter().for_each(|name| out.put_name(name));
+        if let Some(membership) = &hard_state.mark {
+            out.put_term(membership.term);
+            out.0.extend(membership.step.to_le_bytes());
+            out.0.extend(membership.origin.to_le_bytes());
+            membership.group.iter().for_each(|name| out.put_name(name));
         }
         out
     }
@@ -187,8 +187,8 @@ fn hard_state_in(bytes: &[u8]) -> Option<Content<'_>> {
     if flags & HAS_NAME != 0 {
         hard_state.name = Some(fields.name()?);
     }
-    if flags & HAS_MARK != 0 {
-        hard_state.mark = Some(fields.mark()?);
+    if flags & HAS_MEMBERSHIP != 0 {
+        hard_state.mark = Some(fields.membership()?);
     }
     let (positions, rest) = match flags {
         HAS_POSITIONS => fields.0.as_chunks(),
@@ -209,8 +209,8 @@ impl<'a> Fields<'a> {
         is_valid.then_some((flags, self.0.split_off(..bytes)?))
     }
 
-    fn mark(&mut self) -> Option<Mark> {
-        Some(Mark {
+    fn membership(&mut self) -> Option<Membership> {
+        Some(Membership {
             term: self.term()?,
             step: u32::from_le_bytes(self.array()?),
             origin: u64::from_le_bytes(self.array()?),
@@ -241,12 +241,12 @@ fn bit_of(slot: Slot) -> (usize, u8) {
     (usize::from(slot.number() / 8), 1 << (slot.number() % 8))
 }
 
-/// Each entry is written so many times, so that one bad byte does not cost its slots their mark.
+/// Each entry is written so many times, so that one bad byte does not cost its slots their membership.
 pub const HARD_STATE_COPIES: usize = 2;
 
 const BITMAP_BYTES: usize = SLOTS as usize / 8;
 
-const HAS_MARK: u32 = 1;
+const HAS_MEMBERSHIP: u32 = 1;
 const HAS_NAME: u32 = 2;
 const VOID: u32 = 4;
 const STALE: u32 = 8;

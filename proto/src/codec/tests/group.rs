@@ -1,7 +1,7 @@
-//! The messages of a ring that keeps marks.
+//! The messages of a ring that keeps memberships.
 
 use super::*;
-use crate::mark::{GROUP_HOSTS_MAX, HardState, Mark, Term};
+use crate::membership::{GROUP_HOSTS_MAX, HardState, Membership, Term};
 use crate::message::group::{CopyState, GroupAsk, GroupReply, Holding, Mandate, Progress};
 
 const TERM: Term = Term { counter: 3, tie: 4 };
@@ -11,7 +11,7 @@ pub(super) fn samples() -> Vec<Message<'static>> {
     let hard_state = HardState {
         floor: 0,
         term: TERM,
-        mark: Some(mark(7501..7503)),
+        mark: Some(membership(7501..7503)),
         name: Some(peer(7501, 0).name().clone()),
         is_void: false,
         is_stale: true,
@@ -23,7 +23,7 @@ pub(super) fn samples() -> Vec<Message<'static>> {
     });
     let asks = [
         GroupAsk::Mark {
-            mark: mark(7501..7503),
+            mark: membership(7501..7503),
             clock,
             copy: CopyState::InSync,
         },
@@ -78,14 +78,14 @@ pub(super) fn samples() -> Vec<Message<'static>> {
 #[test]
 fn a_group_that_is_empty_unordered_or_too_large_is_refused() {
     let too_many = (7000..).take(GROUP_HOSTS_MAX + 1);
-    for mark in [
-        mark([]),
-        mark([7502, 7501]),
-        mark([7501, 7501]),
-        mark(too_many),
+    for membership in [
+        membership([]),
+        membership([7502, 7501]),
+        membership([7501, 7501]),
+        membership(too_many),
     ] {
         let ask = GroupAsk::Mark {
-            mark,
+            mark: membership,
             clock: 0,
             copy: CopyState::Unseen,
         };
@@ -93,9 +93,9 @@ fn a_group_that_is_empty_unordered_or_too_large_is_refused() {
     }
 }
 
-fn mark(ports: impl IntoIterator<Item = u16>) -> Mark {
+fn membership(ports: impl IntoIterator<Item = u16>) -> Membership {
     let group = ports.into_iter().map(|port| peer(port, 0).name().clone());
-    Mark {
+    Membership {
         term: TERM,
         step: 2,
         origin: 9,

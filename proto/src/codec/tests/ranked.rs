@@ -3,7 +3,7 @@
 use super::params;
 use crate::codec::{self, kind};
 use crate::frame::HEADER_BYTES;
-use crate::mark::Term;
+use crate::membership::Term;
 use crate::message::copies::{Ask, Reply};
 use crate::message::probe::{Confirmed, Probes};
 use crate::message::{Message, RequestId};

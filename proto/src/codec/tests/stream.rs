@@ -1,7 +1,7 @@
 //! Samples of the messages of streams.
 
 use crate::key::Key;
-use crate::mark::Term;
+use crate::membership::Term;
 use crate::message::Message;
 use crate::message::copies::Entry;
 use crate::message::group::Mandate;

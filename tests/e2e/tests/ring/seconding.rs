@@ -23,7 +23,7 @@ fn a_founder_that_nobody_reaches_takes_no_write_until_it_has_copies() {
     hosts.wait_level();
     expect_service(&hosts, founder);
 
-    // The marks of a ring that has shrunk to its founder look like those of the founding.
+    // The memberships of a ring that has shrunk to its founder look like those of the founding.
     for other in (0..3).filter(|it| *it != founder) {
         hosts.command(other, &["leave"]);
         hosts.running.remove(&other).unwrap().process.wait(secs(60));

@@ -6,9 +6,9 @@ use std::thread;
 use harness::rounds::sweep;
 use harness::test_slots::{Permit, UNITS_PER_CORE};
 use sim::nodes::campaign::{Campaign, Totals};
+use sim::nodes::coverage::RarePath;
 use sim::nodes::failover::changes::Changes;
 use sim::nodes::failover::{Failover, Outcome};
-use sim::nodes::marks::Mark;
 
 #[test]
 fn simulation_of_many_seeds() {
@@ -34,10 +34,10 @@ fn simulation_of_many_seeds() {
         totals.failures.len()
     );
     for promise in [
-        Mark::P1Applied,
-        Mark::P2Applied,
-        Mark::P3Applied,
-        Mark::P4Applied,
+        RarePath::P1Applied,
+        RarePath::P2Applied,
+        RarePath::P3Applied,
+        RarePath::P4Applied,
     ] {
         let seeds = totals.marks.of(promise);
         assert!(seeds >= count / 20, "{promise:?} in only {seeds} seeds");

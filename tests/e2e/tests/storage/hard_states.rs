@@ -3,7 +3,7 @@
 use harness::random::Dice;
 use harness::rounds::sweep;
 use proto::key::Key;
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;

@@ -4,7 +4,7 @@ use harness::random::Dice;
 use harness::rounds::sweep;
 use proto::key::{ALL_DATABASES, Key};
 use proto::label::Kind;
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::time::Now;
 use proto::version::{Version, stamp_at};
 use sim::disk::DiskImage;
@@ -140,7 +140,7 @@ fn every_power_cut_leaves_a_prefix_of_the_deltas() {
                 },
             };
             let flush = Record::tombstone(
-                Key::flush_mark(keys[0].slot(), ALL_DATABASES),
+                Key::flush_tombstone(keys[0].slot(), ALL_DATABASES),
                 version(number),
                 1 << 40,
             );

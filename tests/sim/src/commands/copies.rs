@@ -8,13 +8,13 @@ use clap::Args;
 
 use crate::copies::explore::{Explored, Scope};
 use crate::copies::plan::{Plan, REFUSE, SERVE};
-use crate::copies::search::{Found, trial, trial_with_marks, trial_with_ranks};
+use crate::copies::search::{Found, trial, trial_with_memberships, trial_with_ranks};
 use crate::copies::triples::{Triple, explore_plans};
 
 /// Explore how hosts keep the copies of one slot.
 #[derive(Debug, Args)]
 pub(super) struct Copies {
-    /// Number of random walks with all kinds of faults, each without marks, with marks, and with ranks.
+    /// Number of random walks with all kinds of faults, each without memberships, with them, and with ranks.
     #[arg(long, default_value_t = 100_000)]
     walks: u64,
     /// The first random walk.
@@ -34,7 +34,7 @@ pub(super) struct Copies {
     /// Let news of broken links and of hosts in the ring come late.
     #[arg(long)]
     late_news: bool,
-    /// Explore the triples in a ring with marks, and with this value of `minority`.
+    /// Explore the triples in a ring with memberships, and with this value of `minority`.
     #[arg(long, value_parser = ["serve", "refuse"])]
     marks: Option<String>,
     /// Take only the walks with ranks, and explore the triples with ranks. A retry is a read then.
@@ -47,7 +47,7 @@ pub(super) struct Copies {
 
 impl Copies {
     pub(super) fn run(self) -> anyhow::Result<()> {
-        let all = [trial_with_ranks, trial, trial_with_marks];
+        let all = [trial_with_ranks, trial, trial_with_memberships];
         let trials = if self.ranks { &all[..1] } else { &all };
         for seed in self.from..self.from + self.walks {
             if let Err(found) = trials.iter().try_for_each(|trial| trial(seed)) {

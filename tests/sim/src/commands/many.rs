@@ -11,7 +11,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Map, Value, json};
 
 use crate::nodes::campaign::{Campaign, Failure, Totals};
-use crate::nodes::marks::Mark;
+use crate::nodes::coverage::RarePath;
 use crate::nodes::swarm::KADEMLIA_SEEDS;
 use crate::nodes::tally::FaultKind;
 
@@ -86,8 +86,8 @@ impl Many {
             rare.is_empty(),
             "injected less than {least} times: {rare:?}"
         );
-        let missed = Mark::ALL.into_iter();
-        let missed: Vec<_> = missed.filter(|mark| totals.marks.of(*mark) == 0).collect();
+        let missed = RarePath::ALL.into_iter();
+        let missed: Vec<_> = missed.filter(|path| totals.marks.of(*path) == 0).collect();
         anyhow::ensure!(missed.is_empty(), "no seed hits these marks: {missed:?}");
         Ok(())
     }
@@ -119,8 +119,8 @@ fn print(totals: &Totals) {
         );
     }
     println!("\nmarks, in seeds");
-    for mark in Mark::ALL {
-        println!("  {:<22} {:>8}", format!("{mark:?}"), totals.marks.of(mark));
+    for path in RarePath::ALL {
+        println!("  {:<22} {:>8}", format!("{path:?}"), totals.marks.of(path));
     }
     for failure in &totals.failures {
         println!("\n{}\n  {}", failure.command(), failure.why);
@@ -131,9 +131,9 @@ fn write(file: &Path, campaign: &Campaign, totals: &Totals) -> anyhow::Result<()
     let faults = FaultKind::ALL
         .into_iter()
         .map(|kind| (format!("{kind:?}"), json!(totals.faults.of(kind))));
-    let marks = Mark::ALL
+    let coverage = RarePath::ALL
         .into_iter()
-        .map(|mark| (format!("{mark:?}"), json!(totals.marks.of(mark))));
+        .map(|path| (format!("{path:?}"), json!(totals.marks.of(path))));
     let failures = totals.failures.iter().map(
         |failure| json!({ "seed": failure.seed, "why": failure.why, "command": failure.command() }),
     );
@@ -151,7 +151,7 @@ fn write(file: &Path, campaign: &Campaign, totals: &Totals) -> anyhow::Result<()
         "judged": totals.judged,
         "pipelines": totals.marks.pipelines(),
         "faults": faults.collect::<Map<String, Value>>(),
-        "marks_in_seeds": marks.collect::<Map<String, Value>>(),
+        "marks_in_seeds": coverage.collect::<Map<String, Value>>(),
         "failures": failures.collect::<Vec<Value>>(),
     });
     let text = serde_json::to_string_pretty(&figures)? + "\n";

@@ -14,10 +14,16 @@ pub const CASES: [(Bug, fn() -> Outcome); 10] = [
     (Bug::MarkDropped, a_released_host_points_to_the_new_group),
     (Bug::HalfAtOnce, a_majority_waits_for_the_last_host_to_stop),
     (Bug::HalfNever, half_of_a_group_serves_after_the_wait),
-    (Bug::ServesBeforeMark, a_claimant_waits_for_its_first_mark),
-    (Bug::AbsentForgotten, a_first_mark_names_the_absent_hosts),
+    (
+        Bug::ServesBeforeMark,
+        a_claimant_waits_for_its_first_membership,
+    ),
+    (
+        Bug::AbsentForgotten,
+        a_first_membership_names_the_absent_hosts,
+    ),
     (Bug::NoDismiss, a_removed_host_is_not_live),
-    (Bug::RefusalCostsMark, full_hosts_keep_their_marks),
+    (Bug::RefusalCostsMark, full_hosts_keep_their_memberships),
     (Bug::ChangeUnconfirmed, a_change_waits_for_a_majority),
     (
         Bug::StampsUnbounded,
@@ -67,7 +73,7 @@ fn half_of_a_group_serves_after_the_wait() -> Outcome {
     story.expect_service(1)
 }
 
-fn a_claimant_waits_for_its_first_mark() -> Outcome {
+fn a_claimant_waits_for_its_first_membership() -> Outcome {
     let mut story = Story::new(2, 1, &[0], SERVE);
     story.take(&[Start(0)])?;
     story.run_until(|it| it.group(0) == [0, 1])?;
@@ -77,7 +83,7 @@ fn a_claimant_waits_for_its_first_mark() -> Outcome {
     story.expect_service(1)
 }
 
-fn a_first_mark_names_the_absent_hosts() -> Outcome {
+fn a_first_membership_names_the_absent_hosts() -> Outcome {
     let mut story = Story::new(3, 2, &[0], SERVE);
     story.take(&[Start(0)])?;
     story.run_until(|it| it.is_claiming(0))?;
@@ -99,7 +105,7 @@ fn a_removed_host_is_not_live() -> Outcome {
     story.expect_service(0)
 }
 
-fn full_hosts_keep_their_marks() -> Outcome {
+fn full_hosts_keep_their_memberships() -> Outcome {
     let mut story = Story::new(3, 3, &[], REFUSE);
     story.take(&[Fill(1), Fill(2)])?;
     story.try_write(0)?;

@@ -114,7 +114,7 @@ impl Cast {
             members.iter().for_each(|other| host.view[*other] = true);
         }
         for &number in &members {
-            self.begin_marks(&mut world, number, members.last() == Some(&number));
+            self.begin_memberships(&mut world, number, members.last() == Some(&number));
         }
         if self.has_leases() {
             // No promise of an earlier process delays the first claim.
@@ -135,7 +135,7 @@ impl Cast {
         self.reads == Reads::Leased
     }
 
-    fn begin_marks(&self, world: &mut World, number: Number, founds: bool) {
+    fn begin_memberships(&self, world: &mut World, number: Number, founds: bool) {
         let Some(rules) = self.plan.marks else { return };
         let tie = self.tie(world, number);
         let host = &mut *world.hosts[number];
@@ -146,7 +146,7 @@ impl Cast {
             }
             machine.set_doubt_rules(rules);
             machine.set_ranks(knows_ranks, log, now);
-            machine.begin_marks(tie, founds, log, now);
+            machine.begin_memberships(tie, founds, log, now);
             if is_salvaged {
                 machine.distrust(log, now);
             }
@@ -430,7 +430,7 @@ impl Cast {
         };
         world.hosts[number].view = (0..world.hosts.len()).map(is_known).collect();
         world.hosts[number].is_new = true;
-        self.begin_marks(world, number, false);
+        self.begin_memberships(world, number, false);
     }
 
     /// Ends the process of a host.

@@ -4,7 +4,7 @@
 //! beginning of a term is a state too. All states that a client can have seen must lie on one
 //! branch. A copy is recognised by its values, never by its rank.
 
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::message::copies::Copied;
 use proto::rank::Rank;
 use proto::version::Version;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::key::Key;
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::message::copies::Copied;
 use proto::rank::Rank;
 use proto::slot::Slot;
@@ -230,9 +230,13 @@ impl Log {
     }
 
     fn append(&mut self, entry: Entry) {
-        // Without marks no promise rests on the stamp in an entry, and fewer states differ.
-        let has_marks = self.memory.hard_state != HardState::BLANK;
-        let stamp = if has_marks { self.memory.stamp } else { 0 };
+        // Without memberships no promise rests on the stamp in an entry, and fewer states differ.
+        let has_memberships = self.memory.hard_state != HardState::BLANK;
+        let stamp = if has_memberships {
+            self.memory.stamp
+        } else {
+            0
+        };
         self.in_flight.push_back((entry, stamp));
     }
 

@@ -18,7 +18,7 @@ pub struct Plan {
     pub lives_ms: [u64; 3],
     pub start: Start,
     pub left: Budget,
-    /// The rules for known slots, if the ring keeps marks.
+    /// The rules for known slots, if the ring keeps memberships.
     pub marks: Option<DoubtRules>,
     /// The use of ranks, which need [`REFUSE`].
     pub ranks: Option<Ranks>,

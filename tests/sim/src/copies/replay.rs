@@ -1,7 +1,7 @@
 //! The stories of ranks that concern the log. They run on a real shard.
 
 use proto::key::Key;
-use proto::mark::Term;
+use proto::membership::Term;
 use proto::rank::Rank;
 use proto::time::Now;
 use proto::version::{Version, stamp_at};

@@ -94,7 +94,7 @@ pub(super) fn answer(
         other.machine.trust_clock(false);
         other
             .machine
-            .begin_marks(!cast.tie(world, number), false, &mut other.log, now);
+            .begin_memberships(!cast.tie(world, number), false, &mut other.log, now);
         other
             .machine
             .handle_round(probe, (core, cores), &mut other.log, now)

@@ -10,6 +10,8 @@ use super::plan::{Budget, Plan, RANKS, REFUSE, Ranks, Reads, SERVE, Start, Step}
 use super::rounds::Move;
 use super::world::{Number, World};
 
+pub use crate::compat::trial_with_marks;
+
 /// A state that breaks a property, and the way there.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Found {
@@ -78,16 +80,24 @@ pub fn trial(seed: u64) -> Result<(), Found> {
     )
 }
 
-/// The same in a ring that keeps marks. One walk in three has `minority = refuse`.
-pub fn trial_with_marks(seed: u64) -> Result<(), Found> {
+/// The same in a ring that keeps memberships. One walk in three has `minority = refuse`.
+#[doc(hidden)]
+pub fn trial_with_memberships(seed: u64) -> Result<(), Found> {
     let plans = [&PLANS[..], &OUTAGES].concat();
     let plan = plans[(seed / 3 % plans.len() as u64) as usize];
-    let marks = Some(if seed.is_multiple_of(3) {
+    let memberships = Some(if seed.is_multiple_of(3) {
         REFUSE
     } else {
         SERVE
     });
-    walk(Plan { marks, ..plan }, Reads::BySlot, seed)
+    walk(
+        Plan {
+            marks: memberships,
+            ..plan
+        },
+        Reads::BySlot,
+        seed,
+    )
 }
 
 /// The same in a ring with ranks. One walk in eight has no streams, and half of them have leases.

@@ -26,7 +26,7 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 16] = [
         Shortcut::RankByStamp,
         a_write_that_readers_have_missed_stays_out,
     ),
-    (Shortcut::RankByMark, a_mark_alone_raises_no_rank),
+    (Shortcut::RankByMark, a_membership_alone_raises_no_rank),
     (
         Shortcut::PartialHasNoRank,
         a_partial_copy_stands_for_its_writes,
@@ -116,7 +116,7 @@ fn a_write_that_readers_have_missed_stays_out() -> Outcome {
     story.expect_service(0)
 }
 
-fn a_mark_alone_raises_no_rank() -> Outcome {
+fn a_membership_alone_raises_no_rank() -> Outcome {
     let mut story = Story::ranked();
     story.take(&[Crash(2)])?;
     write(&mut story, 0, SetFirst)?;

@@ -206,11 +206,11 @@ impl Story {
         links.flat_map(|(_, packets)| packets).any(|it| matches!(&it.content, Content::Ask(ask, _) if matches!(ask.bare(), Ask::Claim { .. })))
     }
 
-    /// The group of the mark on a host's disk.
+    /// The group of the membership on a host's disk.
     pub(super) fn group(&self, number: Number) -> Vec<Number> {
-        let marks = self.world.hosts[number].log.durable_standing().mark.iter();
-        let mut group: Vec<_> = marks
-            .flat_map(|mark| mark.group.iter())
+        let memberships = self.world.hosts[number].log.durable_standing().mark.iter();
+        let mut group: Vec<_> = memberships
+            .flat_map(|membership| membership.group.iter())
             .map(|name| self.cast.number(name))
             .collect();
         group.sort_unstable();

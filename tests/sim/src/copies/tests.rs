@@ -8,7 +8,7 @@ use super::explore::{Explored, Scope, all};
 use super::judge::holds;
 use super::plan::Step::{Crash, Deliver, Learn, Notice, Start, Sync, Tick};
 use super::plan::{self, Budget, Plan, Step};
-use super::search::{trial, trial_with_marks, trial_with_ranks};
+use super::search::{trial, trial_with_memberships, trial_with_ranks};
 use super::shortcuts::is_comparing;
 use super::story::Story;
 use super::triples::{Event, Triple};
@@ -75,7 +75,7 @@ fn random_walks_with_all_kinds_of_faults_lose_nothing() {
 #[test]
 fn random_walks_keep_the_promises_of_known_slots() {
     for seed in 0..sweep(500, 5_000) {
-        if let Err(found) = trial_with_marks(seed) {
+        if let Err(found) = trial_with_memberships(seed) {
             panic!("seed {seed}: {found:?}");
         }
     }

@@ -91,7 +91,7 @@ pub struct Written {
     pub lost: usize,
     /// The version that it has replaced.
     pub(super) base: Option<Version>,
-    /// The hosts that it was sent to, in a ring with marks.
+    /// The hosts that it was sent to, in a ring with memberships.
     pub(super) sent: Vec<Number>,
     /// Whether it was on its way to a live host when a host that had it went down.
     pub(super) is_stranded: bool,

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::coverage::Coverage;
 use super::history;
-use super::marks::Marks;
 use super::run::{Manner, Outcome, run_seed};
 use super::tally::Tally;
 use super::workload;
@@ -34,8 +34,8 @@ pub struct Totals {
     /// The failures, sorted by seed once the campaign has ended.
     pub failures: Vec<Failure>,
     pub faults: Tally,
-    /// Number of seeds that hit each mark.
-    pub marks: Marks,
+    /// The coverage: the number of seeds that hit each rare path.
+    pub marks: Coverage,
     /// Counts of what clients were told and what hosts held.
     pub history: history::Tally,
     /// Counts of the histories that were checked for linearizability.

@@ -1,5 +1,5 @@
 //! The checks while a seed runs: the invariant of the ring after every change in a calm seed, and
-//! from time to time the state of all nodes, which also yields most of the marks.
+//! from time to time the state of all nodes, which also yields most of the coverage.
 
 use engine::core::Core;
 use proto::chord::Ring;
@@ -7,7 +7,7 @@ use proto::chord::invariant::{MemberState, Violation, check, is_ideal};
 use storage::shard::Phase;
 use storage::wal::log::AppendError;
 
-use super::marks::Mark;
+use super::coverage::RarePath;
 use super::node_events::NodeState;
 use super::run::Run;
 
@@ -47,34 +47,34 @@ impl Run {
             return Ok(());
         };
         let bit = 1u128 << (node * 8 + usize::from(number));
-        let marks = &mut self.marks;
+        let coverage = &mut self.coverage;
         match core.shard().phase() {
             Phase::Open(report) => {
-                marks.hit_if(Mark::SegmentFreed, report.segments_freed > 0);
-                marks.hit_if(Mark::RecordsMoved, report.moved_bytes > 0);
+                coverage.hit_if(RarePath::SegmentFreed, report.segments_freed > 0);
+                coverage.hit_if(RarePath::RecordsMoved, report.moved_bytes > 0);
                 let is_full = matches!(report.refusal, Some(AppendError::Full { .. }));
                 let is_poisoned = matches!(report.refusal, Some(AppendError::Poisoned { .. }));
-                marks.hit_if(Mark::LogFull, is_full);
-                marks.hit_if(Mark::LogPoisoned, is_poisoned);
+                coverage.hit_if(RarePath::LogFull, is_full);
+                coverage.hit_if(RarePath::LogPoisoned, is_poisoned);
                 let resumes = self.seen.full & bit != 0 && report.refusal.is_none();
-                marks.hit_if(Mark::LogResumed, resumes);
+                coverage.hit_if(RarePath::LogResumed, resumes);
                 self.seen.full = self.seen.full & !bit | if is_full { bit } else { 0 };
             }
             Phase::Recovering(_) | Phase::Failed(_) | Phase::Memory => self.seen.full &= !bit,
         }
         let (shard, counters) = (core.shard().counters(), core.counters());
-        marks.hit_if(Mark::WritesDropped, shard.dropped_writes > 0);
-        marks.hit_if(Mark::DiskBusy, shard.refused_disk_busy > 0);
-        marks.hit_if(Mark::ReadWaited, counters.waited_reads > 0);
-        marks.hit_if(Mark::RecordsSwept, shard.expired > 0);
-        marks.hit_if(Mark::DiskTimeout, counters.disk_timeouts > 0);
-        marks.hit_if(Mark::OwnerDisowned, counters.disowned > 0);
-        marks.hit_if(Mark::OwnerSilent, counters.owner_timeouts > 0);
-        marks.hit_if(Mark::Relayed, counters.relayed_requests > 0);
-        marks.hit_if(Mark::LookupFailed, counters.lookups_failed > 0);
-        marks.hit_if(Mark::OtherCore, counters.mailbox_hops > 0);
-        marks.hit_if(Mark::RecordsClaimed, counters.claimed_records > 0);
-        marks.hit_if(Mark::WriteFoundAgain, counters.repeated_writes > 0);
+        coverage.hit_if(RarePath::WritesDropped, shard.dropped_writes > 0);
+        coverage.hit_if(RarePath::DiskBusy, shard.refused_disk_busy > 0);
+        coverage.hit_if(RarePath::ReadWaited, counters.waited_reads > 0);
+        coverage.hit_if(RarePath::RecordsSwept, shard.expired > 0);
+        coverage.hit_if(RarePath::DiskTimeout, counters.disk_timeouts > 0);
+        coverage.hit_if(RarePath::OwnerDisowned, counters.disowned > 0);
+        coverage.hit_if(RarePath::OwnerSilent, counters.owner_timeouts > 0);
+        coverage.hit_if(RarePath::Relayed, counters.relayed_requests > 0);
+        coverage.hit_if(RarePath::LookupFailed, counters.lookups_failed > 0);
+        coverage.hit_if(RarePath::OtherCore, counters.mailbox_hops > 0);
+        coverage.hit_if(RarePath::RecordsClaimed, counters.claimed_records > 0);
+        coverage.hit_if(RarePath::WriteFoundAgain, counters.repeated_writes > 0);
         Ok(())
     }
 
@@ -93,12 +93,12 @@ impl Run {
         let has_company = (0..self.nodes.len()).any(|other| other != node && self.is_member(other));
         let book = &mut self.nodes[node];
         if is_member && !book.is_member {
-            let mark = if book.was_member {
-                Mark::Rejoined
+            let path = if book.was_member {
+                RarePath::Rejoined
             } else {
-                Mark::Joined
+                RarePath::Joined
             };
-            self.marks.hit_if(mark, has_company);
+            self.coverage.hit_if(path, has_company);
             book.was_member = true;
         }
         book.is_member = is_member;
@@ -117,22 +117,22 @@ impl Run {
         let has = |is_meant: fn(&Violation) -> bool| violations.iter().any(is_meant);
         let is_split = has(|it| matches!(it, Violation::NotOneRing { rings } if *rings > 1));
         let is_lost = has(|it| matches!(it, Violation::NoLiveSuccessor { .. }));
-        self.marks.hit_if(Mark::TwoRings, is_split);
-        self.marks.hit_if(Mark::SuccessorsLost, is_lost);
+        self.coverage.hit_if(RarePath::TwoRings, is_split);
+        self.coverage.hit_if(RarePath::SuccessorsLost, is_lost);
         let is_single = members.len() == 1;
-        self.marks
-            .hit_if(Mark::RingOfOne, is_single && self.seen.had_company);
+        self.coverage
+            .hit_if(RarePath::RingOfOne, is_single && self.seen.had_company);
         self.seen.had_company |= !is_single;
         let is_ideal = is_ideal(&members, list_len);
-        self.marks.hit_if(
-            Mark::RingsMerged,
+        self.coverage.hit_if(
+            RarePath::RingsMerged,
             self.seen.was_split && is_ideal && members.len() > 1,
         );
         let is_long = is_ideal && members.len() > list_len + 1;
-        self.marks.hit_if(Mark::RingBeyondList, is_long);
+        self.coverage.hit_if(RarePath::RingBeyondList, is_long);
         let is_amid = !self.is_liveness && self.world.tally().total() > 0;
-        self.marks
-            .hit_if(Mark::IdealAmidFaults, is_ideal && is_amid && !is_single);
+        self.coverage
+            .hit_if(RarePath::IdealAmidFaults, is_ideal && is_amid && !is_single);
         self.seen.was_split = (self.seen.was_split || is_split) && !is_ideal;
         Ok(())
     }

@@ -10,10 +10,10 @@ use proto::id::Id;
 use proto::message::{Answer, FailureCode, LookupAnswer, LookupMode, Request, Route};
 use proto::slot::Slot;
 
+use super::coverage::{Coverage, RarePath};
 use super::founding::check_two_disks;
 use super::history::{History, Sight, WriteId};
 use super::host::Asked as Question;
-use super::marks::{Mark, Marks};
 use super::node_events::NodeState;
 use super::swarm::Load;
 use super::world::{Connection, World};
@@ -262,10 +262,10 @@ impl Clients {
         &mut self,
         world: &mut World,
         history: &mut History,
-        marks: &mut Marks,
+        coverage: &mut Coverage,
     ) -> Result<(), String> {
         while let Some((node, ticket, answer)) = world.poll_answer() {
-            self.take(node, ticket, answer, world, history, marks)?;
+            self.take(node, ticket, answer, world, history, coverage)?;
         }
         Ok(())
     }
@@ -277,7 +277,7 @@ impl Clients {
         answer: Answer<Vec<u8>>,
         world: &World,
         history: &mut History,
-        marks: &mut Marks,
+        coverage: &mut Coverage,
     ) -> Result<(), String> {
         if self.forgotten.remove(&ticket) {
             return Ok(());
@@ -287,7 +287,7 @@ impl Clients {
                 "node {node} answers {ticket:?} a second time: {answer:?}"
             ));
         };
-        let steps = mark(&answer, marks);
+        let steps = note_coverage(&answer, coverage);
         if steps > STEPS_MAX {
             return Err(format!(
                 "node {node} answers {ticket:?} after {steps} steps"
@@ -479,8 +479,8 @@ pub(super) fn name(key: usize) -> proto::key::Key {
     key_of(u16::try_from(key).expect("few keys"))
 }
 
-/// Notes the marks that an answer shows. Returns the number of steps to the owner.
-fn mark(answer: &Answer<Vec<u8>>, marks: &mut Marks) -> u8 {
+/// Notes the rare paths that an answer shows. Returns the number of steps to the owner.
+fn note_coverage(answer: &Answer<Vec<u8>>, coverage: &mut Coverage) -> u8 {
     let route = match answer {
         Answer::Stored(stored) => stored.route,
         Answer::Changed(changed) => changed.route,
@@ -488,13 +488,13 @@ fn mark(answer: &Answer<Vec<u8>>, marks: &mut Marks) -> u8 {
         Answer::Absent(route) => *route,
         Answer::Owner(found) => found.route,
         Answer::Failed(failed) => {
-            marks.hit_if(Mark::RefusedInDoubt, failed.reason.contains("in doubt"));
+            coverage.hit_if(RarePath::RefusedInDoubt, failed.reason.contains("in doubt"));
             match failed.code {
-                FailureCode::Unknown => marks.hit(Mark::UnknownAnswer),
-                FailureCode::NoRoute => marks.hit(Mark::NoRouteAnswer),
-                FailureCode::NotMember => marks.hit(Mark::NotMemberAnswer),
-                FailureCode::Overloaded => marks.hit(Mark::OverloadedAnswer),
-                FailureCode::MemoryFull => marks.hit(Mark::MemoryFull),
+                FailureCode::Unknown => coverage.hit(RarePath::UnknownAnswer),
+                FailureCode::NoRoute => coverage.hit(RarePath::NoRouteAnswer),
+                FailureCode::NotMember => coverage.hit(RarePath::NotMemberAnswer),
+                FailureCode::Overloaded => coverage.hit(RarePath::OverloadedAnswer),
+                FailureCode::MemoryFull => coverage.hit(RarePath::MemoryFull),
                 FailureCode::Invalid
                 | FailureCode::Forbidden
                 | FailureCode::StorageFull
@@ -504,9 +504,9 @@ fn mark(answer: &Answer<Vec<u8>>, marks: &mut Marks) -> u8 {
             return 0;
         }
     };
-    marks.hit_if(Mark::ArcCacheHit, route.cached);
-    marks.hit_if(Mark::DeadHopPassed, route.timeouts > 0);
-    marks.hit_if(Mark::LongWay, route.rpcs >= 3);
+    coverage.hit_if(RarePath::ArcCacheHit, route.cached);
+    coverage.hit_if(RarePath::DeadHopPassed, route.timeouts > 0);
+    coverage.hit_if(RarePath::LongWay, route.rpcs >= 3);
     route.rpcs
 }
 

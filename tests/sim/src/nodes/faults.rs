@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use engine::standstill::INTERVAL_MIN;
 
+use super::coverage::RarePath;
 use super::inject::SKEW_MS_MAX;
-use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
 use super::swarm::{Act, Profile};
@@ -152,7 +152,8 @@ impl Run {
         self.note_rest(node);
         if self.world.kill(node) {
             let is_reading = state == NodeState::Recovering;
-            self.marks.hit_if(Mark::RecoveryInterrupted, is_reading);
+            self.coverage
+                .hit_if(RarePath::RecoveryInterrupted, is_reading);
             self.ended(node);
             self.come_back(node);
         }
@@ -165,7 +166,8 @@ impl Run {
         }
         if self.world.cut_power(node) {
             let is_reading = state == NodeState::Recovering;
-            self.marks.hit_if(Mark::RecoveryInterrupted, is_reading);
+            self.coverage
+                .hit_if(RarePath::RecoveryInterrupted, is_reading);
             self.nodes[node].lost_power = true;
             self.nodes[node].lost_weakly = true;
             self.ended(node);

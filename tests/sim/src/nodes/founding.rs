@@ -138,7 +138,7 @@ const ACTS: [Act; 9] = [
 const STARTS: Duration = Duration::from_millis(800);
 /// No host stands for the founding earlier.
 const VOTE_MIN: Duration = Duration::from_secs(2);
-/// The founder meets the other hosts, and logs its marks, within about this time.
+/// The founder meets the other hosts, and logs its memberships, within about this time.
 const FIRST_STEPS: Duration = Duration::from_millis(30);
 const WRITES_AT_FOUNDER: usize = 8;
 const FAULTS_LAST: Duration = Duration::from_secs(3);

@@ -15,7 +15,7 @@ use proto::message::{
 use proto::version::Version;
 
 use super::clients::{Heard, name};
-use super::marks::Mark;
+use super::coverage::RarePath;
 use super::node_events::NodeState;
 use super::run::Run;
 use crate::log_script::name_of;
@@ -234,7 +234,7 @@ impl Run {
         let mut order = (first..nodes).chain(0..first);
         let node = order.find(|node| self.world.state(*node) == NodeState::Serving);
         // Before an upgrade nothing is promised, and a wrong answer would spoil the key for later.
-        let Some(node) = node.filter(|_| self.promises.has_marks()) else {
+        let Some(node) = node.filter(|_| self.promises.has_memberships()) else {
             return;
         };
         let account = &mut self.ledger.accounts[number];
@@ -278,7 +278,8 @@ impl Run {
             return Ok(());
         }
         let is_shown_in_doubt = was_in_doubt && reply != Reply::Absent;
-        self.marks.hit_if(Mark::ShownInDoubt, is_shown_in_doubt);
+        self.coverage
+            .hit_if(RarePath::ShownInDoubt, is_shown_in_doubt);
         let promised = match self.promised()? {
             Rule::Reads if is_shown_in_doubt => Rule::Complete,
             Rule::Reads if self.ledger.accounts[open.account].is_excused => Rule::Complete,

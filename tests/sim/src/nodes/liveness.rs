@@ -12,8 +12,8 @@ use storage::store::record::is_expired;
 
 use super::checks::shown;
 use super::clients::{Clients, name, sight};
+use super::coverage::RarePath;
 use super::history::History;
-use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
 use super::swarm::{Profile, Variant};
@@ -32,8 +32,8 @@ impl Run {
         let core = self.choose_core();
         let before = self.copies(&core);
         self.call_all();
-        let is_p4 = self.promises.has_marks() && !self.may_need_operator();
-        self.marks.hit_if(Mark::P4Applied, is_p4);
+        let is_p4 = self.promises.has_memberships() && !self.may_need_operator();
+        self.coverage.hit_if(RarePath::P4Applied, is_p4);
         if !self.settle(&core)? {
             return Ok(());
         }
@@ -92,7 +92,7 @@ impl Run {
     /// Waits until the ring is ideal. Meanwhile it does the work of an operator: it starts nodes
     /// that are down, and restarts nodes whose log has failed or that have no ring to join. Where
     /// the ring does not promise to end all doubt, it accepts the loss. Returns false if a node of a
-    /// ring without marks has no room for the records of a slot, and so must not serve it.
+    /// ring without memberships has no room for the records of a slot, and so must not serve it.
     fn settle(&mut self, core: &[usize]) -> Result<bool, String> {
         let begun = self.world.now();
         let refusals = |run: &Self| core.iter().map(|it| run.memory_refusals(*it)).sum::<u64>();

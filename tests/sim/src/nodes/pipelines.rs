@@ -21,8 +21,8 @@ use self::judge::{End, Promise, Step, judge};
 use self::pipeline::{Pipeline, any_step, mostly_read};
 pub use self::tally::Tally;
 use super::clients::Heard;
+use super::coverage::RarePath;
 use super::entries::{NATIVE, is_native};
-use super::marks::Mark;
 use super::net::nanos;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
@@ -241,7 +241,7 @@ fn check(run: &mut Run, client: usize, answer: Option<&Answer<Vec<u8>>>) -> Resu
         .chain(&rival)
         .any(|it| it.0.is_write() && it.1 == End::Unknown);
     // A write that a full disk has dropped may be there after a restart, although reads have missed it.
-    let may_return = !is_certain && run.marks.of(Mark::WritesDropped) > 0;
+    let may_return = !is_certain && run.coverage.of(RarePath::WritesDropped) > 0;
     let promise = if !is_certain && !run.promises.clocks_agree() {
         Promise::Acknowledged
     } else if run.swarm.setup.doubt.needs_majority && run.workload.is_active() && !may_return {
@@ -250,8 +250,8 @@ fn check(run: &mut Run, client: usize, answer: Option<&Answer<Vec<u8>>>) -> Resu
         Promise::Ordered
     };
     if !std::mem::replace(&mut it.is_counted, true) {
-        run.marks.count_pipelines(Tally::of(given, promise));
-        run.marks.count_pipelines(Tally::of(&rival, promise));
+        run.coverage.count_pipelines(Tally::of(given, promise));
+        run.coverage.count_pipelines(Tally::of(&rival, promise));
     }
     let is_healed = run.world.now() >= run.stale_until;
     it.is_settled = is_healed && is_certain && matches!(history.last(), Some((_, End::Done(_))));

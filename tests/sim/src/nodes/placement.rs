@@ -10,8 +10,8 @@ use proto::peer::Peer;
 use proto::slot::Slot;
 use storage::store::record::is_expired;
 
+use super::coverage::RarePath;
 use super::held::held_in;
-use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::Run;
 use super::setup::{COMPARE_INTERVAL, Setup};
@@ -60,8 +60,8 @@ impl Run {
         self.await_copies(core, Self::find_misplaced, REST_INTERVALS)?;
         let after = self.copies(core);
         let has_less = |node: &usize| after.has_less(*node, &before);
-        self.marks
-            .hit_if(Mark::CopyReleased, core.iter().any(has_less));
+        self.coverage
+            .hit_if(RarePath::CopyReleased, core.iter().any(has_less));
         Ok(())
     }
 
@@ -128,7 +128,7 @@ impl Run {
             })
         };
         let is_repaired = core.iter().any(has_new);
-        self.marks.hit_if(Mark::CopyReplaced, is_repaired);
+        self.coverage.hit_if(RarePath::CopyReplaced, is_repaired);
     }
 
     /// Tells the nodes that should have a slot, the serving one first: the next ones on the ring,

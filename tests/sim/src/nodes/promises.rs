@@ -1,6 +1,6 @@
 //! Tells which promises about known slots apply to a run so far.
 //!
-//! All need marks, `fsync = always`, one founding, and no accepted loss.
+//! All need memberships, `fsync = always`, one founding, and no accepted loss.
 //!
 //! | promise | also needs |
 //! |---|---|
@@ -9,7 +9,7 @@
 //! | P3: an answered write has seen all earlier ones | `refuse`, no lost disk |
 //! | P4: all slots become known without a command | all hosts back with their disks |
 //!
-//! Marks are synced whatever `fsync` says, and two rings merge. So P4 is also demanded with a
+//! Memberships are synced whatever `fsync` says, and two rings merge. So P4 is also demanded with a
 //! weaker `fsync` and after a second founding.
 
 use std::time::Duration;
@@ -19,10 +19,10 @@ use history::judge::Rule;
 use proto::message::level::Level;
 
 use super::clients::name;
+use super::coverage::RarePath;
 use super::host::Input;
 use super::inject::SKEW_MS_MAX;
 use super::ledger::Kind;
-use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::Run;
 use super::swarm::Profile;
@@ -31,7 +31,7 @@ use super::tally::FaultKind;
 /// The events that end promises, as far as the tally of faults does not show them.
 #[derive(Debug, Default)]
 pub(super) struct Promises {
-    pub(super) marking: Marking,
+    pub(super) memberships: Memberships,
     /// A host without a ring on its disk has founded one, after the first founding.
     pub(super) was_refounded: bool,
     /// Counters or locks were lost before the upgrade.
@@ -47,22 +47,22 @@ pub(super) struct Promises {
     ahead_ms: (i64, i64),
 }
 
-/// Whether the slots have marks.
+/// Whether the slots have memberships.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Marking {
+pub(super) enum Memberships {
     /// The ring has format 2. An operator upgrades it from this time on, once all slots are level.
     Planned(Duration),
     /// The upgrade began after so many cuts and ends of processes.
     Begun(u64),
-    /// Another one came before all marks were durable.
+    /// Another one came before all memberships were durable.
     Disturbed,
     #[default]
     Done,
 }
 
 impl Promises {
-    pub(super) fn has_marks(&self) -> bool {
-        self.marking == Marking::Done
+    pub(super) fn has_memberships(&self) -> bool {
+        self.memberships == Memberships::Done
     }
 
     pub(super) fn note_clock(&mut self, ahead_ms: i64) {
@@ -89,8 +89,10 @@ impl Run {
             .cores()
             .for_each(|core| self.promises.note_core(core));
         let (promises, rules) = (&self.promises, self.swarm.setup.doubt);
-        self.marks.hit_if(Mark::SlotPresumed, promises.has_presumed);
-        self.marks.hit_if(Mark::LossAccepted, promises.has_given_up);
+        self.coverage
+            .hit_if(RarePath::SlotPresumed, promises.has_presumed);
+        self.coverage
+            .hit_if(RarePath::LossAccepted, promises.has_given_up);
         if promises.has_given_up && !promises.has_accepted_loss {
             return Err("a node has given up a slot without a command".into());
         }
@@ -99,7 +101,7 @@ impl Run {
         }
         let is_void = promises.was_refounded || promises.lacks_keys || promises.has_given_up;
         Ok(
-            if is_void || !promises.has_marks() || !self.swarm.is_strict() {
+            if is_void || !promises.has_memberships() || !self.swarm.is_strict() {
                 Rule::Written
             } else if self.has_lost_disks() {
                 Rule::Complete
@@ -116,16 +118,18 @@ impl Run {
     /// Counts the seed for the promises that have applied through all its faults.
     pub(super) fn count_promises(&mut self) -> Result<(), String> {
         let promised = self.promised()?;
-        self.marks
-            .hit_if(Mark::P1Applied, promised >= Rule::Complete);
-        self.marks.hit_if(Mark::P2Applied, promised == Rule::Reads);
-        self.marks.hit_if(Mark::P3Applied, promised == Rule::Writes);
+        self.coverage
+            .hit_if(RarePath::P1Applied, promised >= Rule::Complete);
+        self.coverage
+            .hit_if(RarePath::P2Applied, promised == Rule::Reads);
+        self.coverage
+            .hit_if(RarePath::P3Applied, promised == Rule::Writes);
         Ok(())
     }
 
     /// Whether P4 does not apply, so that slots may wait for an operator.
     pub(super) fn may_need_operator(&self) -> bool {
-        self.has_lost_disks() || self.promises.marking == Marking::Disturbed
+        self.has_lost_disks() || self.promises.memberships == Memberships::Disturbed
     }
 
     /// An operator accepts the loss of all slots in doubt.
@@ -213,30 +217,32 @@ impl Run {
         if self.promises.leaver == Some((node, self.disturbances())) {
             self.replace_disks(node);
             self.promises.disks_retired += 1;
-            self.marks.hit(Mark::LeftForGood);
+            self.coverage.hit(RarePath::LeftForGood);
         }
     }
 
-    /// Upgrades the ring when the command would, and notes when the marks are durable.
+    /// Upgrades the ring when the command would, and notes when the memberships are durable.
     pub(super) fn look_at_upgrade(&mut self) {
         let faults = self.disturbances();
         let is_upgraded = |core: &Core| core.levels().own() == Level::Upgraded;
-        match self.promises.marking {
-            Marking::Planned(at)
+        match self.promises.memberships {
+            Memberships::Planned(at)
                 if at <= self.world.now() && !self.is_liveness && self.is_sound() =>
             {
                 self.world
                     .tell(0, |_| Input::Engine(|core, _| core.upgrade()));
-                self.promises.marking = Marking::Begun(faults);
+                self.promises.memberships = Memberships::Begun(faults);
             }
-            Marking::Begun(before) if faults > before => self.promises.marking = Marking::Disturbed,
-            Marking::Begun(_) if self.world.cores().all(is_upgraded) && self.is_sound() => {
+            Memberships::Begun(before) if faults > before => {
+                self.promises.memberships = Memberships::Disturbed
+            }
+            Memberships::Begun(_) if self.world.cores().all(is_upgraded) && self.is_sound() => {
                 let has =
                     |node, key| self.owns(node, key) && self.held(node).contains_key(&name(key));
                 let is_there = |key| (0..self.nodes.len()).any(|node| has(node, key));
                 self.promises.lacks_keys = !self.ledger.accounts.iter().all(|it| is_there(it.key));
-                self.promises.marking = Marking::Done;
-                self.marks.hit(Mark::Upgraded);
+                self.promises.memberships = Memberships::Done;
+                self.coverage.hit(RarePath::Upgraded);
             }
             _ => {}
         }
@@ -283,7 +289,7 @@ impl Run {
     }
 }
 
-/// A host whose disk is full or fails cannot store marks, and may be silent like a slow one.
+/// A host whose disk is full or fails cannot store memberships, and may be silent like a slow one.
 const CUTS: [FaultKind; 12] = [
     FaultKind::Partition,
     FaultKind::OneWayPartition,

@@ -21,18 +21,18 @@ use proto::version::{VersionClock, WriteId};
 use super::agenda::Agenda;
 use super::checks::Seen;
 use super::clients::{Clients, name, sight, walls};
+use super::coverage::{Coverage, RarePath};
 use super::faults::Undo;
 use super::filling::Filling;
 use super::held::{Excuse, Held, held_in};
 use super::history::{self, History, number_of};
 use super::host::Input;
 use super::ledger::Ledger;
-use super::marks::{Mark, Marks};
 use super::net::nanos;
 use super::node_events::{NodeEvent, NodeState};
 use super::order::check_order;
 use super::pipelines::{self, Pipelines};
-use super::promises::{Marking, Promises};
+use super::promises::{Memberships, Promises};
 use super::restore::Restores;
 use super::scans;
 use super::setup::Setup;
@@ -50,7 +50,8 @@ pub struct Outcome {
     /// The first error that was found, if any.
     pub verdict: Result<(), String>,
     pub faults: Tally,
-    pub marks: Marks,
+    /// The coverage of this seed.
+    pub marks: Coverage,
     /// Counts of what clients were told and what hosts held.
     pub history: history::Tally,
     /// Counts of the history that was checked for linearizability.
@@ -80,7 +81,7 @@ pub(super) struct Run {
     pub(super) world: World,
     pub(super) history: History,
     pub(super) clients: Clients,
-    pub(super) marks: Marks,
+    pub(super) coverage: Coverage,
     pub(super) dice: Dice,
     pub(super) nodes: Vec<NodeBook>,
     pub(super) seen: Seen,
@@ -205,7 +206,7 @@ impl Run {
         Self {
             history,
             clients: Clients::new(seed),
-            marks: Marks::default(),
+            coverage: Coverage::default(),
             dice: Dice::new(seed ^ 0xfa_0175),
             nodes: vec![NodeBook::default(); swarm.setup.nodes],
             seen: Seen::default(),
@@ -270,7 +271,8 @@ impl Run {
                 .iter_mut()
                 .for_each(|host| host.level = Level::Compatible);
             let at = self.dice.below(nanos(self.swarm.safety / 2));
-            self.promises.marking = Marking::Planned(START_OF_FAULTS + Duration::from_nanos(at));
+            self.promises.memberships =
+                Memberships::Planned(START_OF_FAULTS + Duration::from_nanos(at));
         }
         self.plan(LOOK_PAUSE, Todo::Look);
         match self.swarm.is_founded_by_vote() {
@@ -441,7 +443,7 @@ impl Run {
 
     fn after_step(&mut self, ring_changed: bool) -> Result<(), String> {
         self.clients
-            .hear(&mut self.world, &mut self.history, &mut self.marks)?;
+            .hear(&mut self.world, &mut self.history, &mut self.coverage)?;
         while let Some(event) = self.world.poll_event() {
             self.take_note(event)?;
         }
@@ -462,22 +464,23 @@ impl Run {
     fn take_note(&mut self, event: NodeEvent) -> Result<(), String> {
         match event {
             NodeEvent::Recovered { report, .. } => {
-                self.marks.hit_if(Mark::TornTailCut, report.torn_bytes > 0);
-                self.marks
-                    .hit_if(Mark::ManySegmentsRecovered, report.segments >= 3);
-                self.marks
-                    .hit_if(Mark::DamageSurvived, !report.warnings.is_empty());
+                self.coverage
+                    .hit_if(RarePath::TornTailCut, report.torn_bytes > 0);
+                self.coverage
+                    .hit_if(RarePath::ManySegmentsRecovered, report.segments >= 3);
+                self.coverage
+                    .hit_if(RarePath::DamageSurvived, !report.warnings.is_empty());
                 Ok(())
             }
             NodeEvent::Serving { node } => self.served(node),
             NodeEvent::Refused { node, core, error } => self.refused(node, core, &error),
             NodeEvent::Stopped { node, gracefully } => {
-                let mark = if gracefully {
-                    Mark::LeftInOrder
+                let path = if gracefully {
+                    RarePath::LeftInOrder
                 } else {
-                    Mark::LeftInHaste
+                    RarePath::LeftInHaste
                 };
-                self.marks.hit(mark);
+                self.coverage.hit(path);
                 // A log that refuses writes never attests its last batch, even in an orderly stop.
                 self.nodes[node].was_at_rest = gracefully && !self.has_refused(node);
                 self.ended(node);
@@ -549,11 +552,12 @@ impl Run {
                 self.nodes[node].dropped.contains(&core) || new.is_some_and(dropped_any);
             // The process may have ended before the next look at it.
             let dropped_writes = last.map_or(0, |it| it.shard().counters().dropped_writes);
-            self.marks.hit_if(Mark::WritesDropped, dropped_writes > 0);
+            self.coverage
+                .hit_if(RarePath::WritesDropped, dropped_writes > 0);
             let log = self.world.log(node, core);
             if let Some((files, config)) = log.filter(|_| !has_dropped) {
                 let is_long = files.files().len() >= 3;
-                self.marks.hit_if(Mark::OrderChecked, is_long);
+                self.coverage.hit_if(RarePath::OrderChecked, is_long);
                 check_order(&files, config, excuse.latest_ms)
                     .map_err(|why| format!("log {core} of node {node}: {why}"))?;
             }
@@ -586,7 +590,8 @@ impl Run {
         let book = self.nodes[node].clone();
         self.check_logs(node)?;
         self.scan(node)?;
-        self.marks.hit_if(Mark::PowerCutSurvived, book.lost_power);
+        self.coverage
+            .hit_if(RarePath::PowerCutSurvived, book.lost_power);
         self.nodes[node] = NodeBook {
             is_damaged: false,
             lost_power: false,
@@ -602,7 +607,7 @@ impl Run {
     fn refused(&mut self, node: usize, core: u8, error: &str) -> Result<(), String> {
         let book = &self.nodes[node];
         if book.is_damaged {
-            self.marks.hit(Mark::DamageRefused);
+            self.coverage.hit(RarePath::DamageRefused);
             self.lose_disks(node);
         } else if !book.had_disk_faults {
             return Err(format!(
@@ -666,16 +671,16 @@ impl Run {
     }
 
     fn outcome(self, verdict: Result<(), String>) -> Outcome {
-        let mut marks = self.marks;
+        let mut coverage = self.coverage;
         let tally = self.history.tally;
-        marks.hit_if(Mark::LifetimeOver, tally.expired > 0);
-        marks.hit_if(Mark::UnknownApplied, tally.unknown_applied > 0);
-        marks.hit_if(Mark::AppliedTwice, tally.repeated > 0);
-        marks.hit_if(Mark::LostWeakly, tally.lost_weakly > 0);
+        coverage.hit_if(RarePath::LifetimeOver, tally.expired > 0);
+        coverage.hit_if(RarePath::UnknownApplied, tally.unknown_applied > 0);
+        coverage.hit_if(RarePath::AppliedTwice, tally.repeated > 0);
+        coverage.hit_if(RarePath::LostWeakly, tally.lost_weakly > 0);
         Outcome {
             verdict,
             faults: *self.world.tally(),
-            marks,
+            marks: coverage,
             history: tally,
             judged: self.workload.tally,
             events: self.world.steps(),

@@ -1,5 +1,5 @@
 //! How often each kind of fault took effect. A partition counts once for every pair of hosts that
-//! it cuts, and every broken link counts. Joins are not faults: `marks` counts them.
+//! it cuts, and every broken link counts. Joins are not faults: `coverage` counts them.
 
 use std::ops::AddAssign;
 

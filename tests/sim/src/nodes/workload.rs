@@ -106,7 +106,7 @@ impl Workload {
         };
         let object = Object::new(kind, number, slots[self.dice.index(slots.len())]);
         self.numbers
-            .extend((object.database() != 0).then(|| (object.flush_mark(), number)));
+            .extend((object.database() != 0).then(|| (object.flush_tombstone(), number)));
         self.numbers.extend(object.keys().map(|key| (key, number)));
         self.objects.push(object);
         number

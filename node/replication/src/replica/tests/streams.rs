@@ -193,7 +193,7 @@ fn after_a_refusal_from_outside_the_group_a_write_needs_its_whole_quorum() {
         let mut owner = owner(1);
         owner
             .replica
-            .begin_marks(1, false, &mut owner.records, owner.now);
+            .begin_memberships(1, false, &mut owner.records, owner.now);
         let [frame] = frames(&mut owner);
         let (lsn, host) = (owner.records.appended(), owner.others[1].clone());
         owner.hear(NO_ROUND, Reply::Follows { host });
@@ -585,7 +585,7 @@ fn an_owner_that_retires_answers_its_writes_and_leaves_then() {
     let mut owner = owner(1);
     owner
         .replica
-        .begin_marks(1, false, &mut owner.records, owner.now);
+        .begin_memberships(1, false, &mut owner.records, owner.now);
     let [frame] = frames(&mut owner);
     owner.replica.retire(false, &owner.records, owner.now);
     assert!(!owner.replica.host.is_leaving);

@@ -1,6 +1,6 @@
 //! One test or more for each rule of ranks.
 
-use proto::mark::Mark;
+use proto::membership::Membership;
 use proto::version::Version;
 use storage::store::copied::entry_of;
 
@@ -40,23 +40,26 @@ fn record(name: &str, stamp: u64) -> Record<'static> {
 
 #[test]
 fn a_copy_without_a_logged_rank_is_unranked_foreign_or_lost() {
-    let mark = Mark {
+    let membership = Membership {
         term: rank(Whole, 3, 0).term,
         step: 0,
         origin: 1,
         group: [].into(),
     };
-    let marked = HardState {
-        mark: Some(mark),
+    let with_membership = HardState {
+        mark: Some(membership),
         ..HardState::BLANK
     };
     let void = HardState {
         is_void: true,
-        ..marked.clone()
+        ..with_membership.clone()
     };
     let logged = rank(Whole, 4, 7);
-    assert_eq!(rank_of(&marked, Some(logged), || true), logged);
-    assert_eq!(rank_of(&marked, None, || true), rank(Unranked, 3, 0));
+    assert_eq!(rank_of(&with_membership, Some(logged), || true), logged);
+    assert_eq!(
+        rank_of(&with_membership, None, || true),
+        rank(Unranked, 3, 0)
+    );
     assert_eq!(rank_of(&void, Some(logged), || true).state, Lost);
     assert_eq!(rank_of(&HardState::BLANK, None, || true).state, Foreign);
     assert_eq!(rank_of(&HardState::BLANK, None, || false).state, Lost);
@@ -174,14 +177,14 @@ fn a_mirror_replaces_each_record_that_differs_and_sets_newer_values_aside() {
 }
 
 #[test]
-fn a_mark_makes_a_copy_whole_only_without_a_gap_since_the_comparison() {
-    let has_gap = |writes: &[(u64, u64)], marked_at| {
+fn a_membership_makes_a_copy_whole_only_without_a_gap_since_the_comparison() {
+    let has_gap = |writes: &[(u64, u64)], declared_at| {
         let mut tip = Tip::default();
         tip.note_comparison(Some(rank(Partial, 1, 10)));
         for &(before, stamp) in writes {
             write_partial(&mut tip, before, stamp);
         }
-        tip.has_gap(rank(Partial, 1, marked_at), CopyState::InSync)
+        tip.has_gap(rank(Partial, 1, declared_at), CopyState::InSync)
     };
     assert!(!has_gap(&[], 10));
     assert!(!has_gap(&[(10, 11), (11, 12)], 12));

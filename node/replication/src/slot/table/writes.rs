@@ -1,6 +1,6 @@
 //! Finds the queue for the writes of each slot, and keeps the rows in step with the queues.
 //!
-//! A slot's own queue also marks the exceptions from the watermarks: a write that a replica has
+//! A slot's own queue also keeps the exceptions from the watermarks: a write that a replica has
 //! refused or was never sent, and one that it has got through a repair or a `Store`. Once that queue
 //! is empty, the slot shares one again.
 
@@ -17,7 +17,7 @@ use super::Slots;
 use crate::host::Host;
 use crate::slot::DiskWait;
 use crate::stream::Writes;
-use crate::stream::queue::{Mark, Queue, Write};
+use crate::stream::queue::{Delivery, Queue, Write};
 use crate::stream::route::{PeerId, WriteQuorum};
 
 /// One queue for each quorum with writes in flight. An empty one serves the next quorum.
@@ -111,10 +111,16 @@ impl Slots {
     }
 
     /// Notes an outcome of a write on another host that the watermark does not tell.
-    pub(crate) fn mark(&mut self, slot: Slot, peer: PeerId, number: u64, mark: Mark) {
+    pub(crate) fn set_delivery(
+        &mut self,
+        slot: Slot,
+        peer: PeerId,
+        number: u64,
+        delivery: Delivery,
+    ) {
         self.separate(slot);
         if let Some(queue) = self.stream_mut(slot).queue_mut() {
-            queue.mark(peer, number, mark);
+            queue.set_delivery(peer, number, delivery);
         }
     }
 

@@ -1,4 +1,4 @@
-//! FLUSHDB and FLUSHALL: one flush mark for each slot, which is written like any delete.
+//! FLUSHDB and FLUSHALL: one flush tombstone for each slot, which is written like any delete.
 
 use std::pin::pin;
 
@@ -15,7 +15,7 @@ pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
     if turn.words.len() > 1 + usize::from(turn.is(1, "SYNC") || turn.is(1, "ASYNC")) {
         return error("ERR syntax error");
     }
-    let (is_all, has_marks) = (turn.is(0, "FLUSHALL"), turn.core.has_format_5());
+    let (is_all, has_tombstones) = (turn.is(0, "FLUSHALL"), turn.core.has_format_5());
     let database = if is_all {
         ALL_DATABASES
     } else {
@@ -28,23 +28,26 @@ pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
         None => Slot::all().collect(),
     };
     turn.question_then(
-        About::Flush { is_all, has_marks },
+        About::Flush {
+            is_all,
+            has_tombstones,
+        },
         async move |task, said| {
             if let Some(why) = said.strip_prefix(b"-") {
                 task.connections
                     .counts
                     .refusals
                     .note(&String::from_utf8_lossy(why));
-            } else if has_marks {
-                let slices = stream::iter(slots.chunks(MARKS_PER_SLICE)).then(async |slots| {
+            } else if has_tombstones {
+                let slices = stream::iter(slots.chunks(TOMBSTONES_PER_SLICE)).then(async |slots| {
                     task.connections.shell.give_way().await;
                     stream::iter(slots)
                 });
-                let marks = slices
+                let tombstones = slices
                     .flatten()
-                    .map(|slot| task.ask(Request::delete(Key::flush_mark(*slot, database))));
-                let mut answers = pin!(marks.buffer_unordered(MARKS_AT_ONCE));
-                // A mark is never sent again: it would delete the writes that have followed the first one.
+                    .map(|slot| task.ask(Request::delete(Key::flush_tombstone(*slot, database))));
+                let mut answers = pin!(tombstones.buffer_unordered(TOMBSTONES_AT_ONCE));
+                // A flush tombstone is never sent again: it would delete the writes that have followed the first one.
                 while let Some(answer) = answers.next().await {
                     if let Answer::Failed(failed) = answer {
                         said.clear();
@@ -59,5 +62,5 @@ pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
     )
 }
 
-const MARKS_AT_ONCE: usize = 4_096;
-const MARKS_PER_SLICE: usize = 256;
+const TOMBSTONES_AT_ONCE: usize = 4_096;
+const TOMBSTONES_PER_SLICE: usize = 256;

@@ -41,8 +41,8 @@ pub(crate) enum About {
     /// The removal of all values of the database, or of all databases.
     Flush {
         is_all: bool,
-        /// Whether the asking core writes flush marks, so that only the checks are left.
-        has_marks: bool,
+        /// Whether the asking core writes flush tombstones, so that only the checks are left.
+        has_tombstones: bool,
     },
     RandomKey,
     Slowlog(Slowlog),

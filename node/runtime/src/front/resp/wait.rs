@@ -182,7 +182,7 @@ impl Copies {
 
     /// Updates the count. Returns whether the owner has told it.
     async fn ask(&mut self, task: &Task) -> bool {
-        let request = program::ask_copies(Key::flush_mark(self.slot, 0), self.upto);
+        let request = program::ask_copies(Key::flush_tombstone(self.slot, 0), self.upto);
         let Answer::Changed(changed) = task.ask(request).await else {
             return false;
         };
@@ -213,7 +213,7 @@ mod tests {
     fn each_written_slot_is_named_once() {
         let written = Written::default();
         for slot in Slot::all().chain(Slot::all()) {
-            written.note(&Request::<&[u8]>::delete(Key::flush_mark(slot, 0)));
+            written.note(&Request::<&[u8]>::delete(Key::flush_tombstone(slot, 0)));
         }
         assert!(written.slots().iter().eq(Slot::all()));
     }

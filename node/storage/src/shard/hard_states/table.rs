@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot};
 
@@ -21,7 +21,7 @@ pub(super) struct Table {
     /// The number that was set last. The next slot often gets the same one.
     last: u16,
     unset: Ranked,
-    marked_slots: usize,
+    slots_with_membership: usize,
     log_bytes: u64,
     pub(super) ties: Ties,
 }
@@ -51,8 +51,8 @@ impl Table {
         *self.of_slot.get(usize::from(slot.number()))?
     }
 
-    pub(super) const fn has_marks(&self) -> bool {
-        self.marked_slots > 0
+    pub(super) const fn has_memberships(&self) -> bool {
+        self.slots_with_membership > 0
     }
 
     /// The bytes that all hard states take in a log.
@@ -110,7 +110,7 @@ impl Table {
         let shared = &mut self.shared[usize::from(number)];
         shared.slots = shared.slots.wrapping_add_signed(change);
         if shared.hard_state.0.mark.is_some() {
-            self.marked_slots = self.marked_slots.wrapping_add_signed(change);
+            self.slots_with_membership = self.slots_with_membership.wrapping_add_signed(change);
         }
         if shared.slots == 0 {
             self.numbers.remove(&std::mem::take(&mut shared.hard_state));

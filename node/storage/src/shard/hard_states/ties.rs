@@ -1,4 +1,4 @@
-//! The slots that have a mark, by the tie of their highest term. A probe asks for one of these sets.
+//! The slots that have a membership, by the tie of their highest term. A probe asks for one of these sets.
 
 use std::collections::BTreeMap;
 
@@ -47,36 +47,36 @@ impl Ties {
 
 #[cfg(test)]
 mod tests {
-    use proto::mark::{HardState, Mark, Term};
+    use proto::membership::{HardState, Membership, Term};
     use proto::peer::NodeName;
 
     use super::*;
     use crate::shard::{Shard, ShardConfig};
 
     #[test]
-    fn a_term_counts_only_with_a_mark_and_until_a_later_one() {
+    fn a_term_counts_only_with_a_membership_and_until_a_later_one() {
         let mut shard = Shard::new(ShardConfig {
             memory_max: 1 << 24,
             tombstone_age_ms: 1,
             seed: 1,
         });
         let [own, later] = [7, 8].map(|tie| Term { counter: tie, tie });
-        let mark = Mark {
+        let membership = Membership {
             term: own,
             step: 0,
             origin: 0,
             group: [NodeName::parse("a:1").unwrap()].into(),
         };
-        for (term, mark, is_tied) in [
+        for (term, membership, is_tied) in [
             (own, None, false),
-            (own, Some(mark.clone()), true),
-            (later, Some(mark), false),
+            (own, Some(membership.clone()), true),
+            (later, Some(membership), false),
         ] {
             shard.set_hard_state(
                 Slot::new(1),
                 HardState {
                     term,
-                    mark,
+                    mark: membership,
                     ..HardState::BLANK
                 },
             );

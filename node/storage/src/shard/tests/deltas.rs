@@ -21,9 +21,9 @@ fn delta(key: Key, version: Version, expiry_ms: u64, bytes: &[u8]) -> Record<'_>
     }
 }
 
-fn mark(database: u8, version: Version) -> Record<'static> {
+fn flush_tombstone(database: u8, version: Version) -> Record<'static> {
     Record::tombstone(
-        Key::flush_mark(name(0).slot(), database),
+        Key::flush_tombstone(name(0).slot(), database),
         version,
         version.wall_ms() + 60_000,
     )
@@ -80,7 +80,7 @@ fn a_restart_finds_the_values_of_a_model_after_deltas_flushes_expiries_and_compa
                 Delta::encode(*base, (Kind::String, value.len()), patches)
             });
             let record = match (&encoded, below(400)) {
-                (_, 0) => mark([0, ALL_DATABASES][below(2) as usize], version),
+                (_, 0) => flush_tombstone([0, ALL_DATABASES][below(2) as usize], version),
                 (Some(bytes), _) if value.len() < 20_000 => delta(key, version, expiry_ms, bytes),
                 (Some(_), _) => Record::tombstone(key, version, 0),
                 (None, _) => Record::new(key, version, expiry_ms, &value),
@@ -231,7 +231,9 @@ fn a_flush_hides_older_records_at_once_and_frees_them_in_steps() {
         shard.apply(&put(key, 1), None, now).unwrap();
     }
     let before = shard.store().digest(slot, (None, None), 0);
-    shard.apply(&mark(0, version(1_000, 5)), None, now).unwrap();
+    shard
+        .apply(&flush_tombstone(0, version(1_000, 5)), None, now)
+        .unwrap();
     assert_eq!(shard.apply(&put(name(1), 4), None, now), Ok(Applied::Stale));
     shard.apply(&put(name(2), 6), None, now).unwrap();
     assert_ne!(shard.store().digest(slot, (None, None), 0), before);
@@ -253,13 +255,13 @@ fn a_flush_hides_older_records_at_once_and_frees_them_in_steps() {
     assert!(steps >= 3 && bytes(&shard, &name(2), 0).is_some());
 }
 
-/// The mark was never acknowledged, so the chosen copy has values that it has deleted here.
+/// The flush tombstone was never acknowledged, so the chosen copy has values that it has deleted here.
 #[test]
-fn a_mirror_brings_values_back_from_under_a_mark_that_the_other_copy_lacks() {
+fn a_mirror_brings_values_back_from_under_a_flush_that_the_other_copy_lacks() {
     let (mut disk, now, slot) = (MemoryDisk::default(), Now::at_ms(1_000), name(0).slot());
     let mut shard = started(&mut disk, 0);
     let old = |number| Record::new(name(number), version(1_000, 1), 0, b"v");
-    for record in [old(1), old(2), mark(0, version(1_000, 2))] {
+    for record in [old(1), old(2), flush_tombstone(0, version(1_000, 2))] {
         shard.apply(&record, None, now).unwrap();
     }
     run(&mut shard, &mut disk, now);
@@ -270,6 +272,11 @@ fn a_mirror_brings_values_back_from_under_a_mark_that_the_other_copy_lacks() {
             [1, 2].map(|it| bytes(shard, &name(it), 0).is_some()),
             [true, false]
         );
-        assert_eq!(shard.store().record(&mark(0, Version::default()).key), None);
+        assert_eq!(
+            shard
+                .store()
+                .record(&flush_tombstone(0, Version::default()).key),
+            None
+        );
     }
 }

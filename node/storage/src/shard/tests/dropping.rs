@@ -1,7 +1,7 @@
 //! Slots that are dropped, and long values that are freed.
 
 use proto::label::Kind;
-use proto::mark::{HardState, Mark, Term};
+use proto::membership::{HardState, Membership, Term};
 
 use super::*;
 use crate::store::delta::Delta;
@@ -35,29 +35,34 @@ fn a_delta_without_its_base_is_no_damage_in_a_copy_that_was_dropped() {
         kind: Kind::Hash,
         ..Record::new(key, version(1, 2), 0, &encoded)
     });
-    let mark = Mark {
+    let membership = Membership {
         term,
         step: 0,
         origin: 1,
         group: [proto::peer::NodeName::parse("a:1").unwrap()].into(),
     };
-    let hard_states =
-        [(Some(&mark), false), (Some(&mark), true), (None, false)].map(|(mark, is_void)| {
-            let hard_state = HardState {
-                term,
-                mark: mark.cloned(),
-                is_void,
-                ..HardState::BLANK
-            };
-            EncodedHardState::new(&hard_state, &[key.slot()])
-        });
-    let [kept, void, unmarked] = hard_states.each_ref().map(|it| Entry::Standing(it.entry()));
+    let hard_states = [
+        (Some(&membership), false),
+        (Some(&membership), true),
+        (None, false),
+    ]
+    .map(|(membership, is_void)| {
+        let hard_state = HardState {
+            term,
+            mark: membership.cloned(),
+            is_void,
+            ..HardState::BLANK
+        };
+        EncodedHardState::new(&hard_state, &[key.slot()])
+    });
+    let [kept, void, without_membership] =
+        hard_states.each_ref().map(|it| Entry::Standing(it.entry()));
     let starts = |entries: &[Entry<'_>]| {
         let (mut store, now) = (Shard::new(CONFIG).store, Now::at_ms(1));
         restore(&mut store, &mut 0, SegmentNumber(1), entries, now).unwrap();
         end_replay(&mut store, 0, now).is_ok()
     };
-    assert!(starts(&[kept, orphan, void]) && starts(&[unmarked, orphan]));
+    assert!(starts(&[kept, orphan, void]) && starts(&[without_membership, orphan]));
     assert!(starts(&[orphan, void, kept]), "the copy has come back");
     assert!(!starts(&[orphan, kept]) && !starts(&[void, kept, orphan]));
 }
@@ -122,8 +127,12 @@ fn a_slice_frees_only_a_few_long_values() {
     for expiry_ms in [0, 1_000] {
         let (mut shard, now) = (filled(40, 1 << 20, expiry_ms), Now::at_ms(5_000));
         if expiry_ms == 0 {
-            let mark = Record::tombstone(Key::flush_mark(name(0).slot(), 0), version(2, 1), 60_000);
-            shard.apply(&mark, None, now).unwrap();
+            let flush = Record::tombstone(
+                Key::flush_tombstone(name(0).slot(), 0),
+                version(2, 1),
+                60_000,
+            );
+            shard.apply(&flush, None, now).unwrap();
         }
         for left in [32, 24, 16, 8, 0] {
             assert!(shard.poll_timeout().is_some_and(|at| at <= now.mono));

@@ -1,6 +1,6 @@
 //! A shard whose memory or disk is full.
 
-use super::hard_states::marked;
+use super::hard_states::with_membership;
 use super::*;
 use crate::wal::disk::{DiskErrorKind, DiskOp};
 
@@ -39,7 +39,7 @@ fn the_values_have_a_limit_for_each_cause() {
     assert!(written < 1.0 && shard.memory().bytes_used <= CONFIG.memory_max);
     let of_new_slot = fill(&mut shard, copy);
     assert!(!shard.lacks_memory());
-    shard.set_hard_state(name(0).slot(), marked(0));
+    shard.set_hard_state(name(0).slot(), with_membership(0));
     let streamed = fill(&mut shard, copy);
     let repaired = fill(&mut shard, |it, record, slot| {
         it.replace_record(record, slot, false, now())
@@ -73,7 +73,7 @@ fn a_repair_is_judged_by_what_it_adds_in_all() {
 fn the_fullest_log_of_a_replica_opens() {
     let mut disk = MemoryDisk::default();
     let (mut shard, slot) = (started(&mut disk, 1_000), name(0).slot());
-    shard.set_hard_state(slot, marked(0));
+    shard.set_hard_state(slot, with_membership(0));
     for number in 0.. {
         let mut record = Record::new(name(number), version(1, 1), 900_000, b"");
         record.end_ms = 990_000;
@@ -103,7 +103,7 @@ fn a_hard_state_follows_a_dropped_record_only_when_its_removal_is_durable() {
     disk.write_error = None;
 
     let (ticket, later) = (
-        shard.set_hard_state(key(1).slot(), marked(0)),
+        shard.set_hard_state(key(1).slot(), with_membership(0)),
         Now::at_ms(9_000),
     );
     shard.handle_timeout(later);

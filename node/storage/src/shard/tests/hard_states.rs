@@ -1,6 +1,6 @@
 //! Hard states on their way through a log that is compacted, runs full or fails.
 
-use proto::mark::{GROUP_HOSTS_MAX, HardState, Mark, Term};
+use proto::membership::{GROUP_HOSTS_MAX, HardState, Membership, Term};
 use proto::peer::NodeName;
 
 use super::*;
@@ -8,13 +8,13 @@ use crate::wal::disk::{DiskErrorKind, DiskOp};
 
 const SLOT: Slot = Slot::new(5);
 
-pub(super) fn marked(counter: u64) -> HardState {
+pub(super) fn with_membership(counter: u64) -> HardState {
     let (name, term) = (NodeName::parse("a:1").unwrap(), Term { counter, tie: 3 });
     let group = [name.clone()].into();
     HardState {
         floor: 0,
         term,
-        mark: Some(Mark {
+        mark: Some(Membership {
             term,
             step: 4,
             origin: 5,
@@ -35,8 +35,8 @@ fn assert_survives(shard: &Shard, disk: &MemoryDisk) {
     let again = started(&mut disk.clone(), 1_000);
     assert!(Slot::all().all(|slot| again.hard_state(slot) == shard.hard_state(slot)));
     assert_eq!(
-        (again.has_marks(), again.stamp()),
-        (shard.has_marks(), shard.stamp())
+        (again.has_memberships(), again.stamp()),
+        (shard.has_memberships(), shard.stamp())
     );
 }
 
@@ -44,12 +44,12 @@ fn assert_survives(shard: &Shard, disk: &MemoryDisk) {
 fn without_a_log_a_hard_state_is_synced_at_once() {
     let mut shard = Shard::new(CONFIG);
     assert_eq!(
-        shard.set_hard_state(SLOT, marked(1)),
+        shard.set_hard_state(SLOT, with_membership(1)),
         shard.hard_states_synced()
     );
-    assert!(shard.has_marks() && *shard.hard_state(SLOT) == marked(1));
+    assert!(shard.has_memberships() && *shard.hard_state(SLOT) == with_membership(1));
     shard.set_hard_state(SLOT, HardState::default());
-    assert!(!shard.has_marks() && !shard.is_stuck());
+    assert!(!shard.has_memberships() && !shard.is_stuck());
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn the_longest_hard_state_fits_the_smallest_segment_and_a_stop_writes_it() {
     let (mut shard, mut disk, now) = fresh();
     let host = vec!["h".repeat(63); 4].join(".");
     let name = |port| NodeName::parse(&format!("{host}:{port}")).unwrap();
-    let mut longest = marked(1);
+    let mut longest = with_membership(1);
     longest.mark.as_mut().unwrap().group = (10_000..).take(GROUP_HOSTS_MAX).map(name).collect();
     for slot in Slot::all() {
         shard.set_hard_state(slot, longest.clone());
@@ -77,7 +77,7 @@ fn an_unchanged_hard_state_is_synced_with_the_stamp_whatever_fsync_says() {
     run(&mut shard, &mut disk, now);
     for stamp in [7, 8] {
         shard.observe(stamp);
-        let ticket = shard.set_hard_state(SLOT, marked(1));
+        let ticket = shard.set_hard_state(SLOT, with_membership(1));
         while shard.hard_states_synced() < ticket {
             let job = shard.poll_job(now).unwrap();
             let is_sync = matches!(job.op, DiskOp::Sync { .. });
@@ -93,10 +93,10 @@ fn an_unchanged_hard_state_is_synced_with_the_stamp_whatever_fsync_says() {
 fn compaction_keeps_the_last_hard_states_and_comes_to_rest() {
     let (mut shard, mut disk, now) = fresh();
     for slot in Slot::all() {
-        shard.set_hard_state(slot, marked(u64::from(slot.number() % 900)));
+        shard.set_hard_state(slot, with_membership(u64::from(slot.number() % 900)));
     }
     for counter in 0..400 {
-        shard.set_hard_state(SLOT, marked(counter));
+        shard.set_hard_state(SLOT, with_membership(counter));
         run(&mut shard, &mut disk, now);
     }
     let moved = compact(&mut shard, &mut disk);
@@ -108,7 +108,7 @@ fn compaction_keeps_the_last_hard_states_and_comes_to_rest() {
 #[test]
 fn deletes_leave_room_for_hard_states_and_refused_ones_are_retried() {
     let (mut shard, mut disk, now) = fresh();
-    shard.set_hard_state(SLOT, marked(0));
+    shard.set_hard_state(SLOT, with_membership(0));
     disk.is_full = true;
     // Compaction frees the padding of small batches, so only live tombstones can use up the room.
     let is_refused = |number: u32| {
@@ -122,7 +122,7 @@ fn deletes_leave_room_for_hard_states_and_refused_ones_are_retried() {
     assert!((0..10_000).any(is_refused));
     assert!(!shard.is_stuck());
     let tickets = [1, 2, 3, 4].map(|counter| {
-        let ticket = shard.set_hard_state(SLOT, marked(counter));
+        let ticket = shard.set_hard_state(SLOT, with_membership(counter));
         run(&mut shard, &mut disk, now);
         ticket
     });
@@ -138,7 +138,7 @@ fn deletes_leave_room_for_hard_states_and_refused_ones_are_retried() {
 fn hard_states_that_were_dropped_with_their_segment_are_appended_again() {
     let (mut shard, mut disk, now) = fresh();
     disk.is_full = true;
-    let set = |number| shard.set_hard_state(Slot::new(number), marked(number.into()));
+    let set = |number| shard.set_hard_state(Slot::new(number), with_membership(number.into()));
     let ticket = (0..900).map(set).max().unwrap();
     run(&mut shard, &mut disk, now);
     assert!(shard.poll_dropped().is_some() && shard.is_stuck());
@@ -154,18 +154,18 @@ fn a_hard_state_outlasts_a_stall_but_not_a_broken_disk() {
     for (error, heals) in [(DiskErrorKind::Full, true), (DiskErrorKind::Broken, false)] {
         let (mut shard, mut disk, now) = fresh();
         disk.write_error = Some(error);
-        let ticket = shard.set_hard_state(SLOT, marked(1));
+        let ticket = shard.set_hard_state(SLOT, with_membership(1));
         run(&mut shard, &mut disk, now);
         assert!(shard.is_stuck() && shard.hard_states_synced() < ticket);
         disk.write_error = None;
         compact(&mut shard, &mut disk);
         assert_eq!(shard.hard_states_synced() == ticket, heals);
-        assert_eq!(started(&mut disk, 5_000).has_marks(), heals);
+        assert_eq!(started(&mut disk, 5_000).has_memberships(), heals);
     }
 }
 
 #[test]
-fn a_log_beyond_the_cap_opens_if_it_has_marks_and_its_slot_goes_in_steps() {
+fn a_log_beyond_the_cap_opens_if_it_has_memberships_and_its_slot_goes_in_steps() {
     let ((mut shard, mut disk, now), slot) = (fresh(), Slot::of_name(b"tag"));
     for number in 0..20_000 {
         let key = Key::from_name(format!("{{tag}}{number}"));
@@ -175,13 +175,13 @@ fn a_log_beyond_the_cap_opens_if_it_has_marks_and_its_slot_goes_in_steps() {
             run(&mut shard, &mut disk, now);
         }
     }
-    let mut unmarked = Shard::with_log(CONFIG, LOG, &disk.files());
-    run(&mut unmarked, &mut disk, now);
+    let mut without_membership = Shard::with_log(CONFIG, LOG, &disk.files());
+    run(&mut without_membership, &mut disk, now);
     assert!(matches!(
-        unmarked.phase(),
+        without_membership.phase(),
         Phase::Failed(RecoveryError::Memory { .. })
     ));
-    shard.set_hard_state(slot, marked(0));
+    shard.set_hard_state(slot, with_membership(0));
     run(&mut shard, &mut disk, now);
     let mut shard = started(&mut disk, 1_000);
     for left in [11_808, 3_616, 0] {
@@ -190,5 +190,5 @@ fn a_log_beyond_the_cap_opens_if_it_has_marks_and_its_slot_goes_in_steps() {
     }
     run(&mut shard, &mut disk, now);
     let shard = started(&mut disk, 1_000);
-    assert!(shard.has_marks() && shard.store().is_empty());
+    assert!(shard.has_memberships() && shard.store().is_empty());
 }

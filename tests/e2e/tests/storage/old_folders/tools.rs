@@ -97,7 +97,7 @@ fn the_manifest_of_every_release_is_rebuilt() {
             expect(dir, REBUILD, code, flag);
         }
         expect(dir, &format!("{REBUILD} {flags}"), 0, "wrote");
-        // A founder that has logged its marks is a host like any other.
+        // A founder that has logged its memberships is a host like any other.
         let founder = lost.level == Level::Founding;
         assert_eq!(manifest(&data), Manifest { founder, ..lost });
     }

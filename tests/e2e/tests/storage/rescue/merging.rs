@@ -8,7 +8,7 @@ use data::manifest::Manifest;
 use harness::serve::Plan;
 use harness::workdir;
 use proto::key::Key;
-use proto::mark::{HardState, Mark, Term};
+use proto::membership::{HardState, Membership, Term};
 use proto::message::level::Level;
 use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
@@ -251,7 +251,7 @@ fn write(
     segment
 }
 
-/// A hard state whose mark names a host for each letter.
+/// A hard state whose membership names a host for each letter.
 fn group(hosts: &str, counter: u64) -> HardState {
     let term = Term { counter, tie: 1 };
     let group = hosts
@@ -260,7 +260,7 @@ fn group(hosts: &str, counter: u64) -> HardState {
         .collect();
     HardState {
         term,
-        mark: Some(Mark {
+        mark: Some(Membership {
             term,
             step: 0,
             origin: 1,

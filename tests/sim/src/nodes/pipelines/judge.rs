@@ -1,7 +1,7 @@
 //! Judges whether the requests of a connection on two keys of a slot took effect in their order. A second
 //! connection, its *rival*, may use the same keys at the same time.
 //!
-//! Each write stores its own [`mark`]. So a value lists the writes that made it, in the order in which
+//! Each write stores its own [`write_id`]. So a value lists the writes that made it, in the order in which
 //! they were applied.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ pub(super) enum End {
     Unknown,
 }
 
-/// The marks of the writes in a value. An absent key has none.
+/// The ids of the writes in a value. An absent key has none.
 pub(super) type Value = Vec<u16>;
 
 /// The requests of a connection, and those of its rival. The last request of the first side has begun
@@ -40,7 +40,7 @@ pub(super) type Value = Vec<u16>;
 pub(super) type Sides<'a> = [&'a [(Step, End)]; 2];
 
 /// The number that a write stores.
-pub(super) fn mark(side: usize, position: usize) -> u16 {
+pub(super) fn write_id(side: usize, position: usize) -> u16 {
     assert!(position < POSITIONS, "a pipeline is short");
     u16::try_from(side * POSITIONS + position).expect("there are two sides")
 }
@@ -79,12 +79,12 @@ impl Step {
         }
     }
 
-    fn apply(self, mark: u16, values: &mut [Value; 2]) {
+    fn apply(self, write_id: u16, values: &mut [Value; 2]) {
         match self {
-            Self::Append(key) => values[key].push(mark),
-            Self::Put(key) => values[key] = vec![mark],
+            Self::Append(key) => values[key].push(write_id),
+            Self::Put(key) => values[key] = vec![write_id],
             Self::Delete(key) => values[key].clear(),
-            Self::Run => values.iter_mut().for_each(|it| it.push(mark)),
+            Self::Run => values.iter_mut().for_each(|it| it.push(write_id)),
             Self::Get(_) | Self::Query | Self::Peek(_) => {}
         }
     }
@@ -112,7 +112,7 @@ pub(super) fn judge(sides: Sides<'_>, promise: Promise) -> Result<(), String> {
         };
         let near = requests(sides).filter(|(side, at, _)| is_near(*side, *at));
         let lines = near.map(|(side, at, (step, end))| {
-            format!("    {}: {step:?} -> {end:?}\n", mark(side, at))
+            format!("    {}: {step:?} -> {end:?}\n", write_id(side, at))
         });
         format!("{why}\n{}", String::from_iter(lines))
     })
@@ -145,7 +145,7 @@ fn check_values(sides: Sides<'_>, promise: Promise) -> Result<(), Finding> {
                         continue;
                     }
                 };
-                let request = mark(reader, position);
+                let request = write_id(reader, position);
                 let why = format!("request {request} sees write {write}, {fault}");
                 return Err(([position; 2], why));
             }
@@ -167,14 +167,14 @@ fn replay(sides: Sides<'_>) -> Result<(), Finding> {
                 after[side] += 1;
                 if after[0] < ends[0] || after == ends {
                     let request = &sides[side][done[side]];
-                    let results = seen.results(mark(side, done[side]), request, values);
+                    let results = seen.results(write_id(side, done[side]), request, values);
                     next.extend(results.map(|values| (after, values)));
                 }
             }
         }
         if next.is_empty() {
             let (done, values) = states.pop_last().expect("the search has come so far");
-            let [own, rival] = [0, 1].map(|side| mark(side, done[side]));
+            let [own, rival] = [0, 1].map(|side| write_id(side, done[side]));
             let why = format!("neither request {own} nor {rival} can follow the values {values:?}");
             return Err((done, why));
         }
@@ -201,18 +201,18 @@ impl<'a> Seen<'a> {
     /// difference, unless it is a delete: then both cases stay possible.
     fn results(
         &self,
-        mark: u16,
+        write_id: u16,
         (step, end): &(Step, End),
         before: &[Value; 2],
     ) -> impl Iterator<Item = [Value; 2]> + use<> {
-        let shown_later = [0, 1].map(|key| self.0.get(&(key, mark)));
+        let shown_later = [0, 1].map(|key| self.0.get(&(key, write_id)));
         let (may_apply, may_skip) = match end {
             End::Refused => (false, true),
             End::Unknown if shown_later == [None; 2] => (matches!(step, Step::Delete(_)), true),
             End::Unknown | End::Done(_) => (true, false),
         };
         let mut after = before.clone();
-        step.apply(mark, &mut after);
+        step.apply(write_id, &mut after);
         // Without the second test, the search would try every order of two sides' unknown writes.
         let fits = end.shown().iter().all(|(key, it)| after[*key] == *it)
             && (0..2).all(|key| shown_later[key].is_none_or(|it| after[key] == *it));
@@ -221,7 +221,7 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// The marks of the rival begin at this number.
+/// The ids of the rival begin at this number.
 const POSITIONS: usize = 1_000;
 
 const LINES_BEFORE: usize = 16;
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn reads_do_not_go_back_in_the_writes_of_a_rival() {
-        let write = [mark(1, 0)];
+        let write = [write_id(1, 0)];
         let is_legal = |get: &[u16], query: &[u16], last: &[u16]| {
             let other_key = End::Done(vec![(1, query.into())]);
             let reads = [

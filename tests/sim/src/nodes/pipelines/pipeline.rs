@@ -13,7 +13,7 @@ use proto::slot::Slot;
 use redis_commands::bulks::Bulks;
 use redis_commands::program::{Mode, Outcome, Program};
 
-use super::judge::{End, Step, Value, mark};
+use super::judge::{End, Step, Value, write_id};
 use crate::nodes::entries::is_native;
 use crate::nodes::tags::tag_of;
 use crate::nodes::world::Connection;
@@ -21,7 +21,7 @@ use crate::nodes::world::Connection;
 pub(super) struct Pipeline {
     /// The names of its keys. They are so short that they are not hashed.
     names: [String; 2],
-    /// Whether its keys are hashes, whose fields are the marks and have no values. A string is a row of marks.
+    /// Whether its keys are hashes, whose fields are the ids and have no values. A string is a row of ids.
     pub(super) has_hashes: bool,
     /// 1 for a rival, and otherwise 0.
     side: usize,
@@ -118,28 +118,28 @@ impl Pipeline {
     }
 
     fn request(&self, step: Step, position: usize) -> Request<Vec<u8>> {
-        let (keys, mark) = (
+        let (keys, write_id) = (
             self.keys(),
-            mark(self.side, position).to_be_bytes().to_vec(),
+            write_id(self.side, position).to_be_bytes().to_vec(),
         );
         match step {
             Step::Delete(key) => Request::delete(keys[key]),
-            _ if self.has_hashes || step.is_program() => self.program(step, position, &mark),
+            _ if self.has_hashes || step.is_program() => self.program(step, position, &write_id),
             Step::Append(key) => {
                 let change = Change {
                     edit: Edit::Append,
                     returned: Returned::New,
-                    ..Change::put(Condition::Always, Expiry::Keep, mark)
+                    ..Change::put(Condition::Always, Expiry::Keep, write_id)
                 };
                 Request::new(keys[key], Action::Change(change))
             }
-            Step::Put(key) => Request::put(keys[key], 0, mark),
+            Step::Put(key) => Request::put(keys[key], 0, write_id),
             _ => Request::get(keys[step.keys().start]),
         }
     }
 
     /// The writes of a step, and then the reads of its keys. A program of one read can take the fast path.
-    fn program(&self, step: Step, position: usize, mark: &[u8]) -> Request<Vec<u8>> {
+    fn program(&self, step: Step, position: usize, write_id: &[u8]) -> Request<Vec<u8>> {
         let mode = Mode {
             may_write: step.is_write(),
             ..Mode::default()
@@ -152,8 +152,8 @@ impl Pipeline {
                 push(&[b"del", name]);
             }
             match self.has_hashes {
-                true => push(&[b"hset", name, mark, b""]),
-                false => push(&[b"append", name, mark]),
+                true => push(&[b"hset", name, write_id, b""]),
+                false => push(&[b"append", name, write_id]),
             }
         }
         match (step, self.has_hashes, is_even) {
@@ -267,6 +267,6 @@ fn strings_in(mut reply: &[u8]) -> Vec<&[u8]> {
 }
 
 fn value_of(bytes: &[u8]) -> Value {
-    let marks = bytes.as_chunks().0.iter().copied();
-    marks.map(u16::from_be_bytes).collect()
+    let write_ids = bytes.as_chunks().0.iter().copied();
+    write_ids.map(u16::from_be_bytes).collect()
 }

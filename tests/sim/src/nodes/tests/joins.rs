@@ -1,4 +1,4 @@
-//! Many hosts with short successor lists join at once, so that claims miss the hosts that have the marks.
+//! Many hosts with short successor lists join at once, so that claims miss the hosts that have the memberships.
 
 use std::time::Duration;
 

@@ -4,8 +4,8 @@ use proto::slot::Slot;
 
 use super::*;
 
-/// Regression: the newest mark named only the host that had set its copy aside, because the other one
-/// could log no mark. The slot stayed in doubt although both hosts were back.
+/// Regression: the newest membership named only the host that had set its copy aside, because the other one
+/// could log no membership. The slot stayed in doubt although both hosts were back.
 #[test]
 fn a_slot_is_served_after_the_only_member_of_its_group_has_set_its_copy_aside() {
     let mut setup = Setup::new(1, 2);

@@ -67,8 +67,8 @@ impl Object {
     }
 
     /// The key that flushes its database in its slot.
-    pub(super) fn flush_mark(&self) -> Key {
-        Key::flush_mark(self.keys()[0].slot(), self.database())
+    pub(super) fn flush_tombstone(&self) -> Key {
+        Key::flush_tombstone(self.keys()[0].slot(), self.database())
     }
 
     /// Whether more calls would make the history hard to check.

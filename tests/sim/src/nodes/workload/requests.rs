@@ -30,7 +30,7 @@ pub(super) fn of(
     program.watches = watches;
     match call {
         Call::Get => return Request::get(key),
-        Call::Set(0) => return Request::delete(object.flush_mark()),
+        Call::Set(0) => return Request::delete(object.flush_tombstone()),
         Call::Set(value) => return Request::put(key, 0, digits(value)).named(names[0].to_vec()),
         Call::GetAll if object.kind == Kind::Members => {
             program.push(mode, &[b"hget", names[0], b"n"]);

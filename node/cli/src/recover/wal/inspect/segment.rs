@@ -25,7 +25,7 @@ pub(super) struct SegmentReport {
     batches: u64,
     puts: u64,
     deletes: u64,
-    /// Entries with the term and the mark of some slots.
+    /// Entries with the term and the membership of some slots.
     #[serde(rename = "standings")]
     hard_states: u64,
     /// Records that a later start has cut off; they were never acknowledged.

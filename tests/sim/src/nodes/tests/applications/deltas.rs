@@ -101,8 +101,9 @@ fn all_copies_have_the_same_bytes_after_deltas_and_no_flushed_value_returns() {
                     continue;
                 }
                 let tag = trial.dice.index(TAGS);
-                let mark = Key::flush_mark(key(tag).slot(), [0, ALL_DATABASES][round % 4 / 2]);
-                let flushed = match trial.ask([Request::delete(mark)], false).remove(0) {
+                let tombstone =
+                    Key::flush_tombstone(key(tag).slot(), [0, ALL_DATABASES][round % 4 / 2]);
+                let flushed = match trial.ask([Request::delete(tombstone)], false).remove(0) {
                     Some(Answer::Stored(it)) => Some(it.version),
                     _ => None,
                 };

@@ -1,4 +1,4 @@
-//! The rare paths that a campaign must reach, each with the number of seeds that reach it. A mark
+//! The rare paths that a campaign must reach, each with the number of seeds that reach it. A path
 //! that no seed hits shows that the simulation does not cover what it claims to cover.
 
 use std::ops::AddAssign;
@@ -7,7 +7,7 @@ use super::pipelines;
 
 /// An event that must happen in some of the seeds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Mark {
+pub enum RarePath {
     /// Recovery cut off batches at the end of a log that were never acknowledged.
     TornTailCut,
     /// Recovery read three segments or more.
@@ -127,7 +127,7 @@ pub enum Mark {
     P4Applied,
 }
 
-impl Mark {
+impl RarePath {
     /// All marks, in the order of their declaration.
     pub const ALL: [Self; 58] = [
         Self::TornTailCut,
@@ -191,38 +191,38 @@ impl Mark {
     ];
 }
 
-/// The number of seeds that hit each mark; 0 or 1 for a single seed. The rare cases of pipelines are
+/// The number of seeds that hit each path; 0 or 1 for a single seed. The rare cases of pipelines are
 /// counted one by one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Marks {
-    seeds: [u64; Mark::ALL.len()],
+pub struct Coverage {
+    seeds: [u64; RarePath::ALL.len()],
     pipelines: pipelines::Tally,
 }
 
-impl Default for Marks {
+impl Default for Coverage {
     fn default() -> Self {
         Self {
-            seeds: [0; Mark::ALL.len()],
+            seeds: [0; RarePath::ALL.len()],
             pipelines: pipelines::Tally::default(),
         }
     }
 }
 
-impl Marks {
-    pub const fn hit(&mut self, mark: Mark) {
-        self.seeds[mark as usize] = 1;
+impl Coverage {
+    pub const fn hit(&mut self, path: RarePath) {
+        self.seeds[path as usize] = 1;
     }
 
-    pub const fn hit_if(&mut self, mark: Mark, is_so: bool) {
+    pub const fn hit_if(&mut self, path: RarePath, is_so: bool) {
         if is_so {
-            self.hit(mark);
+            self.hit(path);
         }
     }
 
-    /// The number of seeds that hit `mark`.
+    /// The number of seeds that hit `path`.
     #[must_use]
-    pub const fn of(&self, mark: Mark) -> u64 {
-        self.seeds[mark as usize]
+    pub const fn of(&self, path: RarePath) -> u64 {
+        self.seeds[path as usize]
     }
 
     pub(super) fn count_pipelines(&mut self, more: pipelines::Tally) {
@@ -235,7 +235,7 @@ impl Marks {
     }
 }
 
-impl AddAssign for Marks {
+impl AddAssign for Coverage {
     fn add_assign(&mut self, other: Self) {
         for (sum, more) in self.seeds.iter_mut().zip(other.seeds) {
             *sum += more;
@@ -249,16 +249,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_mark_has_its_own_count_of_seeds() {
-        for (number, mark) in Mark::ALL.into_iter().enumerate() {
-            assert_eq!(mark as usize, number);
+    fn every_path_has_its_own_count_of_seeds() {
+        for (number, path) in RarePath::ALL.into_iter().enumerate() {
+            assert_eq!(path as usize, number);
         }
-        let mut seed = Marks::default();
-        seed.hit(Mark::Joined);
-        seed.hit(Mark::Joined);
-        seed.hit_if(Mark::LogFull, false);
+        let mut seed = Coverage::default();
+        seed.hit(RarePath::Joined);
+        seed.hit(RarePath::Joined);
+        seed.hit_if(RarePath::LogFull, false);
         let mut all = seed;
         all += seed;
-        assert_eq!((all.of(Mark::Joined), all.of(Mark::LogFull)), (2, 0));
+        assert_eq!(
+            (all.of(RarePath::Joined), all.of(RarePath::LogFull)),
+            (2, 0)
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Terms and marks: the record of which hosts keep a slot (docs/design/replication.md#known-slots).
+//! Terms and memberships: the record of which hosts keep a slot (docs/design/replication.md#known-slots).
 
 use std::sync::Arc;
 
@@ -13,7 +13,10 @@ pub struct Term {
     pub tie: u64,
 }
 
-/// Names the hosts that keep a slot. The greater of two marks is the newer one.
+#[doc(hidden)]
+pub use self::Mark as Membership;
+
+/// A membership names the hosts that keep a slot. The greater of two memberships is the newer one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Mark {
     /// The term of the host that made it.
@@ -26,7 +29,7 @@ pub struct Mark {
     pub group: Arc<[NodeName]>,
 }
 
-impl Mark {
+impl Membership {
     /// Whether a host is in the group.
     #[must_use]
     pub fn names(&self, host: &NodeName) -> bool {
@@ -43,11 +46,11 @@ pub use self::Standing as HardState;
 pub struct Standing {
     /// The highest term that the host has accepted.
     pub term: Term,
-    /// Its newest mark. It gets the first one when it has all records.
-    pub mark: Option<Mark>,
-    /// Its own name, if it has a mark.
+    /// Its newest membership. It gets the first one when it has all records.
+    pub mark: Option<Membership>,
+    /// Its own name, if it has a membership.
     pub name: Option<NodeName>,
-    /// Whether it has dropped the records. The mark then only points to other hosts.
+    /// Whether it has dropped the records. The membership then only points to other hosts.
     pub is_void: bool,
     /// Whether it was off for longer than `tombstone_age`, and so may have values whose tombstones
     /// the others have forgotten.
@@ -67,11 +70,11 @@ impl HardState {
         floor: 0,
     };
 
-    /// Whether the host is in the group of its own mark.
+    /// Whether the host is in the group of its own membership.
     #[must_use]
     pub fn is_member(&self) -> bool {
         let own = self.mark.as_ref().zip(self.name.as_ref());
-        own.is_some_and(|(mark, name)| mark.names(name))
+        own.is_some_and(|(membership, name)| membership.names(name))
     }
 }
 

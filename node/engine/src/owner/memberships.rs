@@ -1,9 +1,9 @@
-//! Switches the marks and ranks of slots on and off with the levels of the ring, and notices at the start that
+//! Switches the memberships and ranks of slots on and off with the levels of the ring, and notices at the start that
 //! the host was off for longer than `tombstone_age`.
 
 use std::time::Duration;
 
-use proto::mark::HardState;
+use proto::membership::HardState;
 use proto::message::level::Level;
 use proto::slot::Slot;
 use proto::time::{Now, earliest};
@@ -12,7 +12,7 @@ use replication::Replica;
 use storage::shard::Shard;
 
 #[derive(Debug, Default)]
-pub(crate) struct Marking {
+pub(crate) struct Memberships {
     level: Level,
     /// The level that the replica follows. There is none before the log is read.
     applied: Option<Level>,
@@ -24,7 +24,7 @@ pub(crate) struct Marking {
     distrust_check_at: Option<Duration>,
     /// A random number of this core and process.
     tie: u64,
-    /// Whether this host has founded the ring. It logs the marks only when it meets another host,
+    /// Whether this host has founded the ring. It logs the memberships only when it meets another host,
     /// and again if it has crashed at that moment.
     is_founder: bool,
     tombstone_age_ms: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Marking {
     heartbeat_at: Option<Duration>,
 }
 
-impl Marking {
+impl Memberships {
     pub(super) fn new(tie: u64, tombstone_age_ms: u64) -> Self {
         Self {
             tie,
@@ -107,41 +107,41 @@ impl Marking {
             return;
         }
         let was_off = shard.stamp() < stamp_at(now.wall_ms.saturating_sub(self.tombstone_age_ms));
-        // A log with terms and without marks is not the one with which the host has founded.
+        // A log with terms and without memberships is not the one with which the host has founded.
         self.is_founder &= Slot::all().all(|slot| *shard.hard_state(slot) == HardState::BLANK);
         replica.set_ranks(self.knows_ranks, shard, now);
         self.apply(replica, shard, now);
         self.distrust(replica, shard, now);
-        if was_off && replica.protocol().logs_marks() {
+        if was_off && replica.protocol().logs_memberships() {
             replica.handle_absence(shard, now);
         }
     }
 
     fn apply(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
         let before = self.applied.replace(self.level);
-        let has_marks = self.level.refuses_old();
-        // A founder that has joined an older ring marks no slots at its upgrade, and neither
+        let has_memberships = self.level.refuses_old();
+        // A founder that has joined an older ring logs no memberships at its upgrade, and neither
         // does a host that knew no level.
         let is_own_ring = self.level == Level::New || before == Some(Level::Founding);
-        let founds = self.is_founder && is_own_ring && !shard.has_marks();
-        if has_marks && before == Some(Level::Joining)
-            || !has_marks && replica.protocol().logs_marks()
+        let founds = self.is_founder && is_own_ring && !shard.has_memberships();
+        if has_memberships && before == Some(Level::Joining)
+            || !has_memberships && replica.protocol().logs_memberships()
         {
-            replica.end_marks(shard, now);
+            replica.end_memberships(shard, now);
         }
-        if has_marks && before == Some(Level::Compatible) {
-            // Marks from before the ring gave way to an older one say nothing about its copies now.
+        if has_memberships && before == Some(Level::Compatible) {
+            // Memberships from before the ring gave way to an older one say nothing about its copies now.
             for slot in Slot::all() {
                 if *shard.hard_state(slot) != HardState::BLANK {
                     shard.set_hard_state(slot, HardState::BLANK);
                 }
             }
         }
-        if has_marks && (founds || !replica.protocol().logs_marks()) {
-            replica.begin_marks(self.tie, founds, shard, now);
+        if has_memberships && (founds || !replica.protocol().logs_memberships()) {
+            replica.begin_memberships(self.tie, founds, shard, now);
         }
         self.heartbeat_at =
-            (has_marks && shard.has_log()).then(|| now.mono + self.heartbeat_pause());
+            (has_memberships && shard.has_log()).then(|| now.mono + self.heartbeat_pause());
     }
 
     pub(super) fn hasten_heartbeat(&mut self, now: Duration) {
@@ -152,7 +152,7 @@ impl Marking {
     pub(super) fn handle_timeout(&mut self, slot: Slot, shard: &mut Shard, now: Now) {
         if self.heartbeat_at.is_some_and(|at| at <= now.mono) {
             self.heartbeat_at = Some(now.mono + self.heartbeat_pause());
-            // The last room on a full disk is for marks.
+            // The last room on a full disk is for memberships.
             if shard.refusal().is_none() {
                 shard.observe(stamp_at(now.wall_ms));
                 shard.set_hard_state(slot, shard.hard_state(slot).clone());
