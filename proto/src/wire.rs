@@ -418,7 +418,7 @@ pub(crate) struct Evict {
 pub(crate) struct StreamedHead {
     pub(crate) slot: u16,
     pub(crate) member: u16,
-    pub(crate) mandate: Option<Mandate>,
+    pub(crate) owner_term: Option<OwnerTerm>,
     pub(crate) has_label: bool,
     pub(crate) is_continued: bool,
     pub(crate) record: CopiedHead,
@@ -426,7 +426,7 @@ pub(crate) struct StreamedHead {
 
 /// Goes before the body of a `CopiesAsk`.
 #[derive(Archive, Serialize)]
-pub(crate) struct Mandate {
+pub(crate) struct OwnerTerm {
     pub(crate) term: [u64; 2],
     pub(crate) clock: u64,
     pub(crate) origin: Option<u64>,

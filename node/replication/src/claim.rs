@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::membership::Term;
-use proto::message::group::{Holding, Mandate};
+use proto::message::group::{Holding, OwnerTerm};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
 use proto::rank::Rank;
@@ -178,9 +178,9 @@ impl Leadership {
         }
     }
 
-    pub(crate) fn mandate(&self, clock: u64, host: &Host) -> Option<Mandate> {
+    pub(crate) fn owner_term(&self, clock: u64, host: &Host) -> Option<OwnerTerm> {
         let origin = self.group().map(|group| group.membership.origin);
-        host.protocol().checks_terms().then_some(Mandate {
+        host.protocol().checks_terms().then_some(OwnerTerm {
             term: self.term,
             clock,
             origin,
@@ -445,7 +445,7 @@ impl Leadership {
             && host != cx.host.name()
         {
             evidence.note_asked(host);
-            repair.claim(host, is_repeated, self.mandate(0, cx.host), cx);
+            repair.claim(host, is_repeated, self.owner_term(0, cx.host), cx);
         }
     }
 

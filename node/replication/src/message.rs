@@ -3,7 +3,7 @@
 use proto::key::Key;
 use proto::membership::{Membership, Term};
 use proto::message::copies::{Copied, Entry};
-use proto::message::group::{CopyState, Holding, Mandate, Progress};
+use proto::message::group::{CopyState, Holding, OwnerTerm, Progress};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use storage::store::KeyRange;
@@ -17,7 +17,7 @@ pub enum Request {
     /// Follow the sender, which has seen stamps up to `clock`. Answered by `Held`.
     Claim {
         vnode: u16,
-        mandate: Option<Mandate>,
+        owner_term: Option<OwnerTerm>,
         clock: u64,
         at_ms: u64,
         wants_rank: bool,
@@ -133,7 +133,7 @@ pub enum Response {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Authority {
     pub(crate) vnode: u16,
-    pub(crate) mandate: Option<Mandate>,
+    pub(crate) owner_term: Option<OwnerTerm>,
     /// The rank that the copy should have, if the slot has ranks.
     pub(crate) expected: Option<Rank>,
 }
@@ -179,9 +179,9 @@ impl Request {
 
     pub(crate) const fn remove_term(&mut self) {
         match self {
-            Self::Claim { mandate, .. } => *mandate = None,
+            Self::Claim { owner_term, .. } => *owner_term = None,
             Self::Store { authority, .. } | Self::Compare { authority, .. } => {
-                authority.mandate = None;
+                authority.owner_term = None;
             }
             _ => {}
         }

@@ -9,7 +9,7 @@ pub(crate) mod session;
 use std::time::Duration;
 
 use proto::message::copies::Copied;
-use proto::message::group::Mandate;
+use proto::message::group::OwnerTerm;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 use proto::rank::Rank;
@@ -112,7 +112,7 @@ impl Repair {
         &mut self,
         host: &NodeName,
         is_repeated: bool,
-        mandate: Option<Mandate>,
+        owner_term: Option<OwnerTerm>,
         cx: &mut Context<'_>,
     ) {
         assert!(self.is_claim, "only a claimant asks for copies");
@@ -126,7 +126,7 @@ impl Repair {
         let round = Some(session.round.0);
         let request = Request::Claim {
             vnode: cx.vnode(),
-            mandate,
+            owner_term,
             clock: cx.copies.stamp(),
             at_ms,
             wants_rank: self.protocol.ranks_copies(),

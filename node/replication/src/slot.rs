@@ -555,7 +555,7 @@ impl SlotState {
 
     pub(crate) fn sending(&self, stream: &Stream, host: &Host) -> Sending {
         Sending {
-            mandate: self.leadership.mandate(stream.bound(), host),
+            owner_term: self.leadership.owner_term(stream.bound(), host),
             position: stream.position(),
             is_urgent: self.is_urgent(stream),
         }

@@ -12,7 +12,7 @@ mod stagger;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use proto::message::group::Mandate;
+use proto::message::group::OwnerTerm;
 use proto::message::stream::Streamed;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -127,7 +127,7 @@ impl Stream {
     pub(crate) fn send(&mut self, slot: Slot, record: &Record<'_>, outbox: &mut Outbox, now: Now) {
         let route = self.route.0.as_deref().expect("a write has a route");
         let clock = self.bound();
-        let mandate = route.mandate.map(|(term, origin)| Mandate {
+        let owner_term = route.owner_term.map(|(term, origin)| OwnerTerm {
             term,
             clock,
             origin,
@@ -135,13 +135,13 @@ impl Stream {
         let streamed = Streamed {
             slot,
             member: route.vnode,
-            mandate,
+            mandate: owner_term,
             entry: entry_of(record),
             expiry_ms: record.expiry_ms,
             value: record.value,
             // A ring without memberships may have hosts that know no names.
-            name: mandate.and(record.name),
-            kind: if mandate.is_some() || record.is_delta() {
+            name: owner_term.and(record.name),
+            kind: if owner_term.is_some() || record.is_delta() {
                 record.kind
             } else {
                 Default::default()

@@ -5,7 +5,7 @@
 
 use proto::key::KEY_BYTES;
 use proto::message::copies::{Ask, Reply};
-use proto::message::group::{GroupAsk, GroupReply, Holding, Mandate};
+use proto::message::group::{GroupAsk, GroupReply, Holding, OwnerTerm};
 use proto::message::stream::Streamed;
 use proto::message::{ReplyTo, RequestId};
 use proto::rank::Rank;
@@ -18,14 +18,14 @@ impl Request {
     /// Reads a request whose id has this round.
     #[must_use]
     pub fn from_wire(round: u32, mut ask: Ask, rank: Option<Rank>) -> Self {
-        let mut mandate = None;
+        let mut owner_term = None;
         while let Ask::InTerm(outer, inner) = ask {
-            (mandate, ask) = (Some(outer), *inner);
+            (owner_term, ask) = (Some(outer), *inner);
         }
         let (source, expected) = (rank, rank);
         let authority = |vnode| Authority {
             vnode,
-            mandate,
+            owner_term,
             expected,
         };
         match ask {
@@ -35,7 +35,7 @@ impl Request {
                 at_ms,
             } => Self::Claim {
                 vnode: member,
-                mandate,
+                owner_term,
                 clock,
                 at_ms,
                 wants_rank: rank.is_some(),
@@ -133,7 +133,7 @@ impl Request {
         let (ask, rank) = match self {
             Self::Claim {
                 vnode: member,
-                mandate,
+                owner_term,
                 clock,
                 at_ms,
                 wants_rank,
@@ -143,7 +143,7 @@ impl Request {
                     clock,
                     at_ms,
                 };
-                (in_term(mandate, ask), wants_rank.then(Rank::default))
+                (in_term(owner_term, ask), wants_rank.then(Rank::default))
             }
             Self::Store {
                 authority,
@@ -156,7 +156,7 @@ impl Request {
                     number,
                     records,
                 };
-                (in_term(authority.mandate, ask), authority.expected)
+                (in_term(authority.owner_term, ask), authority.expected)
             }
             Self::Compare {
                 authority,
@@ -168,7 +168,7 @@ impl Request {
                     digest,
                     at_ms,
                 };
-                (in_term(authority.mandate, ask), authority.expected)
+                (in_term(authority.owner_term, ask), authority.expected)
             }
             Self::CompareRange {
                 range,
@@ -363,9 +363,9 @@ pub(crate) fn size(record: &Record<'_>) -> usize {
     record.content_bytes() + RECORD_BYTES
 }
 
-fn in_term(mandate: Option<Mandate>, ask: Ask) -> Ask {
-    match mandate {
-        Some(mandate) => Ask::InTerm(mandate, Box::new(ask)),
+fn in_term(owner_term: Option<OwnerTerm>, ask: Ask) -> Ask {
+    match owner_term {
+        Some(owner_term) => Ask::InTerm(owner_term, Box::new(ask)),
         None => ask,
     }
 }

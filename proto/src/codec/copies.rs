@@ -19,8 +19,8 @@ fn values_of(records: &[Copied]) -> Vec<u8> {
 pub(super) fn append_ask(out: &mut Vec<u8>, ask: &Ask) {
     let values;
     let ask = match ask {
-        Ask::InTerm(mandate, ask) => {
-            append(out, &group::mandate(mandate));
+        Ask::InTerm(owner_term, ask) => {
+            append(out, &group::owner_term(owner_term));
             return append_ask(out, ask);
         }
         Ask::Group(ask) => return group::append_ask(out, ask),

@@ -13,16 +13,16 @@ use crate::key::Key;
 use crate::membership::{GROUP_HOSTS_MAX, HardState, Membership, Term};
 use crate::message::Message;
 use crate::message::copies::{Ask, Reply};
-use crate::message::group::{GroupAsk, GroupReply, Holding, Mandate};
+use crate::message::group::{GroupAsk, GroupReply, Holding, OwnerTerm};
 use crate::peer::{NodeName, RingParams};
 use crate::wire;
 
 #[inline]
-pub(super) const fn mandate(mandate: &Mandate) -> wire::Mandate {
-    wire::Mandate {
-        term: term(mandate.term),
-        clock: mandate.clock,
-        origin: mandate.origin,
+pub(super) const fn owner_term(owner_term: &OwnerTerm) -> wire::OwnerTerm {
+    wire::OwnerTerm {
+        term: term(owner_term.term),
+        clock: owner_term.clock,
+        origin: owner_term.origin,
     }
 }
 
@@ -122,11 +122,11 @@ fn holding(holding: &Holding) -> wire::Holding {
 }
 
 pub(super) fn read_in_term(params: &RingParams, body: &[u8]) -> Option<Message<'static>> {
-    let (head, rest) = body.split_at_checked(size_of::<wire::ArchivedMandate>())?;
-    let read = rkyv::api::low::access::<wire::ArchivedMandate, Failure>(head).ok()?;
-    let mandate = read_mandate(read);
+    let (head, rest) = body.split_at_checked(size_of::<wire::ArchivedOwnerTerm>())?;
+    let read = rkyv::api::low::access::<wire::ArchivedOwnerTerm, Failure>(head).ok()?;
+    let owner_term = read_owner_term(read);
     match super::decode(params, kind::COPIES_ASK, rest).ok()? {
-        Message::CopiesAsk(ask) => Some(Message::CopiesAsk(Ask::InTerm(mandate, Box::new(ask)))),
+        Message::CopiesAsk(ask) => Some(Message::CopiesAsk(Ask::InTerm(owner_term, Box::new(ask)))),
         _ => None,
     }
 }
@@ -207,8 +207,8 @@ pub(super) fn read_reply(
 }
 
 #[inline]
-pub(super) fn read_mandate(read: &wire::ArchivedMandate) -> Mandate {
-    Mandate {
+pub(super) fn read_owner_term(read: &wire::ArchivedOwnerTerm) -> OwnerTerm {
+    OwnerTerm {
         term: read_term(&read.term),
         clock: read.clock.to_native(),
         origin: read.origin.as_ref().map(|origin| origin.to_native()),

@@ -16,7 +16,7 @@ use rkyv::ser::writer::Buffer;
 
 use super::copies::{TOMBSTONE, entry, read_entry};
 use super::encode::append;
-use super::group::{mandate, read_mandate};
+use super::group::{owner_term, read_owner_term};
 use super::{DecodeError, kind, labelled};
 use crate::frame::{HEADER_BYTES, Header};
 use crate::key::Key;
@@ -132,7 +132,7 @@ impl Streamed<'_> {
         let head = wire::StreamedHead {
             slot: self.slot.number(),
             member: self.member,
-            mandate: self.mandate.as_ref().map(mandate),
+            owner_term: self.mandate.as_ref().map(owner_term),
             has_label: label::is_needed(self.kind, self.name.is_some()),
             is_continued: self.is_continued,
             record: wire::CopiedHead {
@@ -247,11 +247,11 @@ impl<'a> Appended<'a> {
             name,
             kind,
         } = *self;
-        let mandate = head.mandate.as_ref().map(read_mandate);
+        let owner_term = head.owner_term.as_ref().map(read_owner_term);
         let record = Streamed {
             slot: self.slot(),
             member: head.member.to_native(),
-            mandate,
+            mandate: owner_term,
             entry: read_entry(&head.record.entry),
             expiry_ms: head.record.expiry_ms.to_native(),
             value,
@@ -259,7 +259,7 @@ impl<'a> Appended<'a> {
             kind,
             is_continued: head.is_continued,
         };
-        let before = mandate
+        let before = owner_term
             .filter(|_| reliance > 0)
             .map(|it| Rank::expected(it.term, u64::from_le_bytes(position), reliance == 2));
         (record, before)
@@ -285,7 +285,7 @@ impl<'a> Appended<'a> {
                     .filter(|it| it.len() <= LONG_VALUE_BYTES_MAX)?,
             ),
         };
-        (reliance == 0 || reliance <= 2 && head.mandate.is_some()).then_some(Self {
+        (reliance == 0 || reliance <= 2 && head.owner_term.is_some()).then_some(Self {
             rank,
             head,
             value,

@@ -1,7 +1,7 @@
 //! The messages that hosts send each other about the copies of one slot. The request id names the
 //! slot and the exchange that a message belongs to.
 
-use super::group::{GroupAsk, GroupReply, Mandate};
+use super::group::{GroupAsk, GroupReply, OwnerTerm};
 use crate::key::Key;
 use crate::label::Kind;
 use crate::peer::NodeName;
@@ -69,7 +69,7 @@ pub enum Ask {
     },
     /// A `Claim`, `Store` or `Compare` in a ring that keeps memberships. A host with a higher term
     /// answers [`GroupReply::Outdated`].
-    InTerm(Mandate, Box<Ask>),
+    InTerm(OwnerTerm, Box<Ask>),
     /// A request that only a ring with memberships knows.
     Group(GroupAsk),
 }

@@ -4,7 +4,11 @@
 use crate::key::Key;
 use crate::membership::{HardState, Membership, Term};
 
-/// The authority of a host that claims or serves a slot.
+#[doc(hidden)]
+pub use self::Mandate as OwnerTerm;
+
+/// The term of a host that claims or serves a slot, with a bound on stamps and an origin. Only the
+/// term fences.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Mandate {
     /// The term of its claim.

@@ -2,7 +2,7 @@
 //! holder acknowledges all records of a commit in one.
 
 use super::copies::Entry;
-use super::group::Mandate;
+use super::group::OwnerTerm;
 use crate::label::Kind;
 use crate::slot::Slot;
 
@@ -91,8 +91,8 @@ pub struct Streamed<'a> {
     pub slot: Slot,
     /// The sender's virtual node that is nearest to the slot.
     pub member: u16,
-    /// The sender's authority, if the ring keeps memberships.
-    pub mandate: Option<Mandate>,
+    /// The owner's term, if the ring keeps memberships.
+    pub mandate: Option<OwnerTerm>,
     /// Its key, version and end.
     pub entry: Entry,
     /// Time of expiry in milliseconds since 1970; 0 means never.

@@ -9,7 +9,7 @@ use proto::frame::Frame;
 use proto::key::Key;
 use proto::membership::Term;
 use proto::message::copies::{Ask, Reply};
-use proto::message::group::{GroupReply, Mandate};
+use proto::message::group::{GroupReply, OwnerTerm};
 use proto::message::{Answer, FailureCode, LookupMode, Message, Notify, Request, RequestId, Role};
 use proto::peer::Peer;
 use proto::time::Now;
@@ -437,7 +437,7 @@ fn an_owner_that_has_refused_a_claim_checks_its_term_with_the_other_copies() {
 /// Whether a node follows host 1 when that claims the slot of a key.
 fn is_held(net: &mut TestNet, node: usize, key: Key, counter: u64) -> bool {
     let id = RequestId::of(0, TAG_COPIES, key.slot().number(), 1);
-    let mandate = Mandate {
+    let owner_term = OwnerTerm {
         term: Term { counter, tie: 0 },
         clock: 0,
         origin: None,
@@ -447,7 +447,7 @@ fn is_held(net: &mut TestNet, node: usize, key: Key, counter: u64) -> bool {
         clock: 0,
         at_ms: net.now().wall_ms,
     };
-    let claim = Message::CopiesAsk(Ask::InTerm(mandate, Box::new(claim)));
+    let claim = Message::CopiesAsk(Ask::InTerm(owner_term, Box::new(claim)));
     let mut frame = Vec::new();
     if net.plan().needs_majority {
         frame = codec::encode_ranked(id, Default::default(), &claim);

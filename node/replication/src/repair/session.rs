@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proto::key::Key;
 use proto::message::copies::{Copied, Entry};
-use proto::message::group::Mandate;
+use proto::message::group::OwnerTerm;
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
@@ -103,7 +103,7 @@ pub(crate) enum Way {
 /// The conditions under which a session sends records.
 #[derive(Clone, Copy)]
 pub(crate) struct Sending {
-    pub(crate) mandate: Option<Mandate>,
+    pub(crate) owner_term: Option<OwnerTerm>,
     pub(crate) position: u64,
     /// Whether clients may wait for the session, so that the rate limit does not apply.
     pub(crate) is_urgent: bool,
@@ -169,7 +169,7 @@ impl SyncSession {
         self.at_ms = cx.now.wall_ms;
         let position = self.position.unwrap_or(sending.position);
         let request = Request::Compare {
-            authority: self.authority(sending.mandate, position, cx),
+            authority: self.authority(sending.owner_term, position, cx),
             digest: cx.digest(self.at_ms),
             at_ms: self.at_ms,
         };
@@ -266,7 +266,7 @@ impl SyncSession {
             cx.throttle(bytes);
         }
         let request = Request::Store {
-            authority: self.authority(sending.mandate, sending.position, cx),
+            authority: self.authority(sending.owner_term, sending.position, cx),
             write: None,
             records,
         };
@@ -378,11 +378,16 @@ impl SyncSession {
         }
     }
 
-    fn authority(&self, mandate: Option<Mandate>, position: u64, cx: &Context<'_>) -> Authority {
-        let pushing = mandate.filter(|_| self.way == Way::Push);
+    fn authority(
+        &self,
+        owner_term: Option<OwnerTerm>,
+        position: u64,
+        cx: &Context<'_>,
+    ) -> Authority {
+        let pushing = owner_term.filter(|_| self.way == Way::Push);
         Authority {
             vnode: cx.vnode(),
-            mandate,
+            owner_term,
             expected: pushing.map(|it| Rank::expected(it.term, position, self.is_relied_on)),
         }
     }

@@ -164,7 +164,7 @@ impl Replica {
             Streamed {
                 slot,
                 member,
-                mandate,
+                mandate: owner_term,
                 mut is_continued,
                 ..
             },
@@ -190,7 +190,7 @@ impl Replica {
                 requester,
                 Authority {
                     vnode: member,
-                    mandate,
+                    owner_term,
                     expected,
                 },
                 &records,
@@ -211,12 +211,12 @@ impl Replica {
             && self.slots.get_mut(slot).follower.is_settled(from)
             && let Some(inlet) = self.slots.inlet(slot)
         {
-            inlet.admitted.0 = Some((peer, mandate.map(|it| it.term).unwrap_or_default()));
+            inlet.admitted.0 = Some((peer, owner_term.map(|it| it.term).unwrap_or_default()));
         }
         (is_stored, len)
     }
 
-    /// The record without its mandate, unless the ring checks terms.
+    /// The record without the owner's term, unless the ring checks terms.
     #[inline]
     fn checked<'a>(&self, mut record: Incoming<'a>) -> Incoming<'a> {
         record
@@ -235,12 +235,16 @@ fn apply(
     others: &[Record<'_>],
     now: Now,
 ) -> Option<u64> {
-    let Streamed { slot, mandate, .. } = streamed;
+    let Streamed {
+        slot,
+        mandate: owner_term,
+        ..
+    } = streamed;
     let (mut first, stamp) = (unstreamed(&streamed), streamed.entry.version.stamp);
-    copies.observe(stamp.max(mandate.map_or(0, |it| it.clock)));
+    copies.observe(stamp.max(owner_term.map_or(0, |it| it.clock)));
     if others.is_empty() {
         // A ring without memberships may have hosts that know no names.
-        first.name = mandate.and(first.name);
+        first.name = owner_term.and(first.name);
         copies.apply_probed(&first, probe, slot, now).ok()?;
     } else {
         copies

@@ -9,7 +9,7 @@ use proto::key::Key;
 use proto::membership::{HardState, Membership, Term};
 use proto::message::RequestId;
 use proto::message::copies::{Ask, Reply};
-use proto::message::group::Mandate;
+use proto::message::group::OwnerTerm;
 use proto::peer::Peer;
 use proto::version::Version;
 use storage::shard::ShardConfig;
@@ -342,7 +342,7 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
         ..HardState::BLANK
     };
     node.records.set_standing(node.slot, stale);
-    let mandate = Mandate {
+    let owner_term = OwnerTerm {
         term: term(7),
         clock: 0,
         origin: Some(7),
@@ -352,7 +352,7 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
         digest: 1,
         at_ms: 0,
     };
-    node.ask(0, Ask::InTerm(mandate, Box::new(compare)));
+    node.ask(0, Ask::InTerm(owner_term, Box::new(compare)));
     let hard_state = node.records.standing(node.slot);
     assert!(
         hard_state.is_void && hard_state.is_member(),

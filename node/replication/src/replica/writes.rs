@@ -46,7 +46,7 @@ impl Replica {
             let request = Request::Store {
                 authority: Authority {
                     vnode: route.vnode,
-                    mandate: sending.mandate,
+                    owner_term: sending.owner_term,
                     expected: route.expected(peer, sending.position),
                 },
                 write: None,

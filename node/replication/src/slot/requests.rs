@@ -5,7 +5,7 @@ use proto::id::Id;
 use proto::membership::Term;
 use proto::message::ReplyTo;
 use proto::message::copies::Copied;
-use proto::message::group::{Holding, Mandate, Progress};
+use proto::message::group::{Holding, OwnerTerm, Progress};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug};
 use proto::rank::RankState;
@@ -38,14 +38,14 @@ impl SlotState {
         match request {
             Request::Claim {
                 vnode,
-                mandate,
+                owner_term,
                 clock,
                 at_ms,
                 ..
             } => {
                 if let Some(distance) = cx.host.placement.distance(cx.slot, from, vnode) {
                     cx.copies.observe(clock);
-                    self.take_claim(requester, distance, mandate, at_ms, cx);
+                    self.take_claim(requester, distance, owner_term, at_ms, cx);
                 }
             }
             Request::Store {
@@ -143,7 +143,9 @@ impl SlotState {
         &mut self,
         requester: Requester<'_>,
         Authority {
-            mandate, expected, ..
+            owner_term,
+            expected,
+            ..
         }: Authority,
         digest: u64,
         at_ms: u64,
@@ -156,9 +158,9 @@ impl SlotState {
         // A host that cannot log its membership counts for no majority, however equal its copy is.
         let is_useless = !cx.protocol().trusts_unlogged_memberships() && cx.copies.is_stuck();
         let origin = cx.hard_state().mark.as_ref().map(|it| it.origin);
-        let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
+        let is_foreign = origin.is_some() && origin != owner_term.and_then(|it| it.origin);
         // A mirror brings back no deleted value, so a stale copy may stay.
-        if is_useless || expected.is_none() && !clear_stale(requester.0, mandate, cx) {
+        if is_useless || expected.is_none() && !clear_stale(requester.0, owner_term, cx) {
             return cx.reply(requester.1, Response::Failed);
         }
         self.follower.defer(
@@ -177,7 +179,7 @@ impl SlotState {
         &mut self,
         (from, to): Requester<'_>,
         distance: Id,
-        mandate: Option<Mandate>,
+        owner_term: Option<OwnerTerm>,
         at_ms: u64,
         cx: &mut Context<'_>,
     ) {
@@ -188,7 +190,7 @@ impl SlotState {
             }
             return cx.reply(to, Response::Follows { host });
         }
-        match mandate {
+        match owner_term {
             Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.hard_state().term => {}
             Some(it) if !accept_term(it.term, to, cx) => return,
             // The claimant has not heard of the upgrade yet, and retries when it has.
@@ -275,11 +277,13 @@ impl SlotState {
     fn admit(
         &mut self,
         (from, to): Requester<'_>,
-        Authority { vnode, mandate, .. }: Authority,
+        Authority {
+            vnode, owner_term, ..
+        }: Authority,
         cx: &mut Context<'_>,
     ) -> bool {
         // A claim need not reach the hosts outside the group. They hear of it from its first request.
-        let is_later = mandate
+        let is_later = owner_term
             .is_some_and(|it| it.origin.is_some() && it.term > cx.hard_state().term)
             && !cx.hard_state().is_member();
         let other = match self.leadership.is_replica() {
@@ -294,10 +298,10 @@ impl SlotState {
             }
             return planted::is(Bug::StoresForAll);
         }
-        if let Some(mandate) = mandate {
-            cx.copies.observe(mandate.clock);
+        if let Some(owner_term) = owner_term {
+            cx.copies.observe(owner_term.clock);
         }
-        mandate.is_none_or(|it| accept_term(it.term, to, cx))
+        owner_term.is_none_or(|it| accept_term(it.term, to, cx))
             && (cx.host.is_leaving || self.follower.follow(from, vnode, cx))
     }
 
@@ -323,7 +327,8 @@ impl SlotState {
             self.note_full(requester.0, cx);
         }
         // A claim shares its records if it can, and must not fail because of that.
-        let is_claim = write.is_none() && authority.mandate.is_some_and(|it| it.origin.is_none());
+        let is_claim =
+            write.is_none() && authority.owner_term.is_some_and(|it| it.origin.is_none());
         if is_stored || is_claim {
             return self.follower.defer(requester, Answer::Stored { write }, cx);
         }
@@ -576,7 +581,7 @@ fn is_willing(
         None => {
             (!cx.host.is_leaving || cx.protocol().stores_while_leaving())
                 && !has_rank(cx)
-                && clear_stale(from, authority.mandate, cx)
+                && clear_stale(from, authority.owner_term, cx)
         }
     }
 }
@@ -633,11 +638,11 @@ fn has_rank(cx: &Context<'_>) -> bool {
 
 /// Sets a stale copy aside if the sender's slot is known without it. Returns whether the copy may
 /// be merged now.
-fn clear_stale(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
+fn clear_stale(from: &NodeName, owner_term: Option<OwnerTerm>, cx: &mut Context<'_>) -> bool {
     if !cx.hard_state().is_stale {
         return true;
     }
-    let Some(origin) = mandate.and_then(|it| it.origin) else {
+    let Some(origin) = owner_term.and_then(|it| it.origin) else {
         return false;
     };
     if cx

@@ -237,7 +237,7 @@ impl SlotState {
                         None,
                         Request::Claim {
                             vnode: cx.vnode(),
-                            mandate: self.leadership.mandate(0, cx.host),
+                            owner_term: self.leadership.owner_term(0, cx.host),
                             clock: 0,
                             at_ms: cx.now.wall_ms,
                             wants_rank: true,

@@ -44,7 +44,7 @@ impl SlotState {
         let (targets, replicas) = (self.targets(slot, host), host.placement.replicas(slot));
         let group = self.leadership.group();
         let needs_majority = host.protocol().writes_need_majority();
-        let mandate = self.leadership.mandate(0, host);
+        let owner_term = self.leadership.owner_term(0, host);
         let Host {
             outbox,
             rounds,
@@ -113,7 +113,7 @@ impl SlotState {
         Route {
             has_spare_target: targets.iter().all(is_spare),
             vnode: placement.vnode_number(slot),
-            mandate: mandate.map(|it| (it.term, it.origin)),
+            owner_term: owner_term.map(|it| (it.term, it.origin)),
             targets,
             has_hosts,
             may_pipeline: self.may_pipeline(&placement.name),

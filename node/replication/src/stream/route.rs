@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 pub(crate) struct Route {
     pub(crate) vnode: u16,
     /// The term and the origin, if the ring keeps memberships.
-    pub(crate) mandate: Option<(Term, Option<u64>)>,
+    pub(crate) owner_term: Option<(Term, Option<u64>)>,
     pub(crate) targets: Peers,
     pub(crate) write_quorum: Arc<WriteQuorum>,
     pub(crate) read_quorum: QuorumId,
@@ -88,7 +88,7 @@ impl Route {
     /// The rank that a peer's copy should have when the slot is at this position.
     #[inline]
     pub(crate) fn expected(&self, peer: PeerId, position: u64) -> Option<Rank> {
-        let (relied_on, (term, _)) = self.relied_on.as_ref().zip(self.mandate)?;
+        let (relied_on, (term, _)) = self.relied_on.as_ref().zip(self.owner_term)?;
         Some(Rank::expected(
             term,
             position,

@@ -426,7 +426,7 @@ impl Peer {
         let request = Box::new(Request::Store {
             authority: Authority {
                 vnode: record.member,
-                mandate: record.mandate,
+                owner_term: record.mandate,
                 expected,
             },
             write: Some(sent.number),

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::membership::{GROUP_HOSTS_MAX, HardState, Membership, Term};
-use crate::message::group::{CopyState, GroupAsk, GroupReply, Holding, Mandate, Progress};
+use crate::message::group::{CopyState, GroupAsk, GroupReply, Holding, OwnerTerm, Progress};
 
 const TERM: Term = Term { counter: 3, tie: 4 };
 
@@ -52,7 +52,7 @@ pub(super) fn samples() -> Vec<Message<'static>> {
         GroupReply::Dismissed(TERM),
         GroupReply::Progress(TERM, Progress::Wait),
     ];
-    let mandate = Mandate {
+    let owner_term = OwnerTerm {
         term: TERM,
         clock,
         origin: Some(9),
@@ -69,7 +69,7 @@ pub(super) fn samples() -> Vec<Message<'static>> {
             clock,
             at_ms,
         }])
-        .map(|ask| Ask::InTerm(mandate, Box::new(ask)));
+        .map(|ask| Ask::InTerm(owner_term, Box::new(ask)));
     let asks = in_term.chain(asks.map(Ask::Group)).map(Message::CopiesAsk);
     asks.chain(replies.map(Reply::Group).map(Message::CopiesReply))
         .collect()

@@ -4,7 +4,7 @@ use crate::key::Key;
 use crate::membership::Term;
 use crate::message::Message;
 use crate::message::copies::Entry;
-use crate::message::group::Mandate;
+use crate::message::group::OwnerTerm;
 use crate::message::stream::{Ack, Append, Span, Streamed};
 use crate::version::Version;
 
@@ -22,7 +22,7 @@ pub(super) fn samples() -> [Message<'static>; 2] {
         kind: Default::default(),
         slot: key.slot(),
         member: 3,
-        mandate: Some(Mandate {
+        mandate: Some(OwnerTerm {
             term: Term { counter: 4, tie: 5 },
             clock: 6,
             origin: Some(7),
