@@ -43,7 +43,7 @@ use self::clocks::Clocks;
 use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Length, Operation, Operations, Stage, Task};
-use self::order::{Access, Line, Order};
+use self::order::{Access, Order, OrderingKey};
 use self::retries::skip_hosts;
 use self::runs::Runs;
 use self::stragglers::{GivenUp, Stragglers};
@@ -191,25 +191,27 @@ impl Gateway {
         }
     }
 
-    /// Whether a line may have requests in progress.
+    /// Whether a sequence may have requests in progress.
     #[inline]
-    fn holds_line(&self, line: Line) -> bool {
-        self.runs.may_have(line) || self.order.holds(line) || self.stragglers.has(line)
+    fn holds_queue(&self, ordering_key: OrderingKey) -> bool {
+        self.runs.may_have(ordering_key)
+            || self.order.holds(ordering_key)
+            || self.stragglers.has(ordering_key)
     }
 
     /// Whether a request on a key of this node has to wait here, because an earlier one of its connection
     /// and slot may be in progress. If so, the later ones are checked for as long as it may wait.
     #[inline(never)]
     pub(super) fn must_wait(&mut self, terms: &Terms, key: &Key) -> bool {
-        let line = self.order.line_of(&terms.asker, key, key.slot());
-        let must_wait = line.is_some_and(|line| self.holds_line(line));
+        let ordering_key = self.order.ordering_key_of(&terms.asker, key, key.slot());
+        let must_wait = ordering_key.is_some_and(|ordering_key| self.holds_queue(ordering_key));
         if must_wait {
             self.own_until = self.own_until.max(terms.deadline);
         }
         must_wait
     }
 
-    /// Whether this gateway may hold lines of keys that this node serves.
+    /// Whether this gateway may hold sequences for keys that this node serves.
     #[inline]
     pub(super) fn may_hold_own(&self, now: Now) -> bool {
         self.len() > 0 && (now.mono < self.own_until || self.operations.long > 0)
@@ -392,7 +394,7 @@ impl Gateway {
         let mut relays = fallback::PER_SWEEP;
         for index in self.operations.select(is_due) {
             if is_due(self.operations.at(index)) && self.waits_for_room(index) {
-                self.renew_line(index, cx.now);
+                self.renew_sequence(index, cx.now);
             }
             let operation = self.operations.at(index);
             if cx.now.mono >= operation.terms.deadline {
@@ -492,16 +494,16 @@ impl Gateway {
         cx: &mut Context<'_>,
     ) -> Option<u16> {
         let index = self.admit(self.operation(terms, *request, relay_at), cx)?;
-        let Some(line) = self.operations.at(index).line else {
+        let Some(ordering_key) = self.operations.at(index).ordering_key else {
             return Some(index);
         };
-        if let Some(member) = self.runs.member_with_bit(line) {
+        if let Some(member) = self.runs.member_with_bit(ordering_key) {
             self.promote(member, cx.router);
         }
-        if self.order.join(line, index, Access::of(request)) {
+        if self.order.join(ordering_key, index, Access::of(request)) {
             return (!self.waits_for_stragglers(index, cx.now)).then_some(index);
         }
-        self.add_followers(line, cx);
+        self.add_followers(ordering_key, cx);
         None
     }
 
@@ -513,7 +515,7 @@ impl Gateway {
     ) -> Operation {
         let (slot, task) = (request.slot(), Task::Request(request.into_owned()));
         Operation {
-            line: self.order.line_of(&terms.asker, &request.key, slot),
+            ordering_key: self.order.ordering_key_of(&terms.asker, &request.key, slot),
             is_sent_once: self.sends_once && request.is_write(),
             ..Operation::new(terms, task, slot.position(), relay_at)
         }
@@ -524,15 +526,15 @@ impl Gateway {
             .push_back((step, self.operations.number_of(index)));
     }
 
-    /// Removes an operation. The next requests of its line may begin then.
+    /// Removes an operation. The next requests of its sequence may begin then.
     pub(crate) fn remove(&mut self, index: u16) {
-        let line = self.operations.remove(index);
-        if let Some(next) = line.and_then(|it| self.order.leave(it, index)) {
+        let ordering_key = self.operations.remove(index);
+        if let Some(next) = ordering_key.and_then(|it| self.order.leave(it, index)) {
             self.plan(Step::Begin, next);
         }
     }
 
-    /// Begins an operation, or its next attempt. It is the first of its line.
+    /// Begins an operation, or its next attempt. It is the first of its sequence.
     fn begin(&mut self, index: u16, cx: &mut Context<'_>) {
         if let Some(answer) = self.operations.take_early(index) {
             return self.end(index, answer.borrowed(), cx);
@@ -580,7 +582,7 @@ impl Gateway {
         // The arc cache may be older than this node's own arcs.
         let mut presumed = cx.router.cached(&target).filter(|_| !is_own);
         let aside = &cx.owner.on_probation;
-        if !aside.is_empty() && operation.failures == 0 && operation.line.is_some() {
+        if !aside.is_empty() && operation.failures == 0 && operation.ordering_key.is_some() {
             match cx.owner.view.deputy_of(&target, aside) {
                 Some(deputy) if *deputy.name() != self.name => presumed = Some(deputy),
                 Some(_) if !operation.is_taken_back => return self.plan(Step::Serve, index),
@@ -627,14 +629,16 @@ impl Gateway {
         }
         let place = self.slot_map.place(&name);
         let operation = self.attempt(index, name, cx.router, cx.now);
-        let line = operation.line;
+        let ordering_key = operation.ordering_key;
         let tag = operation.passed_tag().filter(|_| operation.is_diverted);
         operation.may_be_passed_on |= tag.is_some();
         let Some(run) = place.and_then(|it| self.run_of(index, it, Some(cx))) else {
             return self.send_alone(index, tag.unwrap_or(TAG_OPERATION), 0, cx);
         };
         self.join_run(index, run, 0);
-        line.into_iter().for_each(|it| self.add_followers(it, cx));
+        ordering_key
+            .into_iter()
+            .for_each(|it| self.add_followers(it, cx));
     }
 
     /// Counts the next attempt of an operation, and expects the answer of its owner.
@@ -686,8 +690,8 @@ impl Gateway {
         let operation = self.operations.at(index);
         if let Some(write) = operation.lost_write {
             answer = write.answer(answer);
-            if let Some(line) = operation.line.filter(|_| !answer.is_failed()) {
-                self.stragglers.forget_write(line, write.id);
+            if let Some(ordering_key) = operation.ordering_key.filter(|_| !answer.is_failed()) {
+                self.stragglers.forget_write(ordering_key, write.id);
             }
         }
         let (is_write, is_chained) = (operation.began_as_write(), operation.is_chained);

@@ -18,9 +18,9 @@ mod disk_watch;
 mod doubt;
 mod eviction;
 mod forming;
-mod lines;
 mod memberships;
 pub(crate) mod queries;
+mod read_queue;
 mod reads;
 mod recency;
 mod replies;
@@ -129,7 +129,7 @@ pub struct Owner {
     pub(crate) reads_locally: bool,
     /// Requests whose wait has failed, each with whether it is a write.
     failed: VecDeque<(Terms, bool, Failed)>,
-    /// Reads that have waited here and have to be repeated. Of each line, the last one comes first.
+    /// Reads that have waited here and have to be repeated. Of each queue, the last one comes first.
     pub(crate) displaced: VecDeque<(Terms, Request<Vec<u8>>)>,
     pub(crate) room: Room,
     /// By the lowest byte of the hash of a key: until when the pending values of its puts are kept, as

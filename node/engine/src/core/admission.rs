@@ -304,7 +304,7 @@ impl Core {
         self.follow(way, terms, request, at_once)
     }
 
-    /// Admits a request that has waited in the gateway. It keeps its place in its line if it has to wait on.
+    /// Admits a request that has waited in the gateway. It keeps its place in its sequence if it has to wait on.
     pub(super) fn readmit(&mut self, index: u16) {
         if self.must_await_room(index) {
             return;

@@ -103,7 +103,7 @@ impl Core {
         while let Some((terms, read)) = self.owner.displaced.pop_front() {
             self.repeat(&terms, &mut read.borrowed());
         }
-        let slots = self.owner.take_ended_lines();
+        let slots = self.owner.take_ended_queues();
         if !slots.is_empty() {
             self.gateway.wake_served(|slot| slots.contains(&slot));
         }

@@ -4,7 +4,7 @@
 //! 1. The shell *offers* some room in each turn, and the gateway passes a part of it on with each
 //!    batch. The owner gives long answers as far as that room reaches.
 //! 2. The owner refuses a further request with the length of its answer, and changes nothing.
-//! 3. The request waits in its line in the gateway, without a deadline. The shell gets a [`Demand`].
+//! 3. The request waits in its sequence in the gateway, without a deadline. The shell gets a [`Demand`].
 //! 4. The shell reserves the memory and *grants* the demand. The request then runs without a limit.
 
 use proto::cause;
@@ -46,7 +46,7 @@ impl Core {
 }
 
 impl Core {
-    /// Ends the grant of a request, if it has one, before the request joins a line again. It may queue behind
+    /// Ends the grant of a request, if it has one, before the request joins a sequence again. It may queue behind
     /// one that still needs a grant, and the shell gives a client one grant at a time.
     pub(super) fn withdraw_grant(&mut self, terms: &Terms) {
         if terms.asker.is_client() && Some(terms.since) <= self.owner.room.granted_since {

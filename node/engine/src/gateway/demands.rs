@@ -1,6 +1,6 @@
 //! Operations whose long answers wait for room: see [`crate::core::room`].
 //!
-//! Such an operation is under way alone in its line. The time until its grant counts
+//! Such an operation is under way alone in its sequence. The time until its grant counts
 //! neither towards its deadline, nor towards those of the operations behind it.
 
 use std::time::Duration;
@@ -32,12 +32,12 @@ impl Gateway {
         }
     }
 
-    /// The answer to an operation has found no room. The demand follows when it is first in its line.
+    /// The answer to an operation has found no room. The demand follows when it is first in its sequence.
     #[cold]
     pub(crate) fn put_off(&mut self, index: u16, bytes: usize) {
         let operation = self.operations.at(index);
         // After the grant, a refusal belongs to an earlier attempt.
-        if operation.length != Length::Granted && operation.line.is_some() {
+        if operation.length != Length::Granted && operation.ordering_key.is_some() {
             let is_new = operation.length == Length::Unknown;
             (operation.length, operation.relay_at) = (Length::Long(bytes), Duration::MAX);
             self.operations.long += usize::from(is_new);
@@ -59,7 +59,7 @@ impl Gateway {
         let operation = self.operations.at(index);
         (operation.length, operation.stage) = (Length::Granted, Stage::Lookup);
         self.operations.held_bytes += operation.held_bytes();
-        self.renew_line(index, cx.now);
+        self.renew_sequence(index, cx.now);
         if is_wanted {
             self.plan(Step::Begin, index);
         } else {
@@ -75,7 +75,7 @@ impl Gateway {
         if operation.length == Length::Granted || operation.held_bytes() > batch::BYTES_FULL {
             let since = *operation.busy_since.get_or_insert(now.mono);
             if now.mono < since + self.request_deadline * BUSY_DEADLINES_MAX {
-                self.renew_line(index, now);
+                self.renew_sequence(index, now);
             }
         }
     }
@@ -86,18 +86,18 @@ impl Gateway {
             .insert(from.clone(), now.mono + self.relay_delay());
     }
 
-    /// Whether the first operation in the line of this one waits for its grant.
+    /// Whether the first operation in the sequence of this one waits for its grant.
     pub(super) fn waits_for_room(&mut self, index: u16) -> bool {
-        let line = self.operations.at(index).line;
-        let first = line.and_then(|it| self.order.all(it).next());
+        let ordering_key = self.operations.at(index).ordering_key;
+        let first = ordering_key.and_then(|it| self.order.all(it).next());
         first.is_some_and(|it| self.operations.at(it).stage == Stage::Room)
     }
 
-    /// Gives all operations in the line of this one their whole time again.
-    pub(super) fn renew_line(&mut self, index: u16, now: Now) {
+    /// Gives all operations in the sequence of this one their whole time again.
+    pub(super) fn renew_sequence(&mut self, index: u16, now: Now) {
         let deadline = now.mono + self.request_deadline;
-        let line = self.operations.at(index).line;
-        for index in line.into_iter().flat_map(|it| self.order.all(it)) {
+        let ordering_key = self.operations.at(index).ordering_key;
+        for index in ordering_key.into_iter().flat_map(|it| self.order.all(it)) {
             self.operations.at(index).terms.deadline = deadline;
         }
         self.own_until = self.own_until.max(deadline);

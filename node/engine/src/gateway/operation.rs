@@ -17,7 +17,7 @@ use proto::planted::{self, Bug};
 use proto::time::Now;
 use proto::version::WriteId;
 
-use super::order::Line;
+use super::order::OrderingKey;
 use super::outcome::LostWrite;
 use super::stragglers::SKEW_MS_MAX;
 use crate::ids::{self, DIRECT, PASSED_TAGS, TAG_MEMBER, TAG_OPERATION};
@@ -43,7 +43,7 @@ impl Task {
 /// The event that an operation waits for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
-    /// An earlier request of its line has to end first.
+    /// An earlier request of its sequence has to end first.
     Queue,
     /// The shell has to grant room for the answer.
     Room,
@@ -75,7 +75,7 @@ pub(super) struct Operation {
     pub(super) task: Task,
     pub(super) position: Id,
     /// The requests that this one has to stay in order with, if there may be any.
-    pub(super) line: Option<Line>,
+    pub(super) ordering_key: Option<OrderingKey>,
     pub(super) stage: Stage,
     /// When the last attempt has left.
     pub(super) sent_at: Duration,
@@ -112,11 +112,11 @@ pub(super) struct Operation {
     pub(super) is_sent_once: bool,
     /// The write whose outcome this read asks for.
     pub(super) lost_write: Option<LostWrite>,
-    /// Whether its present attempt is in one run with others of its line.
+    /// Whether its present attempt is in one run with others of its sequence.
     pub(super) is_chained: bool,
-    /// Whether its line has had its followers refused on the way through a third node, or would have.
+    /// Whether its sequence has had its followers refused on the way through a third node, or would have.
     pub(super) is_behind_detour: bool,
-    /// Whether a later request of its line may have taken effect, so that it must not be sent again.
+    /// Whether a later request of its sequence may have taken effect, so that it must not be sent again.
     pub(super) is_overtaken: bool,
     /// The id with which it was sent, if it began as the member of a run.
     pub(super) former_id: Option<RequestId>,
@@ -131,7 +131,7 @@ impl Operation {
             terms,
             task,
             position,
-            line: None,
+            ordering_key: None,
             stage: Stage::Queue,
             sent_at: Duration::ZERO,
             until: Duration::MAX,
@@ -158,19 +158,19 @@ impl Operation {
 
     /// The slot of the request, if a client of this node has sent it.
     pub(super) fn slot_of_client(&self) -> Option<proto::slot::Slot> {
-        self.line.and(self.task.request()?.slot)
+        self.ordering_key.and(self.task.request()?.slot)
     }
 
-    /// Whether earlier reads of its line wait in the owner of this core. They may return to the front of the line,
+    /// Whether earlier reads of its sequence wait in the owner of this core. They may return to the front of the sequence,
     /// so it must neither leave the node nor take its client's only grant.
     pub(super) fn is_behind_reads(&self, owner: &Owner) -> bool {
         let slot = self.slot_of_client();
         slot.is_some_and(|slot| owner.is_reading(&self.terms.asker, || slot))
     }
 
-    /// The line and the request of an operation that is in a line.
-    pub(super) fn in_line(&self) -> (Line, &Request<Vec<u8>>) {
-        let both = self.line.zip(self.task.request());
+    /// The ordering key and the request of an operation that is in a sequence.
+    pub(super) fn in_sequence(&self) -> (OrderingKey, &Request<Vec<u8>>) {
+        let both = self.ordering_key.zip(self.task.request());
         both.expect("a line has requests of a client")
     }
 
@@ -554,14 +554,14 @@ impl Operations {
         (operation.lost_write, operation.is_sent_once) = (Some(write), false);
     }
 
-    /// Removes an operation. Returns its line.
-    pub(super) fn remove(&mut self, index: u16) -> Option<Line> {
+    /// Removes an operation. Returns its ordering key.
+    pub(super) fn remove(&mut self, index: u16) -> Option<OrderingKey> {
         self.take_early(index);
         let slot = &mut self.slots[usize::from(index)];
         let operation = slot.operation.as_ref().expect("it is in progress");
         self.held_bytes -= operation.held_bytes();
         self.long -= usize::from(operation.length != Length::Unknown);
-        let line = operation.line;
+        let ordering_key = operation.ordering_key;
         if let Some(id) = operation.former_id {
             self.by_former_id.remove(&id);
         }
@@ -574,7 +574,7 @@ impl Operations {
         if self.len() == 0 && self.slots.len() > SLOTS_KEPT {
             self.shrink();
         }
-        line
+        ordering_key
     }
 
     /// Frees the slots after a flood of operations, because every sweep looks at all slots. New

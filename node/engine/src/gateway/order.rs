@@ -1,7 +1,8 @@
-//! Keeps the requests of one connection on one slot, a *line*, in order, although some of them are
+//! The requests of one connection on one slot have the same *ordering key*, and form a *sequence*.
+//! This module keeps each sequence in order, although some of them are
 //! repeated.
 //!
-//! An owner may refuse a request and accept the next one. So the requests of a line are under way
+//! An owner may refuse a request and accept the next one. So the requests of a sequence are under way
 //! together only if they travel in one run. The others wait.
 
 use std::collections::VecDeque;
@@ -18,15 +19,15 @@ use crate::request::Asker;
 /// The hash of a client's connection and a slot. If two hashes are equal by chance, a request only
 /// waits without need.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Line(pub(super) u64);
+pub(super) struct OrderingKey(pub(super) u64);
 
-/// The lines that have operations. An operation is named by its index.
+/// The sequences that have operations. An operation is named by its index.
 pub(super) struct Order {
-    lines: HashTable<(Line, Queue)>,
+    sequences: HashTable<(OrderingKey, Queue)>,
     seed: u64,
 }
 
-/// The operations of a line, in the order of their requests.
+/// The operations of a sequence, in the order of their requests.
 #[derive(Default)]
 struct Queue {
     places: VecDeque<Place>,
@@ -71,28 +72,38 @@ impl Access {
 impl Order {
     /// `seed` is secret, so that clients cannot choose slots whose hashes collide.
     pub(super) const fn new(seed: u64) -> Self {
-        let lines = HashTable::new();
-        Self { lines, seed }
+        let sequences = HashTable::new();
+        Self { sequences, seed }
     }
 
-    /// The line of a client's request. The node that relays a request has kept the order already.
+    /// The ordering key of a client's request. The node that relays a request has kept the order already.
     #[inline]
-    pub(super) fn line_of(&self, asker: &Asker, key: &Key, slot: Slot) -> Option<Line> {
+    pub(super) fn ordering_key_of(
+        &self,
+        asker: &Asker,
+        key: &Key,
+        slot: Slot,
+    ) -> Option<OrderingKey> {
         let seed = self.seed ^ asker.connection()?;
-        Some(Line(match planted::takes(Shortcut::OrderByKey) {
+        Some(OrderingKey(match planted::takes(Shortcut::OrderByKey) {
             true => xxh3_64_with_seed(key.as_bytes(), seed),
             false => xxh3_64_with_seed(&slot.number().to_le_bytes(), seed),
         }))
     }
 
     #[inline]
-    pub(super) fn holds(&self, line: Line) -> bool {
-        !self.lines.is_empty() && self.queue(line).is_some()
+    pub(super) fn holds(&self, ordering_key: OrderingKey) -> bool {
+        !self.sequences.is_empty() && self.queue(ordering_key).is_some()
     }
 
     /// Adds an operation. Returns whether it may begin now.
-    pub(super) fn join(&mut self, line: Line, operation: u16, access: Access) -> bool {
-        let queue = self.open(line);
+    pub(super) fn join(
+        &mut self,
+        ordering_key: OrderingKey,
+        operation: u16,
+        access: Access,
+    ) -> bool {
+        let queue = self.open(ordering_key);
         let may_begin = queue.places.is_empty();
         queue.under_way += usize::from(may_begin);
         queue.places.push_back(Place {
@@ -108,8 +119,13 @@ impl Order {
     }
 
     /// Puts an operation before all others, and lets it begin. Returns the one that has to wait for it now.
-    pub(super) fn lead(&mut self, line: Line, operation: u16, access: Access) -> Option<u16> {
-        let queue = self.open(line);
+    pub(super) fn lead(
+        &mut self,
+        ordering_key: OrderingKey,
+        operation: u16,
+        access: Access,
+    ) -> Option<u16> {
+        let queue = self.open(ordering_key);
         let former = queue.places.front().map(|it| it.operation);
         queue.under_way += 1;
         queue.places.push_front(Place {
@@ -121,8 +137,8 @@ impl Order {
     }
 
     /// An operation is under way in a run.
-    pub(super) fn note_run(&mut self, line: Line, operation: u16, run: u32) {
-        if let Some(queue) = self.queue_mut(line)
+    pub(super) fn note_run(&mut self, ordering_key: OrderingKey, operation: u16, run: u32) {
+        if let Some(queue) = self.queue_mut(ordering_key)
             && let Some(at) = queue.find(operation)
         {
             queue.under_way += usize::from(!queue.places[at].is_under_way());
@@ -132,8 +148,8 @@ impl Order {
 
     /// The next operation that waits, if it may travel in the run that has all earlier ones. Returns
     /// the number of that run too.
-    pub(super) fn follower(&self, line: Line) -> Option<(u16, u32)> {
-        let queue = self.queue(line)?;
+    pub(super) fn follower(&self, ordering_key: OrderingKey) -> Option<(u16, u32)> {
+        let queue = self.queue(ordering_key)?;
         let (next, first) = (queue.places.get(queue.under_way)?, queue.places.front()?);
         let State::InRun(run) = first.state else {
             return None;
@@ -145,23 +161,35 @@ impl Order {
         earlier.all(may_lead).then_some((next.operation, run))
     }
 
-    /// The operations of a line, in their order.
-    pub(super) fn all(&self, line: Line) -> impl Iterator<Item = u16> {
-        let places = self.queue(line).into_iter().flat_map(|it| &it.places);
+    /// The operations of a sequence, in their order.
+    pub(super) fn all(&self, ordering_key: OrderingKey) -> impl Iterator<Item = u16> {
+        let places = self
+            .queue(ordering_key)
+            .into_iter()
+            .flat_map(|it| &it.places);
         places.map(|it| it.operation)
     }
 
-    /// The operations before this one in its line, the nearest first.
-    pub(super) fn earlier(&self, line: Line, operation: u16) -> impl Iterator<Item = u16> {
+    /// The operations before this one in its sequence, the nearest first.
+    pub(super) fn earlier(
+        &self,
+        ordering_key: OrderingKey,
+        operation: u16,
+    ) -> impl Iterator<Item = u16> {
         let earlier = self
-            .queue(line)
+            .queue(ordering_key)
             .and_then(|queue| Some(queue.places.range(..queue.find(operation)?)));
         earlier.into_iter().flatten().rev().map(|it| it.operation)
     }
 
     /// Lets an operation wait again, in its place. Returns the one that may begin now.
-    pub(super) fn requeue(&mut self, line: Line, operation: u16, access: Access) -> Option<u16> {
-        let queue = self.queue_mut(line)?;
+    pub(super) fn requeue(
+        &mut self,
+        ordering_key: OrderingKey,
+        operation: u16,
+        access: Access,
+    ) -> Option<u16> {
+        let queue = self.queue_mut(ordering_key)?;
         let at = queue.find(operation)?;
         queue.under_way -= usize::from(queue.places[at].is_under_way());
         queue.places[at].state = State::Waiting;
@@ -170,8 +198,11 @@ impl Order {
     }
 
     /// Removes an operation. Returns the one that may begin now.
-    pub(super) fn leave(&mut self, line: Line, operation: u16) -> Option<u16> {
-        let mut entry = self.lines.find_entry(line.0, |it| it.0 == line).ok()?;
+    pub(super) fn leave(&mut self, ordering_key: OrderingKey, operation: u16) -> Option<u16> {
+        let mut entry = self
+            .sequences
+            .find_entry(ordering_key.0, |it| it.0 == ordering_key)
+            .ok()?;
         let (_, queue) = entry.get_mut();
         let place = queue.find(operation).and_then(|at| queue.places.remove(at));
         queue.under_way -= usize::from(place.is_some_and(|it| it.is_under_way()));
@@ -182,20 +213,32 @@ impl Order {
         next
     }
 
-    fn open(&mut self, line: Line) -> &mut Queue {
-        let entry = self.lines.entry(line.0, |it| it.0 == line, |it| it.0.0);
+    fn open(&mut self, ordering_key: OrderingKey) -> &mut Queue {
+        let entry = self
+            .sequences
+            .entry(ordering_key.0, |it| it.0 == ordering_key, |it| it.0.0);
         &mut entry
-            .or_insert_with(|| (line, Queue::default()))
+            .or_insert_with(|| (ordering_key, Queue::default()))
             .into_mut()
             .1
     }
 
-    fn queue(&self, line: Line) -> Option<&Queue> {
-        Some(&self.lines.find(line.0, |it| it.0 == line)?.1)
+    fn queue(&self, ordering_key: OrderingKey) -> Option<&Queue> {
+        Some(
+            &self
+                .sequences
+                .find(ordering_key.0, |it| it.0 == ordering_key)?
+                .1,
+        )
     }
 
-    fn queue_mut(&mut self, line: Line) -> Option<&mut Queue> {
-        Some(&mut self.lines.find_mut(line.0, |it| it.0 == line)?.1)
+    fn queue_mut(&mut self, ordering_key: OrderingKey) -> Option<&mut Queue> {
+        Some(
+            &mut self
+                .sequences
+                .find_mut(ordering_key.0, |it| it.0 == ordering_key)?
+                .1,
+        )
     }
 }
 

@@ -1,7 +1,7 @@
 //! Asks for the outcome of a write whose answer was lost, where a write is never sent twice.
 //!
 //! A second attempt could undo the write of another client that has seen the first one. So the
-//! operation becomes a read of the key, and keeps its place in its line. A record whose version has
+//! operation becomes a read of the key, and keeps its place in its sequence. A record whose version has
 //! the id of the write proves that the write was applied. Any other record proves nothing: the write
 //! may have been applied and replaced.
 

@@ -1,6 +1,6 @@
 //! Sends a client's requests in runs, without waiting for the answers to earlier ones.
 //!
-//! Requests of one line that travel in one run form a *chain*. The owner carries them out in their
+//! Requests of one sequence that travel in one run form a *chain*. The owner carries them out in their
 //! order, and refuses all behind one that it does not carry out. If an attempt fails, its request waits
 //! until the whole chain has settled, and the rest is sent again in order. A request is not sent again
 //! once a later one may have taken effect: it is *overtaken*, and fails. Only plain writes with
@@ -19,7 +19,7 @@ use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 
 use super::operation::{Length, Operation, READ_TIMEOUT_MIN, Stage};
-use super::order::{Access, Line};
+use super::order::{Access, OrderingKey};
 use super::runs::Run;
 use super::{Context, Gateway, Step};
 use crate::ids;
@@ -53,8 +53,10 @@ impl Gateway {
         let mut operation = self.operation(terms, request, relay_at);
         (operation.former_id, operation.route) = (Some(ids::released(id)), FIRST_ROUTE);
         let index = self.operations.insert(operation);
-        self.order.join(member.line, index, Access::of(&request));
-        self.order.note_run(member.line, index, id.sequence());
+        self.order
+            .join(member.ordering_key, index, Access::of(&request));
+        self.order
+            .note_run(member.ordering_key, index, id.sequence());
         self.runs.remove(id);
         self.attempt(index, host, router, since);
     }
@@ -71,16 +73,17 @@ impl Gateway {
         self.run_for(place, slot, bytes, opens_in)
     }
 
-    /// Sends the operations that wait in a line, as far as they can join the run of the earlier ones.
-    pub(super) fn add_followers(&mut self, line: Line, cx: &mut Context<'_>) {
+    /// Sends the operations that wait in a sequence, as far as they can join the run of the earlier ones.
+    pub(super) fn add_followers(&mut self, ordering_key: OrderingKey, cx: &mut Context<'_>) {
         // After a failure the first one tries alone. The answer to an earlier attempt may still end a read,
         // and that attempt could have run after the followers.
-        let first = self.order.all(line).next();
-        if first.is_some_and(|it| self.operations.at(it).failures > 0) || self.stragglers.has(line)
+        let first = self.order.all(ordering_key).next();
+        if first.is_some_and(|it| self.operations.at(it).failures > 0)
+            || self.stragglers.has(ordering_key)
         {
             return;
         }
-        while let Some((index, last)) = self.order.follower(line)
+        while let Some((index, last)) = self.order.follower(ordering_key)
             && !self.operations.at(index).is_overtaken
             && let Some(host) = self.runs.get(last).map(|it| it.host.clone())
             && let Some(place) = self.slot_map.place(&host)
@@ -95,7 +98,7 @@ impl Gateway {
             };
             operation.chain();
             self.join_run(index, run, batch::FOLLOWS);
-            for earlier in self.order.earlier(line, index) {
+            for earlier in self.order.earlier(ordering_key, index) {
                 if !self.operations.at(earlier).chain() {
                     break;
                 }
@@ -132,21 +135,26 @@ impl Gateway {
         (self.operations.at(index).peer() == Some(peer)).then_some(index)
     }
 
-    /// An attempt has failed. The operation waits for the others of its line that are under way.
+    /// An attempt has failed. The operation waits for the others of its sequence that are under way.
     pub(super) fn requeue(&mut self, index: u16) {
         let operation = self.operations.at(index);
-        let (line, request) = operation.in_line();
+        let (ordering_key, request) = operation.in_sequence();
         let access = Access::of(request);
         let may_be_applied = operation.terms.is_doubtful;
         (operation.stage, operation.is_chained) = (Stage::Queue, false);
-        // The first of the line tries alone next, so that a refusal is not repeated for all of them.
-        operation.failures = self.order.earlier(line, index).next().is_none().into();
+        // The first of the sequence tries alone next, so that a refusal is not repeated for all of them.
+        operation.failures = self
+            .order
+            .earlier(ordering_key, index)
+            .next()
+            .is_none()
+            .into();
         if may_be_applied {
             self.overtake(index, true);
         }
         // No late answer and no planned step may take it out of its place.
         self.operations.renumber(index);
-        if let Some(next) = self.order.requeue(line, index, access) {
+        if let Some(next) = self.order.requeue(ordering_key, index, access) {
             self.plan(Step::Begin, next);
         }
     }
@@ -154,9 +162,13 @@ impl Gateway {
     /// Ends an operation with its owner's answer, unless that is early.
     pub(super) fn end_in_order(&mut self, index: u16, answer: Answer<&[u8]>, cx: &mut Context<'_>) {
         let it = self.operations.at(index);
-        let line = it.line.filter(|_| it.is_chained && !it.began_as_write());
+        let ordering_key = it
+            .ordering_key
+            .filter(|_| it.is_chained && !it.began_as_write());
         let is_read = |earlier| !self.operations.at(earlier).began_as_write();
-        if line.is_some_and(|line| self.order.earlier(line, index).any(is_read)) {
+        if ordering_key
+            .is_some_and(|ordering_key| self.order.earlier(ordering_key, index).any(is_read))
+        {
             self.operations.keep_early(index, answer);
             self.requeue(index);
         } else {
@@ -164,7 +176,7 @@ impl Gateway {
         }
     }
 
-    /// The first operation of a line has reached its owner only through a third node. So the next one tries
+    /// The first operation of a sequence has reached its owner only through a third node. So the next one tries
     /// alone, because its followers would be refused. Reads that a host passes on first risk one such
     /// refusal, which makes a new host claim the slot. After a relay, a read does not wait for the owner again.
     #[cold]
@@ -172,7 +184,9 @@ impl Gateway {
         let it = self.operations.at(index);
         let is_relayed = matches!(it.stage, Stage::Relay(_));
         let goes_alone = is_relayed || it.began_as_write() || it.is_chained || it.is_behind_detour;
-        let next = it.line.and_then(|line| self.order.all(line).nth(1));
+        let next = it
+            .ordering_key
+            .and_then(|ordering_key| self.order.all(ordering_key).nth(1));
         let next = next.map(|it| self.operations.at(it));
         if let Some(next) = next.filter(|it| goes_alone && it.stage == Stage::Queue) {
             (next.failures, next.is_behind_detour) = (next.failures.max(1), true);
@@ -185,15 +199,15 @@ impl Gateway {
     /// An operation is about to be repeated, so the early answers behind it are too old.
     pub(super) fn drop_early(&mut self, index: u16) {
         let it = self.operations.at(index);
-        if let Some(line) = it.line.filter(|_| it.was_sent) {
-            for later in self.order.all(line) {
+        if let Some(ordering_key) = it.ordering_key.filter(|_| it.was_sent) {
+            for later in self.order.all(ordering_key) {
                 self.operations.take_early(later);
             }
         }
     }
 
     /// Takes a client's read that has waited in the owner, and repeats it after a pause. It is older than all
-    /// operations of its line.
+    /// operations of its sequence.
     pub(crate) fn take_displaced(
         &mut self,
         terms: &Terms,
@@ -204,8 +218,8 @@ impl Gateway {
         let Some(index) = self.admit(self.operation(*terms, *read, Duration::MAX), cx) else {
             return;
         };
-        let (line, _) = self.operations.at(index).in_line();
-        if let Some(former) = self.order.lead(line, index, Access::of(read)) {
+        let (ordering_key, _) = self.operations.at(index).in_sequence();
+        if let Some(former) = self.order.lead(ordering_key, index, Access::of(read)) {
             let it = self.operations.at(former);
             debug_assert!(
                 it.peer().is_none() && it.stage != Stage::Room,
@@ -225,19 +239,19 @@ impl Gateway {
         }
     }
 
-    /// An operation may have taken effect, so the earlier ones of its line must not do so from now on.
+    /// An operation may have taken effect, so the earlier ones of its sequence must not do so from now on.
     /// `will_wait` says that it does not end yet.
     fn overtake(&mut self, index: u16, will_wait: bool) {
         let later = self.operations.at(index);
-        let Some(line) = later
-            .line
+        let Some(ordering_key) = later
+            .ordering_key
             .filter(|_| !planted::takes(Shortcut::FollowerRuns))
         else {
             return;
         };
         let is_plain_write = |it: &Operation| it.is_write() && it.is_repeatable();
         let (is_write, is_repeated) = (later.began_as_write(), will_wait && is_plain_write(later));
-        for earlier in self.order.earlier(line, index) {
+        for earlier in self.order.earlier(ordering_key, index) {
             let earlier = self.operations.at(earlier);
             // Plain writes that are all repeated in their order end with the right values.
             let is_restored = is_repeated && is_plain_write(earlier);

@@ -16,7 +16,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::operation::{READ_TIMEOUT_MIN, WRITE_LIMIT, limit_ms};
-use super::order::Line;
+use super::order::OrderingKey;
 use super::pipeline::FIRST_ROUTE;
 use super::{Context, Gateway, add_route, is_for_broker};
 use crate::ids::{self, DIRECT, TAG_BATCHED, TAG_MEMBER};
@@ -29,7 +29,7 @@ pub(crate) struct Runs {
     runs: VecDeque<Run>,
     first: u64,
     unsent: u64,
-    /// A bit for the low part of the line of each member. No two members have the same bit.
+    /// A bit for the low part of the ordering key of each member. No two members have the same bit.
     filter: Vec<u64>,
     pub(super) members: usize,
     pub(super) held_bytes: usize,
@@ -56,7 +56,7 @@ pub(super) struct Run {
 #[derive(Clone, Copy)]
 pub(super) struct Member {
     pub(super) asker: Asker,
-    pub(super) line: Line,
+    pub(super) ordering_key: OrderingKey,
     is_write: bool,
     /// The place of its entry in the frame.
     at: u32,
@@ -71,9 +71,9 @@ impl Gateway {
         cx: &Context<'_>,
     ) -> Option<()> {
         let (slot, bytes) = (request.slot(), request.held_bytes());
-        let line = self.order.line_of(asker, &request.key, slot)?;
+        let ordering_key = self.order.ordering_key_of(asker, &request.key, slot)?;
         if is_for_broker(request)
-            || self.holds_line(line)
+            || self.holds_queue(ordering_key)
             || cx.owner.is_reading(asker, || slot)
             || !self.has_room_for(1, bytes)
         {
@@ -83,7 +83,7 @@ impl Gateway {
         let number = self.run_for(place, slot, bytes, Some(cx))?;
         let (runs, is_write) = (&mut self.runs, request.is_write());
         let flags = if is_write { 0 } else { runs.flags_for(asker) };
-        runs.flip_bit(line);
+        runs.flip_bit(ordering_key);
         let run = &mut runs.runs[(number - runs.first) as usize];
         if let Some(id) = request.write_id() {
             let is_repeated = !self.sends_once && request.is_repeatable();
@@ -93,7 +93,7 @@ impl Gateway {
         run::append(&mut run.frame, id, flags, request);
         run.requests.push(Some(Member {
             asker: *asker,
-            line,
+            ordering_key,
             is_write,
             at: at as u32,
         }));
@@ -107,13 +107,14 @@ impl Gateway {
     pub(super) fn join_run(&mut self, index: u16, number: u64, flags: u16) {
         let id = self.operations.id_of(index, TAG_BATCHED);
         let (it, runs) = (self.operations.at(index), &mut self.runs);
-        let ((line, request), flags) = (it.in_line(), flags | runs.flags_for(&it.terms.asker));
+        let ((ordering_key, request), flags) =
+            (it.in_sequence(), flags | runs.flags_for(&it.terms.asker));
         let run = &mut runs.runs[(number - runs.first) as usize];
         let before = run.frame.len();
         run::append(&mut run.frame, id, flags, &request.borrowed());
         run.requests.push(None);
         runs.held_bytes += run.frame.len() - before;
-        self.order.note_run(line, index, number as u32);
+        self.order.note_run(ordering_key, index, number as u32);
     }
 
     /// Handles a batch of an owner's answers. A member that has succeeded ends without an operation.
@@ -237,17 +238,20 @@ impl Runs {
         self.unsent != self.first + self.runs.len() as u64
     }
 
-    /// Whether a line may have a member.
-    pub(super) fn may_have(&self, line: Line) -> bool {
-        let (word, bit) = filter_bit(line);
+    /// Whether a sequence may have a member.
+    pub(super) fn may_have(&self, ordering_key: OrderingKey) -> bool {
+        let (word, bit) = filter_bit(ordering_key);
         self.filter.get(word).is_some_and(|it| it & bit != 0)
     }
 
-    /// The member that has the bit of a line.
-    pub(super) fn member_with_bit(&self, line: Line) -> Option<RequestId> {
-        let is_it =
-            |it: &Option<Member>| it.is_some_and(|it| filter_bit(it.line) == filter_bit(line));
-        let mut runs = self.may_have(line).then(|| self.runs.iter().rev())?;
+    /// The member that has the bit of an ordering key.
+    pub(super) fn member_with_bit(&self, ordering_key: OrderingKey) -> Option<RequestId> {
+        let is_it = |it: &Option<Member>| {
+            it.is_some_and(|it| filter_bit(it.ordering_key) == filter_bit(ordering_key))
+        };
+        let mut runs = self
+            .may_have(ordering_key)
+            .then(|| self.runs.iter().rev())?;
         runs.find_map(|run| Some(run.id_of(run.requests.iter().rposition(is_it)?)))
     }
 
@@ -274,7 +278,7 @@ impl Runs {
         if run.members == 0 && (index as u64) < self.unsent - self.first {
             self.free(index);
         }
-        self.flip_bit(member.expect("the member was found").line);
+        self.flip_bit(member.expect("the member was found").ordering_key);
     }
 
     /// The run whose number has these lowest bits.
@@ -303,8 +307,8 @@ impl Runs {
         u16::from(self.string_readers.contains(asker)) * batch::TYPE_SUFFICES
     }
 
-    fn flip_bit(&mut self, line: Line) {
-        let (word, bit) = filter_bit(line);
+    fn flip_bit(&mut self, ordering_key: OrderingKey) {
+        let (word, bit) = filter_bit(ordering_key);
         self.filter[word] ^= bit;
     }
 }
@@ -331,11 +335,14 @@ impl Run {
     }
 }
 
-const fn filter_bit(line: Line) -> (usize, u64) {
-    ((line.0 >> 6) as usize % FILTER_WORDS, 1 << (line.0 % 64))
+const fn filter_bit(ordering_key: OrderingKey) -> (usize, u64) {
+    (
+        (ordering_key.0 >> 6) as usize % FILTER_WORDS,
+        1 << (ordering_key.0 % 64),
+    )
 }
 
-/// With so many bits, about one in a hundred requests meets that of another line at the default of
+/// With so many bits, about one in a hundred requests meets that of another sequence at the default of
 /// `requests_max`. The filter still fits into the fastest cache.
 const FILTER_WORDS: usize = 1024;
 

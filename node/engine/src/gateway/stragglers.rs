@@ -1,7 +1,7 @@
-//! Holds a line back while an attempt of an earlier write, a *straggler*, may still be applied.
+//! Holds a sequence back while an attempt of an earlier write, a *straggler*, may still be applied.
 //!
 //! The gateway gives an attempt up at its time limit, and the client hears that at once. But an owner judges the
-//! limit by its own clock, which may be behind. So the next request of the line waits until the limit has passed on
+//! limit by its own clock, which may be behind. So the next request of the sequence waits until the limit has passed on
 //! the slowest clock that the guarantees allow. A measured difference cannot shorten that, because a clock may step.
 
 use std::collections::BTreeMap;
@@ -15,10 +15,10 @@ use proto::time::Now;
 use proto::version::WriteId;
 
 use super::Gateway;
-use super::order::Line;
+use super::order::OrderingKey;
 
 #[derive(Default)]
-pub(super) struct Stragglers(BTreeMap<Line, Vec<Straggler>>);
+pub(super) struct Stragglers(BTreeMap<OrderingKey, Vec<Straggler>>);
 
 struct Straggler {
     /// The id of the write, with the time limit of the attempt.
@@ -52,7 +52,7 @@ impl Gateway {
     pub(super) fn note_straggler(&mut self, index: u16, given_up: GivenUp, now: Now) {
         let operation = self.operations.at(index);
         let is_under_way =
-            operation.is_write() && operation.line.is_some() && !operation.has_landed;
+            operation.is_write() && operation.ordering_key.is_some() && !operation.has_landed;
         let Some(peer) = operation.peer().filter(|_| is_under_way) else {
             return;
         };
@@ -67,7 +67,7 @@ impl Gateway {
             // The limit may have been extended for a clock that was ahead.
             GivenUp::Here => now.mono.max(operation.until) + 2 * wait,
         };
-        let (line, request) = operation.in_line();
+        let (ordering_key, request) = operation.in_sequence();
         let straggler = Straggler {
             id: request.write_id().expect("a write has an id"),
             core: operation.terms.asker.core(),
@@ -77,20 +77,26 @@ impl Gateway {
         };
         if let Some(end) = straggler.end(now) {
             self.sweep.expect(end);
-            self.stragglers.0.entry(line).or_default().push(straggler);
+            self.stragglers
+                .0
+                .entry(ordering_key)
+                .or_default()
+                .push(straggler);
         }
     }
 
-    /// Pauses the first operation of a line if a straggler could take effect after it. Returns whether it does.
+    /// Pauses the first operation of a sequence if a straggler could take effect after it. Returns whether it does.
     pub(super) fn waits_for_stragglers(&mut self, index: u16, now: Now) -> bool {
         let operation = self.operations.at(index);
         // The question for the outcome of a write promises nothing if it misses that write.
-        let line = operation.line.filter(|_| operation.lost_write.is_none());
-        let Some(stragglers) = line.and_then(|it| self.stragglers.0.get(&it)) else {
+        let ordering_key = operation
+            .ordering_key
+            .filter(|_| operation.lost_write.is_none());
+        let Some(stragglers) = ordering_key.and_then(|it| self.stragglers.0.get(&it)) else {
             return false;
         };
         // A write that is repeated cannot overtake itself.
-        let own = operation.in_line().1.write_id();
+        let own = operation.in_sequence().1.write_id();
         let others = stragglers
             .iter()
             .filter(|it| !own.is_some_and(|own| it.is_of(own)));
@@ -113,8 +119,8 @@ impl Stragglers {
     }
 
     #[inline]
-    pub(super) fn has(&self, line: Line) -> bool {
-        !self.is_empty() && self.0.contains_key(&line)
+    pub(super) fn has(&self, ordering_key: OrderingKey) -> bool {
+        !self.is_empty() && self.0.contains_key(&ordering_key)
     }
 
     /// Whether any client of a core has one on a slot.
@@ -126,11 +132,11 @@ impl Stragglers {
     }
 
     /// A write that was sent once is known to be applied.
-    pub(super) fn forget_write(&mut self, line: Line, write: WriteId) {
-        if let Some(stragglers) = self.0.get_mut(&line) {
+    pub(super) fn forget_write(&mut self, ordering_key: OrderingKey, write: WriteId) {
+        if let Some(stragglers) = self.0.get_mut(&ordering_key) {
             stragglers.retain(|it| !it.is_of(write));
             if stragglers.is_empty() {
-                self.0.remove(&line);
+                self.0.remove(&ordering_key);
             }
         }
     }

@@ -69,7 +69,7 @@ pub struct Demand {
 pub enum RoomEvent {
     /// A request needs a grant. An earlier grant for it has ended.
     Demand(Demand),
-    /// A request joins a line again. Its grant ends, if it has one.
+    /// A request joins a sequence again. Its grant ends, if it has one.
     Withdrawal(Asker),
 }
 

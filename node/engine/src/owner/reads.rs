@@ -13,7 +13,7 @@ use proto::time::Now;
 use storage::store::Probe;
 use storage::store::record::RecordRef;
 
-use super::lines::Line;
+use super::read_queue::ReadQueue;
 use super::replies::{Asked, Until, Waiter};
 use super::{LocalRead, Located, Owner, Prepared};
 use crate::request::{Asker, Terms, failure};
@@ -119,7 +119,7 @@ impl Owner {
         self.pending(probe, key, slot).is_some()
             || self
                 .replies
-                .lines
+                .queues
                 .may_have(|| slot.unwrap_or_else(|| key.slot()))
     }
 
@@ -183,7 +183,7 @@ impl Owner {
         } else {
             // The value of its arrival is gone. A key that is always being written must not do that to each attempt.
             self.watch(probe, now);
-            // A later value suits only the last read of a line, and a run does not tell which one that is.
+            // A later value suits only the last read of a queue, and a run does not tell which one that is.
             let is_last = !terms.asker.is_batched() && self.replies.later(place).next().is_none();
             is_last && self.take_value(place, probe, &key, self.pending(probe, &key, None), now)
         };
@@ -194,25 +194,25 @@ impl Owner {
         }
     }
 
-    /// The line of a client's connection and a slot, if reads wait in it.
+    /// The queue of a client's connection and a slot, if reads wait in it.
     #[inline(always)]
-    pub(super) fn line(&self, asker: &Asker, slot: impl Fn() -> Slot) -> Option<Line> {
-        if !self.replies.lines.may_have(&slot) {
+    pub(super) fn queue(&self, asker: &Asker, slot: impl Fn() -> Slot) -> Option<ReadQueue> {
+        if !self.replies.queues.may_have(&slot) {
             return None;
         }
         let (connection, slot) = (asker.connection()?, slot());
-        Some(Line { connection, slot }).filter(|it| self.replies.has_line(*it))
+        Some(ReadQueue { connection, slot }).filter(|it| self.replies.has_queue(*it))
     }
 
     /// Whether reads of a client's connection and a slot wait here, and may still be repeated.
     #[inline(always)]
     pub(crate) fn is_reading(&self, asker: &Asker, slot: impl Fn() -> Slot) -> bool {
-        self.line(asker, slot).is_some()
+        self.queue(asker, slot).is_some()
     }
 
     /// Whether any connection of a core has reads of a slot that wait here.
     pub(crate) fn is_reading_for(&self, core: u8, slot: Slot) -> bool {
-        self.replies.lines.may_have(|| slot)
+        self.replies.queues.may_have(|| slot)
             && self
                 .replies
                 .tails(slot)
@@ -220,21 +220,21 @@ impl Owner {
     }
 
     /// Whether a client's write has to wait for reads, which would see it if they were repeated. Their end
-    /// shows in [`Owner::take_ended_lines`].
+    /// shows in [`Owner::take_ended_queues`].
     #[inline(never)]
     pub(super) fn waits_for_reads(&mut self, asker: &Asker, key: &Key) -> bool {
-        let line = self.line(asker, || key.slot());
-        line.is_some_and(|it| self.replies.watch_end(it))
+        let queue = self.queue(asker, || key.slot());
+        queue.is_some_and(|it| self.replies.watch_end(it))
     }
 
     /// Whether reads have to be repeated, or writes need not wait for reads any longer.
     #[inline]
     pub(crate) fn has_read_news(&self) -> bool {
-        !self.displaced.is_empty() || !self.replies.lines.ended.is_empty()
+        !self.displaced.is_empty() || !self.replies.queues.ended.is_empty()
     }
 
-    pub(crate) fn take_ended_lines(&mut self) -> Vec<Slot> {
-        std::mem::take(&mut self.replies.lines.ended)
+    pub(crate) fn take_ended_queues(&mut self) -> Vec<Slot> {
+        std::mem::take(&mut self.replies.queues.ended)
     }
 
     /// Whether the answer to a request has to be confirmed if nothing is written for it.

@@ -1,7 +1,7 @@
 //! The table of the replies that wait. A reply waits for the last write that its request has read or
 //! written. If the request has written nothing, it may also wait for the verdict of a round, in which a
 //! majority confirms that this host still serves the slot. The two events come in any order. A read also waits
-//! for the earlier reads of its line: see `lines`.
+//! for the earlier reads of its queue: see `read_queue`.
 //!
 //! A reply stays in its place, because to move it would cost as much as its request. The place is its
 //! ticket in the round, and keeps its buffer for the next reply, so that a short value allocates nothing.
@@ -14,7 +14,7 @@ use proto::slot::Slot;
 use storage::store::prefetch_whole;
 use storage::wal::names::Lsn;
 
-use super::lines::{Line, Lines};
+use super::read_queue::{ReadQueue, ReadQueues};
 use crate::request::Terms;
 
 #[derive(Debug, Default)]
@@ -24,8 +24,8 @@ pub(super) struct Replies {
     /// The places of the replies that wait for the commit, and of those that wait for other hosts.
     for_commit: Queue,
     for_quorum: Queue,
-    pub(super) lines: Lines,
-    /// The requests of the queries that are in a line, by their places.
+    pub(super) queues: ReadQueues,
+    /// The requests of the queries that are in a queue, by their places.
     pub(super) queries: BTreeMap<usize, Request<Vec<u8>>>,
     /// Places whose state has changed without an event of their own. To look at any place does no harm.
     changed: Vec<usize>,
@@ -51,7 +51,7 @@ pub(super) struct Waiter {
     pub(super) answer: Option<Answer<()>>,
     /// The stamp of that value, or 0 if the read needs a new one.
     pub(super) stamp: u64,
-    pub(super) in_line: InLine,
+    pub(super) queued: Queued,
     /// Whether it is a read whose value may never become durable.
     pub(super) is_void: bool,
     value: Vec<u8>,
@@ -70,9 +70,9 @@ pub(super) enum Asked {
     Write,
 }
 
-/// The place of a request in its line.
+/// The place of a request in its queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum InLine {
+pub(super) enum Queued {
     No,
     Lone(Slot),
     First,
@@ -112,7 +112,7 @@ impl Replies {
             verdict: (!needs_round).then_some(true),
             answer: None,
             stamp: 0,
-            in_line: InLine::No,
+            queued: Queued::No,
             is_void: false,
             value,
             logged_bytes,
@@ -151,7 +151,7 @@ impl Replies {
         waiter.stamp = stamp;
     }
 
-    /// Notes that a read has to be repeated. It stays in its line, so that no later read overtakes it meanwhile.
+    /// Notes that a read has to be repeated. It stays in its queue, so that no later read overtakes it meanwhile.
     pub(super) fn void(&mut self, place: usize) {
         self.waiters[place].is_void = true;
         self.changed.push(place);
@@ -160,74 +160,74 @@ impl Replies {
     /// Puts a client's read behind the others of its connection and slot.
     #[inline(always)]
     pub(super) fn join(&mut self, place: usize, slot: Slot) {
-        if self.lines.push_lone(slot, place) {
-            self.waiters[place].in_line = InLine::Lone(slot);
+        if self.queues.push_lone(slot, place) {
+            self.waiters[place].queued = Queued::Lone(slot);
         } else {
-            self.line_up_lone(slot);
-            self.line_up(place, slot);
+            self.enqueue_lone(slot);
+            self.enqueue(place, slot);
         }
     }
 
     #[inline(never)]
-    pub(super) fn has_line(&self, line: Line) -> bool {
-        match self.lone(line.slot) {
-            Some((place, slot)) => self.line_of(place, slot) == line,
-            None => self.lines.has(line),
+    pub(super) fn has_queue(&self, queue: ReadQueue) -> bool {
+        match self.lone(queue.slot) {
+            Some((place, slot)) => self.queue_of(place, slot) == queue,
+            None => self.queues.has(queue),
         }
     }
 
     /// The last read of each connection on a slot.
     pub(super) fn tails(&self, slot: Slot) -> impl Iterator<Item = &Waiter> {
         let lone = self.lone(slot).filter(|it| it.1 == slot).map(|it| it.0);
-        self.lines
+        self.queues
             .tails(slot)
             .chain(lone)
             .map(|place| &self.waiters[place])
     }
 
-    /// See [`Lines::watch_end`].
-    pub(super) fn watch_end(&mut self, line: Line) -> bool {
-        self.line_up_lone(line.slot);
-        self.lines.watch_end(line)
+    /// See [`ReadQueues::watch_end`].
+    pub(super) fn watch_end(&mut self, queue: ReadQueue) -> bool {
+        self.enqueue_lone(queue.slot);
+        self.queues.watch_end(queue)
     }
 
     /// The lone read in the bucket of a slot, and its own slot.
     fn lone(&self, slot: Slot) -> Option<(usize, Slot)> {
-        let place = self.lines.lone(slot)?;
-        let InLine::Lone(slot) = self.waiters[place].in_line else {
+        let place = self.queues.lone(slot)?;
+        let Queued::Lone(slot) = self.waiters[place].queued else {
             unreachable!("a read leaves its bucket when it ends or gets a line")
         };
         Some((place, slot))
     }
 
-    fn line_of(&self, place: usize, slot: Slot) -> Line {
+    fn queue_of(&self, place: usize, slot: Slot) -> ReadQueue {
         let connection = self.waiters[place].terms.asker.connection();
         let connection = connection.expect("only clients have lines");
-        Line { connection, slot }
+        ReadQueue { connection, slot }
     }
 
     #[inline(never)]
-    fn line_up_lone(&mut self, slot: Slot) {
+    fn enqueue_lone(&mut self, slot: Slot) {
         if let Some((place, slot)) = self.lone(slot) {
-            self.lines.remove_lone(slot);
-            self.line_up(place, slot);
+            self.queues.remove_lone(slot);
+            self.enqueue(place, slot);
         }
     }
 
     #[inline(never)]
-    fn line_up(&mut self, place: usize, slot: Slot) {
-        let line = self.line_of(place, slot);
-        self.waiters[place].in_line = match self.lines.push(line, place) {
-            true => InLine::Behind,
-            false => InLine::First,
+    fn enqueue(&mut self, place: usize, slot: Slot) {
+        let queue = self.queue_of(place, slot);
+        self.waiters[place].queued = match self.queues.push(queue, place) {
+            true => Queued::Behind,
+            false => Queued::First,
         };
     }
 
-    /// The reads behind a request in its line, the nearest first.
+    /// The reads behind a request in its queue, the nearest first.
     pub(super) fn later(&self, place: usize) -> impl Iterator<Item = usize> {
-        let is_in_line = matches!(self.waiters[place].in_line, InLine::First | InLine::Behind);
-        is_in_line
-            .then(|| self.lines.later(place))
+        let is_in_queue = matches!(self.waiters[place].queued, Queued::First | Queued::Behind);
+        is_in_queue
+            .then(|| self.queues.later(place))
             .into_iter()
             .flatten()
     }
@@ -271,7 +271,7 @@ impl Replies {
         place
     }
 
-    /// The place of the next request whose wait for a write or in a line is over. `pop_stored` returns the next write that
+    /// The place of the next request whose wait for a write or in a queue is over. `pop_stored` returns the next write that
     /// enough hosts have, and their number.
     #[inline]
     pub(super) fn pop(
@@ -335,10 +335,10 @@ impl Replies {
     /// Ends a request that is in no queue. Returns it with the value of its answer.
     #[inline(always)]
     pub(super) fn end(&mut self, place: usize) -> (&Waiter, &[u8]) {
-        match self.waiters[place].in_line {
-            InLine::No => {}
-            InLine::Lone(slot) => self.lines.remove_lone(slot),
-            InLine::First | InLine::Behind => self.leave_line(place),
+        match self.waiters[place].queued {
+            Queued::No => {}
+            Queued::Lone(slot) => self.queues.remove_lone(slot),
+            Queued::First | Queued::Behind => self.leave_queue(place),
         }
         let waiter = &mut self.waiters[place];
         waiter.has_ended = true;
@@ -355,12 +355,12 @@ impl Replies {
     }
 
     #[inline(never)]
-    fn leave_line(&mut self, place: usize) {
+    fn leave_queue(&mut self, place: usize) {
         if matches!(self.waiters[place].asked, Asked::Query) {
             self.queries.remove(&place);
         }
-        if let Some(next) = self.lines.remove(place) {
-            self.waiters[next].in_line = InLine::First;
+        if let Some(next) = self.queues.remove(place) {
+            self.waiters[next].queued = Queued::First;
             self.changed.push(next);
         }
     }

@@ -7,7 +7,7 @@ use storage::wal::names::Lsn;
 
 use super::Owner;
 use super::answers::{self, given_up};
-use super::replies::{Asked, InLine, Until, Waiter};
+use super::replies::{Asked, Queued, Until, Waiter};
 use super::txn::Trace;
 use crate::request::{Asker, Terms};
 
@@ -37,7 +37,7 @@ impl Owner {
                     (_, None) => break,
                     // Another host may have served the slot when the request arrived.
                     (_, Some(false)) => self.unsettle(place, answers::replaced),
-                    _ if matches!(waiter.in_line, InLine::Behind) => break,
+                    _ if matches!(waiter.queued, Queued::Behind) => break,
                     (_, Some(true)) => return Some(self.release(place, now, take)),
                 }
             }
@@ -62,19 +62,21 @@ impl Owner {
         let needs_round = !trace.has_written
             && self.must_confirm(is_write)
             && !(may_use_lease && self.use_lease(slot(), now));
-        // A query is not repeated by itself, so it begins no line.
-        let line = (!is_write).then(|| self.line(&terms.asker, slot)).flatten();
-        if trace.until.is_none() && !needs_round && line.is_none() {
+        // A query is not repeated by itself, so it begins no queue.
+        let queue = (!is_write)
+            .then(|| self.queue(&terms.asker, slot))
+            .flatten();
+        if trace.until.is_none() && !needs_round && queue.is_none() {
             self.counters.count_answer(terms, is_write, false, now);
             let reply = std::mem::replace(reply, Answer::Absent(Route::default()));
             return Some(terms.settle(self.seen.insert(reply).as_deref()));
         }
         let asked = if is_write { Asked::Write } else { Asked::Query };
-        let is_kept = trace.until.is_some() || line.is_some();
+        let is_kept = trace.until.is_some() || queue.is_some();
         let logged_bytes = if is_kept { request.held_bytes() } else { 0 };
         let place = self.replies.push(terms, asked, needs_round, logged_bytes);
-        if let Some(line) = line {
-            self.replies.join(place, line.slot);
+        if let Some(queue) = queue {
+            self.replies.join(place, queue.slot);
             self.replies.queries.insert(place, request.into_owned());
         }
         match reply {
@@ -188,7 +190,7 @@ impl Owner {
         if !self.sweep.begin(usize::MAX, by) {
             return;
         }
-        // A read that only waits in its line leaves as soon as the earlier ones have ended.
+        // A read that only waits in its queue leaves as soon as the earlier ones have ended.
         let waits = |it: &Waiter| it.until.is_some() || it.verdict.is_none();
         for place in self
             .replies

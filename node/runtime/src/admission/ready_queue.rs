@@ -4,7 +4,7 @@
 //! other clients, links or timers.
 //!
 //! One such round is a *pass*. A single step can use up its time, so the first connections of each
-//! line are served even then.
+//! queue are served even then.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
@@ -27,7 +27,7 @@ use crate::limits::{
     WORK_PER_TURN,
 };
 
-/// The waiting connections of a core. Peers and handshakes have lines of their own.
+/// The waiting connections of a core. Peers and handshakes have queues of their own.
 #[derive(Default)]
 pub(crate) struct ReadyQueue {
     /// Work done for connections in this turn, and how much of it when the clock was last read.
@@ -36,14 +36,14 @@ pub(crate) struct ReadyQueue {
     /// When the clock was first read in this turn.
     since: Cell<Option<Duration>>,
     is_turn_over: Cell<bool>,
-    peers: Line,
+    peers: WaitQueue,
     clients: RefCell<FairQueue>,
     are_clients_first: Cell<bool>,
     /// The clients that this pass still serves when its time is used up.
     clients_owed: Cell<usize>,
     /// Handshakes of links, and those of clients: a flood of one kind does not delay the other.
-    handshakes: Line,
-    client_handshakes: Line,
+    handshakes: WaitQueue,
+    client_handshakes: WaitQueue,
     joined: Notify,
 }
 
@@ -59,7 +59,7 @@ pub(crate) enum Want {
 
 /// Connections that wait in the order of their arrival.
 #[derive(Default)]
-struct Line {
+struct WaitQueue {
     waiting: RefCell<VecDeque<Rc<Notify>>>,
     /// Connections that were woken but found the turn's time used up: they come first in the next
     /// turn.
@@ -67,7 +67,7 @@ struct Line {
     len: Cell<usize>,
     /// The connections that this pass still serves when its time is used up.
     owed: Cell<usize>,
-    /// Notified when the line has room again. The acceptors of several ports may wait for that.
+    /// Notified when the queue has room again. The acceptors of several ports may wait for that.
     shortened: tokio::sync::Notify,
 }
 
@@ -109,12 +109,12 @@ impl ReadyQueue {
     /// Waits for the connection's next slice. Also returns when `reader` is notified because the
     /// connection ends.
     pub(crate) async fn turn(&self, want: Want, reader: &Rc<Notify>) {
-        let line = self.line(want);
-        line.push(&line.waiting, reader);
+        let wait_queue = self.wait_queue(want);
+        wait_queue.push(&wait_queue.waiting, reader);
         self.joined.notify();
         reader.notified().await;
-        while !self.admit(&line.owed) {
-            line.push(&line.called, reader);
+        while !self.admit(&wait_queue.owed) {
+            wait_queue.push(&wait_queue.called, reader);
             self.joined.notify();
             reader.notified().await;
         }
@@ -144,10 +144,10 @@ impl ReadyQueue {
     /// Waits until another handshake of this kind may start. Until then, new connections wait in
     /// the kernel's queue.
     pub(crate) async fn handshakes_wanted(&self, want: Want) {
-        let line = self.line(want);
-        // Each waiting port gets its turn, even if another one has filled the line again.
-        if line.is_full() {
-            line.shortened.notified().await;
+        let wait_queue = self.wait_queue(want);
+        // Each waiting port gets its turn, even if another one has filled the queue again.
+        if wait_queue.is_full() {
+            wait_queue.shortened.notified().await;
         }
     }
 
@@ -164,7 +164,7 @@ impl ReadyQueue {
         self.joined.notify();
     }
 
-    const fn line(&self, want: Want) -> &Line {
+    const fn wait_queue(&self, want: Want) -> &WaitQueue {
         match want {
             Want::Peer => &self.peers,
             Want::Handshake => &self.handshakes,
@@ -185,11 +185,13 @@ impl ReadyQueue {
     }
 
     pub(crate) fn has_work(&self, supply: impl FnOnce() -> Supply) -> bool {
-        let (lines, clients) = (
+        let (wait_queues, clients) = (
             [&self.peers, &self.handshakes, &self.client_handshakes],
             self.clients(),
         );
-        lines.iter().any(|line| line.len.get() > 0)
+        wait_queues
+            .iter()
+            .any(|wait_queue| wait_queue.len.get() > 0)
             || !clients.is_empty() && clients.due(supply()).next().is_some()
     }
 
@@ -208,24 +210,24 @@ impl ReadyQueue {
             self.clients().call(supply);
         }
         // Handshakes come last, because a stranger chooses how much of the time they take.
-        for line in [&self.handshakes, &self.client_handshakes] {
-            let was_full = line.is_full();
-            line.owed.set(HANDSHAKES_PER_PASS);
-            line.wake(HANDSHAKES_PER_PASS);
-            if was_full && !line.is_full() {
-                line.shortened.notify_waiters();
+        for wait_queue in [&self.handshakes, &self.client_handshakes] {
+            let was_full = wait_queue.is_full();
+            wait_queue.owed.set(HANDSHAKES_PER_PASS);
+            wait_queue.wake(HANDSHAKES_PER_PASS);
+            if was_full && !wait_queue.is_full() {
+                wait_queue.shortened.notify_waiters();
             }
         }
     }
 }
 
-impl Line {
+impl WaitQueue {
     fn is_full(&self) -> bool {
         self.len.get() >= HANDSHAKES_WAITING_MAX
     }
 
-    fn push(&self, line: &RefCell<VecDeque<Rc<Notify>>>, reader: &Rc<Notify>) {
-        line.borrow_mut().push_back(Rc::clone(reader));
+    fn push(&self, wait_queue: &RefCell<VecDeque<Rc<Notify>>>, reader: &Rc<Notify>) {
+        wait_queue.borrow_mut().push_back(Rc::clone(reader));
         self.len.set(self.len.get() + 1);
     }
 
@@ -309,9 +311,9 @@ mod tests {
     use super::*;
     use crate::io::driver;
 
-    /// Two handshakes with P-384 used up each pass, so that no other line was ever served.
+    /// Two handshakes with P-384 used up each pass, so that no other queue was ever served.
     #[test]
-    fn every_line_moves_in_each_pass_whatever_a_step_costs() {
+    fn every_queue_moves_in_each_pass_whatever_a_step_costs() {
         let steps = steps_of_passes([WORK_PER_TURN; 4]);
         assert_eq!(
             steps,
@@ -330,10 +332,12 @@ mod tests {
 
     /// Only the last port that had begun to wait was woken, and the others accepted no client any more.
     #[test]
-    fn all_ports_accept_again_when_the_line_of_handshakes_has_room() {
+    fn all_ports_accept_again_when_the_queue_of_handshakes_has_room() {
         let (queue, task) = (ReadyQueue::default(), Rc::default());
-        let line = &queue.client_handshakes;
-        let fill = || (0..HANDSHAKES_WAITING_MAX).for_each(|_| line.push(&line.waiting, &task));
+        let wait_queue = &queue.client_handshakes;
+        let fill = || {
+            (0..HANDSHAKES_WAITING_MAX).for_each(|_| wait_queue.push(&wait_queue.waiting, &task))
+        };
         let context = &mut Context::from_waker(Waker::noop());
         fill();
         let mut ports = [(); 2].map(|()| Box::pin(queue.handshakes_wanted(Want::ClientHandshake)));
@@ -347,19 +351,19 @@ mod tests {
         }
     }
 
-    /// Counts the steps of each of [`LINES`], whose connections always want another one of this cost.
+    /// Counts the steps of each of [`WAIT_QUEUES`], whose connections always want another one of this cost.
     fn steps_of_passes(costs: [usize; 4]) -> Vec<[usize; 4]> {
         let choice = driver::choose(IoDriver::Epoll).expect("a driver");
         let (mut runtime, _) = driver::build(&choice, IoDriver::Epoll).expect("an event loop");
         runtime.block_on(async {
             let (queue, steps) = (Rc::<ReadyQueue>::default(), Rc::new(RefCell::new([0; 4])));
-            for line in (0..LINES.len()).flat_map(|line| [line; WAITING]) {
+            for wait_queue in (0..WAIT_QUEUES.len()).flat_map(|wait_queue| [wait_queue; WAITING]) {
                 let (queue, steps) = (Rc::clone(&queue), Rc::clone(&steps));
                 drop(monoio::spawn(async move {
                     for _ in 0..PASSES {
-                        wait_in(&queue, LINES[line]).await;
-                        queue.spend(costs[line], Duration::default);
-                        steps.borrow_mut()[line] += 1;
+                        wait_in(&queue, WAIT_QUEUES[wait_queue]).await;
+                        queue.spend(costs[wait_queue], Duration::default);
+                        steps.borrow_mut()[wait_queue] += 1;
                     }
                 }));
             }
@@ -377,9 +381,9 @@ mod tests {
         })
     }
 
-    async fn wait_in(queue: &ReadyQueue, line: Option<Want>) {
+    async fn wait_in(queue: &ReadyQueue, wait_queue: Option<Want>) {
         let task = Rc::default();
-        if let Some(want) = line {
+        if let Some(want) = wait_queue {
             return queue.turn(want, &task).await;
         }
         let place = queue.clients().place(0, 1);
@@ -387,7 +391,7 @@ mod tests {
     }
 
     /// `None` stands for the clients.
-    const LINES: [Option<Want>; 4] = [
+    const WAIT_QUEUES: [Option<Want>; 4] = [
         None,
         Some(Want::Peer),
         Some(Want::Handshake),

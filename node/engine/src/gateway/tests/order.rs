@@ -54,7 +54,7 @@ fn a_read_is_not_older_than_one_that_has_waited_before_it() {
 
 /// Regression: the next write left at the limit of the first one, which the owner's clock had not reached.
 #[test]
-fn only_the_line_of_a_lost_write_waits_for_the_slowest_clock() {
+fn only_the_sequence_of_a_lost_write_waits_for_the_slowest_clock() {
     let (mut net, key) = ring(true, 0);
     net.offset_clock(OWNER.0, -500);
     net.delays = Some(|_, kind| kind == kind::RUN);

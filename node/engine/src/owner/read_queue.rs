@@ -1,13 +1,13 @@
 //! The waiting reads of this node's clients, by connection and slot.
 //!
 //! A plain read that waits may have to be repeated, and then gets a later value. So the later reads of its
-//! connection and slot, its *line*, are not answered before it, and are repeated with it. The gateway of
+//! connection and slot, its *queue*, are not answered before it, and are repeated with it. The gateway of
 //! another node does that for its own clients.
 //!
 //! A read is named by its place in the table of `replies`. Most reads meet no other one on their slot. Such a
 //! *lone* read is only noted under the slot, which saves a tenth of a confirmed read's instructions.
 //!
-//! While a line waits here, its slot has no fast path, and none of its requests leaves the node.
+//! While a queue waits here, its slot has no fast path, and none of its requests leaves the node.
 
 use std::iter;
 
@@ -16,25 +16,25 @@ use hashbrown::hash_table::Entry;
 use proto::slot::Slot;
 
 #[derive(Debug)]
-pub(super) struct Lines {
+pub(super) struct ReadQueues {
     tails: HashTable<Tail>,
-    /// By place. Only those of the reads in a line are valid.
+    /// By place. Only those of the reads in a queue are valid.
     links: Vec<Link>,
     /// By the low bits of the slot. The fast path of reads knows no connection.
     buckets: Box<[Bucket; BUCKETS]>,
-    /// The number of lines and lone reads.
+    /// The number of queues and lone reads.
     len: usize,
-    /// The slots of the awaited lines that have ended.
+    /// The slots of the awaited queues that have ended.
     pub(super) ended: Vec<Slot>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Line {
+pub(super) struct ReadQueue {
     pub(super) connection: u64,
     pub(super) slot: Slot,
 }
 
-/// It has one lone read, or any number of lines.
+/// It has one lone read, or any number of queues.
 #[derive(Clone, Copy, Debug, Default)]
 struct Bucket {
     len: u32,
@@ -44,20 +44,20 @@ struct Bucket {
 
 #[derive(Debug)]
 struct Tail {
-    line: Line,
+    queue: ReadQueue,
     place: usize,
-    /// Whether a request in the gateway waits for the end of the line.
+    /// Whether a request in the gateway waits for the end of the queue.
     is_awaited: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Link {
-    line: Line,
+    queue: ReadQueue,
     earlier: Option<usize>,
     later: Option<usize>,
 }
 
-impl Default for Lines {
+impl Default for ReadQueues {
     fn default() -> Self {
         Self {
             tails: HashTable::new(),
@@ -69,8 +69,8 @@ impl Default for Lines {
     }
 }
 
-impl Lines {
-    /// Whether any connection may have a line on a slot.
+impl ReadQueues {
+    /// Whether any connection may have a queue on a slot.
     #[inline(always)]
     pub(super) fn may_have(&self, slot: impl FnOnce() -> Slot) -> bool {
         self.len > 0 && self.buckets[bucket_of(slot())].len > 0
@@ -103,46 +103,49 @@ impl Lines {
         self.len -= 1;
     }
 
-    pub(super) fn has(&self, line: Line) -> bool {
-        self.tails.find(line.hash(), |it| it.line == line).is_some()
+    pub(super) fn has(&self, queue: ReadQueue) -> bool {
+        self.tails
+            .find(queue.hash(), |it| it.queue == queue)
+            .is_some()
     }
 
-    /// The last read of each line on a slot.
+    /// The last read of each queue on a slot.
     pub(super) fn tails(&self, slot: Slot) -> impl Iterator<Item = usize> {
-        let tails = self.tails.iter().filter(move |it| it.line.slot == slot);
+        let tails = self.tails.iter().filter(move |it| it.queue.slot == slot);
         tails.map(|it| it.place)
     }
 
-    /// The reads behind one that is in a line, the nearest first.
+    /// The reads behind one that is in a queue, the nearest first.
     pub(super) fn later(&self, place: usize) -> impl Iterator<Item = usize> {
         iter::successors(self.links[place].later, |it| self.links[*it].later)
     }
 
-    /// Adds a read. Returns whether an earlier one is in its line.
-    pub(super) fn push(&mut self, line: Line, place: usize) -> bool {
-        debug_assert!(self.lone(line.slot).is_none());
-        let earlier = match self
-            .tails
-            .entry(line.hash(), |it| it.line == line, |it| it.line.hash())
-        {
-            Entry::Occupied(mut tail) => {
-                let earlier = std::mem::replace(&mut tail.get_mut().place, place);
-                self.links[earlier].later = Some(place);
-                Some(earlier)
-            }
-            Entry::Vacant(entry) => {
-                self.buckets[bucket_of(line.slot)].len += 1;
-                self.len += 1;
-                entry.insert(Tail {
-                    line,
-                    place,
-                    is_awaited: false,
-                });
-                None
-            }
-        };
+    /// Adds a read. Returns whether an earlier one is in its queue.
+    pub(super) fn push(&mut self, queue: ReadQueue, place: usize) -> bool {
+        debug_assert!(self.lone(queue.slot).is_none());
+        let earlier =
+            match self
+                .tails
+                .entry(queue.hash(), |it| it.queue == queue, |it| it.queue.hash())
+            {
+                Entry::Occupied(mut tail) => {
+                    let earlier = std::mem::replace(&mut tail.get_mut().place, place);
+                    self.links[earlier].later = Some(place);
+                    Some(earlier)
+                }
+                Entry::Vacant(entry) => {
+                    self.buckets[bucket_of(queue.slot)].len += 1;
+                    self.len += 1;
+                    entry.insert(Tail {
+                        queue,
+                        place,
+                        is_awaited: false,
+                    });
+                    None
+                }
+            };
         let link = Link {
-            line,
+            queue,
             earlier,
             later: None,
         };
@@ -153,10 +156,10 @@ impl Lines {
         earlier.is_some()
     }
 
-    /// Removes a read that is in a line. Returns the read that is the first one in its stead.
+    /// Removes a read that is in a queue. Returns the read that is the first one in its stead.
     pub(super) fn remove(&mut self, place: usize) -> Option<usize> {
         let Link {
-            line,
+            queue,
             earlier,
             later,
         } = self.links[place];
@@ -167,28 +170,28 @@ impl Lines {
             self.links[later].earlier = earlier;
             return earlier.is_none().then_some(later);
         }
-        let tail = self.tails.find_entry(line.hash(), |it| it.place == place);
+        let tail = self.tails.find_entry(queue.hash(), |it| it.place == place);
         let mut tail = tail.expect("the last read of a line is its tail");
         if let Some(earlier) = earlier {
             tail.get_mut().place = earlier;
         } else {
-            self.buckets[bucket_of(line.slot)].len -= 1;
+            self.buckets[bucket_of(queue.slot)].len -= 1;
             self.len -= 1;
             if tail.remove().0.is_awaited {
-                self.ended.push(line.slot);
+                self.ended.push(queue.slot);
             }
         }
         None
     }
 
-    /// Returns whether a line exists. Its end then shows in `ended`.
-    pub(super) fn watch_end(&mut self, line: Line) -> bool {
-        let tail = self.tails.find_mut(line.hash(), |it| it.line == line);
+    /// Returns whether a queue exists. Its end then shows in `ended`.
+    pub(super) fn watch_end(&mut self, queue: ReadQueue) -> bool {
+        let tail = self.tails.find_mut(queue.hash(), |it| it.queue == queue);
         tail.map(|it| it.is_awaited = true).is_some()
     }
 }
 
-impl Line {
+impl ReadQueue {
     #[inline(always)]
     fn hash(self) -> u64 {
         let both = self.connection.rotate_left(24) ^ u64::from(self.slot.number());
@@ -209,19 +212,19 @@ mod tests {
 
     #[test]
     fn reads_leave_from_any_place_and_the_others_keep_their_order() {
-        let (mut lines, slot) = (Lines::default(), Slot::new(7));
-        let [line, other] = [1, 2].map(|connection| Line { connection, slot });
-        let behind = [3, 0, 2, 1].map(|place| lines.push(line, place));
+        let (mut queues, slot) = (ReadQueues::default(), Slot::new(7));
+        let [queue, other] = [1, 2].map(|connection| ReadQueue { connection, slot });
+        let behind = [3, 0, 2, 1].map(|place| queues.push(queue, place));
         assert_eq!(behind, [false, true, true, true]);
-        assert!(lines.watch_end(line) && !lines.watch_end(other));
-        assert_eq!([0, 1].map(|place| lines.remove(place)), [None; 2]);
-        assert!(lines.push(line, 0));
-        assert_eq!(Vec::from_iter(lines.later(3)), [2, 0]);
+        assert!(queues.watch_end(queue) && !queues.watch_end(other));
+        assert_eq!([0, 1].map(|place| queues.remove(place)), [None; 2]);
+        assert!(queues.push(queue, 0));
+        assert_eq!(Vec::from_iter(queues.later(3)), [2, 0]);
         assert_eq!(
-            [3, 2, 0].map(|it| lines.remove(it)),
+            [3, 2, 0].map(|it| queues.remove(it)),
             [Some(2), Some(0), None]
         );
-        assert!(!lines.may_have(|| slot));
-        assert_eq!(lines.ended, [slot]);
+        assert!(!queues.may_have(|| slot));
+        assert_eq!(queues.ended, [slot]);
     }
 }
