@@ -31,9 +31,9 @@ mod rank_level;
 mod ranked;
 mod report;
 #[doc(hidden)]
-pub mod round;
+pub mod request_batch;
 #[doc(hidden)]
-pub mod run;
+pub mod round;
 mod scan;
 mod slots;
 mod stream;

@@ -3,7 +3,7 @@
 //! The owner comes from the arc cache or from a lookup. If it does not own the key any more, or
 //! does not answer, the gateway looks again. Every request is answered by its deadline, unless it
 //! waits for room: see [`demands`].
-//! Requests travel in runs, and keep the order of their connection: see [`pipeline`] and [`stragglers`].
+//! Requests travel in batches, and keep the order of their connection: see [`pipeline`] and [`stragglers`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
 //! After any call that takes `&mut self`, call [`Gateway::poll_own`] until it returns `None`,
@@ -17,8 +17,8 @@ mod operation;
 mod order;
 mod outcome;
 mod pipeline;
+mod request_batches;
 mod retries;
-mod runs;
 mod slot_map;
 mod stragglers;
 #[cfg(test)]
@@ -44,8 +44,8 @@ use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Length, Operation, Operations, Stage, Task};
 use self::order::{Access, Order, OrderingKey};
+use self::request_batches::RequestBatches;
 use self::retries::skip_hosts;
-use self::runs::Runs;
 use self::stragglers::{GivenUp, Stragglers};
 use crate::outbox::effect::{Demand, RoomEvent};
 
@@ -70,7 +70,7 @@ pub(super) struct Gateway {
     operations_max: usize,
     bytes_max: usize,
     operations: Operations,
-    pub(super) runs: Runs,
+    pub(super) request_batches: RequestBatches,
     pub(super) capabilities: Capabilities,
     order: Order,
     stragglers: Stragglers,
@@ -125,7 +125,7 @@ impl Gateway {
             operations_max: config.operations_max,
             bytes_max: config.operations_bytes_max,
             operations: Operations::new(config.core),
-            runs: Runs::default(),
+            request_batches: RequestBatches::default(),
             capabilities,
             order: Order::new(config.shard.seed),
             stragglers: Stragglers::default(),
@@ -194,7 +194,7 @@ impl Gateway {
     /// Whether a sequence may have requests in progress.
     #[inline]
     fn holds_queue(&self, ordering_key: OrderingKey) -> bool {
-        self.runs.may_have(ordering_key)
+        self.request_batches.may_have(ordering_key)
             || self.order.holds(ordering_key)
             || self.stragglers.has(ordering_key)
     }
@@ -429,11 +429,11 @@ impl Gateway {
     }
 
     pub(super) fn has_outputs(&self) -> bool {
-        !self.steps.is_empty() || !self.unanswered.is_empty() || self.runs.has_unsent()
+        !self.steps.is_empty() || !self.unanswered.is_empty() || self.request_batches.has_unsent()
     }
 
     /// Takes the planned steps, up to the next request that this node has to serve: see
-    /// [`Gateway::hand_over`]. The runs leave after all of these.
+    /// [`Gateway::hand_over`]. The request batches leave after all of these.
     pub(super) fn poll_own(&mut self, cx: &mut Context<'_>) -> Option<u16> {
         while let Some((step, number)) = self.steps.pop_front() {
             match (step, self.operations.find(number)) {
@@ -447,26 +447,26 @@ impl Gateway {
                 _ => {}
             }
         }
-        self.send_runs(cx.outbox);
+        self.send_batches(cx.outbox);
         None
     }
 
     /// Whether the gateway may begin so many requests, which hold `bytes` of values together.
     #[inline]
     pub(super) fn has_room_for(&self, requests: usize, bytes: usize) -> bool {
-        let held_bytes = self.operations.held_bytes + self.runs.held_bytes;
+        let held_bytes = self.operations.held_bytes + self.request_batches.held_bytes;
         self.len() + requests <= self.operations_max && held_bytes + bytes <= self.bytes_max
     }
 
     pub(super) fn len(&self) -> usize {
-        self.operations.len() + self.runs.members
+        self.operations.len() + self.request_batches.members
     }
 
     /// The number of operations in progress: those of this node's clients, and all.
     pub(super) fn operations_len(&self) -> (usize, usize) {
         let is_client = |operation: &Operation| operation.terms.asker.is_client();
         let clients = self.operations.select(is_client).len();
-        (clients + self.runs.members, self.len())
+        (clients + self.request_batches.members, self.len())
     }
 }
 
@@ -497,7 +497,7 @@ impl Gateway {
         let Some(ordering_key) = self.operations.at(index).ordering_key else {
             return Some(index);
         };
-        if let Some(member) = self.runs.member_with_bit(ordering_key) {
+        if let Some(member) = self.request_batches.member_with_bit(ordering_key) {
             self.promote(member, cx.router);
         }
         if self.order.join(ordering_key, index, Access::of(request)) {
@@ -632,10 +632,10 @@ impl Gateway {
         let ordering_key = operation.ordering_key;
         let tag = operation.passed_tag().filter(|_| operation.is_diverted);
         operation.may_be_passed_on |= tag.is_some();
-        let Some(run) = place.and_then(|it| self.run_of(index, it, Some(cx))) else {
+        let Some(request_batch) = place.and_then(|it| self.batch_of(index, it, Some(cx))) else {
             return self.send_alone(index, tag.unwrap_or(TAG_OPERATION), 0, cx);
         };
-        self.join_run(index, run, 0);
+        self.join_batch(index, request_batch, 0);
         ordering_key
             .into_iter()
             .for_each(|it| self.add_followers(it, cx));

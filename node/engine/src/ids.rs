@@ -25,14 +25,14 @@ pub(crate) const TAG_COPIES: u8 = 10;
 pub(crate) const TAG_PEERS: u8 = 11;
 /// A tunnel that this core carries as a witness.
 pub(crate) const TAG_CARRIED: u8 = 12;
-/// A request in a run that has no operation. The instance is its index, and the sequence number is
-/// the number of the run.
+/// A member of a request batch that has no operation. The instance is its index, and the sequence number is
+/// the number of the request batch.
 pub(crate) const TAG_MEMBER: u8 = 13;
-/// An operation of the gateway that travels in a run.
+/// An operation of the gateway that travels in a request batch.
 pub(crate) const TAG_BATCHED: u8 = 14;
 /// Requests that were forwarded once, twice and so on.
 pub(crate) const PASSED_TAGS: RangeInclusive<u8> = 16..=19;
-/// A bit in the tags of the gateway. A host that takes runs does not pass such a write on, but refuses it
+/// A bit in the tags of the gateway. A host that takes request batches does not pass such a write on, but refuses it
 /// with `NoRoute`. So the write cannot be on its way any more once that host is dead.
 pub(crate) const DIRECT: u8 = 32;
 

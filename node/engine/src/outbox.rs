@@ -236,8 +236,8 @@ impl Outbox {
                 from: self.core,
                 number: *sent,
             });
-            let runs = parcel.mail.iter().filter_map(Mail::as_run);
-            self.mailed_requests += runs.map(|it| it.len as u64).sum::<u64>();
+            let request_batches = parcel.mail.iter().filter_map(Mail::as_request_batch);
+            self.mailed_requests += request_batches.map(|it| it.len as u64).sum::<u64>();
         }
         Effect::Mail { to, parcel }
     }

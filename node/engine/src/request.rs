@@ -99,7 +99,7 @@ impl Asker {
         !matches!(self, Self::Gateway(_))
     }
 
-    /// Whether the request came in a run. Its answer then joins a batch on the core that gives it.
+    /// Whether the request came in a request batch. Its answer then joins a batch on the core that gives it.
     #[inline]
     pub(super) const fn is_batched(&self) -> bool {
         matches!(self, Self::Gateway(it) if ids::is_batched(it.request))
@@ -110,7 +110,7 @@ impl Asker {
         matches!(self, Self::Gateway(it) if it.request.tag() & ids::DIRECT != 0)
     }
 
-    /// The part that differs between the requests of a run.
+    /// The part that differs between the requests of a request batch.
     pub(super) const fn id(&self) -> RequestId {
         match self {
             Self::Front { ticket, .. } => RequestId(ticket.0),
@@ -154,7 +154,7 @@ impl Terms {
         self.settle(Answer::Failed(failure(code)))
     }
 
-    /// The terms of another request in the same run.
+    /// The terms of another request in the same request batch.
     pub(super) const fn with_id(&self, id: RequestId) -> Self {
         let asker = self.asker.with_id(id);
         Self { asker, ..*self }

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use proto::chord::FoundingRule;
 use proto::codec::batch::FEATURE_BATCHES;
-use proto::codec::run::FEATURE_RUNS;
+use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::doubt::DoubtRules;
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
@@ -397,7 +397,7 @@ impl Config {
             | FEATURE_LOANS
             | FEATURE_ROUNDS
             | FEATURE_BATCHES
-            | FEATURE_RUNS
+            | FEATURE_REQUEST_BATCHES
             | majority
             | routing
             | self.eviction.features()

@@ -13,7 +13,7 @@ use super::lookup::Lookup;
 use super::packed::Type;
 use super::reply::{self, Reply, Shape, WRONG_TYPE};
 use super::simple::{Simple, increment};
-use super::table::{self, Run, takes};
+use super::table::{self, Handler, takes};
 use super::view::{Data, Item, View};
 
 pub(super) struct Call<'c, 's> {
@@ -101,9 +101,9 @@ pub(super) fn run(words: &[&[u8]], mode: Mode, view: &mut View<'_>, out: &mut Ve
         out: std::mem::take(out),
         last_key: None,
     };
-    let done = match command.run {
-        Run::Simple(parse) => call.simple(parse(args)?),
-        Run::AtOwner(run) => run(&mut call),
+    let done = match command.handler {
+        Handler::Simple(parse) => call.simple(parse(args)?),
+        Handler::AtOwner(handler) => handler(&mut call),
     };
     *out = call.out;
     view.settle(!command.is_write)?;

@@ -3,10 +3,10 @@
 
 mod bit;
 mod convert;
+mod execution;
 mod json;
 mod library;
 mod patterns;
-mod run;
 mod shebang;
 mod stack;
 #[cfg(test)]
@@ -14,7 +14,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use self::run::Run;
+use self::execution::Execution;
 use self::stack::{MEMORY_BYTES_MAX, Stack, Value, Vm};
 use super::args::Args;
 pub use super::budget::Stopwatch;
@@ -73,10 +73,10 @@ impl Interpreter {
         let lists = Args { words, wall_ms: 0 }.of_script()?;
         self.runs += 1;
         let chance = xxhash_rust::xxh3::xxh3_64_with_seed(&self.runs.to_le_bytes(), view.seed());
-        let mut run = Run::new(view, mode, chance, (reply, messages));
+        let mut execution = Execution::new(view, mode, chance, (reply, messages));
         // A panic drops the state, which could not be used again.
         let mut state = self.take_state();
-        let done = state.run(source, lists, &mut run);
+        let done = state.run(source, lists, &mut execution);
         self.keep(state);
         done
     }
@@ -125,26 +125,34 @@ impl State {
         Ok(script)
     }
 
-    fn run(&mut self, source: &[u8], lists: [&[&[u8]]; 2], run: &mut Run<'_, '_>) -> Done {
+    fn run(
+        &mut self,
+        source: &[u8],
+        lists: [&[&[u8]]; 2],
+        execution: &mut Execution<'_, '_>,
+    ) -> Done {
         let known = self.scripts.get(source).copied();
         if known.is_none() {
-            run.view.budget.spend(COMPILE_STEPS)?;
+            execution.view.budget.spend(COMPILE_STEPS)?;
         }
         let script = known.map_or_else(|| self.compile(source), Ok)?;
-        let is_client_resp3 = std::mem::take(&mut run.mode.is_resp3);
-        run.mode.may_write &= script.may_write;
+        let is_client_resp3 = std::mem::take(&mut execution.mode.is_resp3);
+        execution.mode.may_write &= script.may_write;
         let stack = &mut self.vm.stack();
         stack.push_kept(script.number);
         library::push_environment(stack, lists);
         stack.set_environment(1);
-        let has_returned = stack.call(1, Some(run));
-        stack.spend(run, 0)?;
+        let has_returned = stack.call(1, Some(execution));
+        stack.spend(execution, 0)?;
         if !has_returned {
-            run.view.budget.spend(library::ERROR_STEPS + source.len())?;
+            execution
+                .view
+                .budget
+                .spend(library::ERROR_STEPS + source.len())?;
             return Err(format!("{:.4096} script: {}", error_text(stack), sha1(source)).into());
         }
         stack.resize(1);
-        Ok(convert::write_reply(stack, run, is_client_resp3)?)
+        Ok(convert::write_reply(stack, execution, is_client_resp3)?)
     }
 }
 

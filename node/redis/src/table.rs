@@ -24,12 +24,12 @@ pub struct KeyCommand {
     pub key_words: (i32, i32, i32),
     /// Whether it may write.
     pub is_write: bool,
-    pub(super) run: Run,
+    pub(super) handler: Handler,
     needs_format_5: bool,
 }
 
 #[derive(Debug)]
-pub(super) enum Run {
+pub(super) enum Handler {
     Simple(fn(Args<'_>) -> Parsed<'_>),
     AtOwner(fn(&mut Call<'_, '_>) -> Done),
 }
@@ -49,16 +49,16 @@ impl KeyCommand {
     #[must_use]
     #[doc(hidden)]
     pub const fn is_simple(&self) -> bool {
-        matches!(self.run, Run::Simple(_))
+        matches!(self.handler, Handler::Simple(_))
     }
 
     /// Parses the command, if it is simple.
     #[must_use]
     #[inline]
     pub fn parse<'a>(&self, args: Args<'a>) -> Option<Parsed<'a>> {
-        match self.run {
-            Run::Simple(parse) => Some(parse(args)),
-            Run::AtOwner(_) => None,
+        match self.handler {
+            Handler::Simple(parse) => Some(parse(args)),
+            Handler::AtOwner(_) => None,
         }
     }
 }
@@ -229,7 +229,7 @@ const fn simple(
         arity,
         key_words: ONE,
         is_write,
-        run: Run::Simple(parse),
+        handler: Handler::Simple(parse),
         needs_format_5: false,
     }
 }
@@ -239,14 +239,14 @@ const fn at_owner(
     arity: i32,
     key_words: (i32, i32, i32),
     is_write: bool,
-    run: fn(&mut Call<'_, '_>) -> Done,
+    handler: fn(&mut Call<'_, '_>) -> Done,
 ) -> KeyCommand {
     KeyCommand {
         name,
         arity,
         key_words,
         is_write,
-        run: Run::AtOwner(run),
+        handler: Handler::AtOwner(handler),
         needs_format_5: false,
     }
 }
@@ -256,11 +256,11 @@ const fn format_5(
     arity: i32,
     key_words: (i32, i32, i32),
     is_write: bool,
-    run: fn(&mut Call<'_, '_>) -> Done,
+    handler: fn(&mut Call<'_, '_>) -> Done,
 ) -> KeyCommand {
     KeyCommand {
         needs_format_5: true,
-        ..at_owner(name, arity, key_words, is_write, run)
+        ..at_owner(name, arity, key_words, is_write, handler)
     }
 }
 

@@ -8,7 +8,7 @@
 //! The flags in the header of a batch of requests tell the room for its long answers: 0 for no limit,
 //! and otherwise one more than the number of whole 4 KiB.
 //!
-//! A node that takes runs gets its requests in that shorter form, and answers them in batches.
+//! A node that takes request batches gets its requests in that shorter form, and answers them in batches.
 
 use super::encode::{begin_frame, end_frame};
 use super::{DecodeError, kind};

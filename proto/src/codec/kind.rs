@@ -45,7 +45,7 @@
 //! Only for peers that take batches:
 //! 116  Batch
 //!
-//! Only for peers that take runs:
+//! Only for peers that take request batches:
 //! 123  Run
 //!
 //! Only for peers that know format 5:
@@ -208,9 +208,9 @@ pub const ROUND_PROBE: u8 = 120;
 /// [`crate::message::round::RoundAnswer`].
 #[doc(hidden)]
 pub const ROUND_ANSWER: u8 = 121;
-/// Requests on keys, which [`super::run::entries`] reads.
+/// Requests on keys, which [`super::request_batch::entries`] reads.
 #[doc(hidden)]
-pub const RUN: u8 = 123;
+pub const REQUEST_BATCH: u8 = 123;
 
 /// The kind of a message.
 #[inline]
@@ -350,7 +350,7 @@ pub const fn name(kind: u8) -> &'static str {
         DELTA_LEVEL => "DeltaLevel",
         CHUNK => "Chunk",
         BATCH => "Batch",
-        RUN => "Run",
+        REQUEST_BATCH => "Run",
         SCAN => "Scan",
         PAGE => "Page",
         GET_CLOCK => "GetClock",
@@ -416,7 +416,9 @@ pub const fn needs_ranks(kind: u8) -> bool {
 /// Whether the receiver of such a request has to know that the ring is upgraded.
 #[must_use]
 pub const fn needs_upgrade(kind: u8) -> bool {
-    is_labelled(kind) || matches!(kind, ASK_IN_TERM | GROUP_ASK | BATCH | RUN) || needs_ranks(kind)
+    is_labelled(kind)
+        || matches!(kind, ASK_IN_TERM | GROUP_ASK | BATCH | REQUEST_BATCH)
+        || needs_ranks(kind)
 }
 
 /// Whether a peer without format 3 would close its link at a message of this kind.

@@ -512,7 +512,7 @@ fn kinds_are_distinct() {
             known,
             kinds.contains(&kind)
                 || (kind::REPORT..=kind::ROUND_ANSWER).contains(&kind)
-                || kind == kind::RUN,
+                || kind == kind::REQUEST_BATCH,
             "kind {kind}"
         );
         let unknown = Err(DecodeError::UnknownKind { kind });

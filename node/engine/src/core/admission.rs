@@ -1,9 +1,9 @@
 //! The one way of a request on a key into a core. Requests of servers and native clients come in batches, and those of
-//! peers and other cores in runs. The owner names the [`Way`] of each, and the core follows it.
+//! peers and other cores in request batches. The owner names the [`Way`] of each, and the core follows it.
 
 use std::iter;
 
-use proto::codec::run::{self, Entry};
+use proto::codec::request_batch::{self, Entry};
 use proto::codec::{batch, kind};
 use proto::id::Id;
 use proto::key::Key;
@@ -160,18 +160,18 @@ impl Core {
         Terms::new(asker, now, now + self.config.request_deadline)
     }
 
-    /// Takes the entries of some runs from `bytes`, and serves them. They are mail unless a `peer`
+    /// Takes the entries of some request batches from `bytes`, and serves them. They are mail unless a `peer`
     /// has sent them. Returns `None` at an invalid entry.
     #[inline(never)]
-    pub(super) fn serve_runs(
+    pub(super) fn serve_request_batches(
         &mut self,
         peer: Option<&NodeName>,
-        runs: &[Mail],
+        request_batches: &[Mail],
         bytes: &mut &[u8],
     ) -> Option<()> {
         let may_read = !self.confirms_reads();
-        let runs = runs.iter().filter_map(Mail::as_run);
-        let mut all_terms = runs.flat_map(|it| iter::repeat_n(&it.terms, it.len));
+        let request_batches = request_batches.iter().filter_map(Mail::as_request_batch);
+        let mut all_terms = request_batches.flat_map(|it| iter::repeat_n(&it.terms, it.len));
         // The slots of the peer's requests that the shard has not carried out.
         let mut refused = Vec::new();
         let mut ahead = SmallVec::<[_; AHEAD_MAX]>::new();
@@ -260,7 +260,7 @@ impl Core {
     ) -> Option<Taker> {
         let mut request = entry.request();
         let (request, terms) = (request.as_mut()?, &terms.with_id(entry.id));
-        (peer.is_none() || run::is_consistent(request)).then_some(())?;
+        (peer.is_none() || request_batch::is_consistent(request)).then_some(())?;
         if entry.flags & batch::TYPE_SUFFICES != 0 {
             self.owner.room.type_suffices = Some(terms.asker);
         }
@@ -346,7 +346,7 @@ impl Core {
             self.withdraw_grant(terms);
             return self.steer_gateway(|it, cx| it.take_displaced(terms, read, cx));
         }
-        // Later reads of its run may have their values already. Only the gateway can repeat those too.
+        // Later reads of its request batch may have their values already. Only the gateway can repeat those too.
         let way = match (terms.asker.is_batched(), self.owner.is_serving(read)) {
             (true, true) => Way::Refuse(Refusal::Failed(FailureCode::Overloaded)),
             (true, false) => Way::Refuse(Refusal::Failed(FailureCode::NotMember)),

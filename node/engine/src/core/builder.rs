@@ -132,7 +132,7 @@ impl Builder {
         core.owner.programs.clock = self.clock;
         core.owner.programs.script_time_max = self.script_time_max;
         core.owner.room.string_readers = StringReaders(self.reads_strings);
-        core.gateway.runs.string_readers = StringReaders(self.reads_strings);
+        core.gateway.request_batches.string_readers = StringReaders(self.reads_strings);
         core.owner.room.short_bytes = self.short_answer_bytes;
         core.owner.reads_locally = self.has_local_reads;
         if self.leases != Leases::Off {

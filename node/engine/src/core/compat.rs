@@ -198,13 +198,13 @@ impl Core {
                     .clone()
                     .map(|it| old.values.add(parcel.values.get(it)));
             }
-            let Mail::Run(run) = mail else {
+            let Mail::RequestBatch(request_batch) = mail else {
                 old.mail.push(self.to_released_mail(mail));
                 continue;
             };
-            for entry in run.entries(&parcel.values) {
+            for entry in request_batch.entries(&parcel.values) {
                 let request = entry.request().expect("this core has encoded it");
-                let terms = run.terms.with_id(entry.id);
+                let terms = request_batch.terms.with_id(entry.id);
                 // A read that has waited already keeps its deadline, so its terms travel with it.
                 if let Asker::Front { ticket, .. } = terms.asker
                     && entry.kind == kind::GET
@@ -222,7 +222,7 @@ impl Core {
         old
     }
 
-    /// `refuse` answers the requests that no run can hold.
+    /// `refuse` answers the requests that no request batch can hold.
     fn take_released_parcel(
         &mut self,
         old: released::Parcel,
@@ -257,7 +257,7 @@ impl Core {
         match mail {
             Mail::Frame { reply, from, role, header, body } => return Old::Frame { reply, from, role, header, body },
             Mail::Reply { link, frames } => return Old::Reply { link, frames },
-            Mail::Run(_) => unreachable!("the parcel has its entries"),
+            Mail::RequestBatch(_) => unreachable!("the parcel has its entries"),
             Mail::Answer { asker, answer } => return Old::Answer { asker, answer },
             Mail::Later(ticket) => return Old::Later(ticket),
             Mail::Push(push) => return Old::Push(push),

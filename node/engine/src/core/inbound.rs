@@ -48,8 +48,8 @@ pub(super) enum Fate {
     Refused,
     /// The core refuses the records of a stream, in their place among the acknowledgements.
     StreamRefused,
-    /// Each request in the run is refused.
-    RunRefused,
+    /// Each member of the request batch is refused.
+    RequestBatchRefused,
 }
 
 #[inline]
@@ -69,7 +69,7 @@ pub(super) const fn rules(kind: u8) -> Rules {
         LABELLED_ASK | ASK_IN_TERM             => (Home::Slot,   FORMAT_3, Fate::Refused),
         GROUP_ASK | RANKED_ASK                 => (Home::Slot,   FORMAT_3, Fate::Refused),
         SCAN | EVICT                           => (Home::Slot,   FORMAT_3, Fate::Lost),
-        RUN | BATCH                            => (Home::Named,  FORMAT_3, Fate::RunRefused),
+        REQUEST_BATCH | BATCH                  => (Home::Named,  FORMAT_3, Fate::RequestBatchRefused),
         GET_DOUBT | ACCEPT_LOSS | PUSH         => (Home::Named,  FORMAT_3, Fate::Lost),
         // One table of contacts hears all senders, so that its answers are complete.
         REPORT | FIND_NODE                     => (Home::Ring,   FORMAT_3, Fate::Lost),

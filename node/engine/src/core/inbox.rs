@@ -24,14 +24,18 @@ impl Core {
         self.note_parcel(&parcel);
         let mut mail = parcel.mail.into_iter();
         while let rest @ [first, ..] = mail.as_slice() {
-            // Runs in a row are served together, so that the cache misses of several connections overlap.
-            let runs = rest.iter().take_while(|it| it.as_run().is_some()).count();
-            if let Mail::Run(first) = first {
+            // Request batches in a row are served together, so that the cache misses of several connections overlap.
+            let request_batches = rest
+                .iter()
+                .take_while(|it| it.as_request_batch().is_some())
+                .count();
+            if let Mail::RequestBatch(first) = first {
                 let mut entries = &parcel.values.0[first.start..];
-                let served = self.serve_runs(None, &rest[..runs], &mut entries);
+                let served =
+                    self.serve_request_batches(None, &rest[..request_batches], &mut entries);
                 served.expect("another core has encoded the runs");
             }
-            if let Some(other) = mail.nth(runs) {
+            if let Some(other) = mail.nth(request_batches) {
                 self.take_mail(other, &parcel.values);
             }
         }
@@ -63,7 +67,7 @@ impl Core {
             self.gateway.fences.note_mailed(request.slot());
         }
         self.handed_over.0 += usize::from(terms.asker.is_client());
-        // The answer to a request of a peer's run does not come back as an answer.
+        // The answer to a request of a peer's request batch does not come back as an answer.
         self.handed_over.1 += usize::from(!terms.asker.is_batched());
         self.outbox.parcel(core).add_request(terms, request);
         Taker::Core
@@ -110,7 +114,7 @@ impl Core {
                 }
                 self.outbox.relay((self.config.core, link), frames);
             }
-            Mail::Run(_) => unreachable!("runs are served together"),
+            Mail::RequestBatch(_) => unreachable!("runs are served together"),
             Mail::Answer { asker, answer } => {
                 self.pass_answer(asker, &answer.map(|span| values.get(span)));
             }
@@ -150,10 +154,10 @@ impl Core {
     pub fn handle_returned_parcel(&mut self, mut parcel: Parcel, now: Now) -> Option<Parcel> {
         self.now = now;
         parcel.mail.retain_mut(|mail| match mail {
-            Mail::Run(run) => {
-                let answer = run.terms.refusal(FailureCode::Overloaded);
-                for entry in run.entries(&parcel.values) {
-                    self.pass_answer(run.terms.asker.with_id(entry.id), &answer);
+            Mail::RequestBatch(request_batch) => {
+                let answer = request_batch.terms.refusal(FailureCode::Overloaded);
+                for entry in request_batch.entries(&parcel.values) {
+                    self.pass_answer(request_batch.terms.asker.with_id(entry.id), &answer);
                 }
                 false
             }
@@ -200,8 +204,8 @@ impl Core {
         let failed = Message::CopiesReply(Reply::Failed);
         match inbound::rules(header.kind).when_full {
             Fate::Lost | Fate::Waits => {}
-            Fate::RunRefused => {
-                for id in codec::run::ids(header.kind, body) {
+            Fate::RequestBatchRefused => {
+                for id in codec::request_batch::ids(header.kind, body) {
                     self.refuse_entry(Asker::Gateway(reply).with_id(id));
                 }
             }

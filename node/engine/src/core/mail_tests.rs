@@ -9,7 +9,7 @@ use storage::wal::disk::DiskOp;
 
 use super::Core;
 use super::effect::Effect;
-use super::mail::{Mail, Run};
+use super::mail::{Mail, RequestBatch};
 use super::tests::rings_with_logs;
 use crate::request::{Asker, AtOnce, Taker, Ticket};
 use crate::testnet::{Hold, Plan, TestNet, config, key, name, plans, rings};
@@ -121,7 +121,8 @@ fn a_doubtful_write_whose_mail_finds_no_room_has_an_unknown_end() {
             let Some(Effect::Mail { to: 1, mut parcel }) = core.poll_effect() else {
                 panic!("the key lies on core 1")
             };
-            let Some(Mail::Run(Run { terms, .. })) = parcel.mail.first_mut() else {
+            let Some(Mail::RequestBatch(RequestBatch { terms, .. })) = parcel.mail.first_mut()
+            else {
                 panic!("the request is mailed")
             };
             terms.is_doubtful = true;
@@ -313,7 +314,7 @@ fn a_request_for_another_node_waits_for_those_that_were_mailed() {
 }
 
 #[test]
-fn the_requests_of_a_turn_are_one_run_and_survive_the_released_form() {
+fn the_requests_of_a_turn_are_one_request_batch_and_survive_the_released_form() {
     for mut net in hosts_without_logs(2) {
         let (key, mut mailed) = (keys_of(1, 2, 1)[0], None);
         net.on((0, 0), |core, now| {
@@ -326,7 +327,10 @@ fn the_requests_of_a_turn_are_one_run_and_survive_the_released_form() {
             let Some(Effect::Mail { parcel, .. }) = core.poll_effect() else {
                 panic!("the key lies on core 1")
             };
-            assert!(matches!(parcel.mail[..], [Mail::Run(Run { len: 2, .. })]));
+            assert!(matches!(
+                parcel.mail[..],
+                [Mail::RequestBatch(RequestBatch { len: 2, .. })]
+            ));
             ask(core);
             mailed = core.poll_output();
         });
@@ -348,7 +352,7 @@ fn the_requests_of_a_turn_are_one_run_and_survive_the_released_form() {
     }
 }
 
-/// Regression: the core of the key panicked at a name that no entry of a run can hold.
+/// Regression: the core of the key panicked at a name that no entry of a request batch can hold.
 #[test]
 fn a_name_above_its_limit_is_refused_for_the_keys_of_every_core() {
     for plan in plans(1, 2) {

@@ -24,7 +24,7 @@ impl Core {
     /// limit, and so no demand.
     pub const fn offer_room(&mut self, bytes: usize) {
         self.owner.without_effects().offer_room(bytes);
-        self.gateway.runs.room = Some(bytes);
+        self.gateway.request_batches.room = Some(bytes);
     }
 
     /// The next event for a client of this core. Each demand needs a call of [`Core::handle_grant`].

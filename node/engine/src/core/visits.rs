@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use proto::codec::run::{self, Entry};
+use proto::codec::request_batch::{self, Entry};
 use proto::codec::{batch, kind};
 use proto::key::Key;
 use proto::planted::{self, Shortcut};
@@ -41,7 +41,7 @@ struct Read<'a> {
     located: Located,
     key: Key,
     terms: Terms,
-    /// Whether it is in the frame of another node's gateway, and not in a run of the visitor.
+    /// Whether it is in the frame of another node's gateway, and not in a request batch of the visitor.
     is_forwarded: bool,
     /// The program of a query. A GET has none.
     program: Option<&'a [u8]>,
@@ -144,15 +144,19 @@ impl Core {
         for mail in &parcel.mail[..visit.mails] {
             let (terms, bytes, len) = match mail {
                 // The gateway here may hold an earlier write of the same client.
-                Mail::Run(_) if self.gateway.may_hold_own(now) => return false,
-                Mail::Run(run) => (run.terms, &parcel.values.0[run.start..], run.len),
+                Mail::RequestBatch(_) if self.gateway.may_hold_own(now) => return false,
+                Mail::RequestBatch(request_batch) => (
+                    request_batch.terms,
+                    &parcel.values.0[request_batch.start..],
+                    request_batch.len,
+                ),
                 Mail::Frame { from, .. } if self.peers.is_shut_out(from, now.mono) => return false,
                 Mail::Frame { reply, body, .. } => {
                     (self.terms(Asker::Gateway(*reply)), &body[..], READS_MAX)
                 }
                 _ => continue,
             };
-            for entry in run::entries(bytes).take(len) {
+            for entry in request_batch::entries(bytes).take(len) {
                 reads.push(Read {
                     located: self.owner.locate_in(Some(entry.slot), &entry.key),
                     key: entry.key,
@@ -234,10 +238,13 @@ fn count_reads(mail: &Mail, parcel: &Parcel) -> Option<usize> {
         entry.kind == kind::GET || queries::program_in(&entry).and_then(only_command).is_some()
     };
     match mail {
-        Mail::Run(run) => run.entries(&parcel.values).all(is_read).then_some(run.len),
-        // The owner gets a malformed run as mail, and closes its link.
+        Mail::RequestBatch(request_batch) => request_batch
+            .entries(&parcel.values)
+            .all(is_read)
+            .then_some(request_batch.len),
+        // The owner gets a malformed request batch as mail, and closes its link.
         Mail::Frame { header, body, .. }
-            if header.kind == kind::RUN && body.len() <= batch::BYTES_MAX =>
+            if header.kind == kind::REQUEST_BATCH && body.len() <= batch::BYTES_MAX =>
         {
             let (rest, mut count) = (&mut &body[..], 0);
             while !rest.is_empty() {

@@ -112,13 +112,13 @@ pub(super) struct Operation {
     pub(super) is_sent_once: bool,
     /// The write whose outcome this read asks for.
     pub(super) lost_write: Option<LostWrite>,
-    /// Whether its present attempt is in one run with others of its sequence.
+    /// Whether its present attempt is in one request batch with others of its sequence.
     pub(super) is_chained: bool,
     /// Whether its sequence has had its followers refused on the way through a third node, or would have.
     pub(super) is_behind_detour: bool,
     /// Whether a later request of its sequence may have taken effect, so that it must not be sent again.
     pub(super) is_overtaken: bool,
-    /// The id with which it was sent, if it began as the member of a run.
+    /// The id with which it was sent, if it began as the member of a request batch.
     pub(super) former_id: Option<RequestId>,
 }
 
@@ -228,7 +228,7 @@ impl Operation {
             .is_none_or(has_time)
     }
 
-    /// The gateway that has sent this write in a run, if its time limit has passed on a clock that reads `at_ms`.
+    /// The gateway that has sent this write in a request batch, if its time limit has passed on a clock that reads `at_ms`.
     pub(super) fn outlived_gateway(&self, at_ms: u64) -> Option<ReplyTo> {
         let Terms {
             asker: asker @ Asker::Gateway(reply),
@@ -419,7 +419,7 @@ pub(super) struct Operations {
     pub(super) held_bytes: usize,
     /// The number of operations whose answers are known to be long.
     pub(super) long: usize,
-    /// The first number of each operation that began as the member of a run.
+    /// The first number of each operation that began as the member of a request batch.
     by_former_id: BTreeMap<RequestId, RequestId>,
     /// The early answers of reads, with the lengths of their values.
     early: BTreeMap<u16, (Answer<Vec<u8>>, usize)>,

@@ -1,9 +1,9 @@
 //! The requests of one connection on one slot have the same *ordering key*, and form a *sequence*.
-//! This module keeps each sequence in order, although some of them are
+//! This module keeps each sequence in order, although some of its requests are
 //! repeated.
 //!
 //! An owner may refuse a request and accept the next one. So the requests of a sequence are under way
-//! together only if they travel in one run. The others wait.
+//! together only if they travel in one request batch. The others wait.
 
 use std::collections::VecDeque;
 
@@ -55,8 +55,8 @@ pub(super) enum Access {
 enum State {
     Waiting,
     UnderWay,
-    /// Under way, and last sent in the run with this number.
-    InRun(u32),
+    /// Under way, and last sent in the request batch with this number.
+    InBatch(u32),
 }
 
 impl Access {
@@ -136,29 +136,36 @@ impl Order {
         former
     }
 
-    /// An operation is under way in a run.
-    pub(super) fn note_run(&mut self, ordering_key: OrderingKey, operation: u16, run: u32) {
+    /// An operation is under way in a request batch.
+    pub(super) fn note_batch(
+        &mut self,
+        ordering_key: OrderingKey,
+        operation: u16,
+        request_batch: u32,
+    ) {
         if let Some(queue) = self.queue_mut(ordering_key)
             && let Some(at) = queue.find(operation)
         {
             queue.under_way += usize::from(!queue.places[at].is_under_way());
-            queue.places[at].state = State::InRun(run);
+            queue.places[at].state = State::InBatch(request_batch);
         }
     }
 
-    /// The next operation that waits, if it may travel in the run that has all earlier ones. Returns
-    /// the number of that run too.
+    /// The next operation that waits, if it may travel in the request batch that has all earlier ones. Returns
+    /// the number of that request batch too.
     pub(super) fn follower(&self, ordering_key: OrderingKey) -> Option<(u16, u32)> {
         let queue = self.queue(ordering_key)?;
         let (next, first) = (queue.places.get(queue.under_way)?, queue.places.front()?);
-        let State::InRun(run) = first.state else {
+        let State::InBatch(request_batch) = first.state else {
             return None;
         };
         let may_lead = |it: &Place| {
             it.state == first.state && (it.access, next.access) != (Access::Get, Access::Write)
         };
         let mut earlier = queue.places.range(..queue.under_way);
-        earlier.all(may_lead).then_some((next.operation, run))
+        earlier
+            .all(may_lead)
+            .then_some((next.operation, request_batch))
     }
 
     /// The operations of a sequence, in their order.

@@ -1,6 +1,6 @@
-//! Sends a client's requests in runs, without waiting for the answers to earlier ones.
+//! Sends a client's requests in request batches, without waiting for the answers to earlier ones.
 //!
-//! Requests of one sequence that travel in one run form a *chain*. The owner carries them out in their
+//! Requests of one sequence that travel in one request batch form a *chain*. The owner carries them out in their
 //! order, and refuses all behind one that it does not carry out. If an attempt fails, its request waits
 //! until the whole chain has settled, and the rest is sent again in order. A request is not sent again
 //! once a later one may have taken effect: it is *overtaken*, and fails. Only plain writes with
@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use proto::chord::Router;
-use proto::codec::{batch, kind, run};
+use proto::codec::{batch, kind, request_batch};
 use proto::frame::Frame;
 use proto::message::{Answer, Failed, FailureCode, Request, RequestId, Route};
 use proto::peer::NodeName;
@@ -20,16 +20,20 @@ use proto::planted::{self, Shortcut};
 
 use super::operation::{Length, Operation, READ_TIMEOUT_MIN, Stage};
 use super::order::{Access, OrderingKey};
-use super::runs::Run;
+use super::request_batches::RequestBatch;
 use super::{Context, Gateway, Step};
 use crate::ids;
 use crate::request::Terms;
 
 impl Gateway {
-    /// Turns the members of some runs into operations.
-    pub(super) fn promote_all(&mut self, router: &Router, is_meant: impl Fn(&Run) -> bool) {
-        let meant = self.runs.awaited().filter(|it| is_meant(it));
-        for id in Vec::from_iter(meant.flat_map(Run::ids)) {
+    /// Turns the members of some request batches into operations.
+    pub(super) fn promote_all(
+        &mut self,
+        router: &Router,
+        is_meant: impl Fn(&RequestBatch) -> bool,
+    ) {
+        let meant = self.request_batches.awaited().filter(|it| is_meant(it));
+        for id in Vec::from_iter(meant.flat_map(RequestBatch::ids)) {
             self.promote(id, router);
         }
     }
@@ -38,17 +42,21 @@ impl Gateway {
     pub(super) fn promote_late(&mut self, cx: &mut Context<'_>) {
         let timeout = READ_TIMEOUT_MIN.min(self.relay_delay());
         self.promote_all(cx.router, |it| it.since.mono + timeout <= cx.now.mono);
-        if let Some(oldest) = self.runs.awaited().next() {
+        if let Some(oldest) = self.request_batches.awaited().next() {
             self.sweep.expect(oldest.since.mono + timeout);
         }
     }
 
     /// Turns a member into the operation that it would be if it had been one from the start.
     pub(super) fn promote(&mut self, id: RequestId, router: &Router) {
-        let Some((run, &member)) = self.runs.member(id) else {
+        let Some((request_batch, &member)) = self.request_batches.member(id) else {
             return;
         };
-        let (request, since, host) = (run.request_of(&member), run.since, run.host.clone());
+        let (request, since, host) = (
+            request_batch.request_of(&member),
+            request_batch.since,
+            request_batch.host.clone(),
+        );
         let (terms, relay_at) = self.terms(member.asker, None, since);
         let mut operation = self.operation(terms, request, relay_at);
         (operation.former_id, operation.route) = (Some(ids::released(id)), FIRST_ROUTE);
@@ -56,13 +64,13 @@ impl Gateway {
         self.order
             .join(member.ordering_key, index, Access::of(&request));
         self.order
-            .note_run(member.ordering_key, index, id.sequence());
-        self.runs.remove(id);
+            .note_batch(member.ordering_key, index, id.sequence());
+        self.request_batches.remove(id);
         self.attempt(index, host, router, since);
     }
 
-    /// The run that an operation may join: see [`Gateway::run_for`].
-    pub(super) fn run_of(
+    /// The request batch that an operation may join: see [`Gateway::batch_for`].
+    pub(super) fn batch_of(
         &mut self,
         index: u16,
         place: usize,
@@ -70,10 +78,10 @@ impl Gateway {
     ) -> Option<u64> {
         let it = Some(self.operations.at(index)).filter(|it| it.length == Length::Unknown)?;
         let (slot, bytes) = (it.slot_of_client()?, it.held_bytes());
-        self.run_for(place, slot, bytes, opens_in)
+        self.batch_for(place, slot, bytes, opens_in)
     }
 
-    /// Sends the operations that wait in a sequence, as far as they can join the run of the earlier ones.
+    /// Sends the operations that wait in a sequence, as far as they can join the request batch of the earlier ones.
     pub(super) fn add_followers(&mut self, ordering_key: OrderingKey, cx: &mut Context<'_>) {
         // After a failure the first one tries alone. The answer to an earlier attempt may still end a read,
         // and that attempt could have run after the followers.
@@ -85,10 +93,10 @@ impl Gateway {
         }
         while let Some((index, last)) = self.order.follower(ordering_key)
             && !self.operations.at(index).is_overtaken
-            && let Some(host) = self.runs.get(last).map(|it| it.host.clone())
+            && let Some(host) = self.request_batches.get(last).map(|it| it.host.clone())
             && let Some(place) = self.slot_map.place(&host)
-            && let Some(run) = self.run_of(index, place, None)
-            && run as u32 == last
+            && let Some(request_batch) = self.batch_of(index, place, None)
+            && request_batch as u32 == last
         {
             self.operations.at(index).end_queue(cx.now);
             let operation = self.attempt(index, host, cx.router, cx.now);
@@ -97,7 +105,7 @@ impl Gateway {
                 ..FIRST_ROUTE
             };
             operation.chain();
-            self.join_run(index, run, batch::FOLLOWS);
+            self.join_batch(index, request_batch, batch::FOLLOWS);
             for earlier in self.order.earlier(ordering_key, index) {
                 if !self.operations.at(earlier).chain() {
                     break;
@@ -110,15 +118,17 @@ impl Gateway {
     /// or if the peer has started again with another program. Its other requests are then sent anew.
     pub(crate) fn wants(&mut self, frame: &Frame<'_>, to: &NodeName, cx: &mut Context<'_>) -> bool {
         let kind = frame.header.kind;
-        if !matches!(kind, kind::RUN | kind::BATCH) {
+        if !matches!(kind, kind::REQUEST_BATCH | kind::BATCH) {
             let is_request = kind::is_on_key(kind) || kind == kind::LOOKUP;
             return !is_request || self.waiting_for(frame.header.request, to).is_some();
         }
         let (ids, is_taken) = (
-            run::ids(kind, frame.body),
+            request_batch::ids(kind, frame.body),
             self.slot_map.kind(to) == Some(kind),
         );
-        let waits = |&id: &_| self.runs.member(id).is_some() || self.waiting_for(id, to).is_some();
+        let waits = |&id: &_| {
+            self.request_batches.member(id).is_some() || self.waiting_for(id, to).is_some()
+        };
         let is_wanted = is_taken && ids.iter().all(waits);
         for id in ids.into_iter().filter(|_| !is_wanted) {
             self.promote(id, cx.router);

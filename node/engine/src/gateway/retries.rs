@@ -23,9 +23,9 @@ impl Gateway {
     /// The path to a peer has ended. If it `was_up`, the peer may still apply the writes on it, so they
     /// wait for their time limits. Otherwise it could apply one after the client's next write.
     pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, cx: &mut Context<'_>) {
-        self.close_runs(host);
+        self.close_batches(host);
         // An earlier release passes writes on without permission.
-        let is_old = self.slot_map.kind(host) != Some(kind::RUN);
+        let is_old = self.slot_map.kind(host) != Some(kind::REQUEST_BATCH);
         self.promote_all(cx.router, |it| it.host == *host);
         for index in self.operations.select(|it| it.peer() == Some(host)) {
             let operation = self.operations.at(index);
@@ -72,7 +72,7 @@ impl Gateway {
     pub(crate) fn set_avoided(&mut self, host: &NodeName, is_avoided: bool) {
         if is_avoided {
             self.avoided.insert(host.clone());
-            self.close_runs(host);
+            self.close_batches(host);
         } else if self.avoided.remove(host) {
             self.wake(|_| true);
         }
@@ -80,7 +80,7 @@ impl Gateway {
 
     /// These peers are on probation from now on, so the first attempt of a request goes to their deputies.
     pub(crate) fn bypass(&mut self, hosts: &BTreeSet<NodeName>, now: Now) {
-        hosts.iter().for_each(|host| self.close_runs(host));
+        hosts.iter().for_each(|host| self.close_batches(host));
         // The own slots change, so new requests have to look for earlier ones here.
         self.handle_view(now);
     }
@@ -88,7 +88,7 @@ impl Gateway {
     /// The peers whose answers operations wait for.
     pub(crate) fn awaited(&self) -> Vec<NodeName> {
         let mut hosts = BTreeSet::from_iter(self.operations.iter().filter_map(Operation::peer));
-        hosts.extend(self.runs.awaited().map(|it| &it.host));
+        hosts.extend(self.request_batches.awaited().map(|it| &it.host));
         let peers = hosts.into_iter().filter(|it| **it != self.name);
         peers.cloned().collect()
     }

@@ -1,8 +1,8 @@
-//! The hosts that take runs, and the host to which the gateway has last sent the requests of each slot.
+//! The hosts that take request batches, and the host to which the gateway has last sent the requests of each slot.
 //! It spares a request the searches in the routing view and the arc cache.
 
 use proto::chord::Router;
-use proto::codec::{batch, kind, run};
+use proto::codec::{batch, kind, request_batch};
 use proto::message::stream::streams_of;
 use proto::peer::NodeName;
 use proto::slot::{SLOTS, Slot};
@@ -19,8 +19,8 @@ pub(crate) struct SlotMap {
 pub(super) struct Host {
     pub(super) name: NodeName,
     kind: u8,
-    /// The number of the last run for each of its cores.
-    pub(super) runs: Vec<Option<u64>>,
+    /// The number of the last request batch for each of its cores.
+    pub(super) request_batches: Vec<Option<u64>>,
 }
 
 impl SlotMap {
@@ -30,11 +30,19 @@ impl SlotMap {
             self.hosts.swap_remove(place);
             self.places.clear();
         }
-        let (name, runs) = (name.clone(), vec![None; streams_of(features).into()]);
-        if features & batch::FEATURE_BATCHES != 0 && !runs.is_empty() {
-            let is_old = features & run::FEATURE_RUNS == 0;
-            let kind = if is_old { kind::BATCH } else { kind::RUN };
-            self.hosts.push(Host { name, kind, runs });
+        let (name, request_batches) = (name.clone(), vec![None; streams_of(features).into()]);
+        if features & batch::FEATURE_BATCHES != 0 && !request_batches.is_empty() {
+            let is_old = features & request_batch::FEATURE_REQUEST_BATCHES == 0;
+            let kind = if is_old {
+                kind::BATCH
+            } else {
+                kind::REQUEST_BATCH
+            };
+            self.hosts.push(Host {
+                name,
+                kind,
+                request_batches,
+            });
         }
     }
 
@@ -42,7 +50,7 @@ impl SlotMap {
         self.hosts.iter().position(|it| it.name == *name)
     }
 
-    /// The kind of the frames in which a host takes runs.
+    /// The kind of the frames in which a host takes request batches.
     pub(crate) fn kind(&self, name: &NodeName) -> Option<u8> {
         Some(self.hosts[self.place(name)?].kind)
     }

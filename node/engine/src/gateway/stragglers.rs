@@ -57,7 +57,8 @@ impl Gateway {
             return;
         };
         // An earlier release passes writes on without permission.
-        let is_direct = !operation.may_be_passed_on && self.slot_map.kind(peer) == Some(kind::RUN);
+        let is_direct =
+            !operation.may_be_passed_on && self.slot_map.kind(peer) == Some(kind::REQUEST_BATCH);
         let wait = Duration::from_millis(SKEW_MS_MAX + SLEW_MS);
         let until = match given_up {
             _ if planted::takes(Shortcut::NoWaitForSlowClock) => return,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use proto::chord::Joiners;
-use proto::codec::run;
+use proto::codec::request_batch;
 use proto::frame::Header;
 use proto::message::level::Level;
 use proto::message::peers::Rumour;
@@ -26,7 +26,7 @@ use crate::values::{Answers, Span, Values, give_room};
 pub struct Parcel {
     /// Mail of all kinds, in its order.
     pub(crate) mail: Vec<Mail>,
-    /// The entries of the runs in `mail`, and the values of its answers.
+    /// The entries of the request batches in `mail`, and the values of its answers.
     pub(crate) values: Values,
     /// Answers to requests of the receiving core's own servers.
     pub(crate) answers: Answers,
@@ -43,7 +43,7 @@ pub(crate) struct Place {
 
 /// The header of some entries.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Run {
+pub(crate) struct RequestBatch {
     /// The terms of the first request. The others differ only in their ids.
     pub(crate) terms: Terms,
     /// The place of the first entry, and the number of entries.
@@ -52,22 +52,29 @@ pub(crate) struct Run {
 }
 
 impl Parcel {
-    /// Adds a request to the last run, or begins one.
+    /// Adds a request to the last request batch, or begins one.
     #[inline(always)]
     pub(crate) fn add_request(&mut self, terms: &Terms, request: &Request<&[u8]>) {
         let (id, start, len) = (terms.asker.id(), self.values.0.len(), 1);
         match self.mail.last_mut() {
-            Some(Mail::Run(run)) if run.terms.with_id(id) == *terms => run.len += 1,
-            _ => self.mail.push(Mail::Run(Run {
+            Some(Mail::RequestBatch(request_batch))
+                if request_batch.terms.with_id(id) == *terms =>
+            {
+                request_batch.len += 1
+            }
+            _ => self.mail.push(Mail::RequestBatch(RequestBatch {
                 terms: *terms,
                 start,
                 len,
             })),
         }
         if start == 0 {
-            give_room(&mut self.values.0, run::HEAD_BYTES + request.held_bytes());
+            give_room(
+                &mut self.values.0,
+                request_batch::HEAD_BYTES + request.held_bytes(),
+            );
         }
-        run::append(&mut self.values.0, id, 0, request);
+        request_batch::append(&mut self.values.0, id, 0, request);
     }
 
     /// Begins to load the requests and answers from the cache of the sending core.
@@ -79,7 +86,7 @@ impl Parcel {
     /// The number of mails, requests and answers.
     #[must_use]
     pub fn len(&self) -> usize {
-        let len = |mail: &Mail| mail.as_run().map_or(1, |it| it.len);
+        let len = |mail: &Mail| mail.as_request_batch().map_or(1, |it| it.len);
         self.mail.iter().map(len).sum::<usize>() + self.answers.len()
     }
 
@@ -104,7 +111,7 @@ pub(crate) enum Mail {
     /// Frames for a link that the receiving core holds.
     Reply { link: u64, frames: Vec<u8> },
     /// Requests on keys of the receiving core.
-    Run(Run),
+    RequestBatch(RequestBatch),
     /// The answer to a request that came over a link, which the receiving core sends on.
     Answer { asker: Asker, answer: Answer<Span> },
     /// The answer to a request comes later, because it has to wait for the disk.
@@ -160,9 +167,12 @@ pub(crate) struct Fence {
     pub(crate) number: u32,
 }
 
-impl Run {
-    pub(crate) fn entries<'a>(&self, values: &'a Values) -> impl Iterator<Item = run::Entry<'a>> {
-        run::entries(&values.0[self.start..]).take(self.len)
+impl RequestBatch {
+    pub(crate) fn entries<'a>(
+        &self,
+        values: &'a Values,
+    ) -> impl Iterator<Item = request_batch::Entry<'a>> {
+        request_batch::entries(&values.0[self.start..]).take(self.len)
     }
 }
 
@@ -175,9 +185,9 @@ impl Mail {
         )
     }
 
-    pub(crate) const fn as_run(&self) -> Option<&Run> {
+    pub(crate) const fn as_request_batch(&self) -> Option<&RequestBatch> {
         match self {
-            Self::Run(run) => Some(run),
+            Self::RequestBatch(request_batch) => Some(request_batch),
             _ => None,
         }
     }

@@ -2,7 +2,7 @@
 //! conditions of the fast path of a GET, for each of the keys. Any other query runs as a program (`calls`).
 
 use proto::codec::kind;
-use proto::codec::run::Entry;
+use proto::codec::request_batch::Entry;
 use proto::key::Key;
 use proto::message::{Action, Edit};
 use proto::planted::{self, Shortcut};
@@ -22,7 +22,7 @@ pub(super) struct Queries {
     outcome: Vec<u8>,
 }
 
-/// The encoded program in the entry of a run, if it cannot write.
+/// The encoded program in the entry of a request batch, if it cannot write.
 #[inline]
 pub(crate) fn program_in<'a>(entry: &Entry<'a>) -> Option<&'a [u8]> {
     if entry.kind != kind::CHANGE {

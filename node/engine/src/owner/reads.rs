@@ -183,7 +183,7 @@ impl Owner {
         } else {
             // The value of its arrival is gone. A key that is always being written must not do that to each attempt.
             self.watch(probe, now);
-            // A later value suits only the last read of a queue, and a run does not tell which one that is.
+            // A later value suits only the last read of a queue, and a request batch does not tell which one that is.
             let is_last = !terms.asker.is_batched() && self.replies.later(place).next().is_none();
             is_last && self.take_value(place, probe, &key, self.pending(probe, &key, None), now)
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::chord::{ChordConfig, FoundingRule, Pace, RouterConfig};
 use proto::codec::batch::FEATURE_BATCHES;
-use proto::codec::run::FEATURE_RUNS;
+use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::key::Key;
 use proto::message::level::{
@@ -245,6 +245,6 @@ const FEATURES: u64 = FEATURE_FORMAT_3
     | FEATURE_LOANS
     | FEATURE_ROUNDS
     | FEATURE_BATCHES
-    | FEATURE_RUNS;
+    | FEATURE_REQUEST_BATCHES;
 
 const FOUNDING_MS: u64 = 10_000;

@@ -1,7 +1,7 @@
 //! The library `bit`: operations on 32 bits, whose results are signed.
 
 use super::convert;
-use super::run::Run;
+use super::execution::Execution;
 use super::stack::{Exit, Native, Place, Stack};
 use crate::call::Fault;
 
@@ -9,14 +9,14 @@ pub(super) const NATIVES: &[(&str, Native)] = &[
     ("tobit", |stack, _| unary(stack, |it| it)),
     ("bnot", |stack, _| unary(stack, |it| !it)),
     ("bswap", |stack, _| unary(stack, i32::swap_bytes)),
-    ("band", |stack, run| {
-        fold(stack, run, |one, other| one & other)
+    ("band", |stack, execution| {
+        fold(stack, execution, |one, other| one & other)
     }),
-    ("bor", |stack, run| {
-        fold(stack, run, |one, other| one | other)
+    ("bor", |stack, execution| {
+        fold(stack, execution, |one, other| one | other)
     }),
-    ("bxor", |stack, run| {
-        fold(stack, run, |one, other| one ^ other)
+    ("bxor", |stack, execution| {
+        fold(stack, execution, |one, other| one ^ other)
     }),
     ("lshift", |stack, _| shift(stack, i32::wrapping_shl)),
     ("arshift", |stack, _| shift(stack, i32::wrapping_shr)),
@@ -43,14 +43,14 @@ fn shift(stack: &mut Stack<'_>, operate: impl Fn(i32, u32) -> i32) -> Result<Exi
 #[inline]
 fn fold(
     stack: &mut Stack<'_>,
-    run: &mut Run<'_, '_>,
+    execution: &mut Execution<'_, '_>,
     combine: impl Fn(i32, i32) -> i32,
 ) -> Result<Exit, Fault> {
     let mut result = bits(stack, 1)?;
     for at in 2..stack.top() + 1 {
         // Thousands of arguments may each be a long string of digits.
         if at % 4 == 0 {
-            stack.spend(run, 16)?;
+            stack.spend(execution, 16)?;
         }
         result = combine(result, bits(stack, at)?);
     }
@@ -59,7 +59,7 @@ fn fold(
 }
 
 /// A negative number of digits asks for capital letters.
-fn tohex(stack: &mut Stack<'_>, _: &mut Run<'_, '_>) -> Result<Exit, Fault> {
+fn tohex(stack: &mut Stack<'_>, _: &mut Execution<'_, '_>) -> Result<Exit, Fault> {
     let mut text = [0; 8];
     hex::encode_to_slice(bits(stack, 1)?.to_be_bytes(), &mut text).expect("two digits a byte");
     let digits = if stack.get(2).is_true() {

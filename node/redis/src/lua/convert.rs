@@ -5,7 +5,7 @@ use proto::resp::COMMAND_BYTES_MAX;
 use smallvec::SmallVec;
 
 use super::DEPTH_MAX;
-use super::run::Run;
+use super::execution::Execution;
 use super::stack::{Place, Stack, Value};
 use crate::abort::Abort;
 use crate::budget::BYTES_PER_STEP;
@@ -30,12 +30,15 @@ pub(super) fn integer(number: f64) -> Option<i64> {
 }
 
 /// Runs the command whose words are on the stack.
-pub(super) fn call_with_words(stack: &Stack<'_>, run: &mut Run<'_, '_>) -> Result<(), Abort> {
+pub(super) fn call_with_words(
+    stack: &Stack<'_>,
+    execution: &mut Execution<'_, '_>,
+) -> Result<(), Abort> {
     let mut digits = SmallVec::<[u8; 128]>::new();
     // For each number: its index among the words, and the end of its digits.
     let mut numbers = SmallVec::<[(usize, usize); 8]>::new();
     let (mut words, mut bytes) = (SmallVec::<[&[u8]; 16]>::new(), 0);
-    let bytes_max = program_bytes_max(run.view.value_max).max(COMMAND_BYTES_MAX);
+    let bytes_max = program_bytes_max(execution.view.value_max).max(COMMAND_BYTES_MAX);
     for at in 1..stack.top() + 1 {
         let word = match stack.get(at) {
             Value::String(text) => text,
@@ -47,7 +50,7 @@ pub(super) fn call_with_words(stack: &Stack<'_>, run: &mut Run<'_, '_>) -> Resul
                 numbers.push((words.len(), digits.len()));
                 &[]
             }
-            _ => return call::finish(Err(NO_WORD.into()), &words, run.view, run.reply),
+            _ => return call::finish(Err(NO_WORD.into()), &words, execution.view, execution.reply),
         };
         bytes += word.len();
         if bytes + digits.len() > bytes_max {
@@ -61,7 +64,7 @@ pub(super) fn call_with_words(stack: &Stack<'_>, run: &mut Run<'_, '_>) -> Resul
     for &(index, end) in &numbers {
         (words[index], start) = (&digits[start..end], end);
     }
-    run.command(&words)
+    execution.command(&words)
 }
 
 /// Takes the first value from a reply that this node has written, and pushes it.
@@ -120,23 +123,27 @@ pub(super) fn push_reply(stack: &mut Stack<'_>, rest: &mut &[u8]) {
 /// Makes the top value the reply of the run.
 pub(super) fn write_reply(
     stack: &mut Stack<'_>,
-    run: &mut Run<'_, '_>,
+    execution: &mut Execution<'_, '_>,
     is_resp3: bool,
 ) -> Result<(), Abort> {
-    run.reply.clear();
-    Writer { run, is_resp3 }.value(stack, stack.top(), 0)
+    execution.reply.clear();
+    Writer {
+        execution,
+        is_resp3,
+    }
+    .value(stack, stack.top(), 0)
 }
 
 struct Writer<'w, 'r, 's> {
     /// Its mode has the version of RESP that the script has chosen.
-    run: &'w mut Run<'r, 's>,
+    execution: &'w mut Execution<'r, 's>,
     /// That of the client.
     is_resp3: bool,
 }
 
 impl Writer<'_, '_, '_> {
     fn value(&mut self, stack: &mut Stack<'_>, at: Place, depth: usize) -> Result<(), Abort> {
-        let (out, has_booleans) = (&mut *self.run.reply, self.run.mode.is_resp3);
+        let (out, has_booleans) = (&mut *self.execution.reply, self.execution.mode.is_resp3);
         match stack.get(at) {
             Value::Boolean(it) if has_booleans && self.is_resp3 => {
                 out.extend(if it { b"#t\r\n" } else { b"#f\r\n" });
@@ -151,7 +158,7 @@ impl Writer<'_, '_, '_> {
             }
             Value::Table => {
                 let top = stack.top();
-                stack.spend(self.run, TABLE_STEPS)?;
+                stack.spend(self.execution, TABLE_STEPS)?;
                 if !(stack.may_have_fields(at) && self.special(stack, at, depth + 1)?) {
                     self.array(stack, at, depth + 1)?;
                 }
@@ -159,11 +166,14 @@ impl Writer<'_, '_, '_> {
             }
             _ => reply::nil(out, self.is_resp3),
         }
-        self.run.view.reply_limit().check(self.run.reply.len())
+        self.execution
+            .view
+            .reply_limit()
+            .check(self.execution.reply.len())
     }
 
     fn array(&mut self, stack: &mut Stack<'_>, table: Place, depth: usize) -> Result<(), Abort> {
-        let (start, mut count) = (self.run.reply.len(), 0);
+        let (start, mut count) = (self.execution.reply.len(), 0);
         loop {
             let item = stack.push_item(table, count + 1);
             if stack.get(item) == Value::Nil {
@@ -185,7 +195,7 @@ impl Writer<'_, '_, '_> {
     ) -> Result<bool, Abort> {
         for name in SPECIAL_FIELDS {
             let field = stack.push_field(table, name);
-            let (out, is_resp3) = (&mut *self.run.reply, self.is_resp3);
+            let (out, is_resp3) = (&mut *self.execution.reply, self.is_resp3);
             let line = |text| String::from_utf8_lossy(text).replace(['\r', '\n'], " ");
             match (name, stack.get(field)) {
                 ("err", Value::String(text)) => reply::error(out, &line(text)),
@@ -220,7 +230,7 @@ impl Writer<'_, '_, '_> {
         width: Place,
         depth: usize,
     ) -> Result<(), Abort> {
-        let (start, mut count, is_resp3) = (self.run.reply.len(), 0, self.is_resp3);
+        let (start, mut count, is_resp3) = (self.execution.reply.len(), 0, self.is_resp3);
         stack.for_each(table, |stack, key| {
             count += 1;
             (key..key + width).try_for_each(|at| self.value(stack, at, depth))
@@ -231,11 +241,14 @@ impl Writer<'_, '_, '_> {
 
     /// Writes a head before the items from `start` on.
     fn prepend(&mut self, start: usize, write: impl FnOnce(&mut Vec<u8>)) -> Result<(), Abort> {
-        let out = &mut *self.run.reply;
+        let out = &mut *self.execution.reply;
         let end = out.len();
         write(out);
         out[start..].rotate_left(end - start);
-        self.run.view.budget.spend((end - start) / BYTES_PER_STEP)
+        self.execution
+            .view
+            .budget
+            .spend((end - start) / BYTES_PER_STEP)
     }
 }
 

@@ -2,27 +2,33 @@
 
 mod parser;
 
-use super::run::Run;
+use super::execution::Execution;
 use super::stack::{Exit, Place, Stack, Value};
 use super::{DEPTH_MAX, convert};
 use crate::abort::Abort;
 use crate::call::{Done, Fault};
 
-pub(super) fn decode(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
+pub(super) fn decode(
+    stack: &mut Stack<'_>,
+    execution: &mut Execution<'_, '_>,
+) -> Result<Exit, Fault> {
     stack.resize(1);
     let text = stack.text(1).ok_or("bad argument #1 (string expected)")?;
-    check_length(text, run)?;
-    run.view.budget.spend(text.len())?;
+    check_length(text, execution)?;
+    execution.view.budget.spend(text.len())?;
     let text = text.to_vec();
-    parser::parse(stack, run, &text)?;
+    parser::parse(stack, execution, &text)?;
     Ok(Exit::Return(1))
 }
 
-pub(super) fn encode(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
+pub(super) fn encode(
+    stack: &mut Stack<'_>,
+    execution: &mut Execution<'_, '_>,
+) -> Result<Exit, Fault> {
     let mut out = Vec::new();
     stack.resize(1);
-    let done = write(stack, run, (1, 0), &mut out);
-    stack.spend(run, out.len())?;
+    let done = write(stack, execution, (1, 0), &mut out);
+    stack.spend(execution, out.len())?;
     done?;
     stack.push_string(&out);
     Ok(Exit::Return(1))
@@ -30,7 +36,7 @@ pub(super) fn encode(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exi
 
 fn write(
     stack: &mut Stack<'_>,
-    run: &mut Run<'_, '_>,
+    execution: &mut Execution<'_, '_>,
     (at, depth): (Place, usize),
     out: &mut Vec<u8>,
 ) -> Done {
@@ -42,19 +48,19 @@ fn write(
             return Err(refusal("number: must not be NaN or Inf"));
         }
         Value::Number(_) => out.extend(push_text(stack, at)?),
-        Value::String(it) => quote(it, run, out),
+        Value::String(it) => quote(it, execution, out),
         Value::Table if depth == DEPTH_MAX => return Err(refusal("table: excessive nesting")),
-        Value::Table => write_table(stack, run, (at, depth + 1), out)?,
+        Value::Table => write_table(stack, execution, (at, depth + 1), out)?,
         Value::Function => return Err(refusal("function")),
     }
     stack.resize(top);
-    check_length(out, run)?;
-    Ok(stack.spend(run, VALUE_STEPS)?)
+    check_length(out, execution)?;
+    Ok(stack.spend(execution, VALUE_STEPS)?)
 }
 
 fn write_table(
     stack: &mut Stack<'_>,
-    run: &mut Run<'_, '_>,
+    execution: &mut Execution<'_, '_>,
     (table, depth): (Place, usize),
     out: &mut Vec<u8>,
 ) -> Done {
@@ -67,7 +73,7 @@ fn write_table(
         count += 1;
         Ok(())
     });
-    stack.spend(run, count as usize * VALUE_STEPS)?;
+    stack.spend(execution, count as usize * VALUE_STEPS)?;
     if indices.is_ok() && count > 0 {
         if last > 10.max(2 * count) {
             return Err(refusal("table: excessively sparse array"));
@@ -75,7 +81,7 @@ fn write_table(
         for index in 1..=last as i32 {
             out.push(if index == 1 { b'[' } else { b',' });
             let item = stack.push_item(table, index);
-            write(stack, run, (item, depth), out)?;
+            write(stack, execution, (item, depth), out)?;
             stack.resize(item - 1);
         }
         out.push(b']');
@@ -85,10 +91,10 @@ fn write_table(
     let start = out.len();
     stack.for_each(table, |stack, key| {
         out.extend((out.len() > start).then_some(b','));
-        quote(push_text(stack, key)?, run, out);
+        quote(push_text(stack, key)?, execution, out);
         out.push(b':');
-        check_length(out, run)?;
-        write(stack, run, (key + 1, depth), out)
+        check_length(out, execution)?;
+        write(stack, execution, (key + 1, depth), out)
     })?;
     out.push(b'}');
     Ok(())
@@ -100,10 +106,10 @@ fn push_text<'a>(stack: &'a mut Stack<'_>, at: Place) -> Result<&'a [u8], Fault>
     text.ok_or_else(|| refusal("table: a key must be a number or string"))
 }
 
-fn quote(text: &[u8], run: &Run<'_, '_>, out: &mut Vec<u8>) {
+fn quote(text: &[u8], execution: &Execution<'_, '_>, out: &mut Vec<u8>) {
     out.push(b'"');
     for byte in text {
-        if out.len() > bytes_max(run) {
+        if out.len() > bytes_max(execution) {
             return;
         }
         match ESCAPED.iter().position(|it| it == byte) {
@@ -115,18 +121,18 @@ fn quote(text: &[u8], run: &Run<'_, '_>, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-fn check_length(text: &[u8], run: &Run<'_, '_>) -> Result<(), Abort> {
-    if text.len() <= bytes_max(run) {
+fn check_length(text: &[u8], execution: &Execution<'_, '_>) -> Result<(), Abort> {
+    if text.len() <= bytes_max(execution) {
         return Ok(());
     }
     Err(Abort::limit(format_args!(
         "JSON has at most {} bytes (value_max)",
-        bytes_max(run)
+        bytes_max(execution)
     )))
 }
 
-fn bytes_max(run: &Run<'_, '_>) -> usize {
-    run.view.value_max.max(proto::limits::VALUE_BYTES_MAX)
+fn bytes_max(execution: &Execution<'_, '_>) -> usize {
+    execution.view.value_max.max(proto::limits::VALUE_BYTES_MAX)
 }
 
 fn refusal(what: &str) -> Fault {

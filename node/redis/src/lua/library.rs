@@ -1,6 +1,6 @@
 //! The functions of the sandbox that are written in Rust, and the guards before some of Lua's own.
 
-use super::run::Run;
+use super::execution::Execution;
 use super::stack::{Exit, MEMORY_BYTES_MAX, Native, Place, Stack, Value, out_of_memory};
 use super::{bit, convert, json, patterns};
 use crate::abort::Abort;
@@ -79,45 +79,48 @@ fn guard(stack: &mut Stack<'_>, table: Place, guards: &[(&str, Native)]) {
 }
 
 /// `redis.call`, or `redis.pcall` if it returns errors.
-fn call<const RAISES: bool>(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
-    convert::call_with_words(stack, run)?;
+fn call<const RAISES: bool>(
+    stack: &mut Stack<'_>,
+    execution: &mut Execution<'_, '_>,
+) -> Result<Exit, Fault> {
+    convert::call_with_words(stack, execution)?;
     stack.resize(0);
-    convert::push_reply(stack, &mut &run.reply[..]);
-    Ok(match RAISES && run.reply[0] == b'-' {
+    convert::push_reply(stack, &mut &execution.reply[..]);
+    Ok(match RAISES && execution.reply[0] == b'-' {
         true => Exit::Raise,
         false => Exit::Return(1),
     })
 }
 
-fn pcall(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
+fn pcall(stack: &mut Stack<'_>, execution: &mut Execution<'_, '_>) -> Result<Exit, Fault> {
     if stack.top() == 0 {
         return Err("bad argument #1 to 'pcall' (value expected)".into());
     }
     stack.push_boolean(true);
     stack.insert(1);
-    if stack.call(2, Some(run)) {
+    if stack.call(2, Some(execution)) {
         return Ok(Exit::Return(stack.top()));
     }
-    stack.spend(run, ERROR_STEPS)?;
+    stack.spend(execution, ERROR_STEPS)?;
     push_message(stack);
     Ok(caught(stack))
 }
 
 /// Lua's own runs the handler without hooks after an error of a hook.
-fn xpcall(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
+fn xpcall(stack: &mut Stack<'_>, execution: &mut Execution<'_, '_>) -> Result<Exit, Fault> {
     stack.resize(2);
     stack.push_boolean(true);
     let body = stack.push_copy(1);
-    if stack.call(body, Some(run)) {
+    if stack.call(body, Some(execution)) {
         return Ok(Exit::Return(stack.top() - 2));
     }
-    stack.spend(run, ERROR_STEPS)?;
+    stack.spend(execution, ERROR_STEPS)?;
     push_message(stack);
     if stack.get(2).is_true() {
         let handler = stack.top();
         stack.push_copy(2);
         stack.insert(handler);
-        if !stack.call(handler, Some(run)) {
+        if !stack.call(handler, Some(execution)) {
             return Ok(Exit::Raise);
         }
         stack.resize(handler);
@@ -132,16 +135,16 @@ fn caught(stack: &mut Stack<'_>) -> Exit {
     Exit::Return(2)
 }
 
-fn sha1hex(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
+fn sha1hex(stack: &mut Stack<'_>, execution: &mut Execution<'_, '_>) -> Result<Exit, Fault> {
     let text = stack.text(1).ok_or("wrong number or type of arguments")?;
-    run.view.budget.spend(256 + text.len())?;
+    execution.view.budget.spend(256 + text.len())?;
     let hash = super::sha1(text);
     stack.push_string(hash.as_bytes());
     Ok(Exit::Return(1))
 }
 
-fn random(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
-    let fraction = run.random();
+fn random(stack: &mut Stack<'_>, execution: &mut Execution<'_, '_>) -> Result<Exit, Fault> {
+    let fraction = execution.random();
     let (low, high) = match [1, 2].map(|at| stack.get(at).is_true()) {
         [false, false] => {
             stack.push_number(fraction);
@@ -155,13 +158,13 @@ fn random(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
     Ok(Exit::Return(1))
 }
 
-fn randomseed(stack: &mut Stack<'_>, run: &mut Run<'_, '_>) -> Result<Exit, Fault> {
-    run.set_seed(convert::number(stack, 1)?);
+fn randomseed(stack: &mut Stack<'_>, execution: &mut Execution<'_, '_>) -> Result<Exit, Fault> {
+    execution.set_seed(convert::number(stack, 1)?);
     Ok(Exit::Return(0))
 }
 
 /// Lua's own overflows with bounds that are far apart (CVE-2025-46817).
-fn unpack(stack: &mut Stack<'_>, _: &mut Run<'_, '_>) -> Result<Exit, Fault> {
+fn unpack(stack: &mut Stack<'_>, _: &mut Execution<'_, '_>) -> Result<Exit, Fault> {
     if stack.get(1) != Value::Table {
         return Ok(Exit::Guarded);
     }
@@ -174,7 +177,7 @@ fn unpack(stack: &mut Stack<'_>, _: &mut Run<'_, '_>) -> Result<Exit, Fault> {
 }
 
 /// Lua's own repeats an empty string as often as it is told, and the meter cannot count that.
-fn rep(stack: &mut Stack<'_>, _: &mut Run<'_, '_>) -> Result<Exit, Fault> {
+fn rep(stack: &mut Stack<'_>, _: &mut Execution<'_, '_>) -> Result<Exit, Fault> {
     let (Some(bytes), Some(count)) = (stack.text(1).map(<[u8]>::len), stack.number(2)) else {
         return Ok(Exit::Guarded);
     };
@@ -188,7 +191,11 @@ fn rep(stack: &mut Stack<'_>, _: &mut Run<'_, '_>) -> Result<Exit, Fault> {
 }
 
 /// No hook runs inside the pattern matcher, so the steps of each search are counted first.
-fn search(stack: &mut Stack<'_>, run: &mut Run<'_, '_>, how: &str) -> Result<Exit, Fault> {
+fn search(
+    stack: &mut Stack<'_>,
+    execution: &mut Execution<'_, '_>,
+    how: &str,
+) -> Result<Exit, Fault> {
     if stack.text(1).is_none() || stack.text(2).is_none() {
         return Ok(Exit::Guarded);
     }
@@ -206,7 +213,7 @@ fn search(stack: &mut Stack<'_>, run: &mut Run<'_, '_>, how: &str) -> Result<Exi
     let [text, pattern] = [1, 2].map(|at| stack.get(at).string().unwrap_or_default());
     let steps = patterns::steps(text, pattern, start as isize, how, replacement_bytes)
         .ok_or_else(|| Abort::limit("a pattern in the script would exceed the time limit"))?;
-    stack.spend(run, steps + pattern.len())?;
+    stack.spend(execution, steps + pattern.len())?;
     Ok(Exit::Guarded)
 }
 
@@ -224,10 +231,14 @@ const NATIVES: &[(&str, Native)] = &[
 
 const STRING_GUARDS: &[(&str, Native)] = &[
     ("rep", rep),
-    ("find", |stack, run| search(stack, run, "find")),
-    ("match", |stack, run| search(stack, run, "match")),
-    ("gmatch", |stack, run| search(stack, run, "gmatch")),
-    ("gsub", |stack, run| search(stack, run, "gsub")),
+    ("find", |stack, execution| search(stack, execution, "find")),
+    ("match", |stack, execution| {
+        search(stack, execution, "match")
+    }),
+    ("gmatch", |stack, execution| {
+        search(stack, execution, "gmatch")
+    }),
+    ("gsub", |stack, execution| search(stack, execution, "gsub")),
 ];
 
 /// To name the variable in an error, Lua goes through all code of its function.

@@ -16,7 +16,7 @@ use std::ptr::{self, NonNull};
 
 use mlua_sys::{self as ffi, lua_State};
 
-use super::run::Run;
+use super::execution::Execution;
 use crate::abort::Abort;
 use crate::call::Fault;
 
@@ -40,8 +40,8 @@ struct Host {
     is_limited: Cell<bool>,
     /// Whether the present script has needed more than its memory.
     is_exhausted: Cell<bool>,
-    /// The [`Run`] that the innermost [`Stack::call`] has lent out.
-    run: Cell<Option<NonNull<c_void>>>,
+    /// The [`Execution`] that the innermost [`Stack::call`] has lent out.
+    execution: Cell<Option<NonNull<c_void>>>,
 }
 
 /// The values of one call. Their places count from 1.
@@ -70,7 +70,7 @@ pub(super) enum Value<'a> {
 }
 
 /// A function that scripts can call. Its arguments are on the stack.
-pub(super) type Native = fn(&mut Stack<'_>, &mut Run<'_, '_>) -> Result<Exit, Fault>;
+pub(super) type Native = fn(&mut Stack<'_>, &mut Execution<'_, '_>) -> Result<Exit, Fault>;
 
 /// The end of a [`Native`].
 #[derive(Clone, Copy)]
@@ -430,12 +430,12 @@ impl Stack<'_> {
 
     /// Calls the function at a place with all values above it. Its results replace them all, or its
     /// error if this returns false. Without a run, the function must call no native.
-    pub(super) fn call(&mut self, at: Place, run: Option<&mut Run<'_, '_>>) -> bool {
+    pub(super) fn call(&mut self, at: Place, execution: Option<&mut Execution<'_, '_>>) -> bool {
         assert!((1..=self.top).contains(&at));
         let outer = self
             .host
-            .run
-            .replace(run.map(|it| NonNull::from(it).cast()));
+            .execution
+            .replace(execution.map(|it| NonNull::from(it).cast()));
         self.host.is_limited.set(true);
         // SAFETY: the call is protected, and the run stays borrowed until it has ended.
         let status = unsafe {
@@ -444,21 +444,25 @@ impl Stack<'_> {
             status
         };
         self.host.is_limited.set(false);
-        self.host.run.set(outer);
+        self.host.execution.set(outer);
         status == 0
     }
 
     /// Charges the run with some steps, and with those that Lua has counted. Fails if the run is
     /// over a limit, or was aborted before.
     #[inline]
-    pub(super) fn spend(&self, run: &mut Run<'_, '_>, steps: usize) -> Result<(), Abort> {
-        if let Some(abort) = &run.abort {
+    pub(super) fn spend(
+        &self,
+        execution: &mut Execution<'_, '_>,
+        steps: usize,
+    ) -> Result<(), Abort> {
+        if let Some(abort) = &execution.abort {
             return Err(abort.clone());
         }
         if self.host.is_exhausted.get() {
             return Err(out_of_memory());
         }
-        run.view.budget.spend(steps + meter_take())
+        execution.view.budget.spend(steps + meter_take())
     }
 
     /// Counts the value that the caller pushes next, and makes room for it.
@@ -497,12 +501,12 @@ impl Stack<'_> {
 
     /// Turns the error of a native or of the hook into one of Lua.
     #[cold]
-    fn fail(&mut self, fault: Fault, run: &mut Run<'_, '_>) -> Exit {
+    fn fail(&mut self, fault: Fault, execution: &mut Execution<'_, '_>) -> Exit {
         self.resize(0);
         match fault {
             Fault::Error(text) => self.push_string(text.as_bytes()),
             Fault::Abort(abort) => {
-                run.abort = Some(abort);
+                execution.abort = Some(abort);
                 self.push_nil();
             }
         }
@@ -534,23 +538,27 @@ pub(super) fn out_of_memory() -> Abort {
 /// The C function of all natives. Its upvalues are the guarded function and the [`Native`].
 unsafe extern "C-unwind" fn enter(state: *mut lua_State) -> c_int {
     // SAFETY: `Stack::guard` has set the upvalue, and `Stack::call` has lent out the run.
-    let (mut stack, native, run) = unsafe {
+    let (mut stack, native, execution) = unsafe {
         let (stack, native) = (
             Stack::new(state),
             ffi::lua_touserdata(state, ffi::lua_upvalueindex(2)),
         );
-        let run = stack.host.run.get().expect("only scripts call natives");
+        let execution = stack
+            .host
+            .execution
+            .get()
+            .expect("only scripts call natives");
         (
             stack,
             std::mem::transmute::<*mut c_void, Native>(native),
-            run.cast().as_mut(),
+            execution.cast().as_mut(),
         )
     };
     stack.host.is_limited.set(false);
-    let exit = match native(&mut stack, run) {
-        Ok(_) if stack.host.is_exhausted.get() => stack.fail(out_of_memory().into(), run),
+    let exit = match native(&mut stack, execution) {
+        Ok(_) if stack.host.is_exhausted.get() => stack.fail(out_of_memory().into(), execution),
         Ok(exit) => exit,
-        Err(fault) => stack.fail(fault, run),
+        Err(fault) => stack.fail(fault, execution),
     };
     stack.host.is_limited.set(true);
     // SAFETY: the values are on the stack, and this frame has nothing left to drop.
@@ -571,14 +579,14 @@ unsafe extern "C-unwind" fn enter(state: *mut lua_State) -> c_int {
 unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut ffi::lua_Debug) {
     // SAFETY: the stack is only used to find the host.
     let stack = unsafe { Stack::new(state) };
-    let Some(run) = stack.host.run.get() else {
+    let Some(execution) = stack.host.execution.get() else {
         meter_take();
         return;
     };
     // SAFETY: `Stack::call` has lent out the run, and no native is using it.
-    let run = unsafe { run.cast::<Run<'_, '_>>().as_mut() };
-    run.abort = stack.spend(run, 0).err();
-    if run.abort.is_some() {
+    let execution = unsafe { execution.cast::<Execution<'_, '_>>().as_mut() };
+    execution.abort = stack.spend(execution, 0).err();
+    if execution.abort.is_some() {
         // SAFETY: a hook has room for values, and this frame has nothing left to drop.
         unsafe {
             ffi::lua_pushnil(state);

@@ -25,12 +25,12 @@ pub(crate) struct Tip {
     since: Lsn,
     /// The position up to which the last comparison covers the slot. A claim covers all of it.
     compared_at: Option<u64>,
-    run: Option<Run>,
+    range: Option<GaplessRange>,
 }
 
 /// The last writes that a copy under repair has taken without a gap between them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-struct Run {
+struct GaplessRange {
     term: Term,
     /// The positions before the first write and after the last one.
     first: u64,
@@ -72,8 +72,8 @@ impl Tip {
     pub(crate) const fn note_write(&mut self, stamp: u64) {
         if self.term.is_some() {
             self.position = stamp;
-        } else if let Some(run) = &mut self.run {
-            run.last = stamp;
+        } else if let Some(range) = &mut self.range {
+            range.last = stamp;
         }
     }
 
@@ -111,9 +111,9 @@ impl Tip {
     /// The copy has become partial. It still has all writes up to its position.
     pub(crate) fn begin_repair(&mut self) {
         if let Some(term) = self.term.take() {
-            assert!(self.run.is_none(), "a copy in sync is not under repair");
+            assert!(self.range.is_none(), "a copy in sync is not under repair");
             let (first, last) = (0, self.position);
-            self.run = Some(Run { term, first, last });
+            self.range = Some(GaplessRange { term, first, last });
         }
     }
 
@@ -125,11 +125,11 @@ impl Tip {
         );
         let (term, first) = before.order();
         if self
-            .run
+            .range
             .is_none_or(|it| (it.term, it.last) != (term, first))
         {
             let last = first;
-            self.run = Some(Run { term, first, last });
+            self.range = Some(GaplessRange { term, first, last });
         }
     }
 }
@@ -226,7 +226,7 @@ impl Tip {
 
     /// The copy may have missed a record.
     pub(crate) const fn lapse(&mut self) {
-        self.run = None;
+        self.range = None;
     }
 
     /// Whether the copy lacks a write that a membership with this rank and this state counts on.
@@ -239,9 +239,9 @@ impl Tip {
     /// cover.
     fn has_followed(&self, expected: Rank) -> bool {
         self.compared_at.is_none_or(|covered| {
-            let mut run = self.run.iter().filter(|it| it.term == expected.term);
+            let mut range = self.range.iter().filter(|it| it.term == expected.term);
             covered == expected.position
-                || run.any(|it| it.first <= covered && it.last == expected.position)
+                || range.any(|it| it.first <= covered && it.last == expected.position)
                 || planted::takes(Shortcut::NoGapCheckInRepair)
         })
     }
@@ -252,7 +252,7 @@ impl Tip {
         if !self.is_at(rank) {
             self.since = appended;
         }
-        (self.term, self.position, self.run) = (Some(rank.term), rank.position, None);
+        (self.term, self.position, self.range) = (Some(rank.term), rank.position, None);
     }
 
     /// Whether the copy has been in sync in this term ever since the log ended at `lsn`.

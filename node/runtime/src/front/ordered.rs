@@ -23,7 +23,7 @@ use proto::slot::Slot;
 use redis_commands::reply::Reply;
 use storage::rewind::pop_and_rewind;
 
-use self::known::{KnownAnswers, Run};
+use self::known::{KnownAnswers, ReadyAnswers};
 use super::answer_bytes::AnswerBytes;
 use super::backlog::{Backlog, Chunk};
 use super::group::{Group, Groups};
@@ -144,7 +144,7 @@ struct Asked {
     /// The place of the answer in [`ApiQueue::held`]; `None` while the request is in progress.
     answer: Option<Range<usize>>,
     /// The answers in [`ApiQueue::known`] that follow this one.
-    known: Run,
+    known: ReadyAnswers,
     /// The program of an MGET, which may be needed again. Otherwise it is empty.
     program: Vec<u8>,
 }
@@ -415,7 +415,7 @@ impl ApiQueue {
             held_bytes: u32::try_from(held_bytes).unwrap_or(u32::MAX),
             is_near: false,
             answer: None,
-            known: Run::default(),
+            known: ReadyAnswers::default(),
             program: Vec::new(),
         });
         number
@@ -704,9 +704,10 @@ impl ApiQueue {
     /// Removes the first request, whose answer is in the output. The known answers that follow it
     /// go there too.
     fn pop_asked(&mut self) {
-        let run = pop_and_rewind(&mut self.asked).map_or_else(Run::default, |it| it.known);
+        let ready =
+            pop_and_rewind(&mut self.asked).map_or_else(ReadyAnswers::default, |it| it.known);
         self.first_asked = self.first_asked.wrapping_add(1);
-        self.known.release(run, |answers| {
+        self.known.release(ready, |answers| {
             if !self.is_broken {
                 self.output.extend_from_slice(answers);
             }

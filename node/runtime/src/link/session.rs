@@ -12,7 +12,7 @@ use std::{fmt, iter};
 
 use engine::request::AHEAD_MAX;
 use monoio::time;
-use proto::codec::{batch, kind, run};
+use proto::codec::{batch, kind, request_batch};
 use proto::frame::{Frame, HEADER_BYTES};
 use proto::key::KEY_BYTES;
 use proto::link::{Link, LinkConfig, LinkError};
@@ -595,7 +595,9 @@ fn requests_in(frame: &Frame<'_>) -> usize {
         kind::BATCH => {
             (frame.body.len() / (HEADER_BYTES + KEY_BYTES)).clamp(1, batch::REQUESTS_MAX)
         }
-        kind::RUN => (frame.body.len() / run::HEAD_BYTES).clamp(1, batch::REQUESTS_MAX),
+        kind::REQUEST_BATCH => {
+            (frame.body.len() / request_batch::HEAD_BYTES).clamp(1, batch::REQUESTS_MAX)
+        }
         _ => 1,
     }
 }

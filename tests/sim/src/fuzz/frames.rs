@@ -36,8 +36,8 @@ fn round_trip(kind: u8, body: &[u8]) -> bool {
         codec::kind::RUMOUR => return codec::decode_rumour(body).is_ok(),
         codec::kind::TUNNEL => return codec::decode_tunnel(body).is_ok(),
         codec::kind::SLOTS => return codec::split_slots(body).is_ok_and(|it| !it.is_empty()),
-        codec::kind::RUN => {
-            return codec::run::entries(body)
+        codec::kind::REQUEST_BATCH => {
+            return codec::request_batch::entries(body)
                 .filter_map(entry_round_trip)
                 .count()
                 > 0;
@@ -61,10 +61,10 @@ fn round_trip(kind: u8, body: &[u8]) -> bool {
     true
 }
 
-fn entry_round_trip(entry: codec::run::Entry<'_>) -> Option<()> {
+fn entry_round_trip(entry: codec::request_batch::Entry<'_>) -> Option<()> {
     let (request, mut bytes) = (entry.request()?, Vec::new());
-    codec::run::append(&mut bytes, entry.id, entry.flags, &request);
-    let again = codec::run::entries(&bytes).map(|it| it.request());
+    codec::request_batch::append(&mut bytes, entry.id, entry.flags, &request);
+    let again = codec::request_batch::entries(&bytes).map(|it| it.request());
     assert_eq!(Vec::from_iter(again), [Some(request)]);
     Some(())
 }

@@ -288,7 +288,7 @@ mod tests {
             kind::ROUND_ANSWER,
             kind::RANK_LEVEL,
             kind::DELTA_LEVEL,
-            kind::RUN,
+            kind::REQUEST_BATCH,
             kind::SLOTS,
             kind::RUMOUR,
             kind::TUNNEL,

@@ -10,7 +10,7 @@ use engine::core::mail::Parcel;
 use engine::core::{Core, CoreRenewal};
 use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::frames;
-use proto::codec::run::FEATURE_RUNS;
+use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
 use proto::message::peers::{FEATURE_LOANS, FEATURE_PEERS, FEATURE_PROBATION};
@@ -250,7 +250,7 @@ impl World {
             (2, false) => (self.setup.cores, FEATURE_BATCHES),
             _ => (
                 self.setup.cores,
-                FEATURE_BATCHES | FEATURE_RUNS | FEATURE_ROUNDS,
+                FEATURE_BATCHES | FEATURE_REQUEST_BATCHES | FEATURE_ROUNDS,
             ),
         };
         if let Some(seat) = self.seat(to) {

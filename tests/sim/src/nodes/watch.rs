@@ -121,7 +121,7 @@ fn show(
             other => write!(f, "Tunnel {other:?}"),
         },
         kind::BATCH => write!(f, "Batch [{}]", Spoken(params, body)),
-        kind::RUN => codec::run::entries(body)
+        kind::REQUEST_BATCH => codec::request_batch::entries(body)
             .try_for_each(|it| write!(f, "Run #{:x} {:?}; ", it.id.0, it.request())),
         kind::SLOTS => {
             f.write_str("Slots")?;

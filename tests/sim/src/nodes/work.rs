@@ -1,6 +1,6 @@
 //! Counts the work of the cores, and turns it into the time that a turn takes.
 
-use proto::codec::{frames, kind, run};
+use proto::codec::{frames, kind, request_batch};
 use proto::frame::Frame;
 use replication::WorkCounts;
 
@@ -47,7 +47,7 @@ impl Work {
             // Each message in a batch or a run counts like a frame.
             let inner = |frame: Frame<'_>| match frame.header.kind {
                 kind::BATCH => frames(frame.body).count(),
-                kind::RUN => run::entries(frame.body).count(),
+                kind::REQUEST_BATCH => request_batch::entries(frame.body).count(),
                 _ => 0,
             };
             let count: usize = frames(bytes).map(|it| 1 + it.map_or(0, inner)).sum();

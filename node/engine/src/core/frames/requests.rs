@@ -1,6 +1,6 @@
 //! Decodes the requests that have reached the core which they concern, and passes each to its machine.
 
-use proto::codec::{self, batch, kind, run};
+use proto::codec::{self, batch, kind, request_batch};
 use proto::frame::Header;
 use proto::message::health::ClockState;
 use proto::message::stream::Ack;
@@ -10,7 +10,7 @@ use storage::store::Probe;
 
 use super::{BrokenRule, Sender, format_of, report};
 use crate::core::Core;
-use crate::core::mail::{Mail, Run};
+use crate::core::mail::{Mail, RequestBatch};
 use crate::ids;
 use crate::owner::admission::Source;
 use crate::request::{Asker, failure};
@@ -37,12 +37,15 @@ impl Core {
         body: &[u8],
     ) -> Result<(), BrokenRule> {
         let (reply, kind, params) = (sender.reply, header.kind, &self.config.params);
-        let malformed = || run::malformed(body);
+        let malformed = || request_batch::malformed(body);
         match kind {
-            kind::RUN => self.take_run(sender, header, body).ok_or_else(malformed)?,
+            kind::REQUEST_BATCH => self
+                .take_request_batch(sender, header, body)
+                .ok_or_else(malformed)?,
             kind::BATCH => {
-                let run = run::from_batch(params, body)?;
-                self.take_run(sender, header, &run).ok_or_else(malformed)?;
+                let request_batch = request_batch::from_batch(params, body)?;
+                self.take_request_batch(sender, header, &request_batch)
+                    .ok_or_else(malformed)?;
             }
             kind::APPEND | kind::RANKED_APPEND => match codec::split_append(kind, body)? {
                 // A record under another slot than that of its key would corrupt the store.
@@ -221,25 +224,32 @@ impl Core {
         self.outbox.reply(reply, &Message::Done);
     }
 
-    /// Serves a run of another node's gateway. Returns `None` if it is malformed.
-    fn take_run(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) -> Option<()> {
+    /// Serves a request batch of another node's gateway. Returns `None` if it is malformed.
+    fn take_request_batch(
+        &mut self,
+        sender: &Sender<'_>,
+        header: &Header,
+        body: &[u8],
+    ) -> Option<()> {
         let rest = &mut Some(body).filter(|it| it.len() <= batch::BYTES_MAX)?;
         let (reply, start, len) = (sender.reply, 0, batch::REQUESTS_MAX);
         // The core of the link would take the answer to another id for that of a request which it has handed over.
-        if reply.core != self.config.core && !run::entries(body).all(|it| ids::is_batched(it.id)) {
+        if reply.core != self.config.core
+            && !request_batch::entries(body).all(|it| ids::is_batched(it.id))
+        {
             return None;
         }
         if self.peers.is_shut_out(sender.name, self.now.mono) {
-            for request in run::entries(body).take(len).map(|it| it.id) {
+            for request in request_batch::entries(body).take(len).map(|it| it.id) {
                 self.outbox
                     .reply(ReplyTo { request, ..reply }, &Message::NotOwner);
             }
             return Some(());
         }
         let terms = self.terms(Asker::Gateway(reply));
-        let run = [Mail::Run(Run { terms, start, len })];
+        let request_batch = [Mail::RequestBatch(RequestBatch { terms, start, len })];
         self.owner.without_effects().room.of_batch = batch::room_of(header);
-        let served = self.serve_runs(Some(sender.name), &run, rest);
+        let served = self.serve_request_batches(Some(sender.name), &request_batch, rest);
         self.owner.without_effects().room.type_suffices = None;
         served.filter(|()| rest.is_empty())
     }

@@ -187,7 +187,7 @@ fn a_visit_overtakes_answers() {
 }
 
 #[test]
-fn the_run_of_another_gateway_is_served_whole_or_not_at_all() {
+fn the_request_batch_of_another_gateway_is_served_whole_or_not_at_all() {
     let (mut net, keys) = ring(Reads::Local);
     // The first reads find the owner. The link of one of these cores ends at the visitor.
     let forward = |net: &mut TestNet| visits(net, (1, 0), &keys) + visits(net, (1, 1), &keys);
@@ -199,12 +199,12 @@ fn the_run_of_another_gateway_is_served_whole_or_not_at_all() {
     assert_eq!((forward(&mut net), served(&net)), (0, before + 8));
 }
 
-/// A run for [`OWNER`] with one read, which lacks its last `cut` bytes.
+/// A request batch for [`OWNER`] with one read, which lacks its last `cut` bytes.
 fn forwarded_read(key: Key, tag: u8, cut: usize) -> Vec<u8> {
     let (id, mut frame) = (RequestId::of(0, tag, OWNER.1.into(), 0), Vec::new());
     let slot = Some(key.slot());
-    run::begin(&mut frame, id);
-    run::append(
+    request_batch::begin(&mut frame, id);
+    request_batch::append(
         &mut frame,
         id,
         0,
@@ -266,7 +266,7 @@ fn a_visit_counts_as_a_use_of_a_cached_key() {
 
 /// Regression: the answer to a wrong id made the count of mailed requests underflow.
 #[test]
-fn a_malformed_run_closes_its_link() {
+fn a_malformed_request_batch_closes_its_link() {
     for (tag, cut) in [(ids::TAG_MEMBER, 1), (ids::TAG_OPERATION, 0)] {
         let (mut net, [key, _]) = ring(Reads::Local);
         let frame = forwarded_read(key, tag, cut);
@@ -288,7 +288,7 @@ fn a_write_behind_visited_reads_is_not_overtaken() {
     net.hold(Hold::Mail(0));
     net.skip(Duration::from_millis(1));
     net.on(VISITOR, |core, now| {
-        // Requests with different times form different runs.
+        // Requests with different times form different request batches.
         core.handle_request(
             first,
             Request::get(other),

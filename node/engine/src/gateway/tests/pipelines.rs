@@ -1,6 +1,6 @@
-//! Tests of requests that travel in runs and batches.
+//! Tests of requests that travel in request batches, or in the older frames of `codec::batch`.
 
-use proto::codec::{self, batch, kind, run};
+use proto::codec::{self, batch, kind, request_batch};
 use proto::key::Key;
 use proto::message::{
     Action, Answer, Change, Condition, Edit, Expiry, FailureCode, Message, Request, RequestId, Role,
@@ -47,7 +47,7 @@ fn dependent_writes_travel_together_and_keep_their_order() {
 }
 
 #[test]
-fn a_run_that_finds_a_full_mailbox_is_refused_and_repeated() {
+fn a_request_batch_that_finds_a_full_mailbox_is_refused_and_repeated() {
     for nth_key in 0..4 {
         let (mut net, key) = ring(true, nth_key);
         net.are_mailboxes_full = true;
@@ -158,7 +158,7 @@ fn a_batch_with_another_message_or_too_many_requests_closes_the_link() {
 }
 
 #[test]
-fn an_invalid_run_closes_the_link_and_changes_nothing() {
+fn an_invalid_request_batch_closes_the_link_and_changes_nothing() {
     let (mut net, key) = ring(true, 0);
     let (put, other) = (Request::put(key, 0, &b"value"[..]), Key::from_name("other"));
     let (slot, name_of_key, long) = (
@@ -166,8 +166,8 @@ fn an_invalid_run_closes_the_link_and_changes_nothing() {
         Some(&b"name"[..]),
         vec![0; batch::BYTES_MAX],
     );
-    // Each run is cut short by so many bytes.
-    let runs = [
+    // Each request batch is cut short by so many bytes.
+    let request_batches = [
         (vec![Request { slot, ..put }], 0),
         (
             vec![Request {
@@ -180,11 +180,11 @@ fn an_invalid_run_closes_the_link_and_changes_nothing() {
         (vec![Request::get(key); batch::REQUESTS_MAX + 1], 0),
         (vec![put], 1),
     ];
-    for (closed, (requests, cut)) in (1..).zip(runs) {
+    for (closed, (requests, cut)) in (1..).zip(request_batches) {
         let mut frame = Vec::new();
-        run::begin(&mut frame, RequestId::default());
+        request_batch::begin(&mut frame, RequestId::default());
         for request in &requests {
-            run::append(&mut frame, RequestId::default(), 0, request);
+            request_batch::append(&mut frame, RequestId::default(), 0, request);
         }
         frame.truncate(frame.len() - cut);
         batch::close(&mut frame, 0);
@@ -194,9 +194,10 @@ fn an_invalid_run_closes_the_link_and_changes_nothing() {
 }
 
 #[test]
-fn a_run_that_has_waited_for_a_peer_of_an_earlier_release_is_sent_anew_as_a_batch() {
+fn a_request_batch_that_has_waited_for_a_peer_of_an_earlier_release_is_sent_anew_in_the_old_frame()
+{
     let (mut net, key) = ring(true, 0);
-    net.delays = Some(|_, kind| kind == kind::RUN);
+    net.delays = Some(|_, kind| kind == kind::REQUEST_BATCH);
     let tickets = net.begin_all(GATEWAY, &[append(key, b"a"), append(key, b"b")]);
     net.run(1);
     let mut frames = net.delayed_requests.pop().unwrap().frames;
@@ -205,7 +206,7 @@ fn a_run_that_has_waited_for_a_peer_of_an_earlier_release_is_sent_anew_as_a_batc
         core.handle_hello(&name(OWNER.0), features, true).unwrap();
         core.remove_given_up(&name(OWNER.0), &mut frames);
     });
-    assert!(codec::frames(&frames).all(|it| it.unwrap().header.kind != kind::RUN));
+    assert!(codec::frames(&frames).all(|it| it.unwrap().header.kind != kind::REQUEST_BATCH));
     net.run(50);
     for ticket in tickets {
         assert!(matches!(net.answer(ticket), Some(Answer::Changed(_))));

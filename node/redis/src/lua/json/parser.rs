@@ -4,11 +4,11 @@
 use super::VALUE_STEPS;
 use crate::call::{Done, Fault};
 use crate::lua::DEPTH_MAX;
-use crate::lua::run::Run;
+use crate::lua::execution::Execution;
 use crate::lua::stack::Stack;
 
 /// Pushes the value of a text.
-pub(super) fn parse(stack: &mut Stack<'_>, run: &mut Run<'_, '_>, text: &[u8]) -> Done {
+pub(super) fn parse(stack: &mut Stack<'_>, execution: &mut Execution<'_, '_>, text: &[u8]) -> Done {
     // For cjson, a zero byte ends the text.
     let rest = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let mut parser = Parser {
@@ -17,7 +17,7 @@ pub(super) fn parse(stack: &mut Stack<'_>, run: &mut Run<'_, '_>, text: &[u8]) -
         bytes: rest.len(),
         unescaped: Vec::new(),
     };
-    parser.value(run, 0)?;
+    parser.value(execution, 0)?;
     match parser.peek() {
         None => Ok(()),
         Some(_) => Err(parser.expected("the end")),
@@ -33,20 +33,20 @@ struct Parser<'a, 'v> {
 }
 
 impl Parser<'_, '_> {
-    fn value(&mut self, run: &mut Run<'_, '_>, depth: usize) -> Done {
-        self.stack.spend(run, VALUE_STEPS)?;
+    fn value(&mut self, execution: &mut Execution<'_, '_>, depth: usize) -> Done {
+        self.stack.spend(execution, VALUE_STEPS)?;
         match self.peek() {
             Some(b'[' | b'{') if depth == DEPTH_MAX => {
                 Err(self.expected(&format!("at most {DEPTH_MAX} levels")))
             }
-            Some(b'[') => self.table(run, b']', depth + 1),
-            Some(b'{') => self.table(run, b'}', depth + 1),
+            Some(b'[') => self.table(execution, b']', depth + 1),
+            Some(b'{') => self.table(execution, b'}', depth + 1),
             Some(b'"') => self.string(),
             _ => self.word(),
         }
     }
 
-    fn table(&mut self, run: &mut Run<'_, '_>, close: u8, depth: usize) -> Done {
+    fn table(&mut self, execution: &mut Execution<'_, '_>, close: u8, depth: usize) -> Done {
         self.rest.split_off_first();
         let (table, mut count) = (self.stack.push_table(0, 0), 0);
         while self.peek() != Some(close) {
@@ -57,10 +57,10 @@ impl Parser<'_, '_> {
             if close == b'}' {
                 self.string()?;
                 self.skip(b':', "colon")?;
-                self.value(run, depth)?;
+                self.value(execution, depth)?;
                 self.stack.set_field(table);
             } else {
-                self.value(run, depth)?;
+                self.value(execution, depth)?;
                 self.stack.set_item(table, count);
             }
         }

@@ -15,29 +15,29 @@ pub(super) struct KnownAnswers {
 
 /// The answers that follow one request in progress.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Run {
+pub(super) struct ReadyAnswers {
     count: usize,
     bytes: usize,
 }
 
 impl KnownAnswers {
-    /// Adds an answer to `run`, which is the last one. `encode` writes the answer.
-    pub(super) fn add(&mut self, run: &mut Run, encode: impl FnOnce(&mut Vec<u8>)) {
+    /// Adds an answer to `ready`, which is the last one. `encode` writes the answer.
+    pub(super) fn add(&mut self, ready: &mut ReadyAnswers, encode: impl FnOnce(&mut Vec<u8>)) {
         let before = self.bytes.len();
         encode(&mut self.bytes);
-        run.bytes += self.bytes.len() - before;
-        run.count += 1;
+        ready.bytes += self.bytes.len() - before;
+        ready.count += 1;
         self.count += 1;
     }
 
-    /// Removes `run`, which is the first one, and passes its bytes to `send`.
-    pub(super) fn release(&mut self, run: Run, send: impl FnOnce(&[u8])) {
-        if run.count == 0 {
+    /// Removes `ready`, which is the first one, and passes its bytes to `send`.
+    pub(super) fn release(&mut self, ready: ReadyAnswers, send: impl FnOnce(&[u8])) {
+        if ready.count == 0 {
             return;
         }
-        send(&self.bytes[self.start..][..run.bytes]);
-        self.start += run.bytes;
-        self.count -= run.count;
+        send(&self.bytes[self.start..][..ready.bytes]);
+        self.start += ready.bytes;
+        self.count -= ready.count;
         if self.count == 0 || self.start > OUTPUT_BYTES_KEPT.max(self.bytes.len() / 2) {
             self.bytes.drain(..mem::take(&mut self.start));
             let kept = OUTPUT_BYTES_KEPT.max(self.bytes.len() * 2);

@@ -1,14 +1,14 @@
-//! The requests of one turn for one core of an owner travel as a run, which has one buffer, one
+//! The requests of one turn for one core of an owner travel as a request batch, which has one buffer, one
 //! time and one deadline for all of them.
 //!
-//! A request that depends on no other one, and whose owner is known, is only a *member* of its run.
+//! A request that depends on no other one, and whose owner is known, is only a *member* of its request batch.
 //! It becomes an operation if anything else happens than a prompt answer: see [`super::pipeline`].
-//! The buffer of the run has its bytes for that.
+//! The buffer of the request batch has its bytes for that.
 
 use std::collections::VecDeque;
 use std::mem;
 
-use proto::codec::{self, DecodeError, batch, kind, run};
+use proto::codec::{self, DecodeError, batch, kind, request_batch};
 use proto::frame::Frame;
 use proto::message::{Request, RequestId};
 use proto::peer::NodeName;
@@ -24,9 +24,9 @@ use crate::outbox::Outbox;
 use crate::request::{Asker, StringReaders};
 
 #[derive(Default)]
-pub(crate) struct Runs {
+pub(crate) struct RequestBatches {
     /// In the order of their numbers and times. Those from `unsent` on have not left yet.
-    runs: VecDeque<Run>,
+    request_batches: VecDeque<RequestBatch>,
     first: u64,
     unsent: u64,
     /// A bit for the low part of the ordering key of each member. No two members have the same bit.
@@ -36,11 +36,11 @@ pub(crate) struct Runs {
     /// The room for the long answers to all requests in progress. `None` is no limit.
     pub(crate) room: Option<usize>,
     pub(crate) string_readers: StringReaders,
-    /// The buffers of runs that have ended.
+    /// The buffers of request batches that have ended.
     spare: Vec<(Vec<u8>, Vec<Option<Member>>)>,
 }
 
-pub(super) struct Run {
+pub(super) struct RequestBatch {
     /// The id of its first member.
     id: RequestId,
     pub(super) host: NodeName,
@@ -63,7 +63,7 @@ pub(super) struct Member {
 }
 
 impl Gateway {
-    /// Makes a new request a member of a run. Returns `None` if it needs an operation.
+    /// Makes a new request a member of a request batch. Returns `None` if it needs an operation.
     pub(super) fn add_member(
         &mut self,
         asker: &Asker,
@@ -80,41 +80,52 @@ impl Gateway {
             return None;
         }
         let place = self.slot_map.owner(slot, cx.router)?;
-        let number = self.run_for(place, slot, bytes, Some(cx))?;
-        let (runs, is_write) = (&mut self.runs, request.is_write());
-        let flags = if is_write { 0 } else { runs.flags_for(asker) };
-        runs.flip_bit(ordering_key);
-        let run = &mut runs.runs[(number - runs.first) as usize];
+        let number = self.batch_for(place, slot, bytes, Some(cx))?;
+        let (request_batches, is_write) = (&mut self.request_batches, request.is_write());
+        let flags = if is_write {
+            0
+        } else {
+            request_batches.flags_for(asker)
+        };
+        request_batches.flip_bit(ordering_key);
+        let request_batch =
+            &mut request_batches.request_batches[(number - request_batches.first) as usize];
         if let Some(id) = request.write_id() {
             let is_repeated = !self.sends_once && request.is_repeatable();
-            request.set_write_id(id.valid_until(run.limits_ms[usize::from(is_repeated)]));
+            request.set_write_id(id.valid_until(request_batch.limits_ms[usize::from(is_repeated)]));
         }
-        let (id, at) = (run.id_of(run.requests.len()), run.frame.len());
-        run::append(&mut run.frame, id, flags, request);
-        run.requests.push(Some(Member {
+        let (id, at) = (
+            request_batch.id_of(request_batch.requests.len()),
+            request_batch.frame.len(),
+        );
+        request_batch::append(&mut request_batch.frame, id, flags, request);
+        request_batch.requests.push(Some(Member {
             asker: *asker,
             ordering_key,
             is_write,
             at: at as u32,
         }));
-        run.members += 1;
-        runs.members += 1;
-        runs.held_bytes += run.frame.len() - at;
+        request_batch.members += 1;
+        request_batches.members += 1;
+        request_batches.held_bytes += request_batch.frame.len() - at;
         Some(())
     }
 
-    /// Puts the present attempt of an operation into a run that has room.
-    pub(super) fn join_run(&mut self, index: u16, number: u64, flags: u16) {
+    /// Puts the present attempt of an operation into a request batch that has room.
+    pub(super) fn join_batch(&mut self, index: u16, number: u64, flags: u16) {
         let id = self.operations.id_of(index, TAG_BATCHED);
-        let (it, runs) = (self.operations.at(index), &mut self.runs);
-        let ((ordering_key, request), flags) =
-            (it.in_sequence(), flags | runs.flags_for(&it.terms.asker));
-        let run = &mut runs.runs[(number - runs.first) as usize];
-        let before = run.frame.len();
-        run::append(&mut run.frame, id, flags, &request.borrowed());
-        run.requests.push(None);
-        runs.held_bytes += run.frame.len() - before;
-        self.order.note_run(ordering_key, index, number as u32);
+        let (it, request_batches) = (self.operations.at(index), &mut self.request_batches);
+        let ((ordering_key, request), flags) = (
+            it.in_sequence(),
+            flags | request_batches.flags_for(&it.terms.asker),
+        );
+        let request_batch =
+            &mut request_batches.request_batches[(number - request_batches.first) as usize];
+        let before = request_batch.frame.len();
+        request_batch::append(&mut request_batch.frame, id, flags, &request.borrowed());
+        request_batch.requests.push(None);
+        request_batches.held_bytes += request_batch.frame.len() - before;
+        self.order.note_batch(ordering_key, index, number as u32);
     }
 
     /// Handles a batch of an owner's answers. A member that has succeeded ends without an operation.
@@ -128,14 +139,14 @@ impl Gateway {
         for frame in batch::frames(body) {
             let Frame { header, body, .. } = frame?;
             if let Ok(answer) = &mut codec::decode_success(&self.params, header.kind, body)
-                && let Some((run, member)) = self.runs.member(header.request)
-                && run.host == *from
+                && let Some((request_batch, member)) = self.request_batches.member(header.request)
+                && request_batch.host == *from
             {
-                let latency = cx.now.mono.saturating_sub(run.since.mono);
+                let latency = cx.now.mono.saturating_sub(request_batch.since.mono);
                 self.counters.count_latency(member.is_write, latency);
                 add_route(answer, FIRST_ROUTE);
                 cx.outbox.answer(member.asker, answer);
-                self.runs.remove(header.request);
+                self.request_batches.remove(header.request);
             } else {
                 let message = codec::decode(&self.params, header.kind, body)?;
                 self.handle_answer(header.request, from, message, cx);
@@ -144,10 +155,10 @@ impl Gateway {
         Ok(())
     }
 
-    /// The number of the run that a request of so many `bytes` may join, on its way to the host at `place`.
-    /// Without the context `opens_in`, no new run begins.
+    /// The number of the request batch that a request of so many `bytes` may join, on its way to the host at `place`.
+    /// Without the context `opens_in`, no new request batch begins.
     #[inline(always)]
-    pub(super) fn run_for(
+    pub(super) fn batch_for(
         &mut self,
         place: usize,
         slot: Slot,
@@ -161,20 +172,26 @@ impl Gateway {
         {
             return None;
         }
-        let (last, runs) = (&self.slot_map.hosts[place].runs, &self.runs);
+        let (last, request_batches) = (
+            &self.slot_map.hosts[place].request_batches,
+            &self.request_batches,
+        );
         let core = slot.core(last.len() as u8);
         match last[usize::from(core)] {
-            Some(number) if number >= runs.unsent && !runs.get(number as u32)?.is_full() => {
+            Some(number)
+                if number >= request_batches.unsent
+                    && !request_batches.get(number as u32)?.is_full() =>
+            {
                 Some(number)
             }
-            _ => self.open_run(place, core, opens_in?),
+            _ => self.open_batch(place, core, opens_in?),
         }
     }
 
     #[inline(never)]
-    fn open_run(&mut self, place: usize, core: u8, cx: &Context<'_>) -> Option<u64> {
+    fn open_batch(&mut self, place: usize, core: u8, cx: &Context<'_>) -> Option<u64> {
         let (relay_delay, now) = (self.relay_delay(), cx.now);
-        let (host, runs) = (&mut self.slot_map.hosts[place], &mut self.runs);
+        let (host, request_batches) = (&mut self.slot_map.hosts[place], &mut self.request_batches);
         if self.avoided.contains(&host.name) || cx.owner.on_probation.contains(&host.name) {
             return None;
         }
@@ -183,13 +200,13 @@ impl Gateway {
         let ahead_ms = self.clocks.ahead_ms(&host.name, now);
         let prompt = READ_TIMEOUT_MIN.min(relay_delay);
         self.sweep.expect(now.mono + prompt);
-        let number = runs.first + runs.runs.len() as u64;
-        let (mut frame, requests) = runs.spare.pop().unwrap_or_default();
+        let number = request_batches.first + request_batches.request_batches.len() as u64;
+        let (mut frame, requests) = request_batches.spare.pop().unwrap_or_default();
         let id = RequestId::of(self.core, TAG_MEMBER, core.into(), 0);
-        run::begin(&mut frame, id);
-        runs.held_bytes += frame.len();
-        runs.filter.resize(FILTER_WORDS, 0);
-        runs.runs.push_back(Run {
+        request_batch::begin(&mut frame, id);
+        request_batches.held_bytes += frame.len();
+        request_batches.filter.resize(FILTER_WORDS, 0);
+        request_batches.request_batches.push_back(RequestBatch {
             id: RequestId::of(self.core, TAG_MEMBER | DIRECT, 0, number as u32),
             host: host.name.clone(),
             since: now,
@@ -198,44 +215,53 @@ impl Gateway {
             requests,
             members: 0,
         });
-        Some(*host.runs[usize::from(core)].insert(number))
+        Some(*host.request_batches[usize::from(core)].insert(number))
     }
 
-    /// No further request joins the present runs for a host.
-    pub(super) fn close_runs(&mut self, host: &NodeName) {
+    /// No further request joins the present request batches for a host.
+    pub(super) fn close_batches(&mut self, host: &NodeName) {
         if let Some(place) = self.slot_map.place(host) {
-            self.slot_map.hosts[place].runs.fill(None);
+            self.slot_map.hosts[place].request_batches.fill(None);
         }
     }
 
-    /// Sends the runs that have not left. A host of an earlier release gets them as batches.
-    pub(super) fn send_runs(&mut self, outbox: &mut Outbox) {
-        let (requests, runs) = (self.len(), &mut self.runs);
-        while let Some(run) = runs.runs.get_mut((runs.unsent - runs.first) as usize) {
-            let own = run.requests.len();
-            batch::close(&mut run.frame, 0);
-            if let Some(room) = runs.room {
-                batch::set_room(&mut run.frame, room / requests.max(own).max(1) * own);
+    /// Sends the request batches that have not left. A host of an earlier release gets them in
+    /// the older frame of `codec::batch`.
+    pub(super) fn send_batches(&mut self, outbox: &mut Outbox) {
+        let (requests, request_batches) = (self.len(), &mut self.request_batches);
+        while let Some(request_batch) = request_batches
+            .request_batches
+            .get_mut((request_batches.unsent - request_batches.first) as usize)
+        {
+            let own = request_batch.requests.len();
+            batch::close(&mut request_batch.frame, 0);
+            if let Some(room) = request_batches.room {
+                batch::set_room(
+                    &mut request_batch.frame,
+                    room / requests.max(own).max(1) * own,
+                );
             }
             // A host that is down by now has lost its requests already.
-            if let Some(kind) = self.slot_map.kind(&run.host) {
-                let out = outbox.frames_to(&run.host);
+            if let Some(kind) = self.slot_map.kind(&request_batch.host) {
+                let out = outbox.frames_to(&request_batch.host);
                 match kind {
-                    kind::BATCH => run::append_as_batch(out, &run.frame, ids::released),
-                    _ => out.extend_from_slice(&run.frame),
+                    kind::BATCH => {
+                        request_batch::append_as_batch(out, &request_batch.frame, ids::released)
+                    }
+                    _ => out.extend_from_slice(&request_batch.frame),
                 }
             }
-            runs.unsent += 1;
-            if run.members == 0 {
-                runs.free((runs.unsent - 1 - runs.first) as usize);
+            request_batches.unsent += 1;
+            if request_batch.members == 0 {
+                request_batches.free((request_batches.unsent - 1 - request_batches.first) as usize);
             }
         }
     }
 }
 
-impl Runs {
+impl RequestBatches {
     pub(super) fn has_unsent(&self) -> bool {
-        self.unsent != self.first + self.runs.len() as u64
+        self.unsent != self.first + self.request_batches.len() as u64
     }
 
     /// Whether a sequence may have a member.
@@ -249,56 +275,68 @@ impl Runs {
         let is_it = |it: &Option<Member>| {
             it.is_some_and(|it| filter_bit(it.ordering_key) == filter_bit(ordering_key))
         };
-        let mut runs = self
+        let mut request_batches = self
             .may_have(ordering_key)
-            .then(|| self.runs.iter().rev())?;
-        runs.find_map(|run| Some(run.id_of(run.requests.iter().rposition(is_it)?)))
+            .then(|| self.request_batches.iter().rev())?;
+        request_batches.find_map(|request_batch| {
+            Some(request_batch.id_of(request_batch.requests.iter().rposition(is_it)?))
+        })
     }
 
-    /// The runs that have members, the oldest first.
-    pub(super) fn awaited(&self) -> impl Iterator<Item = &Run> {
-        self.runs.iter().filter(|it| it.members > 0)
+    /// The request batches that have members, the oldest first.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = &RequestBatch> {
+        self.request_batches.iter().filter(|it| it.members > 0)
     }
 
     /// The member with this id, unless it has ended or is an operation by now.
     #[inline]
-    pub(super) fn member(&self, id: RequestId) -> Option<(&Run, &Member)> {
-        let run = self.get(id.sequence())?;
-        let member = run.requests.get(usize::from(id.instance()))?.as_ref()?;
-        (id.tag() & !DIRECT == TAG_MEMBER).then_some((run, member))
+    pub(super) fn member(&self, id: RequestId) -> Option<(&RequestBatch, &Member)> {
+        let request_batch = self.get(id.sequence())?;
+        let member = request_batch
+            .requests
+            .get(usize::from(id.instance()))?
+            .as_ref()?;
+        (id.tag() & !DIRECT == TAG_MEMBER).then_some((request_batch, member))
     }
 
     #[inline(always)]
     pub(super) fn remove(&mut self, id: RequestId) {
         let index = id.sequence().wrapping_sub(self.first as u32) as usize;
-        let run = &mut self.runs[index];
-        let member = run.requests[usize::from(id.instance())].take();
-        run.members -= 1;
+        let request_batch = &mut self.request_batches[index];
+        let member = request_batch.requests[usize::from(id.instance())].take();
+        request_batch.members -= 1;
         self.members -= 1;
-        if run.members == 0 && (index as u64) < self.unsent - self.first {
+        if request_batch.members == 0 && (index as u64) < self.unsent - self.first {
             self.free(index);
         }
         self.flip_bit(member.expect("the member was found").ordering_key);
     }
 
-    /// The run whose number has these lowest bits.
-    pub(super) fn get(&self, number: u32) -> Option<&Run> {
-        self.runs
+    /// The request batch whose number has these lowest bits.
+    pub(super) fn get(&self, number: u32) -> Option<&RequestBatch> {
+        self.request_batches
             .get(number.wrapping_sub(self.first as u32) as usize)
     }
 
-    /// Frees the buffers of a run that has ended. Its entry stays as long as an earlier run does.
+    /// Frees the buffers of a request batch that has ended. Its entry stays as long as an earlier one does.
     fn free(&mut self, index: usize) {
-        let run = &mut self.runs[index];
-        let (mut frame, mut requests) = (mem::take(&mut run.frame), mem::take(&mut run.requests));
+        let request_batch = &mut self.request_batches[index];
+        let (mut frame, mut requests) = (
+            mem::take(&mut request_batch.frame),
+            mem::take(&mut request_batch.requests),
+        );
         self.held_bytes -= frame.len();
         if self.spare.len() < SPARE_MAX && frame.capacity() <= SPARE_BYTES_MAX {
             frame.clear();
             requests.clear();
             self.spare.push((frame, requests));
         }
-        while self.runs.front().is_some_and(|it| it.frame.is_empty()) {
-            self.runs.pop_front();
+        while self
+            .request_batches
+            .front()
+            .is_some_and(|it| it.frame.is_empty())
+        {
+            self.request_batches.pop_front();
             self.first += 1;
         }
     }
@@ -313,7 +351,7 @@ impl Runs {
     }
 }
 
-impl Run {
+impl RequestBatch {
     /// The ids of its requests, of which only those of members are in use.
     pub(super) fn ids(&self) -> impl Iterator<Item = RequestId> {
         (0..self.requests.len()).map(|index| self.id_of(index))
@@ -321,7 +359,7 @@ impl Run {
 
     /// The request of a member, as it was sent.
     pub(super) fn request_of(&self, member: &Member) -> Request<&[u8]> {
-        let entry = run::entries(&self.frame[member.at as usize..]).next();
+        let entry = request_batch::entries(&self.frame[member.at as usize..]).next();
         let request = entry.and_then(|it| it.request());
         request.expect("this core has encoded it")
     }
@@ -346,6 +384,6 @@ const fn filter_bit(ordering_key: OrderingKey) -> (usize, u64) {
 /// `requests_max`. The filter still fits into the fastest cache.
 const FILTER_WORDS: usize = 1024;
 
-/// The most buffers that are kept for later runs, and the largest of them.
+/// The most buffers that are kept for later request batches, and the largest of them.
 const SPARE_MAX: usize = 32;
 const SPARE_BYTES_MAX: usize = 32 * 1024;

@@ -8,7 +8,7 @@ use crate::call::{Done, Mode, READ_ONLY};
 use crate::view::View;
 use crate::{bulks, call, channels, reply};
 
-pub(super) struct Run<'r, 's> {
+pub(super) struct Execution<'r, 's> {
     pub(super) view: &'r mut View<'s>,
     pub(super) mode: Mode,
     /// The reply to the last command, and in the end that of the script.
@@ -20,7 +20,7 @@ pub(super) struct Run<'r, 's> {
     seed: u64,
 }
 
-impl<'r, 's> Run<'r, 's> {
+impl<'r, 's> Execution<'r, 's> {
     pub(super) const fn new(
         view: &'r mut View<'s>,
         mode: Mode,

@@ -1,5 +1,5 @@
-//! A *run* is a row of requests for one core, which share their sender and their time. It has the same
-//! bytes between the cores of a node as in a frame of the kind [`kind::RUN`]. Such a frame has the
+//! A *request batch* is a row of requests for one core, which share their sender and their time. It has the same
+//! bytes between the cores of a node as in a frame of the kind [`kind::REQUEST_BATCH`]. Such a frame has the
 //! header, the limits and the answers of a [`batch`].
 //!
 //! ```text
@@ -28,8 +28,8 @@ use crate::peer::RingParams;
 use crate::slot::Slot;
 use crate::version::{Version, WriteId};
 
-/// The bit of `Hello::features` of a node that takes runs.
-pub const FEATURE_RUNS: u64 = 1 << 27;
+/// The bit of `Hello::features` of a node that takes request batches.
+pub const FEATURE_REQUEST_BATCHES: u64 = 1 << 27;
 
 /// The length of the shortest entry.
 pub const HEAD_BYTES: usize = 16 + KEY_BYTES;
@@ -37,7 +37,7 @@ pub const HEAD_BYTES: usize = 16 + KEY_BYTES;
 const WRITE_BYTES: usize = 16;
 const CHANGE_BYTES: usize = WRITE_BYTES + 28;
 
-/// A request in a run, which is read in place.
+/// A request in a request batch, which is read in place.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
     pub id: RequestId,
@@ -102,16 +102,16 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// The entries of a run, up to the first one that is cut off.
+/// The entries of a request batch, up to the first one that is cut off.
 pub fn entries(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
     std::iter::from_fn(move || Entry::take(&mut bytes))
 }
 
-/// The ids of the requests in the body of a run or a batch.
+/// The ids of the requests in the body of a request batch or of an older [`batch`].
 #[must_use]
 pub fn ids(kind: u8, body: &[u8]) -> Vec<RequestId> {
     match kind {
-        kind::RUN => entries(body).map(|it| it.id).collect(),
+        kind::REQUEST_BATCH => entries(body).map(|it| it.id).collect(),
         _ => Vec::from_iter(batch::frames(body).flatten().map(|it| it.header.request)),
     }
 }
@@ -124,9 +124,9 @@ pub fn is_consistent(request: &Request<&[u8]>) -> bool {
     request.slot == Some(request.key.slot()) && request.name.is_none_or(is_name)
 }
 
-/// Appends the header of a run, which [`batch::close`] completes.
+/// Appends the header of a request batch, which [`batch::close`] completes.
 pub fn begin(out: &mut Vec<u8>, id: RequestId) {
-    begin_frame(out, kind::RUN, 0, id);
+    begin_frame(out, kind::REQUEST_BATCH, 0, id);
 }
 
 /// Appends an entry.
@@ -169,7 +169,7 @@ pub fn append(out: &mut Vec<u8>, id: RequestId, flags: u16, request: &Request<&[
     out.extend_from_slice(value);
 }
 
-/// The run with the requests in the body of a batch.
+/// The request batch with the requests in the body of an older [`batch`].
 pub fn from_batch(params: &RingParams, body: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let mut run = Vec::with_capacity(body.len());
     for frame in batch::frames(body) {
@@ -182,7 +182,7 @@ pub fn from_batch(params: &RingParams, body: &[u8]) -> Result<Vec<u8>, DecodeErr
     Ok(run)
 }
 
-/// Appends a whole frame of a run as a batch, with other ids.
+/// Appends a whole frame of a request batch as an older [`batch`], with other ids.
 pub fn append_as_batch(out: &mut Vec<u8>, frame: &[u8], id: impl Fn(RequestId) -> RequestId) {
     let Ok(Some(Frame { header, body, .. })) = Frame::split(frame) else {
         unreachable!("the caller has encoded a run");
@@ -195,10 +195,10 @@ pub fn append_as_batch(out: &mut Vec<u8>, frame: &[u8], id: impl Fn(RequestId) -
     batch::close(out, start);
 }
 
-/// The error for a run with this body.
+/// The error for a request batch with this body.
 #[must_use]
 pub const fn malformed(body: &[u8]) -> DecodeError {
-    DecodeError::malformed(kind::RUN, body)
+    DecodeError::malformed(kind::REQUEST_BATCH, body)
 }
 
 fn append_change(out: &mut Vec<u8>, it: &Change<&[u8]>) {
