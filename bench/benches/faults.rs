@@ -121,7 +121,7 @@ fn silent_disk(driver: &str) -> Option<Duration> {
 fn hanging_disk(setting: &str) -> Option<Duration> {
     let ring = DiskRing::plan(RingBuilder::new(3).set(&[setting]).alone())?.start();
     let outages = ring.disks.iter().map(|disk| {
-        ring.hosts.wait_level();
+        ring.hosts.wait_in_sync();
         let mut frozen = None;
         let trouble = ring.count_during(|| {
             deadline::pass(millis(500));

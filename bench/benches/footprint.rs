@@ -97,7 +97,7 @@ fn filled(
         .plan();
     set_shards(&mut hosts, shards);
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let (mut client, value) = (
         Client::at(hosts.endpoint(0), secs(60)),
         "x".repeat(value_bytes),
@@ -129,7 +129,7 @@ fn peak_after(hosts: &mut Hosts, change: impl FnOnce(&mut Hosts)) -> u64 {
     hosts.kill([0]);
     change(hosts);
     hosts.start([0]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     peak_mib(hosts)
 }
 

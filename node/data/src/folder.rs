@@ -12,7 +12,7 @@ use files::disk::{inherit_owner, make_folder, make_shard_folder, private_file};
 use files::exit::Exit;
 use files::killed;
 use proto::chord::Seconding;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use thiserror::Error;
 
 use super::keys::{self, KeyError, Keys};
@@ -31,9 +31,9 @@ pub struct DataFolder {
     manifest: Manifest,
     /// The levels that the folder had when it was opened.
     #[doc(hidden)]
-    pub rank_level: Level,
+    pub rank_level: FormatLevel,
     #[doc(hidden)]
-    pub delta_level: Level,
+    pub delta_level: FormatLevel,
     #[doc(hidden)]
     pub seconding: Seconding,
     is_new: bool,
@@ -324,10 +324,10 @@ fn check_against_log(path: &Path, manifest: &Manifest) -> Result<bool, DataFolde
 }
 
 fn check_level(manifest: &Manifest, config: &Config) -> Result<(), DataFolderError> {
-    if config.minority == Minority::Refuse && manifest.level == Level::Compatible {
+    if config.minority == Minority::Refuse && manifest.level == FormatLevel::Compatible {
         return Err(DataFolderError::NotUpgraded);
     }
-    if config.work().is_some() && manifest.level == Level::Compatible {
+    if config.work().is_some() && manifest.level == FormatLevel::Compatible {
         return Err(DataFolderError::OpenBeforeUpgrade);
     }
     Ok(())

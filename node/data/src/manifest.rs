@@ -16,7 +16,7 @@ use std::sync::Mutex;
 use files::config::Config;
 use files::disk::{private_file, sync_folder};
 use proto::chord::Seconding;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::peer::{NodeName, Peer, RingParams};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -36,8 +36,8 @@ pub struct Manifest {
     pub generation: u64,
     /// The level of the ring. Versions without format 3 neither write nor read it.
     #[serde(with = "LevelName", default = "compatible")]
-    pub level: Level,
-    /// Whether the node has stored [`Level::Founding`], whichever level it has now.
+    pub level: FormatLevel,
+    /// Whether the node has stored [`FormatLevel::Founding`], whichever level it has now.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub founder: bool,
     /// The places on the ring with which the folder was created. Without it, there is one.
@@ -73,7 +73,7 @@ pub struct LaterFields {
 
 impl LaterFields {
     #[doc(hidden)]
-    pub fn new(rank_level: Option<Level>, delta_level: Option<Level>) -> Self {
+    pub fn new(rank_level: Option<FormatLevel>, delta_level: Option<FormatLevel>) -> Self {
         Self {
             rank_level: rank_level.map(NamedLevel),
             delta_level: delta_level.map(NamedLevel),
@@ -106,10 +106,10 @@ fn is_needless(seconding: &Seconding) -> bool {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct NamedLevel(#[serde(with = "LevelName")] Level);
+struct NamedLevel(#[serde(with = "LevelName")] FormatLevel);
 
 #[derive(Serialize, Deserialize)]
-#[serde(remote = "Level", rename_all = "lowercase")]
+#[serde(remote = "FormatLevel", rename_all = "lowercase")]
 enum LevelName {
     Joining,
     Founding,
@@ -118,8 +118,8 @@ enum LevelName {
     Upgraded,
 }
 
-const fn compatible() -> Level {
-    Level::Compatible
+const fn compatible() -> FormatLevel {
+    FormatLevel::Compatible
 }
 
 /// Why a manifest cannot be read or written.
@@ -167,7 +167,7 @@ impl Manifest {
             ring: ring.into(),
             shards,
             generation: 0,
-            level: Level::Joining,
+            level: FormatLevel::Joining,
             founder: false,
             virtual_nodes: None,
             key_check: None,
@@ -218,22 +218,22 @@ impl Manifest {
     }
 
     /// The rank level of the folder `dir`, which has this manifest.
-    pub fn rank_level(&self, dir: &Path) -> Result<Level, ManifestError> {
+    pub fn rank_level(&self, dir: &Path) -> Result<FormatLevel, ManifestError> {
         Ok(self.later_level(stored_later(dir)?.rank_level, FORMAT_RANKED))
     }
 
     /// The delta level of the folder `dir`, which has this manifest.
-    pub fn delta_level(&self, dir: &Path) -> Result<Level, ManifestError> {
+    pub fn delta_level(&self, dir: &Path) -> Result<FormatLevel, ManifestError> {
         Ok(self.later_level(stored_later(dir)?.delta_level, FORMAT_DELTAS))
     }
 
-    fn later_level(&self, stored: Option<NamedLevel>, format: u32) -> Level {
+    fn later_level(&self, stored: Option<NamedLevel>, format: u32) -> FormatLevel {
         match (stored, self.level) {
             (Some(NamedLevel(level)), _) => level,
-            (None, Level::Joining) => Level::Joining,
-            _ if self.format == format => Level::New,
+            (None, FormatLevel::Joining) => FormatLevel::Joining,
+            _ if self.format == format => FormatLevel::New,
             // The node was in a ring without this format.
-            _ => Level::Compatible,
+            _ => FormatLevel::Compatible,
         }
     }
 
@@ -256,7 +256,7 @@ impl Manifest {
     /// Whether the node has founded its ring.
     #[must_use]
     pub fn is_founder(&self) -> bool {
-        self.founder || self.level == Level::Founding
+        self.founder || self.level == FormatLevel::Founding
     }
 
     /// The number of virtual nodes of a node with this folder.
@@ -313,12 +313,16 @@ pub(super) fn seconding(dir: &Path) -> Result<Seconding, ManifestError> {
 /// Stores the levels of the ring in the folder `dir`, unless it has higher ones. A founding is noted
 /// even then, because another core may have stored the next level first.
 #[doc(hidden)]
-pub fn raise_levels(dir: &Path, level: Level, later: LaterFields) -> Result<(), ManifestError> {
+pub fn raise_levels(
+    dir: &Path,
+    level: FormatLevel,
+    later: LaterFields,
+) -> Result<(), ManifestError> {
     // Every core calls this, and may go on only when the file is durable.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock();
     let mut manifest = Manifest::read(dir)?.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-    let founder = manifest.is_founder() || level == Level::Founding;
+    let founder = manifest.is_founder() || level == FormatLevel::Founding;
     let stored = stored_later(dir)?;
     let later = LaterFields {
         rank_level: stored.rank_level.max(later.rank_level),
@@ -456,7 +460,7 @@ mod tests {
 
     #[test]
     fn a_founding_is_remembered_in_any_order() {
-        use Level::{Founding, Joining, New};
+        use FormatLevel::{Founding, Joining, New};
         for (levels, is_founder) in [
             ([Founding, New], true),
             ([New, Founding], true),
@@ -474,7 +478,7 @@ mod tests {
 
     #[test]
     fn the_rank_level_decides_on_format_4_and_outlasts_other_changes() {
-        use Level::{Compatible, Joining, New, Upgraded};
+        use FormatLevel::{Compatible, Joining, New, Upgraded};
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         let stored = || {

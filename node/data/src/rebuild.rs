@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use files::config::{Config, Minority};
 use files::exit::Exit;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::peer::Peer;
 use proto::slot::{SLOTS, Slot};
 use storage::wal::cipher::MasterKey;
@@ -134,7 +134,7 @@ pub fn rebuild(
     let key = choose_key(&sample, keys)?;
     let survey = Survey::of(&generation, sample.header.node, key, watch)?;
     let (format, level) = if sample.is_format_1 {
-        (1, Level::Compatible)
+        (1, FormatLevel::Compatible)
     } else {
         check_shards(dir, &generation, &survey)?;
         choose_format(&survey, config, choices)?
@@ -142,7 +142,7 @@ pub fn rebuild(
     let known = choices
         .virtual_nodes
         .or_else(|| virtual_nodes(&survey, config));
-    let usual = NonZeroU16::new(config.virtual_nodes).filter(|_| level != Level::Compatible);
+    let usual = NonZeroU16::new(config.virtual_nodes).filter(|_| level != FormatLevel::Compatible);
     let mut rebuilt = Rebuilt {
         manifest: Manifest {
             format: if survey.has_format_5 {
@@ -154,7 +154,7 @@ pub fn rebuild(
             },
             level,
             generation: generation.number(),
-            founder: level == Level::Founding,
+            founder: level == FormatLevel::Founding,
             virtual_nodes: known.or(usual),
             key_check: keys::check(key),
             ..blank
@@ -171,14 +171,14 @@ pub fn rebuild(
         rebuilt.kept = keep_aside(dir, &others)?;
         // A log without ranks may belong to either kind of ring, so the node has to ask its peers.
         let rank_level = if survey.has_ranks {
-            Some(Level::New)
+            Some(FormatLevel::New)
         } else {
-            config.allows_ranks().then_some(Level::Joining)
+            config.allows_ranks().then_some(FormatLevel::Joining)
         };
         let delta_level = match level {
-            _ if survey.has_format_5 => level.min(Level::New),
-            Level::Founding => Level::Founding,
-            _ => Level::Joining,
+            _ if survey.has_format_5 => level.min(FormatLevel::New),
+            FormatLevel::Founding => FormatLevel::Founding,
+            _ => FormatLevel::Joining,
         };
         rebuilt.manifest.write_with(
             dir,
@@ -252,27 +252,27 @@ fn choose_format(
     survey: &Survey,
     config: &Config,
     choices: Choices,
-) -> Result<(u32, Level), RebuildError> {
+) -> Result<(u32, FormatLevel), RebuildError> {
     let is_shared = survey.has_peers || !survey.claims.is_empty();
     let needs_3 =
         survey.has_format_3 || config.minority == Minority::Refuse || config.work().is_some();
     let third = (
         FORMAT_UPGRADED,
         if is_shared {
-            Level::New
+            FormatLevel::New
         } else {
-            Level::Founding
+            FormatLevel::Founding
         },
     );
     match choices.format {
-        Some(FORMAT) if !survey.has_format_3 => Ok((FORMAT, Level::Compatible)),
-        Some(FORMAT) if choices.is_forced => Ok((FORMAT_UPGRADED, Level::Compatible)),
+        Some(FORMAT) if !survey.has_format_3 => Ok((FORMAT, FormatLevel::Compatible)),
+        Some(FORMAT) if choices.is_forced => Ok((FORMAT_UPGRADED, FormatLevel::Compatible)),
         Some(FORMAT) => Err(RebuildError::LowerFormat),
         // A node without records may never have been in a ring, and must not count as a founder.
-        _ if survey.shards.is_empty() && !survey.has_format_3 => Ok((FORMAT, Level::Joining)),
+        _ if survey.shards.is_empty() && !survey.has_format_3 => Ok((FORMAT, FormatLevel::Joining)),
         Some(_) => Ok(third),
         None if needs_3 => Ok(third),
-        None if is_shared => Ok((FORMAT, Level::Compatible)),
+        None if is_shared => Ok((FORMAT, FormatLevel::Compatible)),
         None => Err(RebuildError::UnknownFormat),
     }
 }

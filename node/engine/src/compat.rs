@@ -1,11 +1,16 @@
 //! The paths that earlier releases offered for items that now live elsewhere. Only other
 //! modules of this name import it.
 
+/// The format levels of a node and its peers.
+pub mod levels {
+    pub use crate::cluster::format_levels::{FormatLevels as Levels, Obstacle, TooOld};
+}
+
 pub mod mail;
 pub mod output;
 mod owner;
 
-pub use crate::cluster::{clock, levels, peers, roster};
+pub use crate::cluster::{clock, peers, roster};
 pub use redis_commands::glob;
 pub use storage::{rewind, shard, store, wal};
 

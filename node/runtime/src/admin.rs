@@ -33,11 +33,11 @@ mod doubt;
 mod flush;
 mod forget;
 mod found;
+mod in_sync;
 mod info;
 mod keys;
 pub(crate) mod kv;
 mod leave;
-mod level;
 mod metered;
 mod metrics;
 pub(crate) mod own_hosts;
@@ -165,10 +165,19 @@ async fn livez() -> &'static str {
 #[derive(Deserialize)]
 struct ReadyQuery {
     verbose: Option<String>,
+    #[serde(rename = "in-sync")]
+    in_sync: Option<String>,
+    /// The older name of `in-sync`.
     level: Option<String>,
     serving: Option<String>,
     #[serde(rename = "to-stop")]
     to_stop: Option<String>,
+}
+
+impl ReadyQuery {
+    fn wants_in_sync(&self) -> bool {
+        is_on(self.in_sync.as_deref()) || is_on(self.level.as_deref())
+    }
 }
 
 async fn readyz(
@@ -206,12 +215,12 @@ async fn check_ready(node: Arc<Node>, query: ReadyQuery) -> Result<Response, Ref
         // A script that has waited for this answer must not find the node still aside.
         serving::is_aside(&node).await;
     }
-    if is_on(query.level.as_deref()) {
-        checks.extend(readiness::level(reports.as_deref().unwrap_or_default()));
+    if query.wants_in_sync() {
+        checks.extend(readiness::in_sync(reports.as_deref().unwrap_or_default()));
         // In an open ring, any stranger could keep this check from passing.
         if readiness::is_ready(&checks) && node.current().config.work().is_none() {
             let may_have_gaps = reports.iter().flatten().any(|core| core.format == 2);
-            checks.push(level::check(&node, may_have_gaps).await);
+            checks.push(in_sync::check(&node, may_have_gaps).await);
         }
     }
     let is_ready = readiness::is_ready(&checks);
@@ -226,7 +235,7 @@ async fn check_ready(node: Arc<Node>, query: ReadyQuery) -> Result<Response, Ref
             text.push_str(&format!("[{}] {what}\n", if is_ok { '+' } else { '-' }));
         }
     }
-    if query.verbose.is_some() || is_on(query.level.as_deref()) {
+    if query.verbose.is_some() || query.wants_in_sync() {
         for (host, why) in reports.iter().flatten().flat_map(|it| &it.hosts_down) {
             text.push_str(&format!("[!] {host} is down: {why}\n"));
         }

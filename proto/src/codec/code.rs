@@ -5,7 +5,7 @@
 
 use crate::message::group::{CopyState, Progress};
 use crate::message::health::ClockState;
-use crate::message::level::Level;
+use crate::message::level::FormatLevel;
 use crate::message::{Condition, Edit, FailureCode, LookupFailure, LookupMode, Returned, Role};
 
 /// An enum whose variants have no fields, with one byte for each variant.
@@ -41,7 +41,7 @@ macro_rules! codes {
 
 codes!(Role, "role", { Node = 1, Client = 2 });
 
-codes!(Level, "level", { Joining = 1, Founding = 2, New = 3, Compatible = 4, Upgraded = 5 });
+codes!(FormatLevel, "level", { Joining = 1, Founding = 2, New = 3, Compatible = 4, Upgraded = 5 });
 
 codes!(LookupFailure, "reason of a failed lookup", {
     HopLimit = 1,

@@ -4,13 +4,13 @@ use std::iter;
 
 use super::{AppendFrame, Appended, encode_level, kind};
 use crate::message::RequestId;
-use crate::message::level::Level;
+use crate::message::level::FormatLevel;
 use crate::message::stream::{Append, Streamed};
 use crate::rank::Rank;
 
 /// The whole frame that tells a rank level.
 #[must_use]
-pub fn encode_rank_level(request: RequestId, level: Level) -> Vec<u8> {
+pub fn encode_rank_level(request: RequestId, level: FormatLevel) -> Vec<u8> {
     encode_level(kind::RANK_LEVEL, request, level)
 }
 

@@ -34,7 +34,10 @@ pub const FEATURE_CONFIRMED_READS: u64 = 1 << 21;
 /// The bit of a node that knows format 5, and of a client that takes values above 1 MiB.
 pub const FEATURE_FORMAT_5: u64 = 1 << 22;
 
-/// The level of its ring, as a node knows it. It only ever rises.
+#[doc(hidden)]
+pub use self::Level as FormatLevel;
+
+/// The format level of its ring, as a node knows it. It only ever rises.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Level {
     /// The node is new, and has not met a ring yet.
@@ -52,7 +55,7 @@ pub enum Level {
     Upgraded,
 }
 
-impl Level {
+impl FormatLevel {
     /// The level of two nodes after they have met.
     #[must_use]
     pub fn meet(self, other: Self) -> Self {
@@ -81,7 +84,7 @@ impl Level {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LevelReport {
     /// The sender's level.
-    pub level: Level,
+    pub level: FormatLevel,
     /// In an answer: hosts that the sender could not reach when it last tried.
     pub lost: Vec<NodeName>,
 }

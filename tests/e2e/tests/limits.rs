@@ -79,7 +79,7 @@ fn start(settings: &[&str]) -> (Hosts, SocketAddr) {
         .settings
         .push(format!("http_address = {https}"));
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     (hosts, https)
 }
 

@@ -145,7 +145,7 @@ impl RingBuilder {
     pub fn start(self) -> Hosts {
         let mut hosts = self.plan();
         hosts.start(0..hosts.plans.len());
-        hosts.wait_level();
+        hosts.wait_in_sync();
         hosts
     }
 

@@ -42,15 +42,16 @@ impl Circle {
 
     /// Waits until all copies are there: those that node `index` has, and those of its values on
     /// other nodes.
-    pub fn wait_level(&self, index: usize, limit: Duration) {
-        self.nodes[index].wait_level(limit);
+    #[doc(hidden)]
+    pub fn wait_in_sync(&self, index: usize, limit: Duration) {
+        self.nodes[index].wait_in_sync(limit);
     }
 
     /// Waits until the nodes `live` form an ideal ring in which all copies are complete.
     pub fn wait_whole(&self, live: &[usize]) {
         self.wait_ideal(live, secs(60));
         live.iter()
-            .for_each(|node| self.wait_level(*node, secs(30)));
+            .for_each(|node| self.wait_in_sync(*node, secs(30)));
     }
 
     /// The first difference between the nodes `live` and one ideal ring.

@@ -3,12 +3,21 @@
 pub mod ring_of_hosts;
 
 use std::path::Path;
+use std::time::Duration;
 
 use crate::builder::RingBuilder;
 use crate::certs::Authority;
+use crate::circle::Circle;
 use crate::durable::Durable;
 use crate::ring::Ring;
 use crate::serve::Serve;
+
+impl Circle {
+    /// Waits until the copies of node `index` are in sync.
+    pub fn wait_level(&self, index: usize, limit: Duration) {
+        self.wait_in_sync(index, limit);
+    }
+}
 
 impl Ring {
     /// Starts `nodes` nodes at once and waits until `dev` prints `ready`.

@@ -52,7 +52,7 @@ impl DiskRing {
     pub fn start(mut self) -> Self {
         let stopped = (0..self.hosts.plans.len()).filter(|it| !self.hosts.running.contains_key(it));
         self.hosts.start(Vec::from_iter(stopped));
-        self.hosts.wait_level();
+        self.hosts.wait_in_sync();
         self
     }
 

@@ -83,7 +83,7 @@ impl Node {
 
     /// Waits until the node calls its copies complete.
     #[doc(hidden)]
-    pub fn wait_level(&self, limit: Duration) {
+    pub fn wait_in_sync(&self, limit: Duration) {
         let ask = || http::get(self.admin, "/readyz?level=1&verbose=1", secs(5));
         let level = deadline::slowly(limit, || ask().ok().filter(|it| it.status == 200));
         assert!(

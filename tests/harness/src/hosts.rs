@@ -170,7 +170,7 @@ impl Hosts {
     }
 
     /// Waits until the running hosts form one ring in which all slots are known and have all copies.
-    pub fn wait_level(&self) {
+    pub fn wait_in_sync(&self) {
         let names: BTreeSet<_> = self
             .running
             .keys()
@@ -198,8 +198,8 @@ impl Hosts {
             (found != names || served != 16_384)
                 .then(|| format!("{found:?} have {served} level slots"))
         };
-        let level = deadline::slowly(secs(90), || flaw().is_none().then_some(()));
-        assert!(level.is_some(), "the ring is not level: {:?}", flaw());
+        let in_sync = deadline::slowly(secs(90), || flaw().is_none().then_some(()));
+        assert!(in_sync.is_some(), "the ring is not in sync: {:?}", flaw());
     }
 
     /// Runs a command of `chordite` against a host, and returns its output.

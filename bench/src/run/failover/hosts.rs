@@ -65,7 +65,7 @@ impl Hosts {
             witness.see(fault, || Ok(self.ring.order(victim, order)?))?;
             witness.see(mending, || {
                 self.ring.order(victim, order_back)?;
-                self.wait_level()
+                self.wait_in_sync()
             })?;
         }
         witness.see("join", || self.join())?;
@@ -79,13 +79,13 @@ impl Hosts {
 
     fn join(&mut self) -> Result<()> {
         self.guest = Some(self.ring.add()?);
-        self.wait_level()
+        self.wait_in_sync()
     }
 
     fn leave(&mut self) -> Result<()> {
         let guest = self.guest.take().context("no host has joined")?;
         self.ring.order(guest, "leave")?;
-        self.wait_level()
+        self.wait_in_sync()
     }
 
     fn members(&self) -> Vec<RingNode> {
@@ -93,16 +93,16 @@ impl Hosts {
         numbers.map(|it| self.ring.nodes()[it].clone()).collect()
     }
 
-    fn wait_level(&self) -> Result<()> {
+    fn wait_in_sync(&self) -> Result<()> {
         let members = self.members();
-        let is_level = |node: &RingNode| admin::fetch(node.admin, "/readyz?level").is_ok();
+        let is_in_sync = |node: &RingNode| admin::fetch(node.admin, "/readyz?level").is_ok();
         // The newest node is the last one to be ready, so the others are seldom disturbed.
-        let are_level = || members.iter().rev().all(is_level).then_some(());
+        let are_in_sync = || members.iter().rev().all(is_in_sync).then_some(());
         Ok(deadline::wait_calmly(
             "all copies",
-            LEVEL_WITHIN,
+            IN_SYNC_WITHIN,
             PAUSE,
-            are_level,
+            are_in_sync,
         )?)
     }
 
@@ -162,7 +162,7 @@ const FRAMES: &str = "chordite_frames_received_total";
 
 /// Longer than a node takes to answer with an error.
 const PATIENCE: Duration = Duration::from_secs(20);
-const LEVEL_WITHIN: Duration = Duration::from_secs(120);
+const IN_SYNC_WITHIN: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// Long enough to contain the periodic work of an idle ring.

@@ -67,10 +67,10 @@ fn restart_last(ring: &mut Ring) -> Result<Duration> {
     let is_ready = || admin::fetch(admins[last], "/readyz").ok();
     deadline::wait_calmly("readiness", WITHIN, READY_PAUSE, is_ready)?;
     let start = started.elapsed();
-    let is_level = |admin: &_| admin::fetch(*admin, "/readyz?level").is_ok();
-    // The restarted node is the last one to be level, so the others are seldom disturbed.
-    let are_level = || admins.iter().rev().all(is_level).then_some(());
-    deadline::wait_calmly("all copies", WITHIN, LEVEL_PAUSE, are_level)?;
+    let is_in_sync = |admin: &_| admin::fetch(*admin, "/readyz?level").is_ok();
+    // The restarted node is the last one to be in sync, so the others are seldom disturbed.
+    let are_in_sync = || admins.iter().rev().all(is_in_sync).then_some(());
+    deadline::wait_calmly("all copies", WITHIN, IN_SYNC_PAUSE, are_in_sync)?;
     Ok(start)
 }
 
@@ -105,7 +105,7 @@ const WITHIN: Duration = Duration::from_secs(120);
 const READY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The nodes look at all their slots for each answer, and must have time for clients.
-const LEVEL_PAUSE: Duration = Duration::from_millis(250);
+const IN_SYNC_PAUSE: Duration = Duration::from_millis(250);
 
 const WINDOW: Duration = Duration::from_secs(1);
 const CALM_BYTES_MAX: u64 = 1 << 20;

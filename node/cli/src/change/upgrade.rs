@@ -42,7 +42,7 @@ impl Upgrade {
         );
         let deadline = Instant::now() + LEVEL_PATIENCE;
         let (node, answer) = loop {
-            // The node waits for a moment before it says that slots are not level again yet.
+            // The node waits for a moment before it says that slots are not in sync again yet.
             let (node, answer) = self.admin.ask("POST", &path, &[])?;
             if answer.status != 202 || Instant::now() >= deadline {
                 break (node, answer);

@@ -17,6 +17,9 @@ use crate::{duration, print};
 pub(crate) struct Ready {
     /// Also demand that all copies in its ring are complete
     #[arg(long)]
+    in_sync: bool,
+    /// The older name of --in-sync
+    #[arg(long)]
     level: bool,
     /// Tell instead whether the ring serves all keys if this host stops now
     #[arg(long)]
@@ -25,7 +28,7 @@ pub(crate) struct Ready {
     #[arg(long, requires = "to_stop")]
     or_outside: bool,
     /// Tell instead whether it can serve or relay any key, as a load balancer asks
-    #[arg(long, conflicts_with_all = ["level", "to_stop"])]
+    #[arg(long, conflicts_with_all = ["in_sync", "level", "to_stop"])]
     serving: bool,
     /// Wait so long for it
     #[arg(long, value_name = "TIME", default_value = "0", value_parser = duration::parse_or_zero)]
@@ -48,17 +51,22 @@ impl Ready {
         Ok(if is_ready { Exit::Ok } else { Exit::Absent })
     }
 
+    /// The query says `level`, because an older node ignores `in-sync`.
+    fn query(&self) -> String {
+        let in_sync = self.in_sync || self.level;
+        match self.to_stop {
+            true => format!("to-stop&level={in_sync}"),
+            false if self.serving => "serving".into(),
+            false => format!("level={in_sync}"),
+        }
+    }
+
     /// Whether the node is ready now, and the words for that.
     fn ask(&self) -> (bool, String) {
         if self.or_outside && readyz(&self.admin, "serving").is_ok_and(|it| is_outside(&it)) {
             return (true, "ready to stop: this node is outside the ring".into());
         }
-        let query = match self.to_stop {
-            true => format!("to-stop&level={}", self.level),
-            false if self.serving => "serving".into(),
-            false => format!("level={}", self.level),
-        };
-        match readyz(&self.admin, &query) {
+        match readyz(&self.admin, &self.query()) {
             // An older node ignores the question.
             Ok(answer)
                 if self.to_stop
@@ -76,10 +84,10 @@ impl Ready {
 /// The first answer that says "ready", or else the last one.
 pub(crate) fn wait(
     admin: &AdminArgs,
-    is_level: bool,
+    is_in_sync: bool,
     limit: Duration,
 ) -> Result<Response, Failure> {
-    let ask = || readyz(admin, &format!("level={is_level}"));
+    let ask = || readyz(admin, &format!("level={is_in_sync}"));
     repeat(limit, ask, |answer| {
         answer.as_ref().is_ok_and(|it| it.status == 200)
     })
@@ -98,3 +106,27 @@ fn is_outside(answer: &Response) -> bool {
 
 const TOO_OLD: &str = "the node runs an older version, and cannot tell: use `chordite ready \
                        --level` on all hosts";
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches};
+
+    use super::*;
+
+    fn query(line: &str) -> Option<String> {
+        let command = Ready::augment_args(Command::new("ready"));
+        let matches = command.try_get_matches_from(line.split(' ')).ok()?;
+        Some(Ready::from_arg_matches(&matches).unwrap().query())
+    }
+
+    #[test]
+    fn both_names_of_in_sync_ask_what_older_nodes_understand() {
+        assert_eq!(query("ready").unwrap(), "level=false");
+        for flag in ["--in-sync", "--level"] {
+            let with = |more| query(&format!("ready {flag}{more}"));
+            assert_eq!(with("").unwrap(), "level=true");
+            assert_eq!(with(" --to-stop").unwrap(), "to-stop&level=true");
+            assert_eq!(with(" --serving"), None);
+        }
+    }
+}

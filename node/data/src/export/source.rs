@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -53,7 +53,7 @@ impl Source {
             hard_states: HardStates::default(),
             is_distrusted: distrust::is_declared(dir),
             stamp: 0,
-            is_whole_ring: manifest.level == Level::Founding && has_logs,
+            is_whole_ring: manifest.level == FormatLevel::Founding && has_logs,
             dir: dir.into(),
             node: manifest.node_id().map_err(|error| unusable(error.into()))?,
             key: key.ok_or_else(|| ExportError::Key(dir.into()))?,
@@ -73,7 +73,7 @@ impl Source {
     }
 
     pub(super) fn is_old_format(&self) -> bool {
-        self.manifest.level == Level::Compatible
+        self.manifest.level == FormatLevel::Compatible
     }
 
     pub(super) fn has_memberships(&self) -> bool {

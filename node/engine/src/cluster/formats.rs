@@ -12,7 +12,7 @@ use proto::codec::kind;
 use proto::doubt::DoubtRules;
 use proto::key::DATABASES;
 use proto::label::Kind;
-use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
+use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FormatLevel};
 use proto::message::{Action, Edit, Failed, FailureCode, Message, Request};
 use proto::payload::Payload;
 use proto::peer::NodeName;
@@ -20,15 +20,15 @@ use redis_commands::outcome::invalid;
 use redis_commands::table::NEEDS_FORMAT_5;
 use replication::Protocol;
 
-use super::levels::{LevelOutput, Levels, TooOld};
+use super::format_levels::{FormatLevels, LevelOutput, TooOld};
 use crate::request::failure;
 
 #[derive(Debug)]
 pub(crate) struct Formats {
     /// Every ring follows these.
-    pub(crate) names: Levels,
-    ranks: Levels,
-    deltas: Levels,
+    pub(crate) names: FormatLevels,
+    ranks: FormatLevels,
+    deltas: FormatLevels,
     pub(crate) doubt_rules: DoubtRules,
 }
 
@@ -64,7 +64,7 @@ pub(crate) enum Support {
 
 impl Formats {
     pub(crate) fn new() -> Self {
-        let new = |format| Levels::stored(format, Level::Joining);
+        let new = |format| FormatLevels::stored(format, FormatLevel::Joining);
         Self {
             names: new(Format::Names),
             ranks: new(Format::Ranks),
@@ -73,8 +73,8 @@ impl Formats {
         }
     }
 
-    pub(crate) fn restore(&mut self, format: Format, level: Level) {
-        *self.stored_mut(format) = Levels::stored(format, level);
+    pub(crate) fn restore(&mut self, format: Format, level: FormatLevel) {
+        *self.stored_mut(format) = FormatLevels::stored(format, level);
     }
 
     pub(crate) const fn set_open(&mut self, is_open: bool) {
@@ -91,7 +91,7 @@ impl Formats {
     }
 
     /// The levels of a format, if the ring follows them.
-    pub(crate) fn levels(&self, format: Format) -> Option<&Levels> {
+    pub(crate) fn levels(&self, format: Format) -> Option<&FormatLevels> {
         match format {
             Format::Names => Some(&self.names),
             Format::Ranks => {
@@ -107,7 +107,7 @@ impl Formats {
     }
 
     pub(crate) fn capabilities(&self) -> Capabilities {
-        let own = |format| self.levels(format).map(Levels::own);
+        let own = |format| self.levels(format).map(FormatLevels::own);
         let (names, sends_names) = (
             Support::of(own(Format::Names)),
             self.names.own().refuses_old(),
@@ -116,19 +116,19 @@ impl Formats {
             names,
             deltas: Support::of(own(Format::Deltas)),
             sends_names,
-            has_ranks: sends_names && own(Format::Ranks).is_some_and(Level::refuses_old),
+            has_ranks: sends_names && own(Format::Ranks).is_some_and(FormatLevel::refuses_old),
             has_deltas: names == Support::On && Support::of(Some(self.deltas.own())) == Support::On,
         }
     }
 
     /// Passes an input to the levels of one format, if the ring follows them.
-    pub(crate) fn tell(&mut self, format: Format, input: impl FnOnce(&mut Levels)) {
+    pub(crate) fn tell(&mut self, format: Format, input: impl FnOnce(&mut FormatLevels)) {
         if self.levels(format).is_some() {
             input(self.stored_mut(format));
         }
     }
 
-    pub(crate) fn tell_all(&mut self, mut input: impl FnMut(&mut Levels)) {
+    pub(crate) fn tell_all(&mut self, mut input: impl FnMut(&mut FormatLevels)) {
         for format in Format::ALL {
             self.tell(format, &mut input);
         }
@@ -154,7 +154,7 @@ impl Formats {
         Format::ALL.into_iter().find_map(poll)
     }
 
-    const fn stored_mut(&mut self, format: Format) -> &mut Levels {
+    const fn stored_mut(&mut self, format: Format) -> &mut FormatLevels {
         match format {
             Format::Names => &mut self.names,
             Format::Ranks => &mut self.ranks,
@@ -233,11 +233,11 @@ impl Capabilities {
 }
 
 impl Support {
-    const fn of(level: Option<Level>) -> Self {
+    const fn of(level: Option<FormatLevel>) -> Self {
         match level {
-            Some(Level::Joining) => Self::Unknown,
-            None | Some(Level::Compatible) => Self::Off,
-            Some(Level::Founding | Level::New | Level::Upgraded) => Self::On,
+            Some(FormatLevel::Joining) => Self::Unknown,
+            None | Some(FormatLevel::Compatible) => Self::Off,
+            Some(FormatLevel::Founding | FormatLevel::New | FormatLevel::Upgraded) => Self::On,
         }
     }
 }

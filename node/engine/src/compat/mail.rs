@@ -2,7 +2,7 @@
 
 use proto::frame::Header;
 use proto::key::Key;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::message::scan::{Page, Scan};
 use proto::message::{Answer, ReplyTo, Request, RequestId, Role};
 use proto::peer::NodeName;
@@ -98,7 +98,7 @@ pub enum Mail {
     /// A host is about to leave the ring.
     Leaving(NodeName),
     /// The level of the ring has risen.
-    Level(Level),
+    Level(FormatLevel),
     /// The time of the node, as core 0 has decided it.
     Clock(Verdict),
     /// The core in the id wants a page of the receiving core's keys.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::peer::NodeName;
 use storage::wal::disk::DiskJob;
 
@@ -65,7 +65,7 @@ pub enum Output {
     /// `Core::restore_level` after a restart. If that fails, call `Core::handle_lost_log`.
     /// Store `Core::rank_level` with it, for `Core::restore_rank_level`: the output also comes when
     /// only that one has risen.
-    Level(Level),
+    Level(FormatLevel),
     /// Close an accepted link whose peer broke the rules, after a `Refuse` message with this
     /// reason.
     Close {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::chord::{FoundingRule, Seconding};
 use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use redis_commands::lua::Stopwatch;
 use storage::store::Eviction;
 
@@ -75,12 +75,12 @@ pub enum Leases {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StoredLevels {
     /// The level for format 3.
-    pub names: Level,
+    pub names: FormatLevel,
     /// The level for format 4.
-    pub ranks: Level,
+    pub ranks: FormatLevel,
     /// The level for format 5.
-    pub deltas: Level,
-    /// Whether `names` has ever been `Level::Founding`.
+    pub deltas: FormatLevel,
+    /// Whether `names` has ever been `FormatLevel::Founding`.
     pub is_founder: bool,
 }
 
@@ -119,7 +119,7 @@ impl Builder {
         core.restore(Format::Ranks, stored.ranks);
         core.restore(Format::Deltas, stored.deltas);
         if stored.is_founder {
-            core.owner.handle_level(Level::Founding, core.now);
+            core.owner.handle_level(FormatLevel::Founding, core.now);
         }
         core.choose_routing(self.kademlia, self.has_proximity);
         core.choose_open(self.is_open);
@@ -144,7 +144,9 @@ impl Builder {
         core.owner.memberships.distrusts = self.is_distrusted;
         if let Some(ring) = &mut core.ring {
             match self.founding_rule {
-                Some(rule) if stored.names == Level::Joining => drop(ring.set_founding_rule(rule)),
+                Some(rule) if stored.names == FormatLevel::Joining => {
+                    ring.set_founding_rule(rule);
+                }
                 Some(_) => ring.expect_bootstrappers(None),
                 None => {}
             }
@@ -158,7 +160,7 @@ impl Builder {
 
 /// The steps that the released setters share with the builder.
 impl Core {
-    pub(super) fn restore(&mut self, format: Format, level: Level) {
+    pub(super) fn restore(&mut self, format: Format, level: FormatLevel) {
         self.steer_formats(|it| it.restore(format, level));
         if format == Format::Names {
             self.owner.handle_level(level, self.now);
@@ -201,7 +203,8 @@ mod tests {
     fn a_restarted_core_knows_the_protocol_of_its_ring_before_any_input() {
         let mut builder = Builder::new(config(0, 0, 1, &[]));
         builder.doubt_rules.needs_majority = true;
-        (builder.stored.names, builder.stored.ranks) = (Level::Upgraded, Level::Upgraded);
+        (builder.stored.names, builder.stored.ranks) =
+            (FormatLevel::Upgraded, FormatLevel::Upgraded);
         let core = builder.build();
         assert!(core.protocol().keeps_commands_whole());
         assert_eq!(core.format(), 4);

@@ -5,7 +5,7 @@ use proto::doubt::DoubtRules;
 use proto::frame::{Frame, Header};
 use proto::kademlia::KademliaConfig;
 use proto::key::Key;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::message::scan::Tally;
 use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Role};
 use proto::slot::Slot;
@@ -78,24 +78,24 @@ impl Core {
     }
 
     /// Sets the level for format 3 that an earlier process has stored. Call this before any input.
-    pub fn restore_level(&mut self, level: Level) {
+    pub fn restore_level(&mut self, level: FormatLevel) {
         self.restore(Format::Names, level);
     }
 
     /// Sets the stored level for format 4. Call this before any input.
-    pub fn restore_rank_level(&mut self, level: Level) {
+    pub fn restore_rank_level(&mut self, level: FormatLevel) {
         self.restore(Format::Ranks, level);
     }
 
     /// Sets the stored level for format 5. Call this before any input.
-    pub fn restore_delta_level(&mut self, level: Level) {
+    pub fn restore_delta_level(&mut self, level: FormatLevel) {
         self.restore(Format::Deltas, level);
     }
 
-    /// An earlier process has stored `Level::Founding`, whichever level came later. Call this
+    /// An earlier process has stored `FormatLevel::Founding`, whichever level came later. Call this
     /// before any input.
     pub fn restore_founder(&mut self) {
-        self.owner.handle_level(Level::Founding, self.now);
+        self.owner.handle_level(FormatLevel::Founding, self.now);
     }
 
     /// Any host can be a peer. Call this after [`Core::restore_level`], and before
@@ -356,9 +356,9 @@ mod tests {
         let core = Core::new(config(0, 0, 2, &[]));
         let (lookup, reason) = (RequestId(7), LookupFailure::HopLimit);
         for mail in [
-            Mail::Level(Format::Names, Level::New),
-            Mail::Level(Format::Ranks, Level::Upgraded),
-            Mail::Level(Format::Deltas, Level::Compatible),
+            Mail::Level(Format::Names, FormatLevel::New),
+            Mail::Level(Format::Ranks, FormatLevel::Upgraded),
+            Mail::Level(Format::Deltas, FormatLevel::Compatible),
             Mail::Rumour(Rumour {
                 host: name(1),
                 finding: Finding::Down,

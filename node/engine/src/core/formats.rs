@@ -1,7 +1,7 @@
 //! Connects the formats of a ring to the peers, the other cores, the shell and the owner.
 
 use proto::codec;
-use proto::message::level::{Level, LevelReport};
+use proto::message::level::{FormatLevel, LevelReport};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
 use replication::Protocol;
@@ -9,8 +9,8 @@ use replication::Protocol;
 use super::Core;
 use super::effect::Effect;
 use super::mail::Mail;
+use crate::cluster::format_levels::{FormatLevels, LevelOutput};
 use crate::cluster::formats::{Format, Formats, Support};
-use crate::cluster::levels::{LevelOutput, Levels};
 use crate::ids::TAG_LEVEL;
 
 impl Core {
@@ -49,60 +49,60 @@ impl Core {
 
     /// The levels of this node and its peers for format 3.
     #[must_use]
-    pub const fn levels(&self) -> &Levels {
+    pub const fn levels(&self) -> &FormatLevels {
         &self.formats.names
     }
 
     /// Their levels for format 4, if the settings of the ring allow ranks.
     #[must_use]
-    pub fn rank_levels(&self) -> Option<&Levels> {
+    pub fn rank_levels(&self) -> Option<&FormatLevels> {
         self.formats.levels(Format::Ranks)
     }
 
     /// The level of this node for format 4, if the settings of the ring allow ranks.
     #[must_use]
-    pub fn rank_level(&self) -> Option<Level> {
-        self.rank_levels().map(Levels::own)
+    pub fn rank_level(&self) -> Option<FormatLevel> {
+        self.rank_levels().map(FormatLevels::own)
     }
 
     /// The levels of this node and its peers for format 5, unless the ring is open.
     #[must_use]
-    pub fn delta_levels(&self) -> Option<&Levels> {
+    pub fn delta_levels(&self) -> Option<&FormatLevels> {
         self.formats.levels(Format::Deltas)
     }
 
     /// Asks all peers for their levels, which then appear in [`Core::levels`] and
     /// [`Core::rank_levels`].
     pub fn ask_levels(&mut self) {
-        self.tell_levels(Levels::ask_all);
+        self.tell_levels(FormatLevels::ask_all);
     }
 
     /// Switches the whole ring to the newest format that its settings allow. Check
-    /// [`Levels::obstacles`] of all levels first.
+    /// [`FormatLevels::obstacles`] of all levels first.
     #[cold]
     pub fn upgrade(&mut self) {
-        self.tell_levels(|levels| levels.raise(Level::Upgraded));
+        self.tell_levels(|levels| levels.raise(FormatLevel::Upgraded));
     }
 
     /// Makes the formats with which the ring was founded final. It switches no format on.
     #[cold]
     pub fn confirm_formats(&mut self) {
         self.tell_levels(|levels| {
-            if levels.own() == Level::New {
-                levels.raise(Level::Upgraded);
+            if levels.own() == FormatLevel::New {
+                levels.raise(FormatLevel::Upgraded);
             }
         });
     }
 
     /// This node is alone in a ring. That is a founding only if it has known no other ring.
     pub(super) fn found_formats(&mut self) {
-        if self.levels().own() <= Level::Founding {
-            self.tell_levels(|levels| levels.raise(Level::Founding));
+        if self.levels().own() <= FormatLevel::Founding {
+            self.tell_levels(|levels| levels.raise(FormatLevel::Founding));
         }
     }
 
     /// Answers a peer that has told its level for format 4 or 5.
-    pub(super) fn answer_level(&mut self, reply: ReplyTo, format: Format, level: Level) {
+    pub(super) fn answer_level(&mut self, reply: ReplyTo, format: Format, level: FormatLevel) {
         self.steer_formats(|it| it.tell(format, |it| it.handle_level(level)));
         if let Some(levels) = self.formats.levels(format) {
             let frame = codec::encode_level(format.kind(), reply.request, levels.own());
@@ -114,7 +114,7 @@ impl Core {
         self.steer_formats(|it| it.tell(format, |it| it.handle_answer(from, report)));
     }
 
-    pub(super) fn tell_levels(&mut self, input: impl FnMut(&mut Levels)) {
+    pub(super) fn tell_levels(&mut self, input: impl FnMut(&mut FormatLevels)) {
         self.steer_formats(|it| it.tell_all(input));
     }
 
@@ -162,7 +162,7 @@ impl Core {
     }
 
     fn level_frame(&self, format: Format) -> Vec<u8> {
-        let level = self.formats.levels(format).map(Levels::own);
+        let level = self.formats.levels(format).map(FormatLevels::own);
         let id = RequestId::of(self.config.core, TAG_LEVEL, 0, 0);
         codec::encode_level(format.kind(), id, level.unwrap_or_default())
     }

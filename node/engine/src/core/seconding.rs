@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use proto::chord::Seconding;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -66,7 +66,7 @@ impl Core {
         let was_voted = self.ring.as_ref().is_some_and(|it| it.was_voted());
         if was_voted
             && self.formats.doubt_rules.needs_majority
-            && self.levels().own() == Level::Joining
+            && self.levels().own() == FormatLevel::Joining
             && !planted::takes(Shortcut::FounderServesAlone)
         {
             self.mail_others(|| Mail::Voted);
@@ -120,7 +120,7 @@ impl Core {
     fn needs_no_second_host(&self) -> bool {
         let replica = self.replica();
         replica.replication() < 2
-            || self.levels().own() == Level::Compatible
+            || self.levels().own() == FormatLevel::Compatible
             || !self.formats.doubt_rules.needs_majority
             || !replica.lacks_second_host()
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
 use storage::wal::disk::DiskJob;
@@ -44,7 +44,7 @@ pub enum Effect {
     /// Make the levels durable before any later effect is carried out: this one for format 3, and
     /// `Core::rank_level`, `Core::delta_levels` and `Core::seconding`.
     /// If that fails, call `Core::handle_lost_log`.
-    Level(Level),
+    Level(FormatLevel),
     /// Close an accepted link whose peer broke the rules, after a `Refuse` message with this
     /// reason.
     Close {

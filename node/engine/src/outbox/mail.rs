@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use proto::chord::Joiners;
 use proto::codec::request_batch;
 use proto::frame::Header;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::message::peers::Rumour;
 use proto::message::scan::{Page, Scan};
 use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Role};
@@ -135,7 +135,7 @@ pub(crate) enum Mail {
     /// All hosts that have left for good or were forgotten, as the roster of core 0 has them now.
     Gone(BTreeSet<NodeName>),
     /// The level of a format has risen.
-    Level(Format, Level),
+    Level(Format, FormatLevel),
     /// The fence of the core with this number, on its way to the core of its slot or back.
     Fence(u8, Fence),
     /// A finding of another core's failure detector.

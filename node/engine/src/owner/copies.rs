@@ -11,7 +11,7 @@ use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::ReplyTo;
 use proto::message::copies::Copied;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::message::probe::{Confirmed, Probes};
 use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::message::stream::Span;
@@ -262,7 +262,7 @@ impl Owner {
     }
 
     /// The ring has this level, or had it once.
-    pub(crate) fn handle_level(&mut self, level: Level, now: Now) {
+    pub(crate) fn handle_level(&mut self, level: FormatLevel, now: Now) {
         self.may_evict = level.writes_format_3();
         self.memberships
             .handle_level(level, &mut self.replica, &mut self.shard, now);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use proto::membership::HardState;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::slot::Slot;
 use proto::time::{Now, earliest};
 use proto::version::stamp_at;
@@ -13,9 +13,9 @@ use storage::shard::Shard;
 
 #[derive(Debug, Default)]
 pub(crate) struct Memberships {
-    level: Level,
+    level: FormatLevel,
     /// The level that the replica follows. There is none before the log is read.
-    applied: Option<Level>,
+    applied: Option<FormatLevel>,
     knows_ranks: bool,
     /// Whether the log may lack acknowledged writes, and the ticket of the ranks that say so.
     pub(crate) distrusts: bool,
@@ -44,13 +44,13 @@ impl Memberships {
     /// A core may hear of the founding after a higher level.
     pub(super) fn handle_level(
         &mut self,
-        level: Level,
+        level: FormatLevel,
         replica: &mut Replica,
         shard: &mut Shard,
         now: Now,
     ) {
         self.level = self.level.max(level);
-        self.is_founder |= level == Level::Founding;
+        self.is_founder |= level == FormatLevel::Founding;
         if self.applied.is_some() {
             self.apply(replica, shard, now);
         }
@@ -97,7 +97,7 @@ impl Memberships {
 
     /// The folder of the shard is empty. If the host was in a ring, it has lost its copies.
     pub(super) fn handle_empty_log(&mut self) {
-        self.is_founder &= self.level <= Level::Founding;
+        self.is_founder &= self.level <= FormatLevel::Founding;
     }
 
     /// Call this before each view and each request of another host.
@@ -122,14 +122,14 @@ impl Memberships {
         let has_memberships = self.level.refuses_old();
         // A founder that has joined an older ring logs no memberships at its upgrade, and neither
         // does a host that knew no level.
-        let is_own_ring = self.level == Level::New || before == Some(Level::Founding);
+        let is_own_ring = self.level == FormatLevel::New || before == Some(FormatLevel::Founding);
         let founds = self.is_founder && is_own_ring && !shard.has_memberships();
-        if has_memberships && before == Some(Level::Joining)
+        if has_memberships && before == Some(FormatLevel::Joining)
             || !has_memberships && replica.protocol().logs_memberships()
         {
             replica.end_memberships(shard, now);
         }
-        if has_memberships && before == Some(Level::Compatible) {
+        if has_memberships && before == Some(FormatLevel::Compatible) {
             // Memberships from before the ring gave way to an older one say nothing about its copies now.
             for slot in Slot::all() {
                 if *shard.hard_state(slot) != HardState::BLANK {

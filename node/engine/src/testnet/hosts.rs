@@ -6,12 +6,12 @@ use std::mem;
 use proto::chord::Seconding;
 use proto::key::Key;
 use proto::message::Hello;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::time::Now;
 use storage::wal::memory_disk::MemoryDisk;
 
 use super::{Event, KEYS, Place, Plan, TestNet, key};
-use crate::cluster::levels::Levels;
+use crate::cluster::format_levels::FormatLevels;
 use crate::core::effect::Effect;
 use crate::core::mail::Parcel;
 use crate::core::visits::{Visit, VisitTime};
@@ -108,7 +108,7 @@ impl TestNet {
 
     /// Whether the running hosts are members, and serve all slots with all copies.
     #[must_use]
-    pub fn is_level(&self) -> bool {
+    pub fn is_in_sync(&self) -> bool {
         let served = |core: &Core| {
             let copies = core.copies_report();
             (core.is_member() && copies.incomplete() + copies.unserved == 0)
@@ -225,13 +225,13 @@ impl Host {
         while core.poll_set_aside().is_some() {}
     }
 
-    pub(super) fn store_levels(&mut self, core: u8, names: Level) {
+    pub(super) fn store_levels(&mut self, core: u8, names: FormatLevel) {
         let (core, stored) = (&self.seats[usize::from(core)].core, &mut self.stored);
-        let deltas = core.delta_levels().map(Levels::own);
+        let deltas = core.delta_levels().map(FormatLevels::own);
         stored.names = stored.names.max(names);
         stored.ranks = stored.ranks.max(core.rank_level().unwrap_or_default());
         stored.deltas = stored.deltas.max(deltas.unwrap_or_default());
         self.seconding = self.seconding.max(core.seconding());
-        stored.is_founder |= names == Level::Founding;
+        stored.is_founder |= names == FormatLevel::Founding;
     }
 }

@@ -98,9 +98,9 @@ impl Plan {
     pub fn found(self) -> TestNet {
         let mut net = self.start();
         net.run(FOUNDING_MS);
-        assert!(net.is_level(), "the hosts have not formed their ring");
+        assert!(net.is_in_sync(), "the hosts have not formed their ring");
         if net.plan.needs_majority {
-            // A node confirms its formats once it is level. A lone one gets ranks only from an operator.
+            // A node confirms its formats once it is in sync. A lone one gets ranks only from an operator.
             let finish = if net.plan.hosts > 1 {
                 Core::confirm_formats
             } else {

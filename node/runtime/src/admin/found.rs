@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use engine::core::Core;
 use proto::chord::FoundingRule;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 
 use super::Refusal;
 use crate::node::control::CoreReport;
@@ -21,7 +21,7 @@ pub(super) async fn post(State(node): State<Arc<Node>>) -> Result<&'static str, 
             .await?;
         return Ok("this node no longer waits for a second host\n");
     }
-    let is_blank = node.report().await?.level == Level::Joining;
+    let is_blank = node.report().await?.level == FormatLevel::Joining;
     if !is_blank || !set_rule(&node, FoundingRule::Now).await? {
         return Err(refusal(
             "this node has met its ring already; see `chordite ready --level`",

@@ -93,9 +93,9 @@ fn clock(cores: &[CoreReport]) -> Check {
     }
 }
 
-/// The further conditions of `/readyz?level`. Doubt is not among the plain ones, or hosts that are
+/// The further conditions of `/readyz?in-sync`. Doubt is not among the plain ones, or hosts that are
 /// started in turn would wait for each other.
-pub(super) fn level(cores: &[CoreReport]) -> [Check; 3] {
+pub(super) fn in_sync(cores: &[CoreReport]) -> [Check; 3] {
     let doubt = total_doubt(cores.iter().map(|core| &core.doubt));
     let known = match doubt_advice(cores) {
         None => (true, "knows its slots".into()),

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use axum::extract::State;
 use axum::http::StatusCode;
 use data::manifest::FORMAT_DELTAS;
-use engine::cluster::levels::Levels;
+use engine::cluster::format_levels::FormatLevels;
 use engine::core::Core;
 use engine::operators::member::RingMember;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::peer::NodeName;
 use serde::Deserialize;
 
@@ -43,14 +43,14 @@ pub(super) async fn post(
         ));
     }
     let own = node.current().config.advertise.clone();
-    let members = level_hosts(&node).await?;
+    let members = hosts_in_sync(&node).await?;
     let names = members
         .iter()
         .filter_map(|it| NodeName::parse(&it.node).ok());
     let others = Vec::from_iter(names.filter(|name| *name != own).collect::<BTreeSet<_>>());
     excused.push(own);
 
-    let levels = answers(&node, Core::ask_levels, &others, Level::Joining).await?;
+    let levels = answers(&node, Core::ask_levels, &others, FormatLevel::Joining).await?;
     let expected = node.current().config.bootstrapper.clone();
     let obstacles = levels
         .iter()
@@ -61,8 +61,8 @@ pub(super) async fn post(
         .iter()
         .filter(|it| it.phase != "member" || it.host_state() == "read-only");
     reasons.extend(unfit.map(|it| format!("{} is {}", it.node, it.host_state())));
-    reasons.extend(not_level(&members));
-    if levels.iter().any(|it| it.own() < Level::Upgraded) && !reasons.is_empty() {
+    reasons.extend(not_in_sync(&members));
+    if levels.iter().any(|it| it.own() < FormatLevel::Upgraded) && !reasons.is_empty() {
         let why = format!(
             "the ring is not upgraded: {}",
             Vec::from_iter(reasons).join("; ")
@@ -70,19 +70,20 @@ pub(super) async fn post(
         return Err(Refusal(StatusCode::CONFLICT, why));
     }
 
-    let levels = answers(&node, Core::upgrade, &others, Level::Upgraded).await?;
-    if let Some(host) = others
-        .iter()
-        .find(|host| levels.iter().any(|it| it.of(host) != Some(Level::Upgraded)))
-    {
+    let levels = answers(&node, Core::upgrade, &others, FormatLevel::Upgraded).await?;
+    if let Some(host) = others.iter().find(|host| {
+        levels
+            .iter()
+            .any(|it| it.of(host) != Some(FormatLevel::Upgraded))
+    }) {
         let why = format!(
             "the ring is upgraded, but {host} has not confirmed it: it follows when it is back"
         );
         return Err(Refusal(StatusCode::GATEWAY_TIMEOUT, why));
     }
     // Only one core of each host has confirmed. The others get the level by mail.
-    tokio::time::sleep(LEVEL_PAUSE).await;
-    let lacking = not_level(&level_hosts(&node).await?);
+    tokio::time::sleep(POLL_PAUSE).await;
+    let lacking = not_in_sync(&hosts_in_sync(&node).await?);
     Ok(if lacking.is_empty() {
         let said = format!(
             "the ring is upgraded: it writes format {FORMAT_DELTAS}, and refuses older nodes\n"
@@ -96,20 +97,20 @@ pub(super) async fn post(
     })
 }
 
-/// The members of the ring, as soon as all slots are level, or after a while.
-async fn level_hosts(node: &Node) -> Result<Vec<RingMember>, NoAnswer> {
+/// The members of the ring, as soon as all slots are in sync, or after a while.
+async fn hosts_in_sync(node: &Node) -> Result<Vec<RingMember>, NoAnswer> {
     let deadline = Instant::now() + PATIENCE / 2;
     loop {
         let members = hosts(node).await?;
-        if not_level(&members).is_empty() || Instant::now() >= deadline {
+        if not_in_sync(&members).is_empty() || Instant::now() >= deadline {
             return Ok(members);
         }
-        tokio::time::sleep(LEVEL_PAUSE).await;
+        tokio::time::sleep(POLL_PAUSE).await;
     }
 }
 
 /// A sentence for each host whose slots may lack copies.
-fn not_level(members: &[RingMember]) -> Vec<String> {
+fn not_in_sync(members: &[RingMember]) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let first = members.iter().filter(|member| seen.insert(&member.node));
     let reason = |RingMember { node, host, .. }: &RingMember| match host
@@ -128,8 +129,8 @@ async fn answers(
     node: &Node,
     tell: fn(&mut Core),
     hosts: &[NodeName],
-    level: Level,
-) -> Result<Vec<Levels>, NoAnswer> {
+    level: FormatLevel,
+) -> Result<Vec<FormatLevels>, NoAnswer> {
     let deadline = Instant::now() + PATIENCE;
     let mut tell = Some(tell);
     loop {
@@ -159,5 +160,5 @@ async fn answers(
 }
 
 const PATIENCE: Duration = Duration::from_secs(3);
-const LEVEL_PAUSE: Duration = Duration::from_millis(100);
+const POLL_PAUSE: Duration = Duration::from_millis(100);
 const PAUSE: Duration = Duration::from_millis(10);

@@ -20,7 +20,7 @@ use proto::chord::Ring;
 use proto::id::Id;
 use proto::kademlia::{self, Kademlia};
 use proto::message::health::ClockState;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::message::{Answer, LookupMode, Request};
 use proto::peer::NodeName;
 use replication::{CopiesReport, DiskState, DoubtReport, Protocol, WorkCounts};
@@ -132,9 +132,11 @@ impl Health {
             memory: core.shard().memory(),
             refused_full: core.shard().counters().refused_full,
             has_distrusted: core.has_distrusted(),
-            has_new_format: core.levels().own() == Level::New
-                || core.rank_level() == Some(Level::New)
-                || core.delta_levels().is_some_and(|it| it.own() == Level::New),
+            has_new_format: core.levels().own() == FormatLevel::New
+                || core.rank_level() == Some(FormatLevel::New)
+                || core
+                    .delta_levels()
+                    .is_some_and(|it| it.own() == FormatLevel::New),
             doubt: core.doubt_report(),
         }
     }
@@ -154,7 +156,7 @@ pub(crate) struct CoreReport {
     pub(super) misses_running_host: bool,
     /// Whether the node and its neighbours agree. Only core 0, which holds the ring, knows it.
     pub(crate) is_settled: bool,
-    pub(crate) level: Level,
+    pub(crate) level: FormatLevel,
     pub(crate) format: u8,
     /// Whether an upgrade would switch format 5 on.
     pub(crate) lacks_format_5: bool,
@@ -267,9 +269,10 @@ impl CoreReport {
                 format: core.format(),
                 lacks_format_5: core
                     .delta_levels()
-                    .is_some_and(|it| it.own() == Level::Compatible),
+                    .is_some_and(|it| it.own() == FormatLevel::Compatible),
                 awaits_upgrade: core.rank_level().is_some_and(|it| {
-                    it == Level::Compatible || it < Level::New && core.levels().own().refuses_old()
+                    it == FormatLevel::Compatible
+                        || it < FormatLevel::New && core.levels().own().refuses_old()
                 }),
                 counters: core.counters(),
                 copies: core.copies_report(),

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::{io, mem};
 
 use data::{manifest, set_aside};
-use engine::cluster::levels::Levels;
+use engine::cluster::format_levels::FormatLevels;
 use engine::core::Core;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use storage::wal::disk::{DiskDone, DiskJob, DiskOp};
 
 use super::Shell;
@@ -42,9 +42,9 @@ impl Shell {
     /// No message may leave before a new format is durable, so that blocks the core for two syncs. It
     /// happens when a host first joins, and at an upgrade. Making a format final changes no message.
     #[cold]
-    pub(super) fn store_level(&self, level: Level) {
+    pub(super) fn store_level(&self, level: FormatLevel) {
         let (ranks, deltas, format) = self.look(|core| {
-            let deltas = core.delta_levels().map(Levels::own);
+            let deltas = core.delta_levels().map(FormatLevels::own);
             (core.rank_level(), deltas, core.format())
         });
         let later =
@@ -53,7 +53,7 @@ impl Shell {
         let is_new = level.refuses_old() && self.logged_format.replace(format) != format;
         if self.number == 0 && is_new {
             tracing::info!("the ring writes format {format}");
-        } else if self.number == 0 && level == Level::Compatible {
+        } else if self.number == 0 && level == FormatLevel::Compatible {
             tracing::warn!(
                 "the ring has hosts of format 2: it stores no long names until `chordite upgrade`"
             );
@@ -66,7 +66,7 @@ impl Shell {
             Err(error) => Err(format!("cannot store the level of the ring in {error}")),
         };
         // The three levels become final in any order.
-        let is_final = [Some(level), ranks, deltas].contains(&Some(Level::Upgraded));
+        let is_final = [Some(level), ranks, deltas].contains(&Some(FormatLevel::Upgraded));
         if is_final && level.writes_format_3() && !is_new {
             disk.submit_chore(store);
         } else if let Err(reason) = store() {

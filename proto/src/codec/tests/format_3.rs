@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::message::health::{ClockReading, ClockState, Doubt};
-use crate::message::level::{Level, LevelReport};
+use crate::message::level::{FormatLevel, LevelReport};
 use crate::message::scan::{Listed, Page, Rank, Scan, Tally};
 use crate::slot::Slot;
 
@@ -47,7 +47,7 @@ pub(super) fn samples() -> Vec<Message<'static>> {
             awaited: [peer(7501, 0).name().clone()].into(),
         }),
         Message::Level(LevelReport {
-            level: Level::Compatible,
+            level: FormatLevel::Compatible,
             lost: vec![peer(7501, 0).name().clone(); 2],
         }),
         Message::Scan(Scan {

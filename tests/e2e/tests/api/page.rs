@@ -92,7 +92,7 @@ fn the_page_shows_the_figures_of_every_node() {
         plan.settings.push(format!("zone = {zone}"));
     }
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     browser.open(&format!("http://{}/", hosts.plans[0].admin()));
     let cells = |title: &str| {
         let cells = format!("document.querySelectorAll('#nodes [data-title=\"{title}\"]')");

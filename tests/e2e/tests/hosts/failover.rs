@@ -27,7 +27,7 @@ fn clients_move_on_when_their_node_loses_its_peers_and_when_it_is_killed() {
     site.wait_rounds(Some(0));
 
     site.hosts.switch.between(&[0], &[1, 2], Switch::unmute);
-    site.wait_level();
+    site.wait_in_sync();
     site.hosts.sh(&format!("{CLI}{IN_SERVICE}"));
     site.wait_rounds(None);
 
@@ -101,7 +101,7 @@ impl Site {
             hosts,
             _permit: permit,
         };
-        site.wait_level();
+        site.wait_in_sync();
         let python = "/usr/bin/python3 rounds.py py-sentinel py-cluster py-balanced";
         site.clients = Vec::from([python, "node rounds.mjs"].map(|it| start(&site.hosts, it)));
         site.wait_rounds(None);
@@ -109,7 +109,7 @@ impl Site {
         Some(site)
     }
 
-    fn wait_level(&self) {
+    fn wait_in_sync(&self) {
         for host in 0..3 {
             let ready = "chordite ready --level --wait 90s";
             self.hosts.run(host, &self.hosts.dir, ready);

@@ -102,7 +102,7 @@ fn peak_bytes(sizes: Sizes, limit_mib: Option<u64>, value_bytes: usize) -> u64 {
         // This lets `launch` write the file again.
         let _ = fs::remove_file(hosts.plans[0].ini_path());
         hosts.launch(0, &program);
-        hosts.wait_level();
+        hosts.wait_in_sync();
     };
     let peak = |hosts: &Hosts| usage::peak_bytes(hosts.running[&0].process.pid()).expect("it runs");
     hosts.start(1..3);

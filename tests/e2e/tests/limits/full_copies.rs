@@ -24,7 +24,7 @@ fn a_replica_catches_up_although_lifetimes_have_taken_it_above_the_limit() {
         &text("OK"),
     );
     hosts.start([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     hosts.kill([0]);
     insist(&mut client(&hosts, 1), missed, &["GET", KEY], &text("new"));
 }
@@ -90,7 +90,7 @@ fn fill_disks(settings: &[&str], sizes: [&str; 3]) {
             .push(format!("data_dir = {}", folder.display()));
     }
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let (mut first, value) = (client(&hosts, 0), "v".repeat(1_000));
     let keys = fill(&mut first, "", &value);
     insist(&mut first, &keys, &["GET", KEY], &text(&value));

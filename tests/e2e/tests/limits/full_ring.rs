@@ -17,7 +17,7 @@ fn all_hosts_of_a_full_ring_take_writes_that_free_memory() {
     free_when_full(&hosts);
     hosts.kill([2]);
     hosts.start([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     check_rest(&mut client(&hosts, 2));
 }
 

@@ -42,11 +42,11 @@ fn one_tag_fills_a_host_of_16_shards_and_its_replicas_take_it_with_any_number() 
         set(&mut hosts, host, shards);
     }
     hosts.start([1, 2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     hosts.kill([0]);
     insist(&mut client(&hosts, 1), &keys, &["GET", KEY], &text(&value));
     hosts.start([0]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
 
     let mut first = client(&hosts, 0);
     delete(&mut first, &keys);
@@ -68,7 +68,7 @@ fn a_lone_node_opens_the_log_of_a_shard_that_has_borrowed_and_judges_the_sum() {
     assert!(keys.len() * VALUE_BYTES > 12 * MIB, "{} values", keys.len());
     hosts.kill([0]);
     hosts.start([0]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     insist(
         &mut Client::dial(hosts.resp(0)),
         &keys,
@@ -125,7 +125,7 @@ fn an_owner_keeps_to_its_part_while_a_replica_may_be_older() {
     let replace = |hosts: &mut Hosts, host, program: &std::path::Path| {
         hosts.end([host], Signal::TERM);
         hosts.launch(host, program);
-        hosts.wait_level();
+        hosts.wait_in_sync();
     };
     replace(&mut hosts, 2, &old);
     let mut first = client(&hosts, 0);
@@ -136,7 +136,7 @@ fn an_owner_keeps_to_its_part_while_a_replica_may_be_older() {
             "{tag}: {}",
             keys.len()
         );
-        hosts.wait_level();
+        hosts.wait_in_sync();
         delete(&mut first, &keys);
     }
     replace(&mut hosts, 2, &binaries::chordite());
@@ -186,7 +186,7 @@ fn the_formula_for_memory_holds_while_shards_borrow() {
             hosts.kill([0]);
             set(&mut hosts, 0, &format!("shards = {shards}"));
             hosts.start([0]);
-            hosts.wait_level();
+            hosts.wait_in_sync();
             insist(
                 &mut Client::dial(hosts.resp(0)),
                 &keys[..500],

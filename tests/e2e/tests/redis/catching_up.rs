@@ -61,7 +61,7 @@ fn catch_up(hashes: u64) {
             })
         });
         hosts.start([replica]);
-        hosts.wait_level();
+        hosts.wait_in_sync();
         is_over.store(true, Ordering::Relaxed);
     });
     let bytes = sent() - before;

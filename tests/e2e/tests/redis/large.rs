@@ -92,13 +92,13 @@ fn a_slot_of_500_mb_fails_over_and_catches_up_under_writes() {
             });
             ring.kill(lost);
             ring.replace(lost);
-            let is_level = |admin| {
+            let is_in_sync = |admin| {
                 http::get(admin, "/readyz?level", secs(10)).is_ok_and(|it| it.status == 200)
             };
             let has_all = || ring.nodes[lost].metric("chordite_store_records") == 250;
             let caught_up = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
                 deadline::until("the host has caught up", secs(240), || {
-                    (ring.nodes.iter().all(|it| is_level(it.admin)) && has_all()).then_some(())
+                    (ring.nodes.iter().all(|it| is_in_sync(it.admin)) && has_all()).then_some(())
                 });
             }));
             is_over.store(true, Ordering::Relaxed);

@@ -27,7 +27,7 @@ fn subscribers_stay_through_a_planned_stop_of_the_broker_and_are_closed_after_a_
     hosts.end([broker], Signal::TERM);
     all_get(&hosts, "handed over");
     hosts.start([broker]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     all_get(&hosts, "handed back");
 
     // The broker gives up a paused host, and acknowledges messages without it.
@@ -41,7 +41,7 @@ fn subscribers_stay_through_a_planned_stop_of_the_broker_and_are_closed_after_a_
     let [paused, bystander] = &mut subscribers;
     assert!(std::iter::from_fn(|| next(paused)).count() < acknowledged);
     assert!((0..acknowledged).all(|_| next(bystander).is_some()));
-    hosts.wait_level();
+    hosts.wait_in_sync();
 
     let mut sentinel = subscribe(&hosts, other, "+switch-master");
     hosts.kill([broker]);
@@ -98,7 +98,7 @@ fn messages_pass_between_this_release_and_2bee55f5_with_either_as_the_broker() {
         let mut hosts = RingBuilder::new(3).plan();
         hosts.launch(old_host, &old);
         hosts.start((0..3).filter(|it| *it != old_host));
-        hosts.wait_level();
+        hosts.wait_in_sync();
         let mut subscribers = [0, 1, 2].map(|host| subscribe(&hosts, host, "news"));
         // The texts are longer than all windows together.
         for number in 0..30 {
@@ -180,7 +180,7 @@ fn celery_gets_all_results_through_a_pause_and_through_a_cut() {
                 ended.stderr
             );
         }
-        hosts.wait_level();
+        hosts.wait_in_sync();
     }
 }
 

@@ -19,7 +19,7 @@ fn the_number_of_copies_is_told_and_can_be_looked_up() {
     assert!(hosts.iter().any(|it| put.stdout.contains(it)), "{put:?}");
     let mut served = 0;
     for node in ring.all() {
-        ring.wait_level(node, secs(30));
+        ring.wait_in_sync(node, secs(30));
         let status = ring.nodes[node].page("/status");
         let copies = &status.json()["copies"];
         assert_eq!(copies["slots_unserved"], 0, "{copies}");

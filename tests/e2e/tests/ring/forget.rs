@@ -50,7 +50,7 @@ fn replace_host() -> (Hosts, Stock) {
 
 /// Fills the first three hosts, kills one of them, and starts the fourth.
 fn fill_and_replace(hosts: &mut Hosts) -> Stock {
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let mut stock = Stock::fill(hosts.resp(0));
     stock.may_lag = false;
     hosts.kill([DEAD]);
@@ -81,7 +81,7 @@ fn bootstrappers(hosts: &Hosts) -> Vec<String> {
 
 /// Host 1 has a majority only if the new host has taken the place of the dead one in every group.
 fn outlive_another_host(mut hosts: Hosts, mut stock: Stock) {
-    hosts.wait_level();
+    hosts.wait_in_sync();
     hosts.kill([0]);
     stock.wait_whole(hosts.resp(NEW));
 }

@@ -9,7 +9,7 @@ use harness::deadline::{self, secs};
 use harness::http;
 use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use rustix::process::Signal;
 
 #[test]
@@ -99,7 +99,7 @@ fn a_folder_keeps_its_places_and_an_old_one_needs_an_upgrade_to_refuse() {
         plan = stop(node);
     }
     let old = Manifest {
-        level: Level::Compatible,
+        level: FormatLevel::Compatible,
         founder: false,
         virtual_nodes: None,
         ..manifest(&plan)

@@ -22,7 +22,7 @@ fn a_node_told_to_stop_leaves_and_exits_with_0() {
     let ring = RingBuilder::without_init(3).busy().dev();
     let node = newcomer(&ring);
     for member in ring.nodes.iter().chain([&node.node(3)]) {
-        member.wait_level(secs(60));
+        member.wait_in_sync(secs(60));
     }
     let pid = node.process.pid();
     let key = harness::dht::key("while leaving");

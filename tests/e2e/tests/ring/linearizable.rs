@@ -253,7 +253,7 @@ impl Hosts {
             ring,
             partitions,
         };
-        hosts.wait_level();
+        hosts.wait_in_sync();
         // A partition then meets links that are up, and gateways that know the owner.
         hosts.expect(&["GET", &hosts.keys::<1>()[0]], &Reply::Nil);
         hosts
@@ -276,14 +276,14 @@ impl Hosts {
 
     fn mend(&self) {
         self.partitions.mend();
-        self.wait_level();
+        self.wait_in_sync();
     }
 
     /// Waits until the hosts form one ring in which all copies were compared.
-    fn wait_level(&self) {
+    fn wait_in_sync(&self) {
         self.ring.wait_ideal(&[A, B, C], PATIENCE);
         for host in [A, B, C] {
-            self.ring.wait_level(host, PATIENCE);
+            self.ring.wait_in_sync(host, PATIENCE);
         }
     }
 

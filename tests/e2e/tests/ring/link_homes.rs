@@ -99,7 +99,7 @@ fn start(shards: [u8; 3]) -> Hosts {
     }
     hosts.plans[0] = hosts.plans[0].clone().set("io_driver = epoll");
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     hosts
 }
 

@@ -7,7 +7,7 @@ use data::peers;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use rustix::process::Signal;
 
 use super::faults::stock::{KEYS, Stock, expect, pipe, write};
@@ -23,7 +23,7 @@ fn a_dead_host_shows_everywhere_until_it_returns_or_is_forgotten() {
     fails(&hosts, 0, &["found"], 5, "has met its ring");
 
     hosts.kill([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     wait_down(&hosts, 1);
     hosts.running[&0].wait_log(&["WARN", &is_down]);
     assert_eq!(column(&hosts, 2, "STATE"), "down");
@@ -73,7 +73,7 @@ fn no_host_warns_of_one_that_has_left_or_is_forgotten() {
     let gone = [2, 3].map(|it| hosts.plans[it].at(1));
     hosts.command(3, &["leave"]);
     hosts.running.remove(&3).unwrap().process.wait(secs(60));
-    hosts.wait_level();
+    hosts.wait_in_sync();
     hosts.kill([2]);
     for node in hosts.running.values() {
         node.wait_log(&["WARN", &format!("{} is down", gone[0])]);
@@ -97,7 +97,7 @@ fn values_outlive_emptied_hosts_and_a_host_with_less_replication() {
     let mut hosts = RingBuilder::new(3).start();
     let mut stock = Stock::fill(hosts.resp(0));
     two_emptied_hosts_wait_for_the_third(&mut hosts, &mut stock);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     the_largest_replication_holds_while_hosts_differ(hosts, stock);
 }
 
@@ -128,7 +128,7 @@ fn an_emptied_host_that_lists_only_itself_is_found_by_its_grown_ring() {
     let mut stock = Stock::fill(hosts.resp(0));
     hosts.kill([0]);
     empty(&hosts, 0);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     hosts.start([0]);
     stock.wait_whole(hosts.resp(0));
     assert!(!manifest(&hosts, 0).is_founder());
@@ -142,14 +142,14 @@ fn a_ring_is_founded_by_order_and_keeps_its_format_beside_an_older_folder() {
     hosts.start(0..2);
     hosts.wait_page(1, "/readyz", 503, "chordite found");
     hosts.command(1, &["found"]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     deadline::until("the format is final", secs(30), || {
         (0..2)
-            .all(|it| manifest(&hosts, it).level == Level::Upgraded)
+            .all(|it| manifest(&hosts, it).level == FormatLevel::Upgraded)
             .then_some(())
     });
     let old = Manifest {
-        level: Level::Compatible,
+        level: FormatLevel::Compatible,
         ..Manifest::first(&hosts.plans[2].at(1), &hosts.plans[2].ring, 2)
     };
     for shard in 0..2 {
@@ -157,7 +157,7 @@ fn a_ring_is_founded_by_order_and_keeps_its_format_beside_an_older_folder() {
     }
     old.write(&hosts.data(2)).unwrap();
     hosts.start([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     for host in 0..3 {
         hosts.wait_page(host, "/status", 200, "\"format\": 5");
     }
@@ -169,7 +169,7 @@ fn the_largest_replication_holds_while_hosts_differ(mut hosts: Hosts, mut stock:
         .settings
         .extend(["replication = 1", "write_quorum = 1"].map(String::from));
     hosts.start([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     write(hosts.resp(2), KEYS, |key| format!("SET later{key} 1"));
     wait_records(&hosts, 3 * KEYS);
     assert_eq!(
@@ -232,16 +232,16 @@ fn replace_bootstrappers(old: usize, new: usize) {
         hosts.command(host, &["leave"]);
         let ended = hosts.running.remove(&host).unwrap().process.wait(secs(60));
         assert_eq!(ended.code, Some(0));
-        hosts.wait_level();
+        hosts.wait_in_sync();
     }
     hosts.end(old..old + new, Signal::QUIT);
     hosts.start(old..old + new);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     stock.wait_whole(hosts.resp(old));
     assert!(!hosts.command(old, &["ring"]).contains("down"));
     hosts.start([0]);
     hosts.running[&0].wait_log(&["WARN", "has left its ring", "joins it again"]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
 }
 
 #[test]

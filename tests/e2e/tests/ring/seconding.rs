@@ -20,14 +20,14 @@ fn a_founder_that_nobody_reaches_takes_no_write_until_it_has_copies() {
 
     hosts.kill([founder]);
     hosts.start([founder]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     expect_service(&hosts, founder);
 
     // The memberships of a ring that has shrunk to its founder look like those of the founding.
     for other in (0..3).filter(|it| *it != founder) {
         hosts.command(other, &["leave"]);
         hosts.running.remove(&other).unwrap().process.wait(secs(60));
-        hosts.wait_level();
+        hosts.wait_in_sync();
     }
     hosts.end([founder], Signal::TERM);
     hosts.start([founder]);

@@ -11,19 +11,19 @@ use rustix::process::Signal;
 #[test]
 fn a_healthy_ring_is_silent_and_warns_while_a_host_is_away() {
     let mut hosts = RingBuilder::new(3).set(SMALL).start();
-    hosts.wait_level();
+    hosts.wait_in_sync();
     // All keys share a slot, so two of the hosts drop tombstones only as replicas.
     delete(hosts.resp(0), 0..20_000);
     (0..3).for_each(|host| expect_silence(&hosts, host));
 
     hosts.end([2], Signal::TERM);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     delete(hosts.resp(0), 20_000..40_000);
     (0..2).for_each(|host| expect_warning(&hosts, host));
 
     // The host drops tombstones while it reads its log, and then mirrors the others.
     hosts.start([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     assert_eq!(values(hosts.resp(2), 0..40_000), 0);
     assert_eq!(hosts.metric(2, COUNTER), 0);
 }
@@ -40,7 +40,7 @@ fn a_lone_node_is_silent_and_its_log_brings_no_value_back() {
         plan.settings.push(shards.into());
         std::fs::write(plan.ini_path(), plan.ini()).expect("the folder is writable");
         hosts.start([0]);
-        hosts.wait_level();
+        hosts.wait_in_sync();
         assert_eq!(values(hosts.resp(0), 0..20_000), 0);
         assert_eq!(hosts.metric(0, COUNTER), 0);
     }
@@ -49,7 +49,7 @@ fn a_lone_node_is_silent_and_its_log_brings_no_value_back() {
 #[test]
 fn a_ring_that_merges_warns_although_all_hosts_run() {
     let hosts = RingBuilder::without_init(2).set(SMALL).start();
-    hosts.wait_level();
+    hosts.wait_in_sync();
     delete(hosts.resp(0), 0..20_000);
     (0..2).for_each(|host| expect_warning(&hosts, host));
 }
@@ -69,7 +69,7 @@ fn a_limiter_of_ten_times_the_size_raises_no_alarm() {
 /// Each window leaves a tombstone when it expires, because its counter once had no expiry.
 fn limit(windows: usize) {
     let hosts = RingBuilder::new(3).set(&["memory_max = 32MiB"]).start();
-    hosts.wait_level();
+    hosts.wait_in_sync();
     send(hosts.resp(0), 0..windows, |pipeline, window| {
         pipeline.incr(window, 1).expire(window, 1);
     });

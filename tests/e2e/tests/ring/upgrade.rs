@@ -78,7 +78,7 @@ impl Upgrade {
         self.wait_whole();
     }
 
-    /// Like `wait_level`, with only the pages that all releases have.
+    /// Like `wait_in_sync`, with only the pages that all releases have.
     fn wait_whole(&self) {
         let is_whole = |host: &usize| {
             let page = |path| self.page(*host, path).filter(|it| it.status == 200);

@@ -30,7 +30,7 @@ fn clients_and_peers_are_served_beside_handshakes_with_p384_at_each_port() {
         .settings
         .push(format!("http_address = {http}"));
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let plan = &hosts.plans[0];
     let p2p = plan.at(1).parse().expect("an address");
     for (port, count) in [p2p, plan.resp(), plan.cluster(), http]

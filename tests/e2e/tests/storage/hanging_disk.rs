@@ -142,7 +142,7 @@ fn without_a_healthy_majority_no_slot_moves_and_all_resumes() {
                 deadline::pass(secs(8));
                 assert_eq!(served(), before, "{count} disks hang");
                 drop(frozen);
-                hosts.wait_level();
+                hosts.wait_in_sync();
             });
             expect_served(hosts);
         }
@@ -169,7 +169,7 @@ fn a_majority_serves_all_slots_soon_after_one_of_two_hangs_has_ended() {
                 wait_writable(hosts, secs(20));
                 expect_served(hosts);
                 drop(frozen);
-                hosts.wait_level();
+                hosts.wait_in_sync();
             });
         });
     }
@@ -210,7 +210,7 @@ fn outlast_hang(ring: &DiskRing, look: impl FnOnce()) {
         expect_served(hosts);
         look();
         drop(frozen);
-        hosts.wait_level();
+        hosts.wait_in_sync();
     });
     assert_eq!(slots_served(hosts, HUNG), before);
     expect_served(hosts);

@@ -194,7 +194,7 @@ fn a_ring_of_format_3_opens_whole_and_is_upgraded() {
         let advice = status["format_advice"].as_str().expect("an advice");
         assert!(advice.contains("`chordite upgrade`"), "{advice}");
 
-        // The status 202 asks for a repetition, until the slots are level again.
+        // The status 202 asks for a repetition, until the slots are in sync again.
         let reply = deadline::until("the end of the upgrade", secs(60), || {
             Some(send("POST /upgrade")).filter(|it| it.status != 202)
         });
@@ -236,7 +236,7 @@ fn encrypted_folders_open_whole() {
     }
 }
 
-/// Starts the ring of a fixture, and checks one node when all are level.
+/// Starts the ring of a fixture, and checks one node when all are in sync.
 fn open_ring(fixture: &str, hosts: u16, setting: &str, check: fn(&Plan)) {
     if !namespace::are_available() || skip::find("tar").is_none() {
         return;

@@ -31,7 +31,7 @@ fn a_compaction_a_repair_a_backup_and_a_restart_under_load_do_not_look_like_a_ha
             .push(format!("data_dir = {}/data", volume.path().display()));
     }
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let client = |number: usize| {
         let mut client = Client::at(hosts.endpoint(number % 2), secs(20));
         move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
@@ -68,13 +68,13 @@ fn a_compaction_a_repair_a_backup_and_a_restart_under_load_do_not_look_like_a_ha
 
     hosts.end([2], Signal::TERM);
     hosts.start([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     check(&hosts, "a restart");
 
     hosts.end([2], Signal::TERM);
     fs::remove_dir_all(volumes[2].path().join("data")).expect("the folder is ours");
     hosts.start([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     check(&hosts, "a repair");
 }
 

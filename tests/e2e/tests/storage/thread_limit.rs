@@ -36,7 +36,7 @@ fn outlast_freeze(settings: &[&str]) {
         });
     });
     assert_eq!(trouble.errors.first(), None);
-    ring.hosts.wait_level();
+    ring.hosts.wait_in_sync();
     // This checks the exit code.
     ring.hosts.end([LIMITED], Signal::QUIT);
 }

@@ -280,7 +280,7 @@ impl Tally {
             .alone()
             .plan();
         (0..3).for_each(|host| hosts.launch(host, &old));
-        hosts.wait_level();
+        hosts.wait_in_sync();
 
         self.add_recording(&nodes(&hosts), Promise::Linearizable, || {
             for (host, reads) in reads.into_iter().enumerate() {
@@ -289,18 +289,18 @@ impl Tally {
                 settings.retain(|line| !line.starts_with("reads"));
                 settings.push(format!("reads = {reads}"));
                 hosts.start([host]);
-                hosts.wait_level();
+                hosts.wait_in_sync();
                 for paused in [host, (host + 1) % 3] {
                     hosts.running[&paused].process.signal(Signal::STOP);
                     // The others take over after a second, and the host notices a pause of two by itself.
                     deadline::pass(millis(1_700));
                     hosts.running[&paused].process.signal(Signal::CONT);
-                    hosts.wait_level();
+                    hosts.wait_in_sync();
                 }
                 hosts.kill([host]);
                 fs::remove_dir_all(hosts.data(host)).unwrap();
                 hosts.start([host]);
-                hosts.wait_level();
+                hosts.wait_in_sync();
             }
         });
     }
@@ -318,7 +318,7 @@ impl Tally {
             .plan();
         (0..3).for_each(|host| hosts.set_clock(host, "+0"));
         hosts.start(0..3);
-        hosts.wait_level();
+        hosts.wait_in_sync();
         self.add_recording(&nodes(&hosts), Promise::Ordered, || {
             for (lag_ms, host) in lags_ms.iter().zip((0..3).cycle()) {
                 hosts.set_clock(host, &format!("-0.{lag_ms:03}"));
@@ -328,7 +328,7 @@ impl Tally {
                     partitions.cut([direction.map(String::as_str)]);
                     deadline::pass(millis(1_100));
                     partitions.mend();
-                    hosts.wait_level();
+                    hosts.wait_in_sync();
                 }
                 hosts.set_clock(host, "+0");
             }

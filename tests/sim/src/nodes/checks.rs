@@ -170,7 +170,7 @@ impl Run {
     }
 
     /// Whether every node serves its slots, and all hosts that should have copies have them.
-    pub(super) fn are_level(&self) -> bool {
+    pub(super) fn are_in_sync(&self) -> bool {
         // A host without room leaves its slots to other hosts.
         let without_room = || {
             self.world
@@ -206,9 +206,9 @@ impl Run {
                 .iter()
                 .filter(|slot| slot.core(setup.cores) == number);
             let slots: Vec<_> = own.filter(|slot| core.is_in_doubt(**slot)).collect();
-            let is_level = copies.unserved + copies.misplaced + copies.incomplete() == 0;
+            let is_in_sync = copies.unserved + copies.misplaced + copies.incomplete() == 0;
             let level = core.levels().own();
-            (!is_level).then(|| {
+            (!is_in_sync).then(|| {
                 format!("    core {node}.{number} ({level:?}): {copies:?}, {doubt:?} {slots:?}\n")
             })
         };

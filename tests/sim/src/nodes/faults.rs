@@ -124,7 +124,7 @@ impl Run {
     fn is_quiet(&self, act: Act) -> bool {
         let changes_ring = matches!(act, Act::Kill | Act::Leave);
         let is_up = |node: usize| self.world.state(node) == NodeState::Serving;
-        !changes_ring || ((0..self.nodes.len()).all(is_up) && self.is_ideal() && self.are_level())
+        !changes_ring || ((0..self.nodes.len()).all(is_up) && self.is_ideal() && self.are_in_sync())
     }
 
     /// Notes whether a node's logs are at rest as its process ends. A process that ends during

@@ -73,7 +73,7 @@ impl<'a> Filling<'a> {
             self.limit(node, 1);
             self.start(node);
         }
-        self.await_level("the founding")?;
+        self.await_in_sync("the founding")?;
         self.stock.fill(self.world)?;
         self.expect_service("the ring is full")?;
         self.expect_shared_memory()?;
@@ -108,12 +108,12 @@ impl<'a> Filling<'a> {
             self.world.wipe(absent);
         }
         self.start(absent);
-        self.await_level("a host has missed changes")?;
+        self.await_in_sync("a host has missed changes")?;
         let other = (absent + 1 + self.dice.index(nodes - 1)) % nodes;
         self.world.kill(other);
         self.expect_service("another host is down")?;
         self.start(other);
-        self.await_level("that host is back")
+        self.await_in_sync("that host is back")
     }
 
     fn change_values(&mut self) -> Result<(), String> {
@@ -161,7 +161,7 @@ impl<'a> Filling<'a> {
         served.map_err(|why| format!("{:?} is scarce, and {event}: {why}", self.scarce))
     }
 
-    fn await_level(&mut self, event: &str) -> Result<(), String> {
+    fn await_in_sync(&mut self, event: &str) -> Result<(), String> {
         let bound = self.world.now() + LEVEL_MAX;
         let mut missing = 0;
         while self.world.now() < bound {

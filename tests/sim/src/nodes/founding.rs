@@ -20,7 +20,7 @@ impl Run {
         self.wait_for("the founder does not serve", |run| {
             let mut seats = run.world.hosts[0].process.iter().flat_map(|it| &it.seats);
             let is_open = seats.all(|it| it.is_open && it.core.is_member());
-            (run.is_whole(0) && run.are_level() && is_open).then_some(())
+            (run.is_whole(0) && run.are_in_sync() && is_open).then_some(())
         })
     }
 

@@ -12,7 +12,7 @@ use engine::scan::ScanRequest;
 use proto::chord::Seconding;
 use proto::id::Id;
 use proto::key::Key;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::message::{LookupMode, Request};
 use proto::peer::NodeName;
 use proto::roster::Remembered;
@@ -44,11 +44,11 @@ pub(super) struct Host {
     pub(super) drives: Vec<Drive>,
     pub(super) volume: Volume,
     /// The level in its manifest.
-    pub(super) level: Level,
+    pub(super) level: FormatLevel,
     /// The rank level in its manifest.
-    pub(super) rank_level: Level,
+    pub(super) rank_level: FormatLevel,
     /// The delta level in its manifest.
-    pub(super) delta_level: Level,
+    pub(super) delta_level: FormatLevel,
     /// Whether its manifest says that it has founded a ring.
     pub(super) is_founder: bool,
     pub(super) seconding: Seconding,
@@ -210,9 +210,9 @@ impl Host {
             last: drives.iter().map(|_| None).collect(),
             drives,
             volume: Volume::default(),
-            level: Level::Joining,
-            rank_level: Level::Joining,
-            delta_level: Level::Joining,
+            level: FormatLevel::Joining,
+            rank_level: FormatLevel::Joining,
+            delta_level: FormatLevel::Joining,
             is_founder: false,
             seconding: Seconding::default(),
             is_distrusted: false,

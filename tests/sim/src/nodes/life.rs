@@ -11,7 +11,7 @@ use engine::operators::{AdminAnswer, AdminRequest};
 use engine::request::Ticket;
 use harness::random::Dice;
 use proto::chord::Seconding;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use storage::pool::{Lender, Pool};
 use storage::wal::sharing::BackgroundPlace;
 
@@ -211,9 +211,9 @@ impl World {
         }
         self.tally.count(FaultKind::Wipe);
         self.note(node, None, || "loses its disks");
-        self.hosts[node].level = Level::Joining;
-        self.hosts[node].rank_level = Level::Joining;
-        self.hosts[node].delta_level = Level::Joining;
+        self.hosts[node].level = FormatLevel::Joining;
+        self.hosts[node].rank_level = FormatLevel::Joining;
+        self.hosts[node].delta_level = FormatLevel::Joining;
         self.hosts[node].is_founder = false;
         self.hosts[node].seconding = Seconding::default();
         self.hosts[node].is_distrusted = false;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::request::Ticket;
 use proto::id::Id;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::message::{Answer, FailureCode, LookupMode};
 use storage::store::record::is_expired;
 
@@ -114,7 +114,7 @@ impl Run {
             let is_well = |node: &usize| self.is_whole(*node) && takes_writes(*node);
             if !core.iter().all(is_well) || !self.is_ideal() {
                 accepts_at = accepts_at.max(next + OPERATOR_PAUSE);
-            } else if next >= quiet && self.are_level() {
+            } else if next >= quiet && self.are_in_sync() {
                 return Ok(true);
             } else if next >= accepts_at && self.may_need_operator() && self.has_doubt() {
                 self.accept_loss();
@@ -124,7 +124,7 @@ impl Run {
                 refused_at = next;
             }
         }
-        let is_old = |node: &usize| self.world.hosts[*node].level == Level::Compatible;
+        let is_old = |node: &usize| self.world.hosts[*node].level == FormatLevel::Compatible;
         if core.iter().any(is_old) && self.is_tight() && refused_at + REFUSALS_PAUSE > bound {
             return Ok(false);
         }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use engine::core::Core;
 use history::judge::Rule;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 
 use super::clients::name;
 use super::coverage::RarePath;
@@ -50,7 +50,7 @@ pub(super) struct Promises {
 /// Whether the slots have memberships.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Memberships {
-    /// The ring has format 2. An operator upgrades it from this time on, once all slots are level.
+    /// The ring has format 2. An operator upgrades it from this time on, once all slots are in sync.
     Planned(Duration),
     /// The upgrade began after so many cuts and ends of processes.
     Begun(u64),
@@ -224,7 +224,7 @@ impl Run {
     /// Upgrades the ring when the command would, and notes when the memberships are durable.
     pub(super) fn look_at_upgrade(&mut self) {
         let faults = self.disturbances();
-        let is_upgraded = |core: &Core| core.levels().own() == Level::Upgraded;
+        let is_upgraded = |core: &Core| core.levels().own() == FormatLevel::Upgraded;
         match self.promises.memberships {
             Memberships::Planned(at)
                 if at <= self.world.now() && !self.is_liveness && self.is_sound() =>
@@ -248,7 +248,7 @@ impl Run {
         }
     }
 
-    /// Whether all hosts are in the ring and reach each other, and all slots are level.
+    /// Whether all hosts are in the ring and reach each other, and all slots are in sync.
     pub(super) fn is_sound(&self) -> bool {
         let (world, nodes) = (&self.world, 0..self.nodes.len());
         let answers = |node: usize| {
@@ -261,7 +261,7 @@ impl Run {
             && world
                 .cores()
                 .all(|core| core.copies_report().incomplete() == 0)
-            && self.are_level()
+            && self.are_in_sync()
             && self.is_ideal()
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use engine::core::Core;
 use proto::chord::Seconding;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::roster::Remembered;
 
 use super::drive::Drive;
@@ -32,7 +32,7 @@ pub(super) struct Restores {
 struct Snapshot {
     node: usize,
     images: Vec<DiskImage>,
-    manifest: (Level, Level, Level, bool, Seconding),
+    manifest: (FormatLevel, FormatLevel, FormatLevel, bool, Seconding),
     peers: Option<Remembered>,
     returns_at: Duration,
     /// The host that is cut off from then on.

@@ -14,7 +14,7 @@ use engine::scan::{Listing, ScanError};
 use harness::random::Dice;
 use proto::chord::Phase;
 use proto::key::Key;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::peer::Peer;
 use proto::version::{VersionClock, WriteId};
 
@@ -269,7 +269,7 @@ impl Run {
             self.world
                 .hosts
                 .iter_mut()
-                .for_each(|host| host.level = Level::Compatible);
+                .for_each(|host| host.level = FormatLevel::Compatible);
             let at = self.dice.below(nanos(self.swarm.safety / 2));
             self.promises.memberships =
                 Memberships::Planned(START_OF_FAULTS + Duration::from_nanos(at));
@@ -407,7 +407,7 @@ impl Run {
             let is_up = !matches!(self.world.state(*other), NodeState::Down | NodeState::Off);
             is_up && (self.is_member(*other) || self.nodes[*other].founds)
         };
-        let is_blank = |node: usize| self.world.hosts[node].level == Level::Joining;
+        let is_blank = |node: usize| self.world.hosts[node].level == FormatLevel::Joining;
         let may_return = |other: &usize| !is_blank(*other) && !self.nodes[*other].is_dead;
         let waits = is_blank(node) && !self.swarm.may_refound && others.iter().any(may_return);
         let founds = !waits && !others.iter().any(has_ring);

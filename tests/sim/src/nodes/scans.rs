@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::core::Core;
 use engine::scan::{Listing, ScanRequest};
 use proto::key::Key;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use storage::store::record::is_expired;
 
 use super::host::Input;
@@ -47,7 +47,7 @@ pub(super) fn check(run: &mut Run, healed: &[usize]) -> Result<(), String> {
             "node {node} lists {listed:?} and {unnamed:?} of {before:?}"
         ));
     }
-    let is_upgraded = |node: &usize| run.world.hosts[*node].level == Level::Upgraded;
+    let is_upgraded = |node: &usize| run.world.hosts[*node].level == FormatLevel::Upgraded;
     if healed.iter().any(is_upgraded) && !healed.iter().all(is_upgraded) {
         return Err("only a part of the ring is upgraded".into());
     }

@@ -12,7 +12,7 @@ use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::frames;
 use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
 use proto::message::Role;
-use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
+use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FormatLevel};
 use proto::message::peers::{FEATURE_LOANS, FEATURE_PEERS, FEATURE_PROBATION};
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS};
 use proto::message::round::FEATURE_ROUNDS;
@@ -209,7 +209,7 @@ impl World {
                 host.rank_level = host.rank_level.max(rank_level.unwrap_or_default());
                 host.delta_level = host.delta_level.max(delta_level.unwrap_or_default());
                 host.level = host.level.max(level);
-                host.is_founder |= level == Level::Founding;
+                host.is_founder |= level == FormatLevel::Founding;
             }
         }
     }

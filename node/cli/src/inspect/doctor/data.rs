@@ -10,7 +10,7 @@ use data::keys::Keys;
 use data::manifest::Manifest;
 use files::config::Config;
 use files::exit::Exit;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 
 use super::{Finding, running};
 use crate::failure::Failure;
@@ -40,7 +40,7 @@ pub(super) fn free_bytes(dir: &Path) -> Option<u64> {
 /// Warns if the ring could have format 4, and was not upgraded to it.
 fn format(config: &Config, dir: &Path) -> Option<Finding> {
     let rank_level = Manifest::read(dir).ok()??.rank_level(dir).ok()?;
-    (config.allows_ranks() && rank_level == Level::Compatible).then(|| {
+    (config.allows_ranks() && rank_level == FormatLevel::Compatible).then(|| {
         Finding::warn(
             "format",
             "the ring has minority = refuse, but is not linearizable before format 4".to_owned(),
@@ -51,7 +51,7 @@ fn format(config: &Config, dir: &Path) -> Option<Finding> {
 
 fn format_5(config: &Config, dir: &Path) -> Option<Finding> {
     let level = Manifest::read(dir).ok()??.delta_level(dir).ok()?;
-    (config.work().is_none() && level == Level::Compatible).then(|| {
+    (config.work().is_none() && level == FormatLevel::Compatible).then(|| {
         Finding::warn(
             "format",
             "before format 5, the ring has no sets, deltas or databases from 16 on".to_owned(),
@@ -201,7 +201,7 @@ mod tests {
         ] {
             let manifest = Manifest {
                 format: number,
-                level: Level::New,
+                level: FormatLevel::New,
                 ..Manifest::first("a:1", "dev", 1)
             };
             manifest.write(dir.path()).unwrap();

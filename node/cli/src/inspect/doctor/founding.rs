@@ -6,7 +6,7 @@ use data::manifest::Manifest;
 use data::peers;
 use files::config::Config;
 use proto::chord::FoundingRule;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 
 use super::Finding;
 
@@ -33,8 +33,8 @@ pub(super) fn examine(config: &Config) -> Option<Finding> {
         Some(members) if is_service => members.len() + 1,
         Some(members) => BTreeSet::from_iter(members.keys().chain(listed).chain([own])).len(),
         // Earlier versions keep no list, but they store this level when they meet a second host.
-        None if level == Level::New => listed.len().max(2),
-        None if level > Level::New => listed.len(),
+        None if level == FormatLevel::New => listed.len().max(2),
+        None if level > FormatLevel::New => listed.len(),
         None => return None,
     };
     (founders < hosts).then(|| {

@@ -56,7 +56,7 @@ impl<'a> Readiness<'a> {
         }
         // The copies take longest, and a survey of all members would slow them down.
         if self.was_ideal {
-            self.ask_level()?;
+            self.ask_in_sync()?;
         }
         // One node asks all members for their neighbours. If these form an ideal ring with all
         // members in it, there is no other ring.
@@ -64,12 +64,12 @@ impl<'a> Readiness<'a> {
             self.judge(&node.config)?;
         }
         self.was_ideal = true;
-        self.ask_level()
+        self.ask_in_sync()
     }
 
     /// Nodes that have just learned of each other may both serve a slot. Until one of them gives
     /// it up, its writes can end without a known outcome.
-    fn ask_level(&self) -> Result<(), String> {
+    fn ask_in_sync(&self) -> Result<(), String> {
         for node in &self.plan.nodes {
             answer(&node.config, "/readyz?verbose&level")
                 .map_err(|why| format!("node {}: {why}", node.index))?;

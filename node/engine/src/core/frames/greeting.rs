@@ -4,7 +4,7 @@ use proto::codec::{self, kind};
 use proto::peer::NodeName;
 use proto::time::Now;
 
-use crate::cluster::levels::TooOld;
+use crate::cluster::format_levels::TooOld;
 use crate::core::Core;
 use crate::core::inbound::{self, Needs};
 

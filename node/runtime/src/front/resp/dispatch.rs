@@ -1,9 +1,9 @@
 //! Finds a command, checks that the client may run it here and now, and starts it.
 
-use engine::cluster::levels::Levels;
+use engine::cluster::format_levels::FormatLevels;
 use engine::owner::Prepared;
 use proto::cause::Cause;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use redis_commands::args::wrong_count;
 use redis_commands::{reply, table};
 
@@ -88,8 +88,10 @@ impl Turn<'_> {
     }
 
     pub(super) fn lacks_format_5(&self) -> String {
-        match self.core.delta_levels().map(Levels::own) {
-            Some(Level::Joining) => "CLUSTERDOWN this node is not a member of a ring yet".into(),
+        match self.core.delta_levels().map(FormatLevels::own) {
+            Some(FormatLevel::Joining) => {
+                "CLUSTERDOWN this node is not a member of a ring yet".into()
+            }
             _ => format!("ERR {}", table::NEEDS_FORMAT_5),
         }
     }

@@ -16,7 +16,7 @@ fn ring(mode: Mode, settings: &[&str]) -> Option<(Hosts, Stock)> {
     let mut hosts = mode.ring(3).set(settings).plan();
     hosts.set_clock(0, "+0");
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let stock = mode.stock(hosts.endpoint(1));
     Some((hosts, stock))
 }
@@ -62,7 +62,7 @@ fn assert_contained(hosts: &Hosts, stock: &mut Stock) {
     }
     hosts.wait_page(1, "/readyz", 200, "");
     hosts.set_clock(0, "+0");
-    hosts.wait_level();
+    hosts.wait_in_sync();
     stock.wait_whole(hosts.endpoint(2));
 }
 
@@ -119,7 +119,7 @@ pub(super) fn expired_values_in_the_log_do_not_keep_a_node_from_starting(mode: M
         .settings
         .retain(|line| !line.starts_with("segment_bytes"));
     hosts.start([0]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let (mut stock, value) = (mode.stock(hosts.endpoint(0)), "v".repeat(1_000));
     for wave in 0..4 {
         write(hosts.endpoint(0), 3_000, |key| {

@@ -92,7 +92,7 @@ pub(super) fn values_outlive_a_zone(mode: Mode) {
         ring.stop(*node);
         ring.restart(*node);
         ring.wait_ideal(&ring.all(), secs(60));
-        ring.wait_level(*node, secs(30));
+        ring.wait_in_sync(*node, secs(30));
     }
     let keys: Vec<_> = (0..300).map(|i| dht::key(&format!("key {i}"))).collect();
     let mut client = ring.client(order[0]);

@@ -34,10 +34,12 @@ pub(super) fn a_host_that_is_cut_off_starts_no_counter_and_grants_no_held_lock(m
     stock.may_fork = mode == Mode::Serve;
     across(&hosts, last, Switch::mute);
     hosts.at(last, || stock.wait_doubt(hosts.endpoint(last)));
-    hosts.wait_page(last, "/readyz?level", 503, "in doubt");
+    for path in ["/readyz?in-sync", "/readyz?level"] {
+        hosts.wait_page(last, path, 503, "in doubt");
+    }
     hosts.at(0, || stock.wait_whole(hosts.endpoint(0)));
     across(&hosts, last, Switch::unmute);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     hosts.at(last, || stock.wait_whole(hosts.endpoint(last)));
 }
 
@@ -64,7 +66,7 @@ pub(super) fn no_lock_is_granted_on_both_sides(mode: Mode) {
     // One of the sides has two hosts of each group.
     assert!(granted.len() > KEYS / 2, "{granted:?}");
     across(&hosts, 3, Switch::unmute);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     hosts.at(1, || {
         stock.wait_whole(hosts.endpoint(1));
         for (key, host) in granted {

@@ -36,7 +36,7 @@ pub(super) fn slots_without_a_copy_in_reach_fail_until_their_hosts_are_back(mode
     expect_error(hosts.endpoint(0), "DBSIZE");
     expect_error(hosts.endpoint(0), "KEYS *");
     hosts.start(2..5);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     stock.wait_whole(hosts.endpoint(3));
     expect(hosts.endpoint(0), 1, |_| "DBSIZE".into(), "600");
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
@@ -72,7 +72,7 @@ pub(super) fn accept_loss_gives_up_only_the_slots_in_doubt_on_all_hosts(mode: Mo
 
     let said = hosts.command(0, &["accept-loss", "--yes"]);
     assert!(said.contains("has accepted the loss"), "{said}");
-    hosts.wait_level();
+    hosts.wait_in_sync();
     for (before, after) in before.iter().zip(read()) {
         assert_eq!(
             after,
@@ -153,7 +153,7 @@ pub(super) fn a_ring_of_three_serves_everything_after_two_kills(mode: Mode) {
     wait_copies(&hosts);
     hosts.kill(0..2);
     stock.wait_whole(hosts.endpoint(2));
-    hosts.wait_level();
+    hosts.wait_in_sync();
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
 }
 
@@ -163,10 +163,10 @@ pub(super) fn a_ring_without_data_folders_recovers_by_itself(mode: Mode) {
         plan.settings.retain(|line| line.starts_with("shards"));
     }
     hosts.start(0..5);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     mode.stock(hosts.endpoint(0));
     hosts.kill(2..5);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let counts = pipe(hosts.endpoint(0), KEYS, |key| format!("INCR counter{key}"));
     let [kept, lost] = ["1001", "1"].map(|count| counts.iter().filter(|it| *it == count).count());
     assert!(kept + lost == KEYS && kept > lost, "{counts:?}");

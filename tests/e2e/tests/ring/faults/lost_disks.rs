@@ -75,7 +75,7 @@ fn lose_writes(mode: Mode, lose: impl FnOnce(&Path)) {
         assert!(answer.starts_with('-'), "{answer}");
     }
     hosts.start([0]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     expect(hosts.endpoint(2), KEYS, read, NEW);
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
     deadline::until("the node has removed the note", secs(10), || {

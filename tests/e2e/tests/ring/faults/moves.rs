@@ -12,7 +12,7 @@ pub(super) fn all_values_are_readable_with_one_host_full_and_one_down(mode: Mode
     let mut hosts = mode.ring(3).plan();
     hosts.plans[2].settings.push(SMALL.into());
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let mut stock = mode.stock(hosts.endpoint(0));
     let value = "v".repeat(4_000);
     let answers = pipe(hosts.endpoint(0), VALUES, |key| {
@@ -44,7 +44,7 @@ pub(super) fn all_values_are_readable_when_a_host_with_too_little_memory_joins(m
     let mut hosts = mode.ring(3).bootstrappers(2).plan();
     hosts.plans[2].settings.push(SMALL.into());
     hosts.start(0..2);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let (address, value) = (hosts.endpoint(0), "v".repeat(4_000));
     let mut stock = mode.stock(address);
     write(address, VALUES, |key| format!("SET big{key} {value}"));
@@ -75,7 +75,7 @@ fn read_through_moves(mode: Mode, tagged: usize) {
     let mut hosts = mode.ring(3).bootstrappers(2).plan();
     let tag = tag_of(&hosts, 2);
     hosts.start(0..2);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let address = hosts.endpoint(0);
     let mut stock = mode.stock(address);
     write(address, tagged, |key| format!("SET {{{tag}}}{key} v"));
@@ -96,7 +96,7 @@ fn read_through_moves(mode: Mode, tagged: usize) {
     };
     during(read, || {
         hosts.start([2]);
-        hosts.wait_level();
+        hosts.wait_in_sync();
         let count = format!(
             "CLUSTER COUNTKEYSINSLOT {}",
             Slot::of_name(tag.as_bytes()).number()
@@ -110,7 +110,7 @@ fn read_through_moves(mode: Mode, tagged: usize) {
             "{served}"
         );
         hosts.end([2], Signal::TERM);
-        hosts.wait_level();
+        hosts.wait_in_sync();
     });
     stock.wait_whole(address);
 }

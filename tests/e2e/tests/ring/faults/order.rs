@@ -108,7 +108,7 @@ fn delay_writes(ring: RingBuilder, shifts: &[(usize, &str)]) {
             "a write times out, and the next one succeeds",
             secs(90),
             || {
-                hosts.wait_level();
+                hosts.wait_in_sync();
                 let keys = Vec::from_iter(keys.by_ref().take(CONNECTIONS));
                 let overtaken = overtake(&hosts, &partitions, &keys);
                 // Nothing shows that the owner has refused a late write, so it gets time to apply one.

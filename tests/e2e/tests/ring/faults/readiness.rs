@@ -1,4 +1,4 @@
-//! Once `chordite ready --level` has succeeded, any one host may fail.
+//! Once `chordite ready --in-sync` has succeeded, any one host may fail.
 //!
 //! Regression: a host judged only the slots that it served. So the older hosts passed before a new one
 //! had joined, and the new one before it had the copies of their slots.
@@ -34,13 +34,13 @@ pub(super) fn any_host_may_fail_in_sixteen_new_rings(mode: Mode) {
 
 fn ask_in_turn(hosts: &Hosts) {
     for host in hosts.running.keys() {
-        hosts.command(*host, &["ready", "--level", "--wait", "55s"]);
+        hosts.command(*host, &["ready", "--in-sync", "--wait", "55s"]);
     }
 }
 
 /// Kills a host, and waits until the others serve all slots.
 fn fail(hosts: &mut Hosts, victim: usize) {
     hosts.kill([victim]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
 }

@@ -28,7 +28,7 @@ fn restart_all(mode: Mode, signal: Signal, gap: Duration) {
             hosts.start([host]);
             deadline::pass(gap);
         }
-        hosts.wait_level();
+        hosts.wait_in_sync();
     });
     stock.wait_whole(hosts.endpoint(4));
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
@@ -51,7 +51,7 @@ pub(super) fn half_of_a_group_is_enough_after_doubt_wait_and_less_is_not(mode: M
     deadline::pass(secs(4));
     assert_eq!(hosts.doubt("slots"), 16_384);
     hosts.start([1]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     stock.wait_whole(hosts.endpoint(1));
     assert!(hosts.doubt("presumed") >= 16_384);
     hosts.running[&0].wait_log(&["WARN", "doubt_wait has passed"]);
@@ -81,7 +81,7 @@ pub(super) fn a_folder_is_refused_under_a_new_name_and_completes_its_ring_under_
     hosts.wait_page(0, "/readyz?level", status, &old.at(1));
     hosts.plans[2] = old;
     hosts.start([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     stock.wait_whole(hosts.endpoint(2));
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
 }
@@ -106,7 +106,7 @@ pub(super) fn a_host_that_is_back_after_tombstone_age_sets_deleted_values_aside(
     });
     hosts.wait_page(2, "/metrics", 200, "chordite_store_records 12600.0");
     hosts.end([2], Signal::TERM);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     expect(
         hosts.endpoint(0),
         keys,
@@ -118,7 +118,7 @@ pub(super) fn a_host_that_is_back_after_tombstone_age_sets_deleted_values_aside(
         hosts.wait_page(host, "/metrics", 200, "chordite_store_tombstones 0.0");
     }
     hosts.start([2]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     expect(
         hosts.endpoint(2),
         keys,

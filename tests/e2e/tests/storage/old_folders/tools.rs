@@ -9,7 +9,7 @@ use harness::builder::RingBuilder;
 use harness::serve::Plan;
 use harness::{skip, workdir};
 use proto::key::Key;
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 
 use super::{FIXTURES, assert_format_3, assert_format_5, assert_whole, manifest};
 use crate::storage::rescue::{expect, tree};
@@ -98,7 +98,7 @@ fn the_manifest_of_every_release_is_rebuilt() {
         }
         expect(dir, &format!("{REBUILD} {flags}"), 0, "wrote");
         // A founder that has logged its memberships is a host like any other.
-        let founder = lost.level == Level::Founding;
+        let founder = lost.level == FormatLevel::Founding;
         assert_eq!(manifest(&data), Manifest { founder, ..lost });
     }
 }

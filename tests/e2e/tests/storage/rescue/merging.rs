@@ -9,7 +9,7 @@ use harness::serve::Plan;
 use harness::workdir;
 use proto::key::Key;
 use proto::membership::{HardState, Membership, Term};
-use proto::message::level::Level;
+use proto::message::level::FormatLevel;
 use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
@@ -218,7 +218,7 @@ fn write(
     let (dir, stamp) = (dir.join(host), version(hour).stamp);
     let manifest = Manifest {
         format: 3,
-        level: Level::New,
+        level: FormatLevel::New,
         ..Manifest::first(&format!("{host}:1"), "merge", 1)
     };
     fs::create_dir_all(manifest.shard_path(&dir, 0)).expect("writable");

@@ -86,7 +86,7 @@ fn a_forgotten_host_may_return_during_or_after_the_repair_and_then_has_its_delay
         world.resume(DEAD);
         world.start(DEAD, &[0]);
         settle(&mut world, 4);
-        wait(&mut world, is_level);
+        wait(&mut world, is_in_sync);
         check(&mut world, DEAD, 2);
         world.run_for(seconds(10));
         fail(&mut world, World::kill);
@@ -115,7 +115,7 @@ fn ring(seed: u64, hosts: usize) -> World {
     }
     settle(&mut world, hosts);
     world.run_for(seconds(5));
-    wait(&mut world, is_level);
+    wait(&mut world, is_in_sync);
     write(&mut world, 1);
     world
 }
@@ -137,12 +137,12 @@ fn forget(world: &mut World, node: usize) {
 #[track_caller]
 fn assert_waits(world: &mut World) {
     world.run_for(seconds(30));
-    assert!(!is_level(world) && is_voter(world, DEAD));
+    assert!(!is_in_sync(world) && is_voter(world, DEAD));
 }
 
 #[track_caller]
 fn wait_replaced(world: &mut World) {
-    wait(world, |it| is_level(it) && !is_voter(it, DEAD));
+    wait(world, |it| is_in_sync(it) && !is_voter(it, DEAD));
 }
 
 #[track_caller]
@@ -155,7 +155,7 @@ fn wait(world: &mut World, is_done: fn(&World) -> bool) {
     }
 }
 
-fn is_level(world: &World) -> bool {
+fn is_in_sync(world: &World) -> bool {
     let served: u64 = cores(world).map(|it| it.copies_report().served).sum();
     served == world.setup().slots.len() as u64
         && cores(world).all(|it| it.copies_report().incomplete() == 0)

@@ -24,7 +24,7 @@ fn all_hosts_serve_all_keys_while_a_disk_is_full_and_after_its_host_restarts() {
     settings.retain(|line| !line.starts_with("data_dir"));
     settings.push(format!("data_dir = {}/data", disk.path().display()));
     hosts.start(0..3);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let mut stock = Stock::fill(hosts.resp(0));
 
     wait_manifest(&disk.path().join("data"));

@@ -30,6 +30,6 @@ fn serve_across(count: usize, these: &[usize], those: &[usize], through: &[usize
         assert_eq!(errors.first(), None, "older keys through host {host}");
     }
     hosts.switch().between(these, those, Switch::unmute);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     hosts.at(1, || stock.wait_whole(hosts.resp(1)));
 }

@@ -23,7 +23,7 @@ fn no_request_fails_at_a_stop_a_start_a_join_or_a_leave() {
     let (leaving, stopping, joining) = (count - 2, count - 1, count);
     let mut hosts = RingBuilder::new(count + 1).plan();
     hosts.start(0..count);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     let clients = counting(hosts.resp(0));
     expect_unnoticed(&clients, "at rest");
 
@@ -31,13 +31,13 @@ fn no_request_fails_at_a_stop_a_start_a_join_or_a_leave() {
     expect_unnoticed(&clients, "stop");
     for (host, event) in [(stopping, "start"), (joining, "join")] {
         hosts.start([host]);
-        hosts.wait_level();
+        hosts.wait_in_sync();
         expect_unnoticed(&clients, event);
     }
     hosts.command(leaving, &["leave"]);
     let leaver = hosts.running.remove(&leaving).expect("it ran");
     assert_eq!(leaver.process.wait(secs(60)).code, Some(0));
-    hosts.wait_level();
+    hosts.wait_in_sync();
     expect_unnoticed(&clients, "leave");
 }
 
@@ -98,7 +98,7 @@ fn restart_in_turn(hosts: &mut Hosts, restarts: usize) {
         let host = restart % count;
         hosts.end([host], Signal::TERM);
         hosts.start([host]);
-        hosts.wait_level();
+        hosts.wait_in_sync();
         avoided.store((host + 1) % count, Ordering::Relaxed);
         // Afterwards no client has a request at the next host.
         expect_unnoticed(&clients, &format!("restart {restart}"));

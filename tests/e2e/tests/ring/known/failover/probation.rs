@@ -19,7 +19,7 @@ fn cluster_clients_avoid_a_host_on_probation_and_still_reach_all_keys() {
     let (node, slots) = (&hosts.running[&VICTIM], mapped_slots(&hosts, 0));
     assert!(slots > 1);
     for _ in 0..2 {
-        hosts.wait_level();
+        hosts.wait_in_sync();
         process::pause(node.process.pid());
         // Notices that come closer together count as one stall.
         deadline::pass(secs(2));
@@ -51,7 +51,7 @@ fn cluster_clients_avoid_a_host_on_probation_and_still_reach_all_keys() {
     hosts.wait_page(0, "/readyz?to-stop", 503, "is down");
     hosts.kill([VICTIM]);
     hosts.start([VICTIM]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
     // The maps must not wait for the end of the old process's probation.
     wait_mapped(&hosts, slots, PROBATION / 3);
 }

@@ -40,6 +40,6 @@ fn heal(hosts: &Hosts, silence: impl FnOnce(), healing: impl FnOnce()) {
     deadline::pass(FAULT_LASTS);
     errors_until_served(&clients, "silence");
     healing();
-    hosts.wait_level();
+    hosts.wait_in_sync();
     expect_unnoticed(&clients, "healing");
 }

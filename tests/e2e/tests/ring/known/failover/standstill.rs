@@ -41,7 +41,7 @@ fn an_idle_host_notices_a_standstill_and_can_be_restarted() {
     drop(tracer);
     assert_eq!(node.process.wait(PATIENCE).code, Some(0));
     hosts.start([VICTIM]);
-    hosts.wait_level();
+    hosts.wait_in_sync();
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn outlast(hosts: &Hosts, shards: &[u8]) {
         errors_until_served(&clients, "the standstill begins");
         expect_unnoticed(&clients, "the standstill lasts");
         drop(tracer);
-        hosts.wait_level();
+        hosts.wait_in_sync();
         expect_unnoticed(&clients, "the shard runs again");
     }
 }

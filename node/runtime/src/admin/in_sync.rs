@@ -1,4 +1,4 @@
-//! The part of `/readyz?level` that concerns other hosts. Only the owner of a slot knows whether its
+//! The part of `/readyz?in-sync` that concerns other hosts. Only the owner of a slot knows whether its
 //! replicas are in sync, so a host cannot tell by itself that it has all its copies. And an owner
 //! misses no copy on a host that it has not heard of yet.
 
@@ -98,7 +98,7 @@ mod tests {
 
     use super::*;
 
-    /// Regression: a ring with an old host and one with many virtual nodes was never level.
+    /// Regression: a ring with an old host and one with many virtual nodes was never in sync.
     #[test]
     fn the_list_of_an_old_ring_may_skip_members_but_no_host() {
         let name = |rank: usize| json!({"id": rank.to_string(), "node": &"abbbcd"[rank..=rank], "vnode": 0});

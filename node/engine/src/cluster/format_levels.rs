@@ -3,23 +3,23 @@
 //! A core tells its level on each link that it has dialled, and to all peers and cores when the
 //! level rises.
 //!
-//! After any call that takes `&mut self`, call `Levels::poll_output` until it returns
+//! After any call that takes `&mut self`, call `FormatLevels::poll_output` until it returns
 //! `None`, before any other output of the core.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::limits::PEERS_IN_MESSAGE_MAX;
-use proto::message::level::{Level, LevelReport};
+use proto::message::level::{FormatLevel, LevelReport};
 use proto::peer::NodeName;
 use thiserror::Error;
 
 use super::formats::Format;
 
-/// The levels of a node and its peers.
+/// The format levels of a node and its peers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Levels {
+pub struct FormatLevels {
     format: Format,
-    own: Level,
+    own: FormatLevel,
     /// In an open ring, no peer may switch the format.
     pub(super) is_open: bool,
     peers: BTreeMap<NodeName, PeerLevel>,
@@ -39,8 +39,8 @@ struct PeerLevel {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LevelOutput {
     /// Store the level, and tell the other cores.
-    Risen(Level),
-    /// Tell a peer the level, and pass its answer to [`Levels::handle_answer`].
+    Risen(FormatLevel),
+    /// Tell a peer the level, and pass its answer to [`FormatLevels::handle_answer`].
     Ask(NodeName),
 }
 
@@ -65,17 +65,17 @@ pub enum Obstacle {
     Away(NodeName),
 }
 
-impl Levels {
+impl FormatLevels {
     /// The level of this node.
     #[inline]
     #[must_use]
-    pub const fn own(&self) -> Level {
+    pub const fn own(&self) -> FormatLevel {
         self.own
     }
 
     /// The level in the answer of a peer, if it has answered since it was last asked.
     #[must_use]
-    pub fn of(&self, host: &NodeName) -> Option<Level> {
+    pub fn of(&self, host: &NodeName) -> Option<FormatLevel> {
         Some(self.peers.get(host)?.answer.as_ref()?.level)
     }
 
@@ -105,7 +105,7 @@ impl Levels {
         found
     }
 
-    pub(super) fn stored(format: Format, own: Level) -> Self {
+    pub(super) fn stored(format: Format, own: FormatLevel) -> Self {
         Self {
             format,
             own,
@@ -116,7 +116,7 @@ impl Levels {
     /// Whether a peer must not get the messages of the format.
     #[must_use]
     pub fn is_old(&self, host: &NodeName) -> bool {
-        self.own < Level::Upgraded && self.peers.get(host).is_some_and(|peer| peer.is_old)
+        self.own < FormatLevel::Upgraded && self.peers.get(host).is_some_and(|peer| peer.is_old)
     }
 
     /// The answer to a peer that has told its level.
@@ -147,7 +147,7 @@ impl Levels {
             (peer.is_old, peer.is_lost) = (is_old, false);
         }
         if is_old {
-            self.raise(Level::Compatible);
+            self.raise(FormatLevel::Compatible);
         } else if is_dialled {
             self.outputs.push_back(LevelOutput::Ask(host.clone()));
         }
@@ -155,9 +155,9 @@ impl Levels {
     }
 
     /// A peer has told its level.
-    pub(crate) fn handle_level(&mut self, level: Level) {
+    pub(crate) fn handle_level(&mut self, level: FormatLevel) {
         let level = if self.is_open {
-            level.min(Level::New)
+            level.min(FormatLevel::New)
         } else {
             level
         };
@@ -185,7 +185,7 @@ impl Levels {
     }
 
     /// Takes this level, unless the present one is higher.
-    pub(crate) fn raise(&mut self, level: Level) {
+    pub(crate) fn raise(&mut self, level: FormatLevel) {
         if level > self.own {
             self.own = level;
             self.outputs.push_back(LevelOutput::Risen(level));
@@ -223,7 +223,7 @@ mod tests {
     use proto::message::level::FEATURE_FORMAT_3;
 
     use super::*;
-    use Level::{Compatible, Founding, Joining, New, Upgraded};
+    use FormatLevel::{Compatible, Founding, Joining, New, Upgraded};
 
     fn host(port: u16) -> NodeName {
         NodeName::parse(&format!("host:{port}")).unwrap()
@@ -231,9 +231,9 @@ mod tests {
 
     #[test]
     fn no_member_switches_the_format_of_an_open_ring() {
-        let mut levels = Levels {
+        let mut levels = FormatLevels {
             is_open: true,
-            ..Levels::default()
+            ..FormatLevels::default()
         };
         assert!(levels.handle_hello(&host(1), 0, false).is_err());
         for level in [Compatible, Upgraded] {
@@ -254,11 +254,11 @@ mod tests {
         ] {
             assert_eq!((one.meet(other), other.meet(one)), (both, both));
         }
-        let mut founder = Levels::stored(Format::Names, Founding);
+        let mut founder = FormatLevels::stored(Format::Names, Founding);
         assert_eq!(founder.handle_hello(&host(1), 0, true), Ok(()));
         assert_eq!(founder.outputs, [LevelOutput::Risen(Compatible)]);
         assert!(
-            Levels::stored(Format::Names, Upgraded)
+            FormatLevels::stored(Format::Names, Upgraded)
                 .handle_hello(&host(1), 0, false)
                 .is_err()
         );
@@ -266,13 +266,14 @@ mod tests {
 
     #[test]
     fn a_node_of_format_3_is_old_only_for_the_rank_level() {
-        let meet = |levels: &mut Levels| levels.handle_hello(&host(1), FEATURE_FORMAT_3, true);
-        assert_eq!(meet(&mut Levels::stored(Format::Names, New)), Ok(()));
-        let mut founder = Levels::stored(Format::Ranks, Founding);
+        let meet =
+            |levels: &mut FormatLevels| levels.handle_hello(&host(1), FEATURE_FORMAT_3, true);
+        assert_eq!(meet(&mut FormatLevels::stored(Format::Names, New)), Ok(()));
+        let mut founder = FormatLevels::stored(Format::Ranks, Founding);
         assert_eq!(meet(&mut founder), Ok(()));
         assert_eq!(founder.outputs, [LevelOutput::Risen(Compatible)]);
         assert_eq!(
-            meet(&mut Levels::stored(Format::Ranks, New)).map_err(|it| it.to_string()),
+            meet(&mut FormatLevels::stored(Format::Ranks, New)).map_err(|it| it.to_string()),
             Err(
                 "the ring is upgraded to format 4, and host:1 runs an older version: install the \
                  new one there"
@@ -283,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_peer_that_comes_back_on_the_same_link_is_asked_again() {
-        let mut levels = Levels::stored(Format::Names, Joining);
+        let mut levels = FormatLevels::stored(Format::Names, Joining);
         levels.handle_unreachable(&host(1));
         levels.handle_up(&host(1));
         assert_eq!(levels.outputs, [LevelOutput::Ask(host(1))]);
@@ -292,7 +293,7 @@ mod tests {
 
     #[test]
     fn old_silent_and_absent_hosts_prevent_an_upgrade() {
-        let mut levels = Levels::stored(Format::Names, Compatible);
+        let mut levels = FormatLevels::stored(Format::Names, Compatible);
         for (port, features) in [(1, 0), (2, FEATURE_FORMAT_3), (3, FEATURE_FORMAT_3)] {
             levels.handle_hello(&host(port), features, true).unwrap();
         }
