@@ -41,8 +41,8 @@ impl Version {
     pub fn parse(text: &str) -> Option<Self> {
         let (stamp, source) = text.split_once('.')?;
         let number = |digits: &str| {
-            let is_whole = digits.len() == 16 && !digits.starts_with('+');
-            is_whole.then(|| u64::from_str_radix(digits, 16).ok())?
+            let has_all_digits = digits.len() == 16 && !digits.starts_with('+');
+            has_all_digits.then(|| u64::from_str_radix(digits, 16).ok())?
         };
         Some(Self {
             stamp: number(stamp)?,

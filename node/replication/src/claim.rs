@@ -44,7 +44,7 @@ pub(crate) struct Leadership {
     /// The highest counter of a term that another host has named.
     seen: u64,
     /// The greatest version stamp of the hosts that have answered the claim.
-    pub(crate) floor: u64,
+    pub(crate) start_stamp: u64,
     /// Whether the next claim begins without catching up.
     is_caught_up: bool,
     /// Whether the owner has stopped for this one, whose claim must not wait then.
@@ -416,7 +416,7 @@ impl Leadership {
             .max(own.standing.term.counter);
         if let Some(term) = host.rules.term(counter.saturating_add(1)) {
             self.term = term;
-            self.floor = if host.protocol().bounds_stamps() {
+            self.start_stamp = if host.protocol().bounds_stamps() {
                 cx.copies.stamp()
             } else {
                 0
@@ -453,7 +453,7 @@ impl Leadership {
         if let Role::Claiming(evidence) = &mut self.role {
             evidence.add(from, *copy.holding);
             evidence.set_rank(from, copy.rank.filter(|_| self.protocol.ranks_copies()));
-            self.floor = self.floor.max(clock);
+            self.start_stamp = self.start_stamp.max(clock);
         }
     }
 
@@ -541,7 +541,7 @@ impl Leadership {
         cx.host.presumed += u64::from(verdict == Verdict::Presumed);
         cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
         if self.protocol.ranks_copies() {
-            cx.log_rank(Some(Rank::whole(self.term, self.floor)));
+            cx.log_rank(Some(Rank::whole(self.term, self.start_stamp)));
         }
         let group = Group::succeed(self.term, &evidence, verdict, cx);
         (self.role, self.doubt) = (Role::Known(Box::new(group)), None);

@@ -69,8 +69,8 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
-        let (round, response) = Response::from_wire(round, reply, rank);
-        self.handle_response(from, slot, round, response, copies, now);
+        let (exchange, response) = Response::from_wire(round, reply, rank);
+        self.handle_response(from, slot, exchange, response, copies, now);
     }
 
     /// Stores records of a stream. `span` has the position of the first one.
@@ -164,6 +164,12 @@ impl Replica {
     /// Ends the memberships, because the ring has given way to one with old nodes.
     pub fn end_marks(&mut self, copies: &mut impl Copies, now: Now) {
         self.end_memberships(copies, now);
+    }
+
+    /// Whether this host answers for all slots that the ring names it for.
+    #[must_use]
+    pub const fn is_whole(&self) -> bool {
+        self.serves_all_slots()
     }
 
     /// Whether the ring keeps memberships.
@@ -299,7 +305,7 @@ impl Effect {
             Output::Request {
                 to,
                 slot,
-                round,
+                exchange: round,
                 request,
             } => {
                 let (round, ask, rank) = request.into_wire(round);

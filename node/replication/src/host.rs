@@ -31,7 +31,7 @@ use self::room::Room;
 use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
 use crate::copies::Copies;
-use crate::message::{Request, Round};
+use crate::message::{ExchangeId, Request};
 use crate::output::Output;
 use crate::report::WorkCounts;
 use crate::rounds::Rounds;
@@ -193,13 +193,19 @@ impl Host {
         self.rounds.forget_quorums();
     }
 
-    pub(crate) fn ask(&mut self, to: &NodeName, slot: Slot, round: Round, request: Request) {
+    pub(crate) fn ask(
+        &mut self,
+        to: &NodeName,
+        slot: Slot,
+        exchange: ExchangeId,
+        request: Request,
+    ) {
         self.reach.note_ask(to, slot);
         let (to, request) = (to.clone(), Box::new(request));
         self.outbox.send(Output::Request {
             to,
             slot,
-            round,
+            exchange,
             request,
         });
     }

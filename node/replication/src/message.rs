@@ -149,7 +149,7 @@ pub struct CopyInfo {
 
 /// The number of the session or offer that a request belongs to, which its answer repeats. Other
 /// requests have none, because their answers explain themselves.
-pub type Round = Option<u32>;
+pub type ExchangeId = Option<u32>;
 
 impl Request {
     /// The sender's wall clock, from the requests by which hosts measure the skew of their clocks.

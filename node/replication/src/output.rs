@@ -8,7 +8,7 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 use storage::wal::names::Lsn;
 
-use crate::message::{Request, Response, Round};
+use crate::message::{ExchangeId, Request, Response};
 
 /// An effect. Each message names the method of [`crate::Replica`] that takes it on the other host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -18,7 +18,7 @@ pub enum Output {
     Request {
         to: NodeName,
         slot: Slot,
-        round: Round,
+        exchange: ExchangeId,
         request: Box<Request>,
     },
     /// Answer a request, for `handle_response`.

@@ -21,7 +21,7 @@ use self::session::{Sending, Stage, SyncSession, Way};
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::scheduler::Work;
-use crate::message::{Request, Response, Round};
+use crate::message::{ExchangeId, Request, Response};
 use crate::rules::Protocol;
 use crate::unhashed::Unhashed;
 
@@ -123,7 +123,7 @@ impl Repair {
             has_long_timeout: cx.host.is_new,
         };
         (session.at_ms, session.is_repeated) = (at_ms, is_repeated);
-        let round = Some(session.round.0);
+        let exchange = Some(session.exchange.0);
         let request = Request::Claim {
             vnode: cx.vnode(),
             owner_term,
@@ -131,10 +131,10 @@ impl Repair {
             at_ms,
             wants_rank: self.protocol.ranks_copies(),
         };
-        cx.ask(host, round, request);
+        cx.ask(host, exchange, request);
     }
 
-    pub(crate) fn note_floor(&mut self, host: &NodeName, round: Round, floor: u64) {
+    pub(crate) fn note_floor(&mut self, host: &NodeName, exchange: ExchangeId, floor: u64) {
         // Since the merge, that copy has had only deletes of this host.
         if !self.is_claim && (self.protocol.mirrors() || self.has_merged(host, None)) {
             return;
@@ -142,7 +142,7 @@ impl Repair {
         for session in self
             .sessions
             .iter_mut()
-            .filter(|it| it.host == *host && Some(it.round.0) == round)
+            .filter(|it| it.host == *host && Some(it.exchange.0) == exchange)
         {
             session.floor = floor;
         }

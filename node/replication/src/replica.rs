@@ -32,7 +32,7 @@ use crate::copies::Copies;
 use crate::host::Host;
 use crate::host::placement::Placement;
 use crate::host::scheduler::Scheduler;
-use crate::message::{Request, Response, Round};
+use crate::message::{ExchangeId, Request, Response};
 use crate::output::Output;
 use crate::repair::mirror;
 use crate::slot::table::Slots;
@@ -109,9 +109,9 @@ impl Replica {
         if self.protocol().writes_need_majority() {
             self.host.promises.inherit(now.mono);
         }
-        let floor = copies.stamp();
+        let start_stamp = copies.stamp();
         self.tell_each(self.slots.all(), copies, now, |state, cx| {
-            state.begin_memberships(founds.then_some(tie), floor, cx);
+            state.begin_memberships(founds.then_some(tie), start_stamp, cx);
         });
     }
 
@@ -217,7 +217,7 @@ impl Replica {
             let is_served = self.is_serving(slot) || self.is_in_doubt(|| slot);
             self.slots.unserved.set(slot, is_named && !is_served);
         }
-        self.host.is_new &= !is_member || !self.is_whole();
+        self.host.is_new &= !is_member || !self.serves_all_slots();
         self.check_partners(copies, now);
         self.claim_all(copies, now);
     }
@@ -291,13 +291,13 @@ impl Replica {
         }
     }
 
-    /// Handles the answer of a host to a request of this round.
+    /// Handles the answer of a host to a request of this exchange.
     #[doc(hidden)]
     pub fn handle_response(
         &mut self,
         from: &NodeName,
         slot: Slot,
-        round: Round,
+        exchange: ExchangeId,
         response: Response,
         copies: &mut impl Copies,
         now: Now,
@@ -328,7 +328,7 @@ impl Replica {
                     .release_own(slot, &mut self.host, copies.committed());
                 self.after_answers(copies, now);
             }
-            Response::Stored { write: None } if round.is_none() => {
+            Response::Stored { write: None } if exchange.is_none() => {
                 let peer = self.host.outbox.senders.id(from);
                 self.host.outbox.senders.end_base(peer, slot);
             }
@@ -340,12 +340,12 @@ impl Replica {
                 if is_refusal {
                     state.lose(from, Loss::Refusal, cx);
                 }
-                let may_refuse_write = round.is_none()
+                let may_refuse_write = exchange.is_none()
                     && matches!(
                         response,
                         Response::Failed | Response::Follows { .. } | Response::Outdated(_)
                     );
-                state.handle_response(from, round, response, cx);
+                state.handle_response(from, exchange, response, cx);
                 if may_refuse_write {
                     let upto = if is_refusal {
                         u64::MAX

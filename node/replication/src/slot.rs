@@ -98,9 +98,10 @@ impl SlotState {
 
     /// Whether this host waits for an answer with this number.
     #[must_use]
-    pub fn is_awaited(&self, from: &NodeName, round: u32) -> bool {
+    pub fn is_awaited(&self, from: &NodeName, exchange: u32) -> bool {
         let session = self.repair.session(from);
-        self.follower.is_awaited(from, round) || session.is_some_and(|it| it.round.0 == round)
+        self.follower.is_awaited(from, exchange)
+            || session.is_some_and(|it| it.exchange.0 == exchange)
     }
 
     /// Whether this host has had all records, and has been sent every write since.
@@ -471,7 +472,7 @@ impl SlotState {
                     || !cx.host.placement.is_substitute(cx.slot, other))
         };
         self.repair.end_claim(may_count, cx);
-        open_stream(self.leadership.floor, cx);
+        open_stream(self.leadership.start_stamp, cx);
     }
 
     fn lead(&mut self, cx: &mut Context<'_>) {
@@ -730,13 +731,13 @@ impl SlotState {
     pub(crate) fn begin_memberships(
         &mut self,
         founding: Option<u64>,
-        floor: u64,
+        start_stamp: u64,
         cx: &mut Context<'_>,
     ) {
         if self.leadership.is_leading() || founding.is_some() {
             self.leadership.found(founding.unwrap_or_default(), cx);
             self.repair.reset();
-            open_stream(floor, cx);
+            open_stream(start_stamp, cx);
         }
         if self.leadership.is_claiming() {
             self.stop(cx);
@@ -842,9 +843,9 @@ fn has_part(host: &NodeName, group: Option<&Group>, learners: &Learners) -> bool
     learners.contains(host) || group.is_some_and(|it| it.involves(host))
 }
 
-fn open_stream(floor: u64, cx: &mut Context<'_>) {
+fn open_stream(start_stamp: u64, cx: &mut Context<'_>) {
     if cx.protocol().bounds_stamps() {
-        cx.stream.open(floor);
+        cx.stream.open(start_stamp);
         cx.copies.observe(cx.stream.bound());
     }
 }

@@ -67,11 +67,11 @@ struct Stamps {
 }
 
 impl Stream {
-    /// Begins to stamp above `floor`. The first membership confirms the bound.
-    pub(crate) const fn open(&mut self, floor: u64) {
-        let bound = floor.saturating_add(STAMPS_AHEAD);
+    /// Begins to stamp above `start_stamp`. The first membership confirms the bound.
+    pub(crate) const fn open(&mut self, start_stamp: u64) {
+        let bound = start_stamp.saturating_add(STAMPS_AHEAD);
         self.stamps = Stamps {
-            last: floor,
+            last: start_stamp,
             confirmed: bound,
             proposed: bound,
         };

@@ -12,12 +12,12 @@ use proto::rank::Rank;
 use proto::slot::Slot;
 use storage::store::record::Record;
 
-use crate::message::{Authority, CopyInfo, Request, Response, Round};
+use crate::message::{Authority, CopyInfo, ExchangeId, Request, Response};
 
 impl Request {
-    /// Reads a request whose id has this round.
+    /// Reads a request whose id has this exchange id.
     #[must_use]
-    pub fn from_wire(round: u32, mut ask: Ask, rank: Option<Rank>) -> Self {
+    pub fn from_wire(exchange: u32, mut ask: Ask, rank: Option<Rank>) -> Self {
         let mut owner_term = None;
         while let Ask::InTerm(outer, inner) = ask {
             (owner_term, ask) = (Some(outer), *inner);
@@ -63,8 +63,8 @@ impl Request {
                 at_ms,
                 source,
             },
-            Ask::Fetch { .. } if round == ROOM_ROUND => Self::HasRoom,
-            Ask::Fetch { .. } if round == PING_ROUND => Self::Ping,
+            Ask::Fetch { .. } if exchange == ROOM_EXCHANGE => Self::HasRoom,
+            Ask::Fetch { .. } if exchange == PING_EXCHANGE => Self::Ping,
             Ask::Fetch { keys } => Self::Fetch { keys, source },
             Ask::Remind => Self::Remind,
             Ask::Spare {
@@ -122,13 +122,13 @@ impl Request {
         }
     }
 
-    /// The form in which this request of a round travels. The number goes into the request id.
+    /// The form in which this request of an exchange travels. The number goes into the request id.
     #[must_use]
-    pub fn into_wire(self, round: Round) -> (u32, Ask, Option<Rank>) {
-        let round = match self {
-            Self::Ping => PING_ROUND,
-            Self::HasRoom => ROOM_ROUND,
-            _ => round.unwrap_or(NO_ROUND),
+    pub fn into_wire(self, exchange: ExchangeId) -> (u32, Ask, Option<Rank>) {
+        let exchange = match self {
+            Self::Ping => PING_EXCHANGE,
+            Self::HasRoom => ROOM_EXCHANGE,
+            _ => exchange.unwrap_or(NO_EXCHANGE),
         };
         let (ask, rank) = match self {
             Self::Claim {
@@ -241,17 +241,17 @@ impl Request {
             Self::Dismiss(term) => (Ask::Group(GroupAsk::Dismiss(term)), None),
             Self::Floor(floor) => (Ask::Group(GroupAsk::Floor(floor)), None),
         };
-        (round, ask, rank)
+        (exchange, ask, rank)
     }
 }
 
 impl Response {
-    /// Reads an answer whose request id has this round.
+    /// Reads an answer whose request id has this exchange id.
     #[must_use]
-    pub fn from_wire(round: u32, reply: Reply, rank: Option<Rank>) -> (Round, Self) {
+    pub fn from_wire(exchange: u32, reply: Reply, rank: Option<Rank>) -> (ExchangeId, Self) {
         let response = match reply {
-            _ if round == ROOM_ROUND => Self::Room(reply == HAS_ROOM),
-            Reply::Fetched { .. } if round == PING_ROUND => Self::Pong,
+            _ if exchange == ROOM_EXCHANGE => Self::Room(reply == HAS_ROOM),
+            Reply::Fetched { .. } if exchange == PING_EXCHANGE => Self::Pong,
             Reply::Fetched { records } => Self::Fetched { records },
             Reply::Held { digest, clock } => Self::Held {
                 copy: CopyInfo::of_digest(digest),
@@ -287,7 +287,7 @@ impl Response {
             Reply::Group(GroupReply::Progress(term, progress)) => Self::Progress(term, progress),
             Reply::Group(GroupReply::Floor(floor)) => Self::Floor(floor),
         };
-        ((round != NO_ROUND).then_some(round), response)
+        ((exchange != NO_EXCHANGE).then_some(exchange), response)
     }
 
     /// The form in which this answer travels.
@@ -342,7 +342,12 @@ impl Response {
 
 /// The address at which the sender of a frame with many slots takes an answer about one of them.
 pub(crate) fn about_slot(to: ReplyTo, slot: Slot) -> ReplyTo {
-    let request = RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
+    let request = RequestId::of(
+        to.request.core(),
+        to.request.tag(),
+        slot.number(),
+        NO_EXCHANGE,
+    );
     ReplyTo { request, ..to }
 }
 
@@ -382,10 +387,10 @@ const fn with_hard_state(holding: Box<Holding>, rank: Option<Rank>) -> CopyInfo 
     }
 }
 
-/// The round of a message that has none. Offers have lower even rounds, and sessions odd ones.
-pub const NO_ROUND: u32 = u32::MAX - 1;
-const PING_ROUND: u32 = u32::MAX - 3;
-const ROOM_ROUND: u32 = u32::MAX - 5;
+/// The exchange id of a message that has none. Offers have lower even exchange ids, and sessions odd ones.
+pub const NO_EXCHANGE: u32 = u32::MAX - 1;
+const PING_EXCHANGE: u32 = u32::MAX - 3;
+const ROOM_EXCHANGE: u32 = u32::MAX - 5;
 /// Earlier releases cannot serve in place of a full host. They answer `Fetched`, which means no.
 const HAS_ROOM: Reply = Reply::Compared { is_same: true };
 /// The number of a `Store` with the records of a repair.

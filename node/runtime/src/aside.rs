@@ -46,7 +46,7 @@ pub(crate) struct Lookout {
 /// Facts that are cheap enough to read in every turn.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 struct Signs {
-    is_whole: bool,
+    serves_all_slots: bool,
     has_others: bool,
     /// The numbers of remembered hosts, and of those that are down.
     hosts: Option<(usize, usize)>,
@@ -56,7 +56,7 @@ impl Lookout {
     pub(crate) fn look(&self, core: &Core, aside: &Aside) {
         let roster = core.roster();
         let signs = Signs {
-            is_whole: core.replica().is_whole(),
+            serves_all_slots: core.replica().serves_all_slots(),
             has_others: core.replica().places().has_others(),
             hosts: roster.map(|it| (it.remembered().members.len(), it.down().count())),
         };

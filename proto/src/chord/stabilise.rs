@@ -22,7 +22,7 @@ pub(super) struct Stabilising {
     quiet: u8,
     /// Whether the head named this member as its predecessor in the last round.
     is_agreed: bool,
-    round: Option<Round>,
+    current: Option<Stabilisation>,
     /// Members recently found dead, with the time until which they are not asked again. A head may
     /// name a dead predecessor until it finds out by itself.
     graves: Vec<(Id, Duration)>,
@@ -31,7 +31,7 @@ pub(super) struct Stabilising {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Round {
+struct Stabilisation {
     changed: bool,
     chases: u8,
 }
@@ -43,7 +43,7 @@ impl Default for Stabilising {
             pause: Duration::ZERO,
             quiet: 0,
             is_agreed: false,
-            round: None,
+            current: None,
             graves: Vec::new(),
             host_graves: Vec::new(),
         }
@@ -52,7 +52,7 @@ impl Default for Stabilising {
 
 impl Chord {
     pub(super) fn round_due(&self) -> Option<Duration> {
-        let idle = self.stabilising.round.is_none();
+        let idle = self.stabilising.current.is_none();
         (idle && self.stabilising.next != Duration::MAX)
             .then(|| self.round_after_rest(self.stabilising.next))
     }
@@ -65,7 +65,7 @@ impl Chord {
 
     fn begin_round(&mut self, now: Duration) {
         self.stabilising.next = Duration::MAX;
-        self.stabilising.round = Some(Round::default());
+        self.stabilising.current = Some(Stabilisation::default());
         self.stabilising.graves.retain(|(_, until)| *until > now);
         self.stabilising
             .host_graves
@@ -153,8 +153,8 @@ impl Chord {
 
     /// Asks a candidate outside of a regular round, as step 2 does with the head's predecessor.
     pub(super) fn ask_candidate(&mut self, candidate: Peer, now: Duration) {
-        if self.stabilising.round.is_none() {
-            self.stabilising.round = Some(Round::default());
+        if self.stabilising.current.is_none() {
+            self.stabilising.current = Some(Stabilisation::default());
             self.ask_neighbours(candidate, Purpose::Candidate, now);
         }
     }
@@ -165,7 +165,7 @@ impl Chord {
     }
 
     pub(super) const fn is_stabilising(&self) -> bool {
-        self.stabilising.round.is_some()
+        self.stabilising.current.is_some()
     }
 
     /// The members recently found dead, sorted by id.
@@ -240,11 +240,11 @@ impl Chord {
             .any(|(id, _)| *id == candidate.id());
         let mut hosts = self.stabilising.host_graves.iter();
         let buried = buried || hosts.any(|(host, _)| host == candidate.name());
-        let Some(round) = &mut self.stabilising.round else {
+        let Some(current) = &mut self.stabilising.current else {
             return false;
         };
-        round.chases += 1;
-        !buried && round.chases <= CHASES_MAX
+        current.chases += 1;
+        !buried && current.chases <= CHASES_MAX
     }
 
     pub(super) fn notify(&mut self, head: &Peer) {
@@ -292,13 +292,13 @@ impl Chord {
     fn note_change(&mut self) {
         self.news.has_changed = true;
         self.changed();
-        if let Some(round) = &mut self.stabilising.round {
-            round.changed = true;
+        if let Some(current) = &mut self.stabilising.current {
+            current.changed = true;
         }
     }
 
     fn end_round(&mut self, now: Duration) {
-        let Some(round) = self.stabilising.round.take() else {
+        let Some(current) = self.stabilising.current.take() else {
             return;
         };
         if self.phase != Phase::Member {
@@ -309,10 +309,10 @@ impl Chord {
             self.stabilising.next = now + self.dice.papers_pause(interval);
             return;
         }
-        if round.changed || !self.stabilising.is_agreed {
+        if current.changed || !self.stabilising.is_agreed {
             self.alert(now);
         }
-        if round.changed {
+        if current.changed {
             self.stabilising.quiet = 0;
             self.stabilising.pause = self.eager_pause();
             self.hasten_self_lookup(now);

@@ -178,8 +178,8 @@ impl RoutingView {
                 arc.after != predecessor.id() && !arc.contains(&predecessor.id())
             })
         };
-        let is_whole = self.own.iter().all(|own| own.serving);
-        is_whole && self.is_serving() && !self.hops.is_empty() && !self.own.iter().any(owns_more)
+        let all_serve = self.own.iter().all(|own| own.serving);
+        all_serve && self.is_serving() && !self.hops.is_empty() && !self.own.iter().any(owns_more)
     }
 
     /// Whether any member of this node serves.

@@ -125,10 +125,10 @@ fn render(members: &[RingMember], reports: &Reports) -> String {
 
 /// Tells which host or zone may fail. The places of the copies are known only while the ring is whole.
 fn render_tolerance(members: &[RingMember], reports: &Reports, parameters: &Parameters) -> String {
-    let is_whole = |it: &HostStatus| it.state == "ready" && it.slots_lacking == 0;
+    let is_complete = |it: &HostStatus| it.state == "ready" && it.slots_lacking == 0;
     let settled = members
         .iter()
-        .filter(|it| it.host.as_ref().is_some_and(is_whole));
+        .filter(|it| it.host.as_ref().is_some_and(is_complete));
     let settled = BTreeSet::from_iter(settled.map(|it| &it.node));
     let is_settled = |it: &RingMember| it.phase == "member" && settled.contains(&it.node);
     if !members.iter().all(is_settled) || !reports.down(members).is_empty() {

@@ -55,8 +55,8 @@ impl Owner {
 
     /// Handles the answer of another host.
     pub fn handle_reply(&mut self, from: &NodeName, request: RequestId, reply: Reply, now: Now) {
-        let (round, response) = Response::from_wire(request.sequence(), reply, None);
-        self.handle_copy_response(from, Slot::new(request.instance()), round, response, now);
+        let (exchange, response) = Response::from_wire(request.sequence(), reply, None);
+        self.handle_copy_response(from, Slot::new(request.instance()), exchange, response, now);
     }
 
     /// The next message to another host about copies.

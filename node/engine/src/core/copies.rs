@@ -9,7 +9,7 @@ use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
 use replication::message::{Request, Response};
-use replication::wire::NO_ROUND;
+use replication::wire::NO_EXCHANGE;
 use replication::{Output, Question};
 
 use super::Core;
@@ -25,7 +25,7 @@ impl Core {
         reply: Reply,
         rank: Option<Rank>,
     ) {
-        let (round, mut response) = Response::from_wire(id.sequence(), reply, rank);
+        let (exchange, mut response) = Response::from_wire(id.sequence(), reply, rank);
         let slot = Slot::new(id.instance());
         if matches!(&response, Response::Fetched { records } if !are_in_slot(records, slot)) {
             response = Response::Failed;
@@ -34,7 +34,7 @@ impl Core {
             self.pager.forget_slot(slot);
         }
         self.owner
-            .handle_copy_response(from, slot, round, response, self.now);
+            .handle_copy_response(from, slot, exchange, response, self.now);
     }
 
     /// Handles a request about copies with so many `bytes`, as soon as the time is known.
@@ -112,18 +112,18 @@ impl Core {
     }
 
     pub(super) fn send_about_copies(&mut self, output: Output) {
-        let id = |slot: u16, round| RequestId::of(self.config.core, TAG_COPIES, slot, round);
+        let id = |slot: u16, exchange| RequestId::of(self.config.core, TAG_COPIES, slot, exchange);
         match output {
             Output::Request {
                 to,
                 slot,
-                round,
+                exchange,
                 request,
             } => {
-                let (round, ask, rank) = request.into_wire(round);
+                let (exchange, ask, rank) = request.into_wire(exchange);
                 let ask = self.capabilities.fit(Message::CopiesAsk(ask));
                 self.outbox.note_slot();
-                let id = id(slot.number(), round);
+                let id = id(slot.number(), exchange);
                 match rank {
                     Some(rank) => self
                         .outbox
@@ -146,7 +146,7 @@ impl Core {
             // The slot with the number of a core is on that core.
             Output::Append { to, core, frame } => self
                 .outbox
-                .send_frame(to, frame.finish(id(core.into(), NO_ROUND))),
+                .send_frame(to, frame.finish(id(core.into(), NO_EXCHANGE))),
             Output::Ack { to, ack } => self.outbox.reply(to, &Message::Ack(ack)),
             Output::Leaving { to } => self.outbox.send(&to, id(0, 0), &Message::Leaving),
             Output::Unknown { .. } | Output::SetAside { .. } | Output::Drop { .. } => {
@@ -162,7 +162,7 @@ impl Core {
         }
         let replica = &mut self.owner.without_effects().replica;
         replica.begin_round(|host| self.outbox.has_frames_to(host));
-        let id = |slot| RequestId::of(self.config.core, TAG_COPIES, slot, NO_ROUND);
+        let id = |slot| RequestId::of(self.config.core, TAG_COPIES, slot, NO_EXCHANGE);
         while let Some((to, question)) = replica.pop_question() {
             let frames = self.outbox.frames_to(to);
             match question {

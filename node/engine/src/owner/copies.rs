@@ -18,7 +18,7 @@ use proto::message::stream::Span;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::message::{Request, Response, Round};
+use replication::message::{ExchangeId, Request, Response};
 use replication::{CopiesReport, Output, Replica, SharedView};
 use storage::shard::Shard;
 use storage::store::{Probe, to_warm};
@@ -184,7 +184,7 @@ impl Owner {
         &mut self,
         from: &NodeName,
         slot: Slot,
-        round: Round,
+        exchange: ExchangeId,
         response: Response,
         now: Now,
     ) {
@@ -193,7 +193,9 @@ impl Owner {
         {
             self.counters.claimed_records += records.len() as u64;
         }
-        self.steer_copies(|it, shard| it.handle_response(from, slot, round, response, shard, now));
+        self.steer_copies(|it, shard| {
+            it.handle_response(from, slot, exchange, response, shard, now)
+        });
     }
 
     pub(crate) fn handle_append(

@@ -13,7 +13,7 @@ use proto::peer::NodeName;
 
 use crate::host::Host;
 use crate::host::context::Context;
-use crate::message::{Request, Response, Round};
+use crate::message::{ExchangeId, Request, Response};
 use crate::unhashed::Unhashed;
 
 /// The side of the named host.
@@ -88,8 +88,8 @@ impl CatchUp {
 
     /// Whether a call to claim has crossed a request without room. The source takes that request for a
     /// decline, so it serves again.
-    pub(crate) fn is_overtaken(&self, round: Round) -> bool {
-        self.has_declined && round != Some(DECLINE_ROUND)
+    pub(crate) fn is_overtaken(&self, exchange: ExchangeId) -> bool {
+        self.has_declined && exchange != Some(DECLINE_EXCHANGE)
     }
 
     /// The source has told this host to claim. Returns whether it declines, because it has begun to stay away
@@ -141,8 +141,8 @@ impl CatchUp {
             is_full,
         };
         self.has_declined = !has_room;
-        let round = self.has_declined.then_some(DECLINE_ROUND);
-        cx.ask(&self.source, round, request);
+        let exchange = self.has_declined.then_some(DECLINE_EXCHANGE);
+        cx.ask(&self.source, exchange, request);
     }
 }
 
@@ -294,8 +294,8 @@ impl Learner {
     }
 }
 
-/// The round of a request without room. No offer and no session has it.
-const DECLINE_ROUND: u32 = 1 << 31;
+/// The exchange id of a request without room. No offer and no session has it.
+const DECLINE_EXCHANGE: u32 = 1 << 31;
 const REPEAT_PAUSE: Duration = Duration::from_secs(2);
 /// How long an owner expects the claim of a learner that it has released. Requests may wait for so long.
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ use super::Host;
 use super::hang::DiskState;
 use super::scheduler::Work;
 use crate::copies::Copies;
-use crate::message::{Request, Response, Round};
+use crate::message::{ExchangeId, Request, Response};
 use crate::output::Output;
 use crate::rules::Protocol;
 use crate::rules::ranked::{self, Tip};
@@ -39,8 +39,8 @@ impl Context<'_> {
         self.host.protocol()
     }
 
-    pub(crate) fn ask(&mut self, to: &NodeName, round: Round, request: Request) {
-        self.host.ask(to, self.slot, round, request);
+    pub(crate) fn ask(&mut self, to: &NodeName, exchange: ExchangeId, request: Request) {
+        self.host.ask(to, self.slot, exchange, request);
     }
 
     pub(crate) fn reply(&mut self, to: ReplyTo, response: Response) {

@@ -155,7 +155,7 @@ impl Reach {
         let retried = self
             .refusing
             .values_mut()
-            .flat_map(Refusals::take_round)
+            .flat_map(Refusals::take_wave)
             .collect();
         self.refusing.retain(|_, refusals| !refusals.is_empty());
         self.retry_at = (!self.away.is_empty() || !self.refusing.is_empty()).then_some(now + RETRY);

@@ -12,12 +12,12 @@ use proto::slot::Slot;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Refusals {
     slots: BTreeSet<Slot>,
-    /// The slots that have tried again, and have not been refused since. An answer may take several rounds.
+    /// The slots that have tried again, and have not been refused since. An answer may take several waves.
     retried: BTreeSet<Slot>,
-    /// The last slot of the last round, and the number of its slots.
+    /// The last slot of the last wave, and the number of its slots.
     cursor: Option<Slot>,
     attempts: usize,
-    /// The attempts that were refused since that round began.
+    /// The attempts that were refused since that wave began.
     failures: usize,
 }
 
@@ -40,28 +40,28 @@ impl Refusals {
     }
 
     /// Ends the refusals of the slots whose turn it is, and returns these.
-    pub(super) fn take_round(&mut self) -> Vec<Slot> {
+    pub(super) fn take_wave(&mut self) -> Vec<Slot> {
         // A few slots may fail for good, such as those with long values on a host with little memory.
         // They must not hold up the others.
         let count = match mem::take(&mut self.failures) * 2 > self.attempts {
-            true => ROUND_SLOTS_MIN,
-            false => ROUND_SLOTS_MIN.max(self.attempts * ROUND_GROWTH),
+            true => WAVE_SLOTS_MIN,
+            false => WAVE_SLOTS_MIN.max(self.attempts * WAVE_GROWTH),
         };
         let (later, earlier): (Vec<Slot>, Vec<Slot>) = self
             .slots
             .iter()
             .partition(|slot| Some(**slot) > self.cursor);
-        let round = Vec::from_iter(later.into_iter().chain(earlier).take(count));
-        for slot in &round {
+        let wave = Vec::from_iter(later.into_iter().chain(earlier).take(count));
+        for slot in &wave {
             self.slots.remove(slot);
         }
-        self.retried.extend(&round);
-        self.cursor = round.last().copied();
-        self.attempts = round.len();
-        round
+        self.retried.extend(&wave);
+        self.cursor = wave.last().copied();
+        self.attempts = wave.len();
+        wave
     }
 }
 
-/// Three good rounds cover all slots.
-const ROUND_SLOTS_MIN: usize = 32;
-const ROUND_GROWTH: usize = 24;
+/// Three good waves cover all slots.
+const WAVE_SLOTS_MIN: usize = 32;
+const WAVE_GROWTH: usize = 24;

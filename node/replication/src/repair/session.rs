@@ -27,7 +27,7 @@ use crate::unhashed::Unhashed;
 pub(crate) struct SyncSession {
     pub(crate) host: NodeName,
     /// The number of the session, which all its requests and answers have.
-    pub(crate) round: Unhashed<u32>,
+    pub(crate) exchange: Unhashed<u32>,
     pub(crate) stage: Stage,
     /// The time of the last message.
     pub(crate) since: Duration,
@@ -110,10 +110,10 @@ pub(crate) struct Sending {
 }
 
 impl SyncSession {
-    pub(crate) fn new(host: &NodeName, round: u32, covers: Lsn, pushes: bool, way: Way) -> Self {
+    pub(crate) fn new(host: &NodeName, exchange: u32, covers: Lsn, pushes: bool, way: Way) -> Self {
         Self {
             host: host.clone(),
-            round: Unhashed(round),
+            exchange: Unhashed(exchange),
             stage: Stage::Syncing,
             since: Duration::ZERO,
             at_ms: 0,
@@ -367,7 +367,7 @@ impl SyncSession {
 
     fn ask(&mut self, stage: Stage, request: Request, cx: &mut Context<'_>) {
         (self.stage, self.since) = (stage, cx.now.mono);
-        cx.ask(&self.host, Some(self.round.0), request);
+        cx.ask(&self.host, Some(self.exchange.0), request);
     }
 
     /// The rank of the other copy, if this one mirrors it.

@@ -196,14 +196,15 @@ impl Replica {
 
     /// Whether this host answers for all slots that the ring names it for.
     #[must_use]
-    pub const fn is_whole(&self) -> bool {
+    #[doc(hidden)]
+    pub const fn serves_all_slots(&self) -> bool {
         self.slots.unserved.is_empty()
     }
 
     /// Whether this host's slots are all known, and their writes go only to the replicas.
     #[must_use]
     pub const fn is_plain(&self) -> bool {
-        self.is_whole()
+        self.serves_all_slots()
             && self.slots.doubtful.is_empty()
             && self.slots.shared.is_empty()
             && !self.protocol().writes_need_majority()
@@ -215,7 +216,7 @@ impl Replica {
     pub fn has_partners(&self) -> bool {
         self.places().has_others()
             || self.protocol().remembers_groups()
-                && !(self.is_whole() && self.slots.shared.is_empty())
+                && !(self.serves_all_slots() && self.slots.shared.is_empty())
     }
 
     /// Whether a write of a slot concerns no other host now.
@@ -461,7 +462,7 @@ impl Replica {
             given_up: self.host.given_up,
             ..DoubtReport::default()
         };
-        if self.is_whole() && self.slots.doubtful.is_empty() {
+        if self.serves_all_slots() && self.slots.doubtful.is_empty() {
             return report;
         }
         for (_, state) in self

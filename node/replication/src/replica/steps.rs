@@ -192,7 +192,7 @@ impl Replica {
         now: Now,
         input: impl FnOnce(&mut SlotState, &mut Context<'_>),
     ) {
-        let was_whole = self.is_whole();
+        let served_all_slots = self.serves_all_slots();
         if privilege == Privilege::None && self.slots.is_in_progress(slot) {
             privilege = Privilege::Unpaced;
         }
@@ -214,7 +214,7 @@ impl Replica {
             self.host.work.0.exchanges += 1;
             self.host.scheduler.pace.0.note_exchange(exchange, now.mono);
         }
-        if self.is_whole() && !was_whole {
+        if self.serves_all_slots() && !served_all_slots {
             self.host.reach.reminding.clear();
             self.host.scheduler.credit.0.forget_founder();
             self.host.is_new = false;

@@ -20,7 +20,7 @@ use storage::store::record::Record;
 use super::*;
 use crate::ReplicaOutput;
 use crate::host::reach::TIMER_PAUSE;
-use crate::wire::NO_ROUND;
+use crate::wire::NO_EXCHANGE;
 
 /// A host with a copy of one slot.
 struct TestHost {
@@ -314,7 +314,7 @@ fn a_refusal_does_not_outlast_the_next_claim() {
     node.answer_claims();
     let (slot, other, now) = (node.slot, node.others[0].clone(), node.now);
     let (replica, records) = (&mut node.replica, &mut node.records);
-    replica.handle_reply(&other, slot, NO_ROUND, Reply::Failed, records, now);
+    replica.handle_reply(&other, slot, NO_EXCHANGE, Reply::Failed, records, now);
     assert!(replica.host.reach.is_away(slot, &other));
     replica.handle_given_up(records, now);
     node.answer_claims();

@@ -42,7 +42,7 @@ pub(crate) struct Follower {
     /// The term in which it has last shown its copy, unless it may have missed a record since.
     shown_in: Option<Term>,
     /// Grows whenever an earlier answer to an offer becomes void.
-    round: Unhashed<u32>,
+    exchange: Unhashed<u32>,
     /// Whether the followed host owes the answer to a check whether it serves, and to an offer.
     is_checked: bool,
     is_offered: bool,
@@ -110,8 +110,8 @@ impl Follower {
         followed.map(|(host, _)| host)
     }
 
-    pub(crate) fn is_awaited(&self, from: &NodeName, round: u32) -> bool {
-        self.followed() == Some(from) && round == self.round.0
+    pub(crate) fn is_awaited(&self, from: &NodeName, exchange: u32) -> bool {
+        self.followed() == Some(from) && exchange == self.exchange.0
     }
 
     pub(crate) const fn is_checking(&self) -> bool {
@@ -191,7 +191,7 @@ impl Follower {
     }
 
     const fn void_answers(&mut self) {
-        self.round.0 = self.round.0.wrapping_add(2) % ROUNDS;
+        self.exchange.0 = self.exchange.0.wrapping_add(2) % EXCHANGE_IDS;
         (self.is_checked, self.is_offered, self.is_dropping) = (false, false, false);
     }
 
@@ -581,7 +581,7 @@ impl Follower {
             at_ms,
             is_gone,
         };
-        cx.ask(host, Some(self.round.0), request);
+        cx.ask(host, Some(self.exchange.0), request);
     }
 
     /// Takes the followed host's answer to an offer.
@@ -707,5 +707,5 @@ fn log_whole(rank: Rank, cx: &mut Context<'_>) {
 
 /// The pause before the next offer of a copy doubles up to this many times.
 const OFFER_DOUBLINGS: u32 = 7;
-/// The rounds of offers stay below those that `wire` reserves.
-const ROUNDS: u32 = 1 << 31;
+/// The exchange ids of offers stay below those that `wire` reserves.
+const EXCHANGE_IDS: u32 = 1 << 31;

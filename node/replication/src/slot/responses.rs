@@ -11,17 +11,17 @@ use super::SlotState;
 use crate::claim::group::Group;
 use crate::host::context::Context;
 use crate::host::reach::RETRY;
-use crate::message::{CopyInfo, Request, Response, Round};
+use crate::message::{CopyInfo, ExchangeId, Request, Response};
 
 impl SlotState {
     pub(crate) fn handle_response(
         &mut self,
         from: &NodeName,
-        round: Round,
+        exchange: ExchangeId,
         response: Response,
         cx: &mut Context<'_>,
     ) {
-        let is_current = round.is_some_and(|it| self.is_awaited(from, it));
+        let is_current = exchange.is_some_and(|it| self.is_awaited(from, it));
         if self.leadership.is_replica() {
             if is_current
                 && self.leadership.is_named
@@ -42,7 +42,7 @@ impl SlotState {
             }
             return match is_current {
                 true => self.follower.take_verdict(response, cx),
-                false => self.take_progress(from, round, &response, cx),
+                false => self.take_progress(from, exchange, &response, cx),
             };
         }
         let is_claiming = self.leadership.is_claiming();
@@ -94,7 +94,7 @@ impl SlotState {
             }
             Response::Failed if is_current => self.abort_session(from, true, cx),
             Response::Held { copy, clock } => self.take_held(from, is_current, copy, clock, cx),
-            Response::Floor(floor) => self.repair.note_floor(from, round, floor),
+            Response::Floor(floor) => self.repair.note_floor(from, exchange, floor),
             Response::MembershipLogged(..) | Response::Dismissed(_) | Response::Outdated(_) => {
                 self.take_group_response(from, &response, cx);
             }
@@ -140,7 +140,7 @@ impl SlotState {
     fn take_progress(
         &mut self,
         from: &NodeName,
-        round: Round,
+        exchange: ExchangeId,
         response: &Response,
         cx: &mut Context<'_>,
     ) {
@@ -156,7 +156,7 @@ impl SlotState {
         self.leadership
             .hear_source(from, |catch_up| match response {
                 Response::Progress(_, Progress::Ready) => {
-                    catch_up.is_overtaken(round) || catch_up.decline(cx)
+                    catch_up.is_overtaken(exchange) || catch_up.decline(cx)
                 }
                 Response::Failed => false,
                 Response::Progress(_, Progress::Wait) => {

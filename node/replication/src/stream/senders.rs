@@ -435,7 +435,7 @@ impl Peer {
         outputs.push_back(Output::Request {
             to: self.name.clone(),
             slot: sent.slot,
-            round: None,
+            exchange: None,
             request,
         });
     }

@@ -69,7 +69,7 @@ impl Sight {
             is_member: core.is_member(),
             needs_majority,
             serves,
-            is_claiming: !replica.is_whole(),
+            is_claiming: !replica.serves_all_slots(),
             is_deserted: is_suspect && is_alone && core.group_hosts().len() > 1,
             has_doubt: is_suspect && core.doubt_report().in_doubt > 0,
         }

@@ -17,7 +17,7 @@ use proto::slot::Slot;
 use proto::time::{Now, earliest};
 
 pub(crate) use self::reserve::Urgency;
-use self::results::Round;
+use self::results::Cycle;
 pub(crate) use self::write::Demands;
 use super::batch::{BATCH_BYTES_MAX, Batch, Memory, Place};
 use super::buffer::BLOCK_BYTES;
@@ -85,7 +85,7 @@ pub struct Log {
     demands: Demands,
     /// The bytes that are still to come of a group which a full disk has admitted.
     admitted_bytes: usize,
-    round: Round,
+    cycle: Cycle,
     seal: Seal,
     is_closing: bool,
     /// Bytes of batches since the budget of compaction was last increased, without moved records.
@@ -252,7 +252,7 @@ impl Log {
             live_bytes: 0,
             demands: Demands::default(),
             admitted_bytes: 0,
-            round: Round::default(),
+            cycle: Cycle::default(),
             seal,
             is_closing: false,
             unpaid_bytes: 0,
@@ -282,9 +282,9 @@ impl Log {
     pub(crate) fn reusing(mut self, files: &[FoundFile]) -> Self {
         let bytes = u64::from(self.config.segment_bytes);
         // A file that has never got its name may lack a part of its zeros.
-        let is_whole =
+        let is_complete =
             |file: &&FoundFile| matches!(file.name, FileName::Segment(_)) && file.bytes == bytes;
-        for file in files.iter().filter(is_whole) {
+        for file in files.iter().filter(is_complete) {
             self.maker.allow_reuse(file.name);
         }
         self
@@ -589,7 +589,7 @@ impl Log {
             batches: self.figures.batches,
             batch_bytes: self.figures.batch_bytes,
             records: self.figures.records,
-            syncs: self.syncs.rounds(),
+            syncs: self.syncs.passes(),
             moved_bytes: self.compaction.moved_bytes,
             segments_freed: self.compaction.segments_freed,
             jobs: self.jobs.under_way,

@@ -392,9 +392,9 @@ impl<'a> Iterator for Reader<'a> {
 /// The end of a batch that starts at `at`; `None` if no batch can have this place and length.
 pub(super) fn batch_end(at: usize, batch_bytes: u32) -> Option<usize> {
     let bytes = usize::try_from(batch_bytes).ok()?;
-    let is_whole = bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES);
+    let has_full_blocks = bytes > 0 && bytes.is_multiple_of(BLOCK_BYTES);
     let is_placed = at.is_multiple_of(BLOCK_BYTES);
-    (is_whole && is_placed)
+    (has_full_blocks && is_placed)
         .then(|| at.checked_add(bytes))
         .flatten()
 }

@@ -1,5 +1,5 @@
 //! Syncs a log whose writes are not durable by themselves: at intervals, or when something waits
-//! for it. A round syncs every file that was written since the last round.
+//! for it. A pass syncs every file that was written since the last pass.
 
 use std::time::Duration;
 
@@ -19,15 +19,15 @@ pub(super) struct Syncs {
     last: Duration,
     /// Files written since their last sync began.
     dirty: Vec<SegmentNumber>,
-    round: Option<Round>,
-    rounds: u64,
+    pass: Option<SyncPass>,
+    passes: u64,
     /// Whether the files found at the start have been synced.
     is_settled: bool,
 }
 
 #[derive(Debug)]
-struct Round {
-    /// All records up to this lsn were written when the round began.
+struct SyncPass {
+    /// All records up to this lsn were written when the pass began.
     upto: Lsn,
     left: Vec<SegmentNumber>,
     job: Option<JobId>,
@@ -46,8 +46,8 @@ impl Syncs {
             last: now,
             is_settled: dirty.is_empty(),
             dirty,
-            round: None,
-            rounds: 0,
+            pass: None,
+            passes: 0,
         }
     }
 
@@ -59,7 +59,7 @@ impl Syncs {
     /// Whether no file needs a sync, as with `fsync = always`.
     #[inline]
     pub(super) fn is_idle(&self) -> bool {
-        self.dirty.is_empty() && self.round.is_none()
+        self.dirty.is_empty() && self.pass.is_none()
     }
 
     /// Notes that a file was written.
@@ -69,17 +69,17 @@ impl Syncs {
         }
     }
 
-    pub(super) fn rounds(&self) -> u64 {
-        self.rounds
+    pub(super) fn passes(&self) -> u64 {
+        self.passes
     }
 
-    /// The time when the next round is due.
+    /// The time when the next pass is due.
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
-        let waits = self.round.is_none() && !self.dirty.is_empty();
+        let waits = self.pass.is_none() && !self.dirty.is_empty();
         waits.then(|| Some(self.last + self.interval?))?
     }
 
-    /// The next sync, of the current round or of one that is due. `written` is the lsn of the last
+    /// The next sync, of the current pass or of one that is due. `written` is the lsn of the last
     /// record written.
     pub(super) fn poll_op(
         &mut self,
@@ -89,29 +89,29 @@ impl Syncs {
         now: Duration,
     ) -> Option<DiskOp> {
         let is_due = self.poll_timeout().is_some_and(|at| at <= now);
-        if self.round.is_none()
+        if self.pass.is_none()
             && !self.dirty.is_empty()
             && (is_due || is_wanted || !self.is_settled)
         {
             self.last = now;
-            self.rounds += 1;
-            self.round = Some(Round {
+            self.passes += 1;
+            self.pass = Some(SyncPass {
                 upto: written,
                 left: std::mem::take(&mut self.dirty),
                 job: None,
                 attempts: 0,
             });
         }
-        let round = self.round.as_mut().filter(|round| round.job.is_none())?;
-        let segment = *round.left.first()?;
-        round.job = Some(id);
-        round.attempts += 1;
+        let pass = self.pass.as_mut().filter(|pass| pass.job.is_none())?;
+        let segment = *pass.left.first()?;
+        pass.job = Some(id);
+        pass.attempts += 1;
         Some(DiskOp::Sync {
             file: FileName::Segment(segment),
         })
     }
 
-    /// Handles the end of a job; `None` if `id` is not a sync of these. At the end of a round the
+    /// Handles the end of a job; `None` if `id` is not a sync of these. At the end of a pass the
     /// result is the lsn up to which all records are durable. An error means that the log has
     /// failed: a failed sync is never repeated.
     pub(super) fn handle_done(
@@ -119,12 +119,12 @@ impl Syncs {
         id: JobId,
         result: &Result<u64, DiskError>,
     ) -> Option<Result<Option<Lsn>, String>> {
-        let round = self.round.as_mut().filter(|round| round.job == Some(id))?;
-        round.job = None;
+        let pass = self.pass.as_mut().filter(|pass| pass.job == Some(id))?;
+        pass.job = None;
         match result {
             Ok(_) => {}
             Err(error) if error.kind == DiskErrorKind::Interrupted => {
-                return Some(if round.attempts < ATTEMPTS_MAX {
+                return Some(if pass.attempts < ATTEMPTS_MAX {
                     Ok(None)
                 } else {
                     Err(error.reason.clone())
@@ -133,13 +133,13 @@ impl Syncs {
             Err(_) if planted::is(Bug::SyncRetried) => return Some(Ok(None)),
             Err(error) => return Some(Err(error.reason.clone())),
         }
-        round.attempts = 0;
-        round.left.remove(0);
-        if !round.left.is_empty() {
+        pass.attempts = 0;
+        pass.left.remove(0);
+        if !pass.left.is_empty() {
             return Some(Ok(None));
         }
-        let upto = round.upto;
-        self.round = None;
+        let upto = pass.upto;
+        self.pass = None;
         self.is_settled = true;
         Some(Ok(Some(upto)))
     }

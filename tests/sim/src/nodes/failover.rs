@@ -290,7 +290,7 @@ impl Failover {
                 let is_kept = |(core, slots): (&Core, Option<Vec<Slot>>)| {
                     let replica = core.replica();
                     !replica.is_disk_hung()
-                        || replica.is_whole()
+                        || replica.serves_all_slots()
                         || slots.is_some_and(|it| it.into_iter().all(|it| replica.is_serving(it)))
                 };
                 let has_moved = !it.world.cores().zip(served).all(is_kept);

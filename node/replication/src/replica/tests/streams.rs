@@ -196,7 +196,7 @@ fn after_a_refusal_from_outside_the_group_a_write_needs_its_whole_quorum() {
             .begin_memberships(1, false, &mut owner.records, owner.now);
         let [frame] = frames(&mut owner);
         let (lsn, host) = (owner.records.appended(), owner.others[1].clone());
-        owner.hear(NO_ROUND, Reply::Follows { host });
+        owner.hear(NO_EXCHANGE, Reply::Follows { host });
         assert!(!owner.replica.is_serving(owner.slot));
         if is_stored {
             assert_eq!(owner.ack(read(&frame).span), [(lsn.0, 2)]);

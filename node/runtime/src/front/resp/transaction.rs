@@ -319,13 +319,13 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
     let mut phases =
         plan(turn, transaction.phases, watches).inspect_err(|_| turn.select(database))?;
     let form = Form {
-        is_whole: phases.iter().map(|it| it.requests.len()).sum::<usize>() <= 1,
+        is_atomic: phases.iter().map(|it| it.requests.len()).sum::<usize>() <= 1,
         commands,
         replies: Replies::All {
             is_resp3: turn.session.is_resp3,
         },
     };
-    if !form.is_whole {
+    if !form.is_atomic {
         static TOLD: Once = Once::new();
         TOLD.call_once(|| tracing::warn!("a MULTI has keys of several slots, so it is atomic only within each slot; `cross_slot_multi = refuse` forbids that"));
         bump(&turn.connections.counts.split_transactions, 1);
@@ -416,7 +416,7 @@ struct Form {
     commands: usize,
     replies: Replies,
     /// Whether the transaction has at most one program, so that it fails as a whole.
-    is_whole: bool,
+    is_atomic: bool,
 }
 
 impl Form {
@@ -424,7 +424,7 @@ impl Form {
     /// transaction has not run.
     fn begin(self, outcomes: &[(Slot, Outcome)], out: &mut Vec<u8>) -> bool {
         if let (true, [(_, outcome @ (Outcome::Conflict | Outcome::Failed(_)))]) =
-            (self.is_whole, outcomes)
+            (self.is_atomic, outcomes)
         {
             programs::write(outcome, self.replies, out);
             return false;

@@ -89,7 +89,7 @@ async fn renew(api: &ApiConnections, kept: &Kept) {
         covered.append(&mut waiting.borrow_mut());
         let is_renewal = !feed.borrow().lease().is_new() && feed.borrow().lease().is_sent();
         let request = feed.borrow_mut().request();
-        let is_whole = feed.borrow().lease().is_sent();
+        let is_sent = feed.borrow().lease().is_sent();
         let answer = api.asks.ask(&api.shell, NO_PLACE, request).await;
         let now = api.shell.read_clock();
         let is_taken = feed.borrow_mut().handle_answer(&answer.borrowed(), now);
@@ -99,7 +99,7 @@ async fn renew(api: &ApiConnections, kept: &Kept) {
         }
         let result = match &answer {
             Answer::Failed(failed) => Err(reply::reason(failed)),
-            _ if is_taken && is_whole => Ok(()),
+            _ if is_taken && is_sent => Ok(()),
             _ => {
                 changed.notify();
                 continue;

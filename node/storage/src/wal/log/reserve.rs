@@ -2,9 +2,9 @@
 //!
 //! Deletes and hard states take room too, a block for each batch, and compaction needs up to a segment to free
 //! one. So a log prepares a *reserve* of further segments, and counts as full as soon as it cannot renew it.
-//! Half of the room that is left then is the *floor*, which only compaction uses:
+//! Half of the room that is left then is the *compaction room*, which only compaction uses:
 //!
-//! | room, in floors | effect on a full log |
+//! | room, in compaction rooms | effect on a full log |
 //! |---|---|
 //! | below 3/2 | compaction runs, however little it gains |
 //! | below 5/4 | the deletes of clients wait for it |
@@ -99,7 +99,7 @@ impl Log {
     #[cold]
     fn is_short(&self, may_delete: bool) -> bool {
         if self.is_full() {
-            let lacks_room = self.room() < self.floor() / 4 * 5
+            let lacks_room = self.room() < self.compaction_room() / 4 * 5
                 || self.ready_room() < 2 * self.hard_states_room();
             return may_delete && lacks_room && self.is_freeing();
         }
@@ -118,12 +118,12 @@ impl Log {
     #[cold]
     pub(crate) fn refusal_for(&self, bytes: usize, urgency: Urgency) -> Option<AppendError> {
         let bytes = self.batch_bytes(bytes);
-        let leaves_floor = || self.room() >= bytes + self.floor() / 8 * 9;
+        let leaves_room = || self.room() >= bytes + self.compaction_room() / 8 * 9;
         let is_admitted = || match urgency {
             Urgency::Value => false,
-            Urgency::Repair => leaves_floor(),
-            // Without compaction, the floor is of no use.
-            Urgency::Delete => leaves_floor() || !self.is_freeing(),
+            Urgency::Repair => leaves_room(),
+            // Without compaction, the compaction room is of no use.
+            Urgency::Delete => leaves_room() || !self.is_freeing(),
         };
         let has_room = self.is_full()
             && self.stall.is_none()
@@ -135,17 +135,17 @@ impl Log {
     /// Whether hard states wait for compaction. They must not if it waits for them.
     pub(super) fn holds_up_hard_states(&self) -> bool {
         self.is_full()
-            && self.room() < self.floor()
+            && self.room() < self.compaction_room()
             && self.is_freeing()
             && self.held_up().is_none()
     }
 
     /// Whether a full log needs compaction, so that deletes can go on.
     pub(super) fn runs_out(&self) -> bool {
-        self.is_full() && self.room() < self.floor() / 2 * 3
+        self.is_full() && self.room() < self.compaction_room() / 2 * 3
     }
 
-    pub(super) fn floor(&self) -> u64 {
+    pub(super) fn compaction_room(&self) -> u64 {
         (self.reserve as u64 + 1) * self.segment_bytes() / 2
     }
 

@@ -13,15 +13,15 @@ use crate::wal::names::{FileName, Lsn};
 use crate::wal::report::Dropped;
 use crate::wal::settings::SyncPolicy;
 
-/// The gain of one round of compaction through all segments. Live records can lie so that they need
+/// The gain of one cycle of compaction through all segments. Live records can lie so that they need
 /// more space than the bound allows; moving them over and over would not change that.
 #[derive(Debug, Default)]
-pub(super) struct Round {
+pub(super) struct Cycle {
     segments_left: usize,
     freed_bytes: u64,
     moved_before: u64,
     appended_before: u64,
-    /// Bytes of sealed segments and of live records at the end of a round that gained nothing.
+    /// Bytes of sealed segments and of live records at the end of a cycle that gained nothing.
     futile_at: Option<(u64, u64)>,
 }
 
@@ -58,12 +58,12 @@ impl Log {
         if self.runs_out() {
             self.compaction.hasten();
         }
-        if self.round.segments_left == 0 {
-            self.round = Round {
+        if self.cycle.segments_left == 0 {
+            self.cycle = Cycle {
                 segments_left: self.sealed.len(),
                 moved_before: self.compaction.moved_bytes,
                 appended_before: self.figures.callers_bytes,
-                ..Round::default()
+                ..Cycle::default()
             };
         }
     }
@@ -78,12 +78,13 @@ impl Log {
         self.config.space_percent.max(SPACE_PERCENT_MIN).into()
     }
 
-    /// Whether a full log runs out of room, and compaction may regain some: its round is not over, or callers
+    /// Whether a full log runs out of room, and compaction may regain some: its cycle is not over, or callers
     /// have appended since it began.
     fn is_needed_for_deletes(&self) -> bool {
         self.runs_out()
-            && (self.round.segments_left > 0
-                || self.figures.callers_bytes >= self.round.appended_before + self.floor() / 4)
+            && (self.cycle.segments_left > 0
+                || self.figures.callers_bytes
+                    >= self.cycle.appended_before + self.compaction_room() / 4)
     }
 
     /// Whether all live records still fit into the segments that the bound allows, apart from a spare.
@@ -105,7 +106,7 @@ impl Log {
     /// a full disk the number starts at one again.
     pub(super) fn segments_per_pass(&self) -> usize {
         let freed = self.freed_since_full.unwrap_or(usize::MAX);
-        1 + self.sealed.len().min(freed) / PASSES_PER_ROUND
+        1 + self.sealed.len().min(freed) / PASSES_PER_CYCLE
     }
 
     /// The place of the oldest segment among the sealed ones.
@@ -119,7 +120,7 @@ impl Log {
         let first = self.oldest();
         for freed in self.sealed.drain(first..first + segments) {
             self.sealed_bytes -= freed.file_bytes;
-            self.round.freed_bytes += freed.file_bytes;
+            self.cycle.freed_bytes += freed.file_bytes;
             let is_of_use = freed.file_bytes == u64::from(self.config.segment_bytes);
             self.maker
                 .dispose(FileName::Segment(freed.number), is_of_use);
@@ -135,22 +136,22 @@ impl Log {
         self.sealed.len() == 1 && !self.tail.is_made
     }
 
-    /// Notes that `segments` were compacted. If a round through all segments has freed less than a
-    /// third of their bytes, another round would not gain more soon.
+    /// Notes that `segments` were compacted. If a cycle through all segments has freed less than a
+    /// third of their bytes, another cycle would not gain more soon.
     fn end_pass(&mut self, segments: usize) {
-        let round = &mut self.round;
-        round.segments_left = round.segments_left.saturating_sub(segments);
-        let moved = self.compaction.moved_bytes - round.moved_before;
-        if round.segments_left == 0 && moved > round.freed_bytes / 3 * 2 {
-            round.futile_at = Some((self.sealed_bytes, self.live_bytes));
+        let cycle = &mut self.cycle;
+        cycle.segments_left = cycle.segments_left.saturating_sub(segments);
+        let moved = self.compaction.moved_bytes - cycle.moved_before;
+        if cycle.segments_left == 0 && moved > cycle.freed_bytes / 3 * 2 {
+            cycle.futile_at = Some((self.sealed_bytes, self.live_bytes));
         }
     }
 
-    /// Whether too little has changed since a round that gained nothing: the segments have grown,
+    /// Whether too little has changed since a cycle that gained nothing: the segments have grown,
     /// or the live records have shrunk, by less than an eighth of the live records. Padding is
     /// included, because a log of small batches grows by it.
     fn is_futile(&self) -> bool {
-        self.round.futile_at.is_some_and(|(sealed, live)| {
+        self.cycle.futile_at.is_some_and(|(sealed, live)| {
             let change = live / 8;
             self.sealed_bytes < sealed + change && self.live_bytes + change > live
         })
@@ -158,7 +159,7 @@ impl Log {
 }
 
 /// The most passes through the store in which compaction gets through a long log.
-const PASSES_PER_ROUND: usize = 16;
+const PASSES_PER_CYCLE: usize = 16;
 
 /// Least bound of the segments, in per cent of the live records. With less, batches that are not
 /// full would keep compaction busy for ever.

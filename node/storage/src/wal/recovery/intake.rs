@@ -101,8 +101,8 @@ impl Intake {
 
     /// The next part, once all of it was read.
     pub(super) fn poll_part(&mut self) -> Option<Buffer> {
-        let is_whole = self.loading.front()?.missing == 0;
-        let loading = is_whole.then(|| self.loading.pop_front())?;
+        let is_loaded = self.loading.front()?.missing == 0;
+        let loading = is_loaded.then(|| self.loading.pop_front())?;
         loading.map(|loading| loading.bytes)
     }
 
