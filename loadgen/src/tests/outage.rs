@@ -114,9 +114,9 @@ fn requests_that_an_outage_leaves_unsent_are_not_blamed_on_the_generator() {
     assert!(!summary.bottleneck.reasons.concat().contains("never sent"));
 }
 
-/// Serves all slots for ten writes, then names an heir and gives writes the answer `after`.
-fn retiring_server(after: fn(heir: &str) -> Option<String>) -> String {
-    let heir = serve(|stream| {
+/// Serves all slots for ten writes, then names a new owner and gives writes the answer `after`.
+fn retiring_server(after: fn(new_owner: &str) -> Option<String>) -> String {
+    let new_owner = serve(|stream| {
         let host = stream.local_addr().unwrap().to_string();
         converse(stream, |words| match &words[0][..] {
             b"CLUSTER" => Some(nodes(&host)),
@@ -128,8 +128,8 @@ fn retiring_server(after: fn(heir: &str) -> Option<String>) -> String {
         let host = stream.local_addr().unwrap().to_string();
         converse(stream, |words| match &words[0][..] {
             b"CLUSTER" if sets.load(Ordering::Relaxed) < 10 => Some(nodes(&host)),
-            b"CLUSTER" => Some(nodes(&heir)),
-            b"SET" if sets.fetch_add(1, Ordering::Relaxed) >= 10 => after(&heir),
+            b"CLUSTER" => Some(nodes(&new_owner)),
+            b"SET" if sets.fetch_add(1, Ordering::Relaxed) >= 10 => after(&new_owner),
             _ => Some("+OK".to_owned()),
         });
     })
@@ -138,7 +138,7 @@ fn retiring_server(after: fn(heir: &str) -> Option<String>) -> String {
 #[test]
 fn direct_requests_follow_moved_to_a_new_host() {
     for pace in ["", "--rate 2k", "--preload --keys 50"] {
-        let target = retiring_server(|heir| Some(format!("-MOVED 1 {heir}")));
+        let target = retiring_server(|new_owner| Some(format!("-MOVED 1 {new_owner}")));
         let summary = carry_out(writes(&format!(
             "-t {target} --direct --threads 2 -n 200 {pace}"
         )));

@@ -232,7 +232,7 @@ impl Replica {
 
     /// Notes the number of copies that a host asks for.
     #[doc(hidden)]
-    pub fn handle_replication(
+    pub fn note_copies_wanted(
         &mut self,
         host: &NodeName,
         wanted: usize,

@@ -95,7 +95,7 @@ pub struct Store {
     /// Finds expired values.
     wheel: Wheel,
     /// Finds tombstones that are no longer needed.
-    graves: Wheel,
+    tombstone_wheel: Wheel,
     slots: Slots,
     /// For each database in use and each slot, its values and those of them that expire. The table has a fixed size, and does
     /// not count towards the cap.
@@ -261,7 +261,7 @@ impl Store {
             index: Index::new(),
             slab: Slab::new(),
             wheel: Wheel::new(),
-            graves: Wheel::new(),
+            tombstone_wheel: Wheel::new(),
             slots: Slots::new(LIST_RECORDS_MAX),
             tallies: vec![Vec::new(); usize::from(proto::key::ALL_DATABASES)],
             dropped_stamp: 0,
@@ -493,11 +493,14 @@ impl Store {
         let now_s = now.mono.as_secs();
         let mut expired = 0;
         while !slice.is_spent() {
-            let popped = self
-                .wheel
-                .pop(&mut self.slab, now_s)
-                .or_else(|| self.pins.as_mut()?.graves.pop(&mut self.slab, now_s));
-            let Some(handle) = popped.or_else(|| self.graves.pop(&mut self.slab, now_s)) else {
+            let popped = self.wheel.pop(&mut self.slab, now_s).or_else(|| {
+                self.pins
+                    .as_mut()?
+                    .tombstone_wheel
+                    .pop(&mut self.slab, now_s)
+            });
+            let Some(handle) = popped.or_else(|| self.tombstone_wheel.pop(&mut self.slab, now_s))
+            else {
                 let has_more = false;
                 return Swept { expired, has_more };
             };
@@ -512,8 +515,8 @@ impl Store {
                 let turned_s = self
                     .wheel
                     .now_s()
-                    .max(self.graves.now_s())
-                    .max(self.pinned_graves().map_or(0, Wheel::now_s));
+                    .max(self.tombstone_wheel.now_s())
+                    .max(self.pinned_tombstone_wheel().map_or(0, Wheel::now_s));
                 let due_s = due_s(expiry_ms, now).max(turned_s + 1);
                 let (wheel, slab) = self.wheel_mut(is_tombstone, handle);
                 wheel.link(slab, handle, due_s);
@@ -677,8 +680,9 @@ impl Store {
     #[must_use]
     pub fn next_sweep_s(&self) -> Option<u64> {
         let due = |wheel: &Wheel| wheel.next_s().unwrap_or(u64::MAX);
-        let first = due(&self.wheel).min(due(&self.graves));
-        Some(first.min(self.pinned_graves().map_or(first, due))).filter(|it| *it < u64::MAX)
+        let first = due(&self.wheel).min(due(&self.tombstone_wheel));
+        Some(first.min(self.pinned_tombstone_wheel().map_or(first, due)))
+            .filter(|it| *it < u64::MAX)
     }
 
     /// The number of values, including expired ones that are not removed yet.
@@ -708,7 +712,7 @@ impl Store {
     /// All memory in use, in bytes: the pages of records, the index and the lists.
     #[must_use]
     pub fn bytes_used(&self) -> u64 {
-        let lists = self.wheel.heap_bytes() + self.graves.heap_bytes() + SLOT_TABLE_BYTES;
+        let lists = self.wheel.heap_bytes() + self.tombstone_wheel.heap_bytes() + SLOT_TABLE_BYTES;
         size_of::<Self>() as u64 + self.slab.heap_bytes() + self.index.heap_bytes() + lists
     }
 

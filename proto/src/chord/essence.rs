@@ -53,7 +53,7 @@ impl Chord {
                 .collect(),
             stabilising: self.is_stabilising(),
             buried: self.buried(),
-            heir: self.check.heir.as_ref().map(Peer::id),
+            heir: self.check.next_predecessor.as_ref().map(Peer::id),
             gone: self.check.gone,
             seeks_place: self.lookups[Reason::Join as usize].is_some(),
             seeks_itself: self.lookups[Reason::Merge as usize].is_some(),

@@ -17,7 +17,7 @@ use super::{Pace, Phase};
 pub(super) struct Check {
     /// The closest member that has sent a `Notify` during the check. It becomes the predecessor if
     /// the old one is dead.
-    pub(super) heir: Option<Peer>,
+    pub(super) next_predecessor: Option<Peer>,
     /// The predecessor, if it is known to be out of the ring: it has left, joins anew or is silent.
     pub(super) gone: Option<Id>,
     /// When the predecessor last showed that it is alive.
@@ -50,9 +50,13 @@ impl Chord {
         if planted::is(Bug::DeadPredecessor) {
             return;
         }
-        let heir = self.check.heir.as_ref();
-        if heir.is_none_or(|heir| candidate.id().is_between(&heir.id(), &self.me.id())) {
-            self.check.heir = Some(candidate.clone());
+        let next_predecessor = self.check.next_predecessor.as_ref();
+        if next_predecessor.is_none_or(|next_predecessor| {
+            candidate
+                .id()
+                .is_between(&next_predecessor.id(), &self.me.id())
+        }) {
+            self.check.next_predecessor = Some(candidate.clone());
         }
         if !self.asks.has(Purpose::Predecessor) {
             self.ask_neighbours(old, Purpose::Predecessor, now);
@@ -104,8 +108,8 @@ impl Chord {
         if self.predecessor.as_ref() != Some(who) {
             return;
         }
-        match self.check.heir.take() {
-            Some(heir) => self.take_predecessor(&heir, now),
+        match self.check.next_predecessor.take() {
+            Some(next_predecessor) => self.take_predecessor(&next_predecessor, now),
             None => self.check.gone = Some(who.id()),
         }
     }

@@ -25,9 +25,9 @@ pub(super) struct Stabilising {
     current: Option<Stabilisation>,
     /// Members recently found dead, with the time until which they are not asked again. A head may
     /// name a dead predecessor until it finds out by itself.
-    graves: Vec<(Id, Duration)>,
+    dead_members: Vec<(Id, Duration)>,
     /// The same for hosts that this member or a sibling has found dead.
-    host_graves: Vec<(NodeName, Duration)>,
+    dead_hosts: Vec<(NodeName, Duration)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -44,8 +44,8 @@ impl Default for Stabilising {
             quiet: 0,
             is_agreed: false,
             current: None,
-            graves: Vec::new(),
-            host_graves: Vec::new(),
+            dead_members: Vec::new(),
+            dead_hosts: Vec::new(),
         }
     }
 }
@@ -66,9 +66,11 @@ impl Chord {
     fn begin_round(&mut self, now: Duration) {
         self.stabilising.next = Duration::MAX;
         self.stabilising.current = Some(Stabilisation::default());
-        self.stabilising.graves.retain(|(_, until)| *until > now);
         self.stabilising
-            .host_graves
+            .dead_members
+            .retain(|(_, until)| *until > now);
+        self.stabilising
+            .dead_hosts
             .retain(|(_, until)| *until > now);
         self.ask_head(now);
     }
@@ -170,8 +172,8 @@ impl Chord {
 
     /// The members recently found dead, sorted by id.
     pub(super) fn buried(&self) -> Vec<Id> {
-        let graves = self.stabilising.graves.iter();
-        let mut buried: Vec<_> = graves.map(|(id, _)| *id).collect();
+        let dead_members = self.stabilising.dead_members.iter();
+        let mut buried: Vec<_> = dead_members.map(|(id, _)| *id).collect();
         buried.sort_unstable();
         buried.dedup();
         buried
@@ -235,10 +237,10 @@ impl Chord {
     fn may_chase(&mut self, candidate: &Peer) -> bool {
         let buried = self
             .stabilising
-            .graves
+            .dead_members
             .iter()
             .any(|(id, _)| *id == candidate.id());
-        let mut hosts = self.stabilising.host_graves.iter();
+        let mut hosts = self.stabilising.dead_hosts.iter();
         let buried = buried || hosts.any(|(host, _)| host == candidate.name());
         let Some(current) = &mut self.stabilising.current else {
             return false;
@@ -256,36 +258,38 @@ impl Chord {
     }
 
     pub(super) fn mark_dead(&mut self, who: &Peer, now: Duration) {
-        if self.stabilising.graves.len() < GRAVES_MAX {
+        if self.stabilising.dead_members.len() < DEAD_MAX {
             let until = now + 2 * self.config.stabilize_interval;
-            self.stabilising.graves.push((who.id(), until));
+            self.stabilising.dead_members.push((who.id(), until));
         }
     }
 
     /// Forgets that a member was dead or had left, because it joins again.
     pub(super) fn unbury(&mut self, who: &Peer) {
-        self.stabilising.graves.retain(|(id, _)| *id != who.id());
+        self.stabilising
+            .dead_members
+            .retain(|(id, _)| *id != who.id());
     }
 
     pub(super) fn bury_host(&mut self, host: &NodeName, now: Duration) {
-        self.stabilising.host_graves.retain(|(it, _)| it != host);
-        if self.stabilising.host_graves.len() < GRAVES_MAX {
+        self.stabilising.dead_hosts.retain(|(it, _)| it != host);
+        if self.stabilising.dead_hosts.len() < DEAD_MAX {
             let until = now + 2 * self.config.stabilize_interval;
-            self.stabilising.host_graves.push((host.clone(), until));
+            self.stabilising.dead_hosts.push((host.clone(), until));
         }
     }
 
-    /// Forgets the deaths so far, because a host is back. The graves of members do not name their hosts.
+    /// Forgets the deaths so far, because a host is back. The entries of dead members do not name their hosts.
     pub(super) fn unbury_host(&mut self, host: &NodeName) {
-        self.stabilising.graves.clear();
-        self.stabilising.host_graves.retain(|(it, _)| it != host);
+        self.stabilising.dead_members.clear();
+        self.stabilising.dead_hosts.retain(|(it, _)| it != host);
     }
 
     /// Forgets that a member and its host were dead, because the member has spoken.
     pub(super) fn unbury_with_host(&mut self, who: &Peer) {
         self.unbury(who);
         self.stabilising
-            .host_graves
+            .dead_hosts
             .retain(|(host, _)| host != who.name());
     }
 
@@ -335,7 +339,7 @@ impl Chord {
     }
 }
 
-const GRAVES_MAX: usize = 16;
+const DEAD_MAX: usize = 16;
 
 /// Rounds without a change before the pace slows down. A change further along the ring takes a few
 /// rounds to arrive.

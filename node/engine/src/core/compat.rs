@@ -8,6 +8,7 @@ use proto::key::Key;
 use proto::message::level::FormatLevel;
 use proto::message::scan::Tally;
 use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Role};
+use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 use redis_commands::lua::Stopwatch;
@@ -25,6 +26,11 @@ use crate::owner::{LocalRead, Located, Prepared};
 use crate::request::{Asker, check_name};
 
 impl Core {
+    /// Notes the setting `replication` of a host that this core has dialled.
+    pub fn handle_replication(&mut self, host: &NodeName, replication: u8, now: Now) {
+        self.note_copies_wanted(host, replication, now);
+    }
+
     /// Whether this core serves a key now.
     #[must_use]
     pub fn serves(&self, key: &Key) -> bool {

@@ -219,7 +219,7 @@ impl TestNet {
         }
         core.handle_zone(&hello.name, hello.copies.zone, now);
         if is_dialled {
-            core.handle_replication(&hello.name, hello.copies.replication, now);
+            core.note_copies_wanted(&hello.name, hello.copies.replication, now);
             if let Some(ring) = core.ring_mut() {
                 ring.handle_hello(&hello);
             }

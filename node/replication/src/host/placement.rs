@@ -594,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn the_heir_of_a_lost_host_keeps_its_place_too() {
+    fn the_replacement_of_a_lost_host_keeps_its_place_too() {
         let world = World::new(6);
         let mut places = world.places(&[1, 2, 3, 4, 5]);
         places.set_view(&world.view(&[1, 2, 3, 4]), UNTIL);

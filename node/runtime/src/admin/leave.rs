@@ -120,8 +120,8 @@ fn shares<'a>(survey: &'a Survey, config: &Config) -> BTreeMap<&'a str, f64> {
     let mut shares = BTreeMap::<_, f64>::new();
     for group in before {
         let after = layout.hosts_of(group.first).into_iter();
-        for heir in after.filter(|it| !group.hosts.contains(it)) {
-            *shares.entry(heir).or_default() += group.slots as f64;
+        for new_host in after.filter(|it| !group.hosts.contains(it)) {
+            *shares.entry(new_host).or_default() += group.slots as f64;
         }
     }
     let total: f64 = shares.values().sum();

@@ -325,7 +325,7 @@ impl PeerLink {
         shell.input(|core, now| {
             core.handle_zone(&hello.name, zone, now);
             if is_dialled {
-                core.handle_replication(&hello.name, hello.copies.replication, now);
+                core.note_copies_wanted(&hello.name, hello.copies.replication, now);
             }
             if let Some(ring) = core.ring_mut().filter(|_| is_dialled) {
                 ring.handle_hello(hello);

@@ -62,7 +62,7 @@ impl Drafts {
         }
     }
 
-    /// The store has got a delta.
+    /// Notes that the store has applied the delta with this lsn.
     pub(super) fn commit(&mut self, key: &Key, lsn: Lsn) {
         match self.0.get_mut(key) {
             Some(draft) if draft.last <= lsn => drop(self.0.remove(key)),

@@ -355,24 +355,24 @@ impl Store {
                 && self.slab.slot(handle).expiry_ms() != 0
             {
                 let due_s = due_s(self.slab.slot(handle).end_ms(), now);
-                pins.graves.unlink(&mut self.slab, handle);
-                self.graves.link(&mut self.slab, handle, due_s);
+                pins.tombstone_wheel.unlink(&mut self.slab, handle);
+                self.tombstone_wheel.link(&mut self.slab, handle, due_s);
             }
         }
         self.pins = Some(pins);
     }
 
-    pub(super) fn pinned_graves(&self) -> Option<&Wheel> {
-        self.pins.as_ref().map(|it| &it.graves)
+    pub(super) fn pinned_tombstone_wheel(&self) -> Option<&Wheel> {
+        self.pins.as_ref().map(|it| &it.tombstone_wheel)
     }
 
     /// Drops the tombstone that ends first, but a pinned one only if there is no other. Returns false
     /// if there is none.
     fn drop_tombstone(&mut self) -> bool {
         let Some(first) = self
-            .graves
+            .tombstone_wheel
             .first()
-            .or_else(|| self.pinned_graves()?.first())
+            .or_else(|| self.pinned_tombstone_wheel()?.first())
         else {
             return false;
         };
@@ -571,9 +571,9 @@ impl Store {
         } else if let Some(pins) = &mut self.pins
             && pins.contains(&Key::from_bytes(*self.slab.slot(handle).key()))
         {
-            &mut pins.graves
+            &mut pins.tombstone_wheel
         } else {
-            &mut self.graves
+            &mut self.tombstone_wheel
         };
         (wheel, &mut self.slab)
     }

@@ -344,14 +344,14 @@ impl Run {
         assert_eq!(payload, store.payload_bytes());
         let [values, tombstones] = linked;
         assert_eq!(store.wheel.handles(&store.slab), values);
-        let mut graves = store.graves.handles(&store.slab);
-        graves.extend(
+        let mut in_wheels = store.tombstone_wheel.handles(&store.slab);
+        in_wheels.extend(
             store
-                .pinned_graves()
+                .pinned_tombstone_wheel()
                 .into_iter()
                 .flat_map(|it| it.handles(&store.slab)),
         );
-        assert_eq!(graves, tombstones);
+        assert_eq!(in_wheels, tombstones);
         assert_eq!(tombstones.len() as u64, store.tombstones());
         let slots = 0..usize::from(SLOTS_USED);
         assert_eq!(store.slots.handles(&store.slab, slots), handles);

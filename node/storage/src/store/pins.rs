@@ -11,7 +11,7 @@ use super::wheel::Wheel;
 
 pub(super) struct Pins {
     /// Has the tombstones of the pinned keys, in place of the store's wheel.
-    pub(super) graves: Wheel,
+    pub(super) tombstone_wheel: Wheel,
     turns: BTreeMap<Key, u64>,
     keys: BTreeMap<u64, Key>,
 }
@@ -19,7 +19,7 @@ pub(super) struct Pins {
 impl Pins {
     pub(super) fn new() -> Self {
         Self {
-            graves: Wheel::new(),
+            tombstone_wheel: Wheel::new(),
             turns: BTreeMap::new(),
             keys: BTreeMap::new(),
         }

@@ -593,14 +593,14 @@ mod tests {
         let key = Key::from_bytes([7; 32]);
         let longest = Record::new(key, version(9), TIME_MS_MAX, &[5; VALUE_BYTES_MAX]);
         let empty = Record::new(key, version(9), 0, &[]);
-        let grave = Record::tombstone(key, version(9), 77);
+        let tombstone = Record::tombstone(key, version(9), 77);
         let short_lived = Record::new(key, version(9), 50, b"x").replacing(500, 1_000);
         let long = Record::new(key, version(9), 50, &[6; 65_535]).replacing(500, 1_000);
         for (record, more) in [
             (longest, 0),
             (long, 0),
             (empty, 9),
-            (grave, 9),
+            (tombstone, 9),
             (short_lived, 9),
         ] {
             let mut bytes = vec![0xaa; HEAD_BYTES + record.body_bytes() + more];
@@ -634,11 +634,11 @@ mod tests {
         assert_eq!(end(5_000, 6_000), 6_000);
         assert_eq!(end(5_000, 0), 1_000 + day_ms);
         assert_eq!(end(0, 0), 0);
-        let grave = Record::tombstone(key, version(1_000), 0);
-        assert_eq!(grave.replacing(6_000, day_ms).end_ms, 6_000);
-        assert_eq!(grave.replacing(0, day_ms).end_ms, 1_000 + day_ms);
-        let grave = Record::tombstone(key, version(1_000), 9_000);
-        assert_eq!(grave.replacing(6_000, day_ms).end_ms, 9_000);
+        let tombstone = Record::tombstone(key, version(1_000), 0);
+        assert_eq!(tombstone.replacing(6_000, day_ms).end_ms, 6_000);
+        assert_eq!(tombstone.replacing(0, day_ms).end_ms, 1_000 + day_ms);
+        let tombstone = Record::tombstone(key, version(1_000), 9_000);
+        assert_eq!(tombstone.replacing(6_000, day_ms).end_ms, 9_000);
         let put = Record::new(key, version(1_000), 5_000, b"x").replacing(9_000, day_ms);
         assert_eq!(put.replacing(6_000, day_ms).end_ms, 9_000);
     }

@@ -61,7 +61,7 @@ fn a_lock_that_was_seen_free_does_not_come_back_with_its_owner() {
     let [lock] = hosts.keys();
     hosts.cut(&[[Some(A), None]]);
     let taken = hosts.ask(B, &["SET", &lock, "held", "NX"]);
-    // If B suspects A already, it keeps the write for the heir, which grants the lock.
+    // If B suspects A already, it keeps the write for the new owner, which grants the lock.
     let is_granted = taken == text("OK");
     assert!(is_granted || is_timeout(&taken), "{taken:?}");
     let deleted = hosts.answer(B, &["DEL", &lock]);

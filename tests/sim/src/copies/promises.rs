@@ -26,12 +26,12 @@ pub(super) fn hold(cast: &Cast, world: &World) -> Result<(), String> {
         }
         let held = newest(cast, world, number);
         if held.is_none() && cast.plan.start != Start::Fresh {
-            return Err(format!("P1: {number} serves without a copy"));
+            return Err(format!("completeness: {number} serves without a copy"));
         }
         let missed = answered().find(|it| held < Some(it.version) && !it.is_stranded);
         if let Some(write) = missed.filter(|_| is_uncut(&cast.plan)) {
             return Err(format!(
-                "P2: {number} serves, and lacks the answered write {}",
+                "durability: {number} serves, and lacks the answered write {}",
                 write.version
             ));
         }
@@ -43,7 +43,7 @@ pub(super) fn hold(cast: &Cast, world: &World) -> Result<(), String> {
         let overlooks = |it: &&Written| it.base < Some(write.version) && write.version < it.version;
         if let Some(other) = world.writes.iter().find(overlooks) {
             return Err(format!(
-                "P3: {} replaces {} without having seen it",
+                "write order: {} replaces {} without having seen it",
                 other.version, write.version
             ));
         }

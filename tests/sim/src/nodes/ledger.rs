@@ -37,7 +37,7 @@ pub(super) struct Account {
     seen: (u64, Version),
     /// The time of the last answer to a write that was applied.
     written_at: Duration,
-    /// The exception of P2 has met this key.
+    /// The exception from the promise of durability has met this key.
     pub(super) is_excused: bool,
     /// The requests that have ended, for the message of a failure.
     story: Vec<(Range<Duration>, Ticket, usize, Op, Reply)>,
@@ -298,9 +298,9 @@ impl Run {
         }
         let promise = match (finding.rule, promised) {
             (Rule::Written, _) => "the rule for refusals",
-            (Rule::Complete, _) => "P1",
-            (_, Rule::Reads) => "P2",
-            _ => "P3",
+            (Rule::Complete, _) => "completeness",
+            (_, Rule::Reads) => "durability",
+            _ => "write order",
         };
         Err(format!(
             "{promise} is broken: key {key} in {slot:?}: {}\n{}{}",

@@ -32,8 +32,8 @@ impl Run {
         let core = self.choose_core();
         let before = self.copies(&core);
         self.call_all();
-        let is_p4 = self.promises.has_memberships() && !self.may_need_operator();
-        self.coverage.hit_if(RarePath::P4Applied, is_p4);
+        let needs_liveness = self.promises.has_memberships() && !self.may_need_operator();
+        self.coverage.hit_if(RarePath::P4Applied, needs_liveness);
         if !self.settle(&core)? {
             return Ok(());
         }
@@ -132,7 +132,7 @@ impl Run {
         let states: Vec<_> = states.collect();
         let fault = match (self.has_doubt(), self.may_need_operator()) {
             _ if !self.is_ideal() => "the ring is not ideal",
-            (true, false) => "P4 is broken: slots stay in doubt",
+            (true, false) => "liveness is broken: slots stay in doubt",
             (true, true) => "slots stay in doubt although an operator accepts their loss",
             (false, _) => "not all nodes are ready with level slots",
         };

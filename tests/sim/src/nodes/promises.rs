@@ -4,12 +4,12 @@
 //!
 //! | promise | also needs |
 //! |---|---|
-//! | P1: answers stem from a complete copy | |
-//! | P2: a known slot has all answered writes | `serve`, no lost disk, no cut, no slot presumed after `doubt_wait`, clocks within 500 ms |
-//! | P3: an answered write has seen all earlier ones | `refuse`, no lost disk |
-//! | P4: all slots become known without a command | all hosts back with their disks |
+//! | completeness: answers stem from a complete copy | |
+//! | durability: a known slot has all answered writes | `serve`, no lost disk, no cut, no slot presumed after `doubt_wait`, clocks within 500 ms |
+//! | write order: an answered write has seen all earlier ones | `refuse`, no lost disk |
+//! | liveness: all slots become known without a command | all hosts back with their disks |
 //!
-//! Memberships are synced whatever `fsync` says, and two rings merge. So P4 is also demanded with a
+//! Memberships are synced whatever `fsync` says, and two rings merge. So liveness is also demanded with a
 //! weaker `fsync` and after a second founding.
 
 use std::time::Duration;
@@ -127,7 +127,7 @@ impl Run {
         Ok(())
     }
 
-    /// Whether P4 does not apply, so that slots may wait for an operator.
+    /// Whether liveness does not apply, so that slots may wait for an operator.
     pub(super) fn may_need_operator(&self) -> bool {
         self.has_lost_disks() || self.promises.memberships == Memberships::Disturbed
     }
@@ -156,7 +156,7 @@ impl Run {
         CUTS.iter().map(|kind| self.world.tally().of(*kind)).sum()
     }
 
-    /// Keeps the counts of a process that has ended, and looks for the exception of P2.
+    /// Keeps the counts of a process that has ended, and looks for the exception from durability.
     pub(super) fn note_end(&mut self, node: usize) {
         for core in self.world.hosts[node].last.iter().flatten() {
             self.promises.note_core(core);
@@ -212,7 +212,7 @@ impl Run {
     }
 
     /// Wipes the disks of a node that has left for good. After a disturbed leave the host comes back
-    /// with them, so that P4 still applies.
+    /// with them, so that liveness still applies.
     pub(super) fn end_leave(&mut self, node: usize) {
         if self.promises.leaver == Some((node, self.disturbances())) {
             self.replace_disks(node);

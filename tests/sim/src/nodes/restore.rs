@@ -143,7 +143,7 @@ mod tests {
             run.run()
         };
         let shows_loss =
-            |why: String| why.contains("P3 is broken") || why.contains("not linearizable");
+            |why: String| why.contains("write order is broken") || why.contains("not linearizable");
         let seed = (900_000_000..900_000_040).find(|it| verdict(*it, true).is_err_and(shows_loss));
         assert_eq!(
             verdict(seed.expect("some seed loses a write"), false),

@@ -505,8 +505,8 @@ fn the_arc_of_a_leaver_has_an_owner_at_once_even_if_its_host_is_silent() {
         }
         net.silence(order[3]);
         net.run(Duration::from_millis(20));
-        let heir = net.host(order[4]).ring.snapshots().next().unwrap();
-        assert_eq!(index(heir.predecessor.unwrap().name()), order[2]);
+        let successor = net.host(order[4]).ring.snapshots().next().unwrap();
+        assert_eq!(index(successor.predecessor.unwrap().name()), order[2]);
     }
 }
 
@@ -521,9 +521,9 @@ fn the_arc_of_a_silent_member_has_an_owner_within_seconds() {
         let order = net.order();
         net.silence(order[3]);
         net.run(seconds(5));
-        let heir = net.host(order[4]).ring.snapshots().next().unwrap();
+        let successor = net.host(order[4]).ring.snapshots().next().unwrap();
         assert_eq!(
-            index(heir.predecessor.unwrap().name()),
+            index(successor.predecessor.unwrap().name()),
             order[2],
             "seed {seed}"
         );

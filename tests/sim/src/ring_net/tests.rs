@@ -82,8 +82,8 @@ fn arcs_of_silent_members_have_owners_before_their_links_end() {
     net.run_to(net.now() + seconds(7));
     let after: BTreeMap<_, _> = net.snapshots().map(|one| (one.me.id(), one)).collect();
     for at in (5..200).step_by(10) {
-        let heir = &after[&before[at + 1].me.id()];
-        assert_eq!(heir.predecessor.as_ref(), Some(&before[at - 1].me));
+        let successor = &after[&before[at + 1].me.id()];
+        assert_eq!(successor.predecessor.as_ref(), Some(&before[at - 1].me));
     }
 }
 

@@ -41,14 +41,15 @@ impl Core {
 
     /// Notes the setting `replication` of a host that this core has dialled. The largest one holds,
     /// except in an open ring, where a stranger could fill the others with copies.
-    pub fn handle_replication(&mut self, host: &NodeName, replication: u8, now: Now) {
+    #[doc(hidden)]
+    pub fn note_copies_wanted(&mut self, host: &NodeName, replication: u8, now: Now) {
         self.now = now;
         if self.formats.is_open() {
             return;
         }
         let copies = usize::from(replication).min(usize::from(self.config.params.successors) + 1);
         self.owner
-            .steer_copies(|it, shard| it.handle_replication(host, copies, shard, now));
+            .steer_copies(|it, shard| it.note_copies_wanted(host, copies, shard, now));
         if let Some(ring) = self.ring.as_mut().filter(|it| it.hosts_wanted() <= copies) {
             ring.want_hosts(copies + 1);
         }

@@ -50,7 +50,7 @@ pub(super) fn holds_at(
     let mut reader = connect(address);
     for (round, replies) in rounds.iter().enumerate() {
         let read = redis::cmd("MGET").arg(&keys(round)).query(&mut reader);
-        let values: [Option<String>; 2] = read.expect("the heir answers");
+        let values: [Option<String>; 2] = read.expect("the new owner answers");
         if let Err(why) = judge(replies, &values) {
             panic!("round {round} at {signal:?}: {why}\n{values:?}\n{replies:?}");
         }

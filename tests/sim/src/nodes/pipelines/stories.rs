@@ -139,7 +139,7 @@ pub fn a_pipeline_keeps_its_order_at_a_hand_over() -> Outcome {
     })
 }
 
-/// The owner is killed amid a pipeline, and the heir serves the rest.
+/// The owner is killed amid a pipeline, and the new owner serves the rest.
 pub fn a_pipeline_keeps_its_order_at_a_kill() -> Outcome {
     play(&[Via::Other], |story| {
         let history = story.send_across(World::kill)?;

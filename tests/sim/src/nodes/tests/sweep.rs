@@ -54,18 +54,18 @@ fn a_host_that_loses_its_majority_stops_serving_all_slots_at_once() {
 }
 
 #[test]
-fn the_heir_holds_the_request_of_another_gateway_until_it_serves() {
+fn the_new_owner_holds_the_request_of_another_gateway_until_it_serves() {
     let keys = keys();
     let mut world = hosts(3, &keys);
-    let inherited = |world: &World, heir: usize| {
-        let core = core(world, heir);
+    let inherited = |world: &World, new_owner: usize| {
+        let core = core(world, new_owner);
         let is_due = |it: &&Key| core.router().owns(&it.slot().position()) && !core.serves(it);
         keys.iter()
             .filter(is_due)
             .max_by_key(|it| it.slot())
             .copied()
     };
-    // The heir cannot end a claim before the request has reached it.
+    // The new owner cannot end a claim before the request has reached it.
     let mut mood = world.disk(0);
     (mood.latency_min, mood.latency_max) = (Duration::from_millis(5), Duration::from_millis(5));
     (0..2).for_each(|node| world.set_disk(node, mood));
@@ -73,22 +73,22 @@ fn the_heir_holds_the_request_of_another_gateway_until_it_serves() {
     step_until(&mut world, |world| {
         (0..2).any(|it| inherited(world, it).is_some())
     });
-    let heir = usize::from(inherited(&world, 0).is_none());
-    let key = inherited(&world, heir).unwrap();
+    let new_owner = usize::from(inherited(&world, 0).is_none());
+    let key = inherited(&world, new_owner).unwrap();
     let counts = |world: &World| {
-        let refused = core(world, 1 - heir).counters().disowned;
-        (core(world, heir).counters().owner_requests, refused)
+        let refused = core(world, 1 - new_owner).counters().disowned;
+        (core(world, new_owner).counters().owner_requests, refused)
     };
     let (asked, refused) = counts(&world);
     let ticket = world
         .ask(
-            1 - heir,
+            1 - new_owner,
             0,
             super::Asked::Key(Request::put(key, 0, vec![1])),
         )
         .unwrap();
     step_until(&mut world, |world| counts(world).0 > asked);
-    assert!(!core(&world, heir).serves(&key));
+    assert!(!core(&world, new_owner).serves(&key));
     let answer = super::answer(&mut world, ticket);
     assert!(matches!(answer, Some(Answer::Stored(_))), "{answer:?}");
     assert_eq!(counts(&world), (asked + 1, refused));
