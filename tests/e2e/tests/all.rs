@@ -6,6 +6,7 @@
 
 mod api;
 mod cli;
+mod expect;
 mod hosts;
 mod limits;
 mod redis;

@@ -70,3 +70,16 @@ fn show(value: &Value) -> String {
         other => format!("{other:?}"),
     }
 }
+
+/// Sends the commands that `add` gives for each number below `count`, in pipelines.
+pub(crate) fn fill(
+    client: &mut redis::Connection,
+    count: usize,
+    mut add: impl FnMut(&mut redis::Pipeline, usize),
+) {
+    for first in (0..count).step_by(500) {
+        let mut pipeline = redis::pipe();
+        (first..count.min(first + 500)).for_each(|number| add(&mut pipeline, number));
+        pipeline.exec(client).expect("all are stored");
+    }
+}

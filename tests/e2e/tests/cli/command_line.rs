@@ -14,6 +14,8 @@ use harness::serve::Plan;
 use harness::{binaries, workdir};
 use serde_json::Value;
 
+use crate::expect::expect_stdout;
+
 #[test]
 fn a_ring_of_three_serves_the_live_view_metrics_and_values() {
     let ring = RingBuilder::new(3).dev();
@@ -26,24 +28,24 @@ fn put_get_and_del_over_both_apis(ring: &Ring) {
     let (api, p2p) = (ring.nodes[0].api.to_string(), ring.nodes[1].p2p.to_string());
     let client = ring.dir.join("client").display().to_string();
 
-    expect(&run(&["put", "fruit", "apple", "-a", &api]), 0, &[]);
+    expect_stdout(&run(&["put", "fruit", "apple", "-a", &api]), 0, &[]);
     let got = run(&["get", "fruit", "-a", &ring.nodes[2].api.to_string()]);
-    expect(&got, 0, &["apple"]);
-    expect(&run(&["get", "nothing there", "-a", &api]), 1, &[]);
+    expect_stdout(&got, 0, &["apple"]);
+    expect_stdout(&run(&["get", "nothing there", "-a", &api]), 1, &[]);
 
     let native = ["-a", &p2p, "--identity", &client];
-    expect(
+    expect_stdout(
         &run(&[&["get", "fruit"][..], &native].concat()),
         0,
         &["apple"],
     );
     let put = run(&[&["put", "fruit", "pear", "--ttl", "60"][..], &native].concat());
-    expect(&put, 0, &["version", "host"]);
-    expect(&run(&["get", "fruit", "-a", &api]), 0, &["pear"]);
-    expect(&run(&[&["del", "fruit"][..], &native].concat()), 0, &[]);
-    expect(&run(&[&["get", "fruit"][..], &native].concat()), 1, &[]);
-    expect(&run(&[&["del", "fruit"][..], &native].concat()), 1, &[]);
-    expect(&run(&["get", "fruit", "-a", &api]), 1, &[]);
+    expect_stdout(&put, 0, &["version", "host"]);
+    expect_stdout(&run(&["get", "fruit", "-a", &api]), 0, &["pear"]);
+    expect_stdout(&run(&[&["del", "fruit"][..], &native].concat()), 0, &[]);
+    expect_stdout(&run(&[&["get", "fruit"][..], &native].concat()), 1, &[]);
+    expect_stdout(&run(&[&["del", "fruit"][..], &native].concat()), 1, &[]);
+    expect_stdout(&run(&["get", "fruit", "-a", &api]), 1, &[]);
     let mut redis = crate::redis::connect(ring.nodes[0].resp);
     assert_eq!(crate::redis::run(&mut redis, "SADD set x"), "1");
     let got = run(&[&["get", "set"][..], &native].concat());
@@ -87,17 +89,17 @@ fn keys_may_be_long_or_hexadecimal() {
     let node = RingBuilder::new(1).single();
     let api = node.plan.api().to_string();
     let long = "a key that is longer than the thirty-two bytes of the wire";
-    expect(&run(&["put", long, "long", "-a", &api]), 0, &[]);
-    expect(&run(&["get", long, "-a", &api]), 0, &["long"]);
+    expect_stdout(&run(&["put", long, "long", "-a", &api]), 0, &[]);
+    expect_stdout(&run(&["get", long, "-a", &api]), 0, &["long"]);
     let hex = "00".repeat(31) + "ff";
-    expect(&run(&["put", "--hex", &hex, "bytes", "-a", &api]), 0, &[]);
+    expect_stdout(&run(&["put", "--hex", &hex, "bytes", "-a", &api]), 0, &[]);
     let mut key = [0; 32];
     key[31] = 0xFF;
     assert_eq!(node.client().read(&key).as_deref(), Some(&b"bytes"[..]));
-    expect(&run(&["get", "--hex", "not hex", "-a", &api]), 2, &[]);
+    expect_stdout(&run(&["get", "--hex", "not hex", "-a", &api]), 2, &[]);
     let text = harness::dht::key("text");
     node.client().write(&text, b"padded");
-    expect(&run(&["get", "text", "-a", &api]), 0, &["padded"]);
+    expect_stdout(&run(&["get", "text", "-a", &api]), 0, &["padded"]);
 }
 
 #[test]
@@ -105,7 +107,7 @@ fn values_of_all_types_and_databases_are_shown() {
     let node = RingBuilder::new(1).single();
     let admin = node.plan.admin().to_string();
     let ask = |args: &[&str]| run(&[args, &["--db", "5", "-a", &admin]].concat());
-    expect(&ask(&["put", "text", "fifth"]), 0, &[]);
+    expect_stdout(&ask(&["put", "text", "fifth"]), 0, &[]);
     assert_eq!(run(&["get", "text", "-a", &admin]).code, Some(1));
     let mut client = crate::redis::connect(node.plan.resp());
     for (line, reply) in [
@@ -163,10 +165,10 @@ fn status_ring_and_lookup_tell_what_they_know() {
     let admin = ring.nodes[1].admin.to_string();
     let asked = |args: &[&str]| run(&[args, &["-a", &admin]].concat());
 
-    expect(&asked(&["status"]), 0, &[ring.nodes[1].p2p.as_str()]);
+    expect_stdout(&asked(&["status"]), 0, &[ring.nodes[1].p2p.as_str()]);
     assert_eq!(json(&asked(&["status", "--json"]))["schema"], 1);
     let names: Vec<&str> = ring.nodes.iter().map(|node| node.p2p.as_str()).collect();
-    expect(&asked(&["ring"]), 0, &names);
+    expect_stdout(&asked(&["ring"]), 0, &names);
     let shown = deadline::slowly(secs(20), || {
         let members = json(&asked(&["ring", "--json"]))["members"].take();
         let table = asked(&["ring"]).stdout;
@@ -180,12 +182,12 @@ fn status_ring_and_lookup_tell_what_they_know() {
         (are_shown && slots.sum::<Option<u64>>() == Some(16_384)).then_some(())
     });
     shown.expect("the table shows the slots of all hosts");
-    expect(
+    expect_stdout(
         &asked(&["ring", "--dot"]),
         0,
         &[&["digraph"][..], &names].concat(),
     );
-    expect(&asked(&["ring", "--check"]), 0, &[]);
+    expect_stdout(&asked(&["ring", "--check"]), 0, &[]);
     assert_eq!(
         json(&asked(&["ring", "--json"]))["members"]
             .as_array()
@@ -195,8 +197,8 @@ fn status_ring_and_lookup_tell_what_they_know() {
 
     let key = harness::dht::key("where");
     let owner = ring.nodes[ring.owner(&ring.all(), &key)].p2p.to_string();
-    expect(&asked(&["lookup", "where"]), 0, &[&owner]);
-    expect(&asked(&["lookup", "where", "--trace"]), 0, &[&owner]);
+    expect_stdout(&asked(&["lookup", "where"]), 0, &[&owner]);
+    expect_stdout(&asked(&["lookup", "where", "--trace"]), 0, &[&owner]);
     let traced = json(&asked(&["lookup", "where", "--trace", "--json"]));
     assert_eq!(traced["owner"]["node"].as_str(), Some(owner.as_str()));
     let last = traced["path"].as_array().and_then(|path| path.last());
@@ -254,7 +256,7 @@ fn what_cannot_be_reached_exits_with_5() {
         &["ring"],
     ] {
         let finished = run(&[command, &["-a", &nobody]].concat());
-        expect(&finished, 5, &[]);
+        expect_stdout(&finished, 5, &[]);
         let lines = finished.stderr.trim_end().lines().count();
         assert_eq!(lines, 1, "{command:?}: {}", finished.stderr);
         assert!(
@@ -271,7 +273,7 @@ fn wrong_identities_exit_with_4() {
     let p2p = node.plan.name().to_string();
     let empty = workdir::create("no-identity").display().to_string();
     let finished = run(&["get", "key", "-a", &p2p, "--identity", &empty]);
-    expect(&finished, 4, &[]);
+    expect_stdout(&finished, 4, &[]);
     assert_eq!(
         finished.stderr.trim_end().lines().count(),
         1,
@@ -284,8 +286,8 @@ fn wrong_identities_exit_with_4() {
 fn the_authority_makes_a_ring_from_nothing() {
     let dir = workdir::create("authority");
     let path = |name: &str| dir.join(name).display().to_string();
-    expect(&run(&["ca", "init", &path("ca")]), 0, &[]);
-    expect(&run(&["ca", "init", &path("ca")]), 2, &[]);
+    expect_stdout(&run(&["ca", "init", &path("ca")]), 0, &[]);
+    expect_stdout(&run(&["ca", "init", &path("ca")]), 2, &[]);
     let plan = Plan {
         dir: dir.join("node"),
         ..Plan::local("made")
@@ -293,13 +295,13 @@ fn the_authority_makes_a_ring_from_nothing() {
     let name = plan.name().to_string();
     let issue = ["ca", "issue", &path("ca"), "--ring", "made", "--out"];
     let (node, client) = (path("node"), path("client"));
-    expect(
+    expect_stdout(
         &run(&[&issue[..], &[&node, "--advertise", &name]].concat()),
         0,
         &[],
     );
     let role = ["--advertise", "localhost:1", "--role", "client"];
-    expect(&run(&[&issue[..], &[&client], &role].concat()), 0, &[]);
+    expect_stdout(&run(&[&issue[..], &[&client], &role].concat()), 0, &[]);
     fs::write(plan.ini_path(), plan.ini()).expect("the work folder is writable");
     for file in ["ca/ca-key.pem", "node/key.pem", "client/key.pem"] {
         use std::os::unix::fs::PermissionsExt as _;
@@ -312,12 +314,12 @@ fn the_authority_makes_a_ring_from_nothing() {
     let mut node = plan.start();
     node.wait_ready();
     let native = ["-a", &name, "--identity", &client];
-    expect(
+    expect_stdout(
         &run(&[&["put", "made", "here"][..], &native].concat()),
         0,
         &[],
     );
-    expect(
+    expect_stdout(
         &run(&[&["get", "made"][..], &native].concat()),
         0,
         &["here"],
@@ -337,16 +339,16 @@ fn doctor_completions_man_and_help() {
         doctor.stdout
     );
     for shell in ["bash", "zsh", "fish"] {
-        expect(&run(&["completions", shell]), 0, &["chordite"]);
+        expect_stdout(&run(&["completions", shell]), 0, &["chordite"]);
     }
-    expect(&run(&["man"]), 0, &[".TH"]);
-    expect(&run(&["--version"]), 0, &["chordite"]);
+    expect_stdout(&run(&["man"]), 0, &[".TH"]);
+    expect_stdout(&run(&["--version"]), 0, &["chordite"]);
     let help = run(&["--help"]);
     let commands = [
         "serve", "dev", "ca", "get", "put", "del", "shell", "status", "ring", "lookup",
     ];
-    expect(&help, 0, &commands);
-    expect(
+    expect_stdout(&help, 0, &commands);
+    expect_stdout(
         &run(&["serve", "--help-config"]),
         0,
         &["stabilize_interval", "api_address"],
@@ -358,16 +360,6 @@ fn doctor_completions_man_and_help() {
 
 fn run(args: &[&str]) -> Finished {
     Process::finish(&binaries::chordite(), args, secs(30))
-}
-
-fn expect(finished: &Finished, code: i32, words: &[&str]) {
-    let all = format!("{}{}", finished.stdout, finished.stderr);
-    assert_eq!(finished.code, Some(code), "{all}");
-    let missing: Vec<_> = words
-        .iter()
-        .filter(|word| !finished.stdout.contains(**word))
-        .collect();
-    assert!(missing.is_empty(), "{missing:?} not in: {all}");
 }
 
 fn json(finished: &Finished) -> Value {

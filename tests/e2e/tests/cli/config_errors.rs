@@ -13,6 +13,8 @@ use harness::serve::Plan;
 use harness::{binaries, ports, workdir};
 use proto::peer::NodeName;
 
+use crate::expect::expect_refusal;
+
 #[test]
 fn wrong_lines_are_named_with_file_and_line() {
     for (line, words) in [
@@ -58,7 +60,7 @@ fn wrong_lines_are_named_with_file_and_line() {
         fs::write(plan.ini_path(), kept.join("\n")).expect("the work folder is writable");
         let place = format!("node.ini:{number}");
         let finished = serve(&plan);
-        expect_line(&finished, 2, &[&[place.as_str()], words].concat());
+        expect_refusal(&finished, 2, &[&[place.as_str()], words].concat());
     }
 }
 
@@ -75,21 +77,21 @@ fn a_key_set_twice_names_both_lines() {
             + 1
     };
     let (first, second) = (place(1).to_string(), format!("node.ini:{}", place(2)));
-    expect_line(&serve(&plan), 2, &["finger_bits", &second, &first]);
+    expect_refusal(&serve(&plan), 2, &["finger_bits", &second, &first]);
 }
 
 #[test]
 fn a_missing_file_or_key_is_named() {
     let plan = written_plan();
     fs::remove_file(plan.ini_path()).expect("it was written");
-    expect_line(&serve(&plan), 2, &["node.ini"]);
+    expect_refusal(&serve(&plan), 2, &["node.ini"]);
     let ini = plan.ini();
     let kept: Vec<_> = ini
         .lines()
         .filter(|line| !line.starts_with("hostcert"))
         .collect();
     fs::write(plan.ini_path(), kept.join("\n")).expect("the work folder is writable");
-    expect_line(&serve(&plan), 2, &["node.ini", "hostcert"]);
+    expect_refusal(&serve(&plan), 2, &["node.ini", "hostcert"]);
 }
 
 #[test]
@@ -103,17 +105,17 @@ fn wrong_variables_and_flags_are_named() {
         });
         process.wait(secs(20))
     };
-    expect_line(
+    expect_refusal(
         &run(&[], "CHORDITE_SHARDS", "many"),
         2,
         &["CHORDITE_SHARDS", "many"],
     );
-    expect_line(
+    expect_refusal(
         &run(&["--set", "shards=many"], "UNRELATED", ""),
         2,
         &["shards", "many"],
     );
-    expect_line(&run(&["--set", "shards"], "UNRELATED", ""), 2, &["shards"]);
+    expect_refusal(&run(&["--set", "shards"], "UNRELATED", ""), 2, &["shards"]);
     let unknown = Process::finish(
         &binaries::chordite(),
         &["serve", "--no-such-flag"],
@@ -132,11 +134,11 @@ fn keys_and_certificates_that_cannot_be_read_are_named() {
         let plan = written_plan();
         let place = place_of(&plan, key);
         fs::write(plan.dir.join(file), "no PEM at all\n").expect("the work folder is writable");
-        expect_line(&serve(&plan), 4, &[&place, file]);
+        expect_refusal(&serve(&plan), 4, &[&place, file]);
         fs::remove_file(plan.dir.join(file)).expect("it was written");
-        expect_line(&serve(&plan), 4, &[&place, file]);
+        expect_refusal(&serve(&plan), 4, &[&place, file]);
         fs::create_dir(plan.dir.join(file)).expect("the work folder is writable");
-        expect_line(&serve(&plan), 4, &[&place, file]);
+        expect_refusal(&serve(&plan), 4, &[&place, file]);
     }
 }
 
@@ -145,7 +147,7 @@ fn a_key_of_another_certificate_is_refused() {
     let plan = written_plan();
     let other = Authority::create("other").issue(&Subject::node("config", &plan.name()));
     fs::write(plan.dir.join("key.pem"), other.key).expect("the work folder is writable");
-    expect_line(&serve(&plan), 4, &["node.ini:", "key", "certificate"]);
+    expect_refusal(&serve(&plan), 4, &["node.ini:", "key", "certificate"]);
 }
 
 #[test]
@@ -182,12 +184,12 @@ fn a_certificate_that_is_not_this_nodes_is_refused() {
         ),
     ] {
         plan.write_with(&authority.issue(&subject));
-        expect_line(&serve(&plan), 4, &[&place, word]);
+        expect_refusal(&serve(&plan), 4, &[&place, word]);
     }
     let mut pems = authority.issue(&right);
     pems.ca = Authority::create("other").pem();
     plan.write_with(&pems);
-    expect_line(&serve(&plan), 4, &["node.ini:", "CA"]);
+    expect_refusal(&serve(&plan), 4, &["node.ini:", "CA"]);
 }
 
 #[test]
@@ -196,7 +198,7 @@ fn a_port_in_use_is_named() {
         let plan = written_plan();
         let held = TcpListener::bind(("127.0.0.1", plan.ports[at])).expect("a free port");
         let place = place_of(&plan, key);
-        expect_line(
+        expect_refusal(
             &serve(&plan),
             5,
             &[&place, &plan.ports[at].to_string(), "in use"],
@@ -211,7 +213,7 @@ fn the_reason_is_told_once_where_the_log_goes_to_standard_error() {
     plan.has_log_file = false;
     plan.write(&Authority::create("config"));
     let held = TcpListener::bind(("127.0.0.1", plan.ports[0])).expect("a free port");
-    expect_line(
+    expect_refusal(
         &serve(&plan),
         5,
         &[&place_of(&plan, "api_address"), "in use"],
@@ -229,7 +231,7 @@ fn two_nodes_cannot_share_a_port() {
         plan.ports[at] = first.plan.ports[at];
         plan.write(&Authority::create("config"));
         let place = place_of(&plan, key);
-        expect_line(
+        expect_refusal(
             &serve(&plan),
             5,
             &[&place, &plan.ports[at].to_string(), "in use"],
@@ -255,7 +257,7 @@ fn an_address_that_is_not_ours_is_named() {
             })
             .collect();
         fs::write(plan.ini_path(), lines.join("\n")).expect("the work folder is writable");
-        expect_line(&serve(&plan), 5, &[&place_of(&plan, key), "192.0.2.1:7999"]);
+        expect_refusal(&serve(&plan), 5, &[&place_of(&plan, key), "192.0.2.1:7999"]);
     }
 }
 
@@ -265,7 +267,7 @@ fn a_log_file_that_cannot_be_written_is_named() {
     let ini = plan.ini().replace("/log.txt", "/no/such/folder/log.txt");
     plan.write(&Authority::create("config"));
     fs::write(plan.ini_path(), ini).expect("the work folder is writable");
-    expect_line(
+    expect_refusal(
         &serve(&plan),
         2,
         &[&place_of(&plan, "log_file"), "no/such/folder"],
@@ -282,7 +284,7 @@ fn a_data_folder_that_cannot_be_made_is_named() {
         let number = text.lines().count();
         fs::write(plan.ini_path(), text).expect("the work folder is writable");
         let place = format!("node.ini:{number}");
-        expect_line(&serve(&plan), 3, &[&place, "data_dir", value]);
+        expect_refusal(&serve(&plan), 3, &[&place, "data_dir", value]);
     }
 }
 
@@ -295,7 +297,7 @@ fn serve_check_only_checks() {
     assert_eq!(good.code, Some(0), "{}", good.stderr);
     fs::write(plan.dir.join("cert.pem"), "broken").expect("the work folder is writable");
     let bad = Process::finish(&binaries::chordite(), &args, secs(20));
-    expect_line(&bad, 4, &["cert.pem"]);
+    expect_refusal(&bad, 4, &["cert.pem"]);
 }
 
 #[test]
@@ -359,15 +361,6 @@ fn place_of(plan: &Plan, key: &str) -> String {
 fn serve(plan: &Plan) -> Finished {
     let ini = plan.ini_path().display().to_string();
     Process::finish(&binaries::chordite(), &["serve", "-c", &ini], secs(20))
-}
-
-/// Expects that the process ended with `code` and printed one line, which has all of `words`.
-fn expect_line(finished: &Finished, code: i32, words: &[&str]) {
-    let text = finished.stderr.trim_end();
-    assert_eq!(finished.code, Some(code), "looking for {words:?}: {text}");
-    assert_eq!(text.lines().count(), 1, "one line, not: {text}");
-    let missing: Vec<_> = words.iter().filter(|word| !text.contains(**word)).collect();
-    assert!(missing.is_empty(), "{missing:?} not in: {text}");
 }
 
 /// The settings with addresses, and the index of each port in a plan.

@@ -15,6 +15,8 @@ use harness::test_slots::Permit;
 use harness::{binaries, http, ports};
 use rustix::process::Signal;
 
+use crate::expect::expect;
+
 #[test]
 fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
     // A start takes seconds of processor time, and has to end within the ten of the manual.
@@ -32,10 +34,10 @@ fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
             expect(
                 &run(&["put", "fruit", "apple", "-a", &admin]),
                 0,
-                "stored 5 bytes on ",
+                &["stored 5 bytes on "],
             );
         }
-        expect(&run(&["get", "fruit", "-a", &admin]), 0, "apple");
+        expect(&run(&["get", "fruit", "-a", &admin]), 0, &["apple"]);
         // Kill the whole ring at once.
         nodes.iter().for_each(|it| it.process.signal(Signal::KILL));
         for node in nodes {
@@ -96,14 +98,14 @@ fn a_local_ring_that_runs_is_not_overwritten() {
         "--cluster-port=0",
     ];
     let again = run(&[&["dev", "--nodes", "1", "--dir", &dir][..], &free].concat());
-    expect(&again, 3, "the ring in this folder is running");
+    expect(&again, 3, &["the ring in this folder is running"]);
     assert_eq!(fs::read(&ini).expect("a file"), before);
     let port = ring.nodes[0].api.port().to_string();
     let same = run(&["dev", "--nodes", "1", "--api-port", &port]);
     expect(
         &same,
         5,
-        &format!("port {port} is taken by chordite (process "),
+        &[&format!("port {port} is taken by chordite (process ")],
     );
 }
 
@@ -120,15 +122,15 @@ fn any_port_of_a_node_leads_to_the_right_one() {
     expect(
         &run(&["put", "fruit", "apple", "--node", &api]),
         0,
-        "stored 5 bytes on 1 host until deleted",
+        &["stored 5 bytes on 1 host until deleted"],
     );
     expect(
         &run(&["get", "fruit", "--node", &admin, "--identity", &client]),
         0,
-        "apple",
+        &["apple"],
     );
-    expect(&run(&["status", "--node", &api]), 0, p2p);
-    expect(&run(&["get", "fruit", "--node", p2p]), 0, "apple");
+    expect(&run(&["status", "--node", &api]), 0, &[p2p]);
+    expect(&run(&["get", "fruit", "--node", p2p]), 0, &["apple"]);
 }
 
 /// The systemd journal adds its own time and reads a priority from each line.
@@ -167,10 +169,10 @@ fn a_node_in_no_ring_says_that_it_cannot_tell() {
     node.wait_log(&["waiting for a ring to join", &absent]);
     let admin = node.plan.admin().to_string();
     let asked = |args: &[&str]| run(&[args, &["-a", &admin]].concat());
-    expect(&asked(&["get", "fruit"]), 5, "cannot answer");
-    expect(&asked(&["put", "fruit", "apple"]), 5, "cannot answer");
-    expect(&asked(&["del", "fruit"]), 5, "cannot answer");
-    expect(&asked(&["ring", "--check"]), 5, "in no ring");
+    expect(&asked(&["get", "fruit"]), 5, &["cannot answer"]);
+    expect(&asked(&["put", "fruit", "apple"]), 5, &["cannot answer"]);
+    expect(&asked(&["del", "fruit"]), 5, &["cannot answer"]);
+    expect(&asked(&["ring", "--check"]), 5, &["in no ring"]);
     let reply = http::get(node.plan.admin(), "/kv/fruit", secs(10)).expect("an answer");
     assert_eq!(reply.status, 503, "{}", reply.body);
 }
@@ -333,10 +335,4 @@ fn documents_and_alarms_name_metrics_that_exist() {
 
 fn run(args: &[&str]) -> Finished {
     Process::finish(&binaries::chordite(), args, secs(20))
-}
-
-fn expect(finished: &Finished, code: i32, said: &str) {
-    let all = format!("{}{}", finished.stdout, finished.stderr);
-    assert_eq!(finished.code, Some(code), "{all}");
-    assert!(all.contains(said), "{said:?} is not in {all}");
 }

@@ -13,6 +13,8 @@ use proto::peer::NodeName;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::expect::expect;
+
 #[test]
 fn certificates_replaced_under_load_fail_no_request() {
     let authority = Authority::create("renewal");
@@ -116,7 +118,7 @@ fn a_reload_takes_over_what_can_change_and_names_the_rest() {
         ini + "log_level = debug\n[rate_limiter]\nrequests_per_second = 100000\n"
     });
     fs::rename(node.plan.log_path(), node.plan.dir.join("log.old")).expect("a log");
-    let said = expect(&asked(&["reload"]), 0);
+    let said = output_of(&asked(&["reload"]), 0);
     for words in [
         "reloaded; certificates valid until 20",
         "changed: memory_max, log_level, requests_per_second",
@@ -133,10 +135,10 @@ fn a_reload_takes_over_what_can_change_and_names_the_rest() {
     write(|ini| ini + "colour = red\n");
     node.process.signal(Signal::HUP);
     node.wait_log(&["not reloaded, the node goes on as before", "colour"]);
-    assert!(expect(&asked(&["reload"]), 5).contains("colour"));
-    assert!(expect(&asked(&["log-level", "trace"]), 0).contains("log level: trace"));
+    assert!(output_of(&asked(&["reload"]), 5).contains("colour"));
+    assert!(output_of(&asked(&["log-level", "trace"]), 0).contains("log level: trace"));
     assert_eq!(asked(&["log-level", "loud"]).code, Some(2));
-    expect(&asked(&["put", "fruit", "apple"]), 0);
+    output_of(&asked(&["put", "fruit", "apple"]), 0);
 }
 
 /// Only an operator at the node's own host can change a node; a page in a browser cannot.
@@ -166,8 +168,7 @@ fn run(args: &[&str]) -> Finished {
     Process::finish(&binaries::chordite(), args, secs(20))
 }
 
-fn expect(finished: &Finished, code: i32) -> String {
-    let all = format!("{}{}", finished.stdout, finished.stderr);
-    assert_eq!(finished.code, Some(code), "{all}");
-    all
+fn output_of(finished: &Finished, code: i32) -> String {
+    expect(finished, code, &[]);
+    format!("{}{}", finished.stdout, finished.stderr)
 }

@@ -18,6 +18,7 @@ use harness::serve::{Plan, Serve};
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::expect::expect;
 use crate::storage::rescue::tree;
 
 /// A node that keeps its data in the folder `data` beside its configuration.
@@ -57,7 +58,7 @@ fn value(number: usize) -> Vec<u8> {
 
 /// Writes these keys and reads them back. After that all are acknowledged: a node serves a value
 /// only when it is durable.
-fn fill(node: &Serve, numbers: std::ops::Range<usize>) {
+fn store_durably(node: &Serve, numbers: std::ops::Range<usize>) {
     let mut client = node.client();
     let numbers: Vec<usize> = numbers.collect();
     for chunk in numbers.chunks(64) {
@@ -94,15 +95,6 @@ fn wal_in(args: &[&str], dir: &Path) -> Finished {
     let dir = dir.display().to_string();
     let args = [&["wal"], args, &["--dir", &dir]].concat();
     Process::finish(&binaries::chordite(), &args, secs(60))
-}
-
-#[track_caller]
-fn expect(finished: &Finished, code: i32, words: &[&str]) {
-    let said = format!("{}{}", finished.stdout, finished.stderr);
-    assert_eq!(finished.code, Some(code), "{said}");
-    for word in words {
-        assert!(said.contains(word), "`{word}` is not in: {said}");
-    }
 }
 
 /// The JSON object that a command printed. It must have printed nothing else.
@@ -166,8 +158,8 @@ fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
 fn wal_tools_tell_what_lies_in_a_folder_that_is_not_in_use() {
     let plan = plan("tools", 2);
     let node = plan.start_ready();
-    fill(&node, 0..300);
-    fill(&node, 0..10);
+    store_durably(&node, 0..300);
+    store_durably(&node, 0..10);
     let pid = node.process.pid().to_string();
     for command in ["inspect", "verify", "salvage"] {
         let refused = wal(&[command, "--json"], &plan);
@@ -243,7 +235,7 @@ fn wal_tools_tell_what_lies_in_a_folder_that_is_not_in_use() {
 fn wal_tools_mend_a_damaged_log_and_lose_only_what_was_damaged() {
     let plan = plan("damaged", 2);
     let node = plan.start_ready();
-    fill(&node, 0..400);
+    store_durably(&node, 0..400);
     node.end(Signal::TERM);
     let file = first_segment(&plan, 1);
     overwrite(&file, 20_000, &[0xee; 700]);
@@ -308,7 +300,7 @@ fn wal_tools_mend_a_damaged_log_and_lose_only_what_was_damaged() {
     );
     let kept = 400 - gone.len() as u64;
     assert_eq!(number(&salvaged, "records_kept"), kept);
-    fill(&node, 0..20);
+    store_durably(&node, 0..20);
     node.end(Signal::TERM);
     assert!(data(&plan).join("quarantine-0/SALVAGED.txt").exists());
 }
@@ -317,7 +309,7 @@ fn wal_tools_mend_a_damaged_log_and_lose_only_what_was_damaged() {
 fn wal_tools_tell_a_torn_tail_from_damage() {
     let plan = plan("torn", 1);
     let node = plan.start_ready();
-    fill(&node, 0..50);
+    store_durably(&node, 0..50);
     node.end(Signal::KILL);
     let inspected = json(&wal(&["inspect", "--json"], &plan), 0);
     let segments = list(&list(&inspected, "shards")[0], "segments");
@@ -372,7 +364,7 @@ fn commands_that_root_runs_keep_the_owner_of_the_folder() {
         }
     };
     let node = plan.start_ready();
-    fill(&node, 0..100);
+    store_durably(&node, 0..100);
     node.end(Signal::TERM);
     assert_owner(&data);
 
@@ -402,7 +394,7 @@ fn commands_that_root_runs_keep_the_owner_of_the_folder() {
 fn wal_tools_refuse_what_is_not_this_nodes() {
     let plan = plan("foreign", 2);
     let node = plan.start_ready();
-    fill(&node, 0..20);
+    store_durably(&node, 0..20);
     node.end(Signal::TERM);
     let manifest = data(&plan).join("manifest.json");
     let text = fs::read_to_string(&manifest).expect("a manifest");
@@ -461,7 +453,7 @@ fn wal_tools_refuse_what_is_not_this_nodes() {
 fn wal_reshard_keeps_every_key_its_version_and_its_expiry() {
     let mut plan = plan("reshard", 1);
     let node = plan.start_ready();
-    fill(&node, 0..500);
+    store_durably(&node, 0..500);
     let mut client = node.client();
     let short = dht::key("gone soon");
     let sent = Instant::now();
@@ -512,7 +504,7 @@ fn wal_reshard_keeps_every_key_its_version_and_its_expiry() {
 fn wal_reshard_killed_at_any_moment_loses_nothing() {
     let mut plan = plan("cut", 2);
     let node = plan.start_ready();
-    fill(&node, 0..4_000);
+    store_durably(&node, 0..4_000);
     node.end(Signal::KILL);
     let mut chance = Dice::new(11);
     let mut shards = 2;
@@ -553,7 +545,7 @@ fn wal_reshard_without_room_leaves_all_as_it_was() {
     };
     let plan = plan("full", 1);
     let node = plan.start_ready();
-    fill(&node, 0..200);
+    store_durably(&node, 0..200);
     node.end(Signal::TERM);
     // Segments of the default size are longer than the limit on file sizes allows.
     let mut plan = with_shards(plan, 3);
@@ -600,7 +592,7 @@ fn verify_finds_a_delta_whose_base_is_missing() {
         let reply = resp::Client::dial(plan.resp()).ask(&[&["APPEND", "long", &tail]]);
         assert_eq!(reply.ok(), Some(resp::Reply::Integer(length)));
         // Several segments of live values follow, so that compaction has nothing to do.
-        fill(&node, tail.len()..tail.len() + 1_000);
+        store_durably(&node, tail.len()..tail.len() + 1_000);
     }
     node.end(Signal::TERM);
     expect(&wal(&["verify"], &plan), 0, &["a node would start"]);

@@ -12,6 +12,9 @@ use harness::test_slots::Permit;
 use harness::{binaries, http, namespace, usage, workdir};
 use redis::{Commands as _, Connection};
 
+use crate::expect::expect;
+use crate::redis::fill;
+
 #[test]
 fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
     let ring = RingBuilder::without_init(3)
@@ -19,7 +22,7 @@ fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
         .dev();
     let (admin, dir) = (ring.nodes[0].admin, workdir::create("backup"));
     let (file, mut client) = (dir.join("ring.backup"), connect(ring.nodes[1].resp));
-    fill(&mut client, 2_000);
+    store_records(&mut client, 2_000);
     let odd = [
         (vec![], 0),
         (vec![0, 255, 0], 1 << 20),
@@ -29,13 +32,13 @@ fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
     for (name, length) in &odd {
         let () = client.set(name, vec![7_u8; *length]).expect("stored");
     }
-    expect("backup", &file, admin, 0, "saved 2004 keys");
-    expect("backup", &file, admin, 2, "--force");
+    expect_command("backup", &file, admin, 0, "saved 2004 keys");
+    expect_command("backup", &file, admin, 2, "--force");
     let () = client.del(name(1)).expect("deleted");
     let () = client
         .mset(&[(name(2), "changed"), ("newer".into(), "stays")])
         .expect("stored");
-    expect("restore", &file, admin, 0, "restored 2004 keys");
+    expect_command("restore", &file, admin, 0, "restored 2004 keys");
     check(&mut client, 2_000);
     assert_eq!(client.get("newer"), Ok("stays".to_owned()));
 
@@ -43,11 +46,11 @@ fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
         RingBuilder::new(1).set(&["value_max = 64KiB"]).single(),
         RingBuilder::new(1).single(),
     );
-    expect("restore", &file, small.plan.admin(), 2, "value_max");
+    expect_command("restore", &file, small.plan.admin(), 2, "value_max");
     let (mut bytes, damaged) = (fs::read(&file).expect("the backup"), dir.join("damaged"));
     *bytes.iter_mut().nth_back(100).expect("a byte") ^= 1;
     fs::write(&damaged, bytes).expect("the work folder is writable");
-    expect(
+    expect_command(
         "restore",
         &damaged,
         lone.plan.admin(),
@@ -60,7 +63,7 @@ fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
             Ok(0)
         );
     }
-    expect("restore", &file, lone.plan.admin(), 0, "restored 2004 keys");
+    expect_command("restore", &file, lone.plan.admin(), 0, "restored 2004 keys");
     let mut client = connect(lone.plan.resp());
     check(&mut client, 2_000);
     for (name, length) in &odd {
@@ -73,7 +76,7 @@ fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
     );
 
     ring.kill(2);
-    expect(
+    expect_command(
         "backup --retry=0",
         &dir.join("partial"),
         admin,
@@ -113,7 +116,7 @@ fn only_an_admin_takes_backups_and_expired_values_replace_nothing() {
         .and_then(|()| writer.finish())
         .expect("written");
     http::send(admin, "PUT /kv/k", "Content-Length: 3\r\n\r\nnew");
-    expect("restore", &file, admin, 0, "restored 0 keys, 1 had expired");
+    expect_command("restore", &file, admin, 0, "restored 0 keys, 1 had expired");
     assert_eq!(http::send(admin, "GET /kv/k", "\r\n").body, "new");
     assert_eq!(http::send(admin, "POST /restore", "\r\n").status, 400);
     // Release e2d31c5 begins a restore with this request.
@@ -121,9 +124,9 @@ fn only_an_admin_takes_backups_and_expired_values_replace_nothing() {
     assert_eq!((probe.status, &*probe.body), (200, "nothing was stored\n"));
 
     let live = node.plan.dir.join("live");
-    expect("backup", &live, admin, 0, "saved 1 key");
-    expect("restore", &file, storing_nothing(), 0, "1 had expired");
-    expect(
+    expect_command("backup", &live, admin, 0, "saved 1 key");
+    expect_command("restore", &file, storing_nothing(), 0, "1 had expired");
+    expect_command(
         "restore",
         &live,
         storing_nothing(),
@@ -170,7 +173,7 @@ fn a_backup_from_a_pipe_is_checked_first_also_under_a_read_only_root() {
     for key in 0..5_u8 {
         let () = client.set(key, vec![key; 1 << 20]).expect("stored");
     }
-    expect(
+    expect_command(
         "backup",
         &node.plan.dir.join("file"),
         node.plan.admin(),
@@ -235,7 +238,7 @@ fn a_million_keys_go_from_five_nodes_under_load_into_three() {
         RingBuilder::without_init(5).shared().dev(),
         workdir::create("million").join("ring.backup"),
     );
-    fill(&mut connect(five.nodes[0].resp), KEYS);
+    store_records(&mut connect(five.nodes[0].resp), KEYS);
     let target = five.nodes[1].resp.to_string();
     let mut load = Process::start(
         &binaries::loadgen(),
@@ -248,11 +251,11 @@ fn a_million_keys_go_from_five_nodes_under_load_into_three() {
             "--duration=1h",
         ],
     );
-    let saving = expect("backup", &file, five.nodes[2].admin, 0, "saved 1");
+    let saving = expect_command("backup", &file, five.nodes[2].admin, 0, "saved 1");
     assert!(load.status().is_none(), "{}", load.stderr());
     drop((load, five));
     let three = RingBuilder::without_init(3).shared().dev();
-    let restoring = expect("restore", &file, three.nodes[0].admin, 0, "restored 1");
+    let restoring = expect_command("restore", &file, three.nodes[0].admin, 0, "restored 1");
     check(&mut connect(three.nodes[1].resp), KEYS);
     println!("the tool took {saving} and {restoring} bytes");
     assert!(
@@ -263,7 +266,7 @@ fn a_million_keys_go_from_five_nodes_under_load_into_three() {
 }
 
 /// Runs a command, and returns the most memory that it was seen to take.
-fn expect(command: &str, file: &Path, admin: SocketAddr, code: i32, words: &str) -> u64 {
+fn expect_command(command: &str, file: &Path, admin: SocketAddr, code: i32, words: &str) -> u64 {
     let (file, admin) = (file.display().to_string(), admin.to_string());
     let args: Vec<_> = command.split(' ').chain([&file, "-a", &admin]).collect();
     let (mut tool, mut peak) = (Process::start(&binaries::chordite(), &args), 0);
@@ -272,13 +275,7 @@ fn expect(command: &str, file: &Path, admin: SocketAddr, code: i32, words: &str)
         tool.status()
     });
     let ended = tool.wait(secs(10));
-    assert!(
-        ended.code == Some(code)
-            && [&ended.stdout, &ended.stderr]
-                .iter()
-                .any(|it| it.contains(words)),
-        "{ended:?}"
-    );
+    expect(&ended, code, &[words]);
     peak
 }
 
@@ -308,16 +305,13 @@ fn record(number: usize) -> (String, i64) {
     )
 }
 
-fn fill(client: &mut Connection, keys: usize) {
-    for first in (0..keys).step_by(1_000) {
-        let mut pipe = redis::pipe();
-        for number in first..first + 1_000 {
-            let (value, expiry) = record(number);
-            pipe.set(name(number), value)
-                .arg((expiry > 0).then_some(("PXAT", expiry)));
-        }
-        pipe.exec(client).expect("stored");
-    }
+fn store_records(client: &mut Connection, keys: usize) {
+    fill(client, keys, |pipeline, number| {
+        let (value, expiry) = record(number);
+        pipeline
+            .set(name(number), value)
+            .arg((expiry > 0).then_some(("PXAT", expiry)));
+    });
 }
 
 fn check(client: &mut Connection, keys: usize) {

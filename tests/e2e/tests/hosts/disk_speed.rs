@@ -12,13 +12,15 @@ use harness::serve::Plan;
 use harness::test_slots::Permit;
 use harness::workdir;
 
+use crate::expect::expect_stdout;
+
 #[test]
 fn the_doctor_measures_a_folder_that_does_not_exist_yet_and_leaves_nothing() {
     let _permit = Permit::take(1);
     let dir = workdir::create("speed");
     let said = doctor(&dir.join("missing/below"), &["shards = 6"]);
     if files::disk::volatility(&dir).is_some() {
-        return expect(&said, 0, &["not measured: the folder is in memory"]);
+        return expect_stdout(&said, 0, &["not measured: the folder is in memory"]);
     }
     let words = [
         "synced writes a second alone",
@@ -26,10 +28,10 @@ fn the_doctor_measures_a_folder_that_does_not_exist_yet_and_leaves_nothing() {
         "with 6 at once",
         "write rate     with 6 shards, the disk allows about",
     ];
-    expect(&said, 0, &words);
+    expect_stdout(&said, 0, &words);
     assert_eq!(fs::read_dir(&dir).expect("a folder").count(), 0);
     let said = doctor(&dir, &["fsync = never"]);
-    expect(&said, 0, &["not measured: only with fsync = always"]);
+    expect_stdout(&said, 0, &["not measured: only with fsync = always"]);
 }
 
 #[test]
@@ -43,11 +45,11 @@ fn the_doctor_ends_on_a_disk_that_hangs_is_full_or_is_read_only() {
     let data = disk.path().join("data");
     fs::create_dir(&data).expect("the disk is writable");
     let frozen = disk.freeze();
-    expect(&doctor(&data, &[]), 0, &["the disk hangs or is very slow"]);
+    expect_stdout(&doctor(&data, &[]), 0, &["the disk hangs or is very slow"]);
     drop(frozen);
 
     disk.mounted().ballast(64 << 10);
-    expect(&doctor(&data, &[]), 0, &["the disk is nearly full"]);
+    expect_stdout(&doctor(&data, &[]), 0, &["the disk is nearly full"]);
 
     // The child of the first doctor may still be closing its file.
     harness::deadline::until("the disk is read-only", secs(20), || {
@@ -55,7 +57,7 @@ fn the_doctor_ends_on_a_disk_that_hangs_is_full_or_is_read_only() {
         (Process::finish("mount".as_ref(), &args, secs(20)).code == Some(0)).then_some(())
     });
     let said = doctor(&data, &[]);
-    expect(&said, 3, &["Read-only"]);
+    expect_stdout(&said, 3, &["Read-only"]);
     assert!(!said.stdout.contains("disk speed"), "{said:?}");
     assert_eq!(fs::read_dir(&data).expect("a folder").count(), 0);
 }
@@ -69,9 +71,4 @@ fn doctor(data: &Path, settings: &[&str]) -> Finished {
     plan.write(&Authority::create("speed"));
     let ini = plan.ini_path().display().to_string();
     Process::finish(&binaries::chordite(), &["doctor", "-c", &ini], secs(30))
-}
-
-fn expect(said: &Finished, code: i32, words: &[&str]) {
-    let has_words = words.iter().all(|it| said.stdout.contains(it));
-    assert!(said.code == Some(code) && has_words, "{said:?}");
 }

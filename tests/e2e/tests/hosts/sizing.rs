@@ -108,7 +108,7 @@ fn peak_bytes(sizes: Sizes, limit_mib: Option<u64>, value_bytes: usize) -> u64 {
     hosts.start(1..3);
     start(&mut hosts, sizes.shards);
     let empty = peak(&hosts);
-    fill(&hosts, sizes, value_bytes);
+    write_until_refused(&hosts, sizes, value_bytes);
     fill_buffers(&hosts, sizes, value_bytes);
     let full = peak(&hosts);
     let [restart, resharding] = [sizes.shards, (sizes.shards / 2).max(2)].map(|shards| {
@@ -124,7 +124,7 @@ fn peak_bytes(sizes: Sizes, limit_mib: Option<u64>, value_bytes: usize) -> u64 {
 }
 
 /// Writes through several connections until nearly all writes are refused.
-fn fill(hosts: &Hosts, sizes: Sizes, value_bytes: usize) {
+fn write_until_refused(hosts: &Hosts, sizes: Sizes, value_bytes: usize) {
     let (value, depth) = ("x".repeat(value_bytes), (500_000 / value_bytes).min(32));
     let mut clients = [(); 32].map(|()| Client::at(hosts.endpoint(0), secs(60)));
     let mut keys = (0..1_000_000).map(|it: u32| it.to_string());

@@ -28,7 +28,7 @@ fn check(client: &mut Connection, transcript: &str) {
 }
 
 /// A hash, a set, a sorted set and a string that are long enough for deltas.
-fn fill(client: &mut Connection, members: usize) {
+fn store_collections(client: &mut Connection, members: usize) {
     let mut pipeline = redis::pipe();
     for number in 0..members {
         let member = format!("member-{number:012}");
@@ -150,7 +150,7 @@ fn a_script_scans_each_key_once_while_it_deletes_them() {
 
 fn small_changes_and_questions_move_few_bytes_and_outlast_hosts_and_backups(ring: &mut Ring) {
     let mut client = connect(ring.nodes[0].resp);
-    fill(&mut client, 3_000);
+    store_collections(&mut client, 3_000);
     let sent = |ring: &Ring| {
         ring.nodes
             .iter()
@@ -224,7 +224,7 @@ fn an_encrypted_log_and_a_backup_of_its_folder_have_the_deltas_and_no_flushed_va
     let node = RingBuilder::new(1).set(&settings).single();
     let mut client = connect(node.plan.resp());
     check(&mut client, "SET flushed 1 -> OK\nFLUSHALL -> OK");
-    fill(&mut client, 300);
+    store_collections(&mut client, 300);
     let (wanted, plan) = (contents(&mut client), node.plan.clone());
     drop(node);
     let copy = RingBuilder::new(1).single();

@@ -4,19 +4,18 @@ use harness::builder::RingBuilder;
 use harness::ring::Ring;
 use harness::skip::program;
 
-use crate::redis::{connect, run};
+use crate::redis::{connect, fill, run};
 
 /// A name whose key is a hash.
 const LONG: &str = "a-name-that-is-longer-than-32-bytes";
 
-fn fill(ring: &Ring) {
-    let mut pipeline = redis::pipe();
-    for number in 0..1_000 {
-        pipeline.set(number, "a value").ignore();
-    }
-    pipeline.set(LONG, "a value").ignore();
-    let filled = pipeline.query::<()>(&mut connect(ring.nodes[0].resp));
-    filled.expect("all values are stored");
+fn store_values(ring: &Ring) {
+    let mut client = connect(ring.nodes[0].resp);
+    fill(&mut client, 1_000, |pipeline, number| {
+        pipeline.set(number, "a value");
+    });
+    let long = redis::cmd("SET").arg(LONG).arg("a value").exec(&mut client);
+    long.expect("it is stored");
     assert_eq!(values(ring), 1_001);
 }
 
@@ -31,7 +30,7 @@ fn values(ring: &Ring) -> usize {
 }
 
 pub(super) fn flushdb_removes_all_values_of_a_local_ring(ring: &mut Ring) {
-    fill(ring);
+    store_values(ring);
     let port = ring.nodes[1].resp.port().to_string();
     let Some(said) = program("redis-cli", &["-p", &port, "FLUSHDB"]) else {
         return;
@@ -43,7 +42,7 @@ pub(super) fn flushdb_removes_all_values_of_a_local_ring(ring: &mut Ring) {
 }
 
 pub(super) fn clients_of_a_cluster_send_flushdb_to_every_node(ring: &Ring) {
-    fill(ring);
+    store_values(ring);
     for (node, left) in ring.nodes.iter().zip([1..1_001, 1..1_001, 0..1]) {
         assert_eq!(run(&mut connect(node.cluster), "FLUSHALL ASYNC"), "OK");
         assert!(left.contains(&values(ring)), "{} are left", values(ring));

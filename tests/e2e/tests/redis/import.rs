@@ -16,7 +16,8 @@ use proto::key::Key;
 use redis::{Connection, Value, cmd};
 
 use super::collections::LIKE_INIT;
-use crate::redis::{connect, run};
+use crate::expect::expect;
+use crate::redis::{connect, fill, run};
 
 fn import(url: &str, admin: SocketAddr, flags: &[&str]) -> Finished {
     let args = ["import", url, "-a", &admin.to_string()];
@@ -50,33 +51,23 @@ fn import_in_100_mb(time: &Path, source: SocketAddr, admin: SocketAddr) -> Finis
     ended
 }
 
-#[track_caller]
-fn expect(ended: &Finished, code: i32, words: &str) {
-    let has_words = ended.stdout.contains(words) || ended.stderr.contains(words);
-    assert!(ended.code == Some(code) && has_words, "{ended:?}");
-}
-
 /// Strings, hashes, sets and sorted sets in turn. Some are large, and some have a lifetime.
-fn fill(client: &mut Connection, keys: usize) {
-    for first in (0..keys).step_by(1_000) {
-        let mut pipeline = redis::pipe();
-        for number in first..keys.min(first + 1_000) {
-            let name = name(number);
-            let members = (0..if number % 997 < 4 { 300 } else { 3 })
-                .map(|it| (f64::from(it) / 7.0, format!("m{it}")));
-            let members = Vec::from_iter(members);
-            match number % 4 {
-                0 => pipeline.set(&name, number.to_le_bytes().as_slice()),
-                1 => pipeline.hset_multiple(&name, &members),
-                2 => pipeline.sadd(&name, Vec::from_iter(members.iter().map(|it| &it.1))),
-                _ => pipeline.zadd_multiple(&name, &members),
-            };
-            if number % 3 == 0 {
-                pipeline.expire(&name, 100_000);
-            }
+fn store_all_types(client: &mut Connection, keys: usize) {
+    fill(client, keys, |pipeline, number| {
+        let name = name(number);
+        let members = (0..if number % 997 < 4 { 300 } else { 3 })
+            .map(|it| (f64::from(it) / 7.0, format!("m{it}")));
+        let members = Vec::from_iter(members);
+        match number % 4 {
+            0 => pipeline.set(&name, number.to_le_bytes().as_slice()),
+            1 => pipeline.hset_multiple(&name, &members),
+            2 => pipeline.sadd(&name, Vec::from_iter(members.iter().map(|it| &it.1))),
+            _ => pipeline.zadd_multiple(&name, &members),
+        };
+        if number % 3 == 0 {
+            pipeline.expire(&name, 100_000);
         }
-        pipeline.exec(client).expect("the source takes them");
-    }
+    });
 }
 
 fn name(number: usize) -> String {
@@ -124,7 +115,7 @@ fn an_import_copies_types_lifetimes_and_databases_and_names_what_it_skips() {
         target.plan.admin(),
     );
     let mut clients = [&source, &target].map(|it| connect(it.plan.resp()));
-    fill(&mut clients[0], 1_200);
+    store_all_types(&mut clients[0], 1_200);
     for command in [
         "SELECT 17",
         "SET other 1",
@@ -166,9 +157,9 @@ fn an_import_copies_types_lifetimes_and_databases_and_names_what_it_skips() {
 fn each_port_of_each_node_gives_all_keys_of_a_ring_or_names_the_unlisted_ones() {
     let ring = RingBuilder::new(3).dev();
     let (mut client, admin) = (connect(ring.nodes[0].resp), ring.nodes[0].admin);
-    fill(&mut client, 50);
+    store_all_types(&mut client, 50);
     run(&mut client, "SELECT 16");
-    fill(&mut client, 99);
+    store_all_types(&mut client, 99);
     // Two nodes are enough to have one that owns database 16, and one that does not.
     let owner = ring.owner(&ring.all(), Key::in_database(16, b"key").as_bytes());
     let nodes = ring.nodes.iter().cycle().skip(owner).take(sweep(2, 3));
@@ -176,12 +167,12 @@ fn each_port_of_each_node_gives_all_keys_of_a_ring_or_names_the_unlisted_ones() 
         expect(
             &import(&format!("redis://{address}/16"), admin, &["--check"]),
             0,
-            "99 keys",
+            &["99 keys"],
         );
         expect(
             &import(&format!("redis://{address}"), admin, &["--check"]),
             0,
-            "149 keys",
+            &["149 keys"],
         );
     }
     run(&mut client, &format!("SET {} unlisted", "n".repeat(5_000)));
@@ -189,7 +180,7 @@ fn each_port_of_each_node_gives_all_keys_of_a_ring_or_names_the_unlisted_ones() 
     expect(
         &import(&url, admin, &["--into-db", "17"]),
         1,
-        "99 of the 100 keys",
+        &["99 of the 100 keys"],
     );
 }
 
@@ -211,11 +202,11 @@ fn long_members_take_no_memory_and_types_without_commands_are_named() {
         run(&mut client, command);
     }
     let ended = import_in_100_mb(&time, source, target.plan.admin());
-    expect(&ended, 0, "\"visitors\" in database 0 is a HyperLogLog");
+    expect(&ended, 0, &["\"visitors\" in database 0 is a HyperLogLog"]);
     expect(
         &ended,
         0,
-        "\"places\" in database 0 looks like a geographic key",
+        &["\"places\" in database 0 looks like a geographic key"],
     );
     assert!(!ended.stderr.contains("times"), "{ended:?}");
 
@@ -240,11 +231,11 @@ fn long_members_take_no_memory_and_types_without_commands_are_named() {
             "OK"
         );
         let ended = import_in_100_mb(&time, source, target.plan.admin());
-        expect(&ended, 1, "\"wide\" in database 0: it has more than");
+        expect(&ended, 1, &["\"wide\" in database 0: it has more than"]);
         expect(
             &ended,
             1,
-            "imported 4 keys with 5.72 MiB of values, and skipped 2 keys",
+            &["imported 4 keys with 5.72 MiB of values, and skipped 2 keys"],
         );
     }
 }
@@ -258,7 +249,7 @@ fn a_million_mixed_keys_are_imported_from_valkey_in_under_100_mb() {
     };
     let ring = RingBuilder::new(3).set(&LIKE_INIT).dev();
     let mut clients = [source, ring.nodes[1].resp].map(connect);
-    fill(&mut clients[0], KEYS);
+    store_all_types(&mut clients[0], KEYS);
     let ended = import_in_100_mb(&time, source, ring.nodes[0].admin);
     assert!(
         ended.code == Some(0) && ended.stderr.contains("imported so far"),

@@ -338,22 +338,22 @@ fn follow_with_python(folder: &Path, kills_first: bool) {
         let client = Process::start_with(SYSTEM_PYTHON.as_ref(), &args, |command| {
             command.env("PYTHONPATH", folder);
         });
-        expect(&client, "works");
+        wait_for_line(&client, "works");
         client
     };
     let client = start(seed, "dies");
     ring.kill(victim);
     ring.wait_whole(&others);
     client.signal(Signal::USR1);
-    expect(&client, "done");
+    wait_for_line(&client, "done");
     let client = start(first, "joins");
     ring.restart(victim);
     ring.wait_whole(&ring.all());
     client.signal(Signal::USR1);
-    expect(&client, "done");
+    wait_for_line(&client, "done");
 }
 
-fn expect(client: &Process, word: &str) {
+fn wait_for_line(client: &Process, word: &str) {
     let said = deadline::within(secs(60), || {
         client
             .stdout()

@@ -15,28 +15,23 @@ use redis::Commands as _;
 use serde_json::json;
 
 use super::node_clients::fetch;
-use super::{connect, run};
+use super::{connect, fill, run};
 
 /// Stores names of 0 to 300 bytes and returns them sorted. `tagged` of them share one slot, and expire.
-fn fill(address: SocketAddr, count: usize, tagged: usize) -> Vec<String> {
+fn store_names(address: SocketAddr, count: usize, tagged: usize) -> Vec<String> {
     let name = |number: usize| match number {
         0 => String::new(),
         _ if number % (count / tagged) == 1 => format!("{{tag}}{number:x<0$}", number % 200),
         _ => format!("{number:x<0$}", number % 301),
     };
     let names = sorted((0..count).map(name));
-    for part in names.chunks(500) {
-        let mut pipeline = redis::pipe();
-        for name in part {
-            match name.starts_with('{') {
-                true => pipeline.set_ex(name, 1, 3_600),
-                false => pipeline.set(name, 1),
-            };
-        }
-        pipeline
-            .exec(&mut connect(address))
-            .expect("all are stored");
-    }
+    fill(&mut connect(address), names.len(), |pipeline, number| {
+        let name = &names[number];
+        match name.starts_with('{') {
+            true => pipeline.set_ex(name, 1, 3_600),
+            false => pipeline.set(name, 1),
+        };
+    });
     names
 }
 
@@ -75,7 +70,7 @@ fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
     let ring = RingBuilder::new(4).set(&["shards=2", "fsync=never"]).dev();
     // The tagged names exceed the bytes of a page, and the others fill about two pages on each shard.
     let count = sweep(4_000, 20_000);
-    let names = fill(ring.nodes[0].resp, count, 2_000);
+    let names = store_names(ring.nodes[0].resp, count, 2_000);
     let in_hex = Vec::from_iter(names.iter().map(hex::encode));
     let (sources, folder) = (
         binaries::workspace_dir().join("tests/e2e/tests/redis/scan"),
@@ -135,7 +130,7 @@ fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
 #[test]
 fn a_scan_goes_on_across_a_failover_a_join_and_a_restart() {
     let mut ring = RingBuilder::without_init(3).set(&["repair_delay=1s"]).dev();
-    let names = fill(ring.nodes[0].resp, 3_000, 300);
+    let names = store_names(ring.nodes[0].resp, 3_000, 300);
     let (mut cursor, mut found, mut steps) = (0, Vec::new(), 0);
     while cursor != 0 || steps == 0 {
         match steps {

@@ -4,7 +4,7 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::resp::{Client, OK, Pipeline, Reply};
 
-fn fill(client: &mut Client, keys: usize) {
+fn store_keys(client: &mut Client, keys: usize) {
     for first in (0..keys).step_by(1_000) {
         let mut pipeline = Pipeline::default();
         for key in first..first + 1_000 {
@@ -26,7 +26,7 @@ fn a_node_answers_while_it_frees_flushed_keys() {
         client.ask(&[&["SELECT", "16"]]).ok(),
         Some(Reply::Text("OK".into()))
     );
-    fill(&mut client, KEYS as usize);
+    store_keys(&mut client, KEYS as usize);
     client.send(b"FLUSHDB\r\n").expect("the node reads");
     let mut answered = 0;
     deadline::poll(secs(60), secs(0), || {
@@ -50,10 +50,10 @@ fn no_host_is_given_up_while_a_ring_flushes_a_million_keys() {
     for database in ["16", "0"] {
         let ok = Some(Reply::Text("OK".into()));
         assert_eq!(client.ask(&[&["SELECT", database]]).ok(), ok);
-        fill(&mut client, 1_000_000);
+        store_keys(&mut client, 1_000_000);
         assert_eq!(client.ask(&[&["FLUSHDB"]]).ok(), ok);
         deadline::until("the keys are freed", secs(60), || {
-            fill(&mut client, 1_000);
+            store_keys(&mut client, 1_000);
             let mut left = ring
                 .nodes
                 .iter()

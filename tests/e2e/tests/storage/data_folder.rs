@@ -18,6 +18,8 @@ use harness::serve::{Plan, Serve};
 use harness::{binaries, http, ports, workdir};
 use rustix::process::Signal;
 
+use crate::expect::expect_refusal;
+
 #[test]
 fn data_survives_kill_and_stop_with_every_driver_and_every_fsync() {
     for driver in ["auto", "epoll"] {
@@ -34,7 +36,7 @@ fn data_survives_kill_and_stop_with_every_driver_and_every_fsync() {
             for (signal, round) in [(Signal::KILL, 1), (Signal::TERM, 2)] {
                 node = node.end(signal).start_ready();
                 let mut client = node.client();
-                expect(&mut client, 0..50 * round, 600);
+                expect_values(&mut client, 0..50 * round, 600);
                 write(&mut client, 50 * round..50 * (round + 1), 600);
             }
             let status = node.handle().page("/status");
@@ -82,7 +84,7 @@ fn data_of_a_local_ring_is_found_by_the_next_one_in_the_folder() {
             if round == 0 {
                 write(&mut client, 0..20, 100);
             } else {
-                expect(&mut client, 0..20, 100);
+                expect_values(&mut client, 0..20, 100);
             }
         }
         ring.signal(Signal::INT);
@@ -123,7 +125,7 @@ fn data_of_another_node_or_format_is_refused_and_left_alone() {
     fs::remove_file(&manifest).expect("the folder is writable");
     expect_refusal(&serve(&plan), 3, &["no manifest.json"]);
     fs::write(&manifest, own).expect("the folder is writable");
-    expect(&mut plan.start_ready().client(), 0..10, 100);
+    expect_values(&mut plan.start_ready().client(), 0..10, 100);
 }
 
 #[test]
@@ -136,7 +138,7 @@ fn data_in_use_is_refused_to_a_second_process() {
     let pid = format!("({})", node.process.pid());
     let words = [&place_of(&second, "data_dir"), "another process", &pid];
     expect_refusal(&serve(&second), 3, &words);
-    expect(&mut node.client(), 0..10, 100);
+    expect_values(&mut node.client(), 0..10, 100);
 }
 
 #[test]
@@ -204,7 +206,7 @@ fn data_that_is_being_read_keeps_clients_out_and_shows_how_far_it_is() {
     let plan = node.end(Signal::TERM);
 
     let node = plan.start_ready();
-    expect(&mut node.client(), 10..1500, 64_000);
+    expect_values(&mut node.client(), 10..1500, 64_000);
     node.wait_log(&["recovered", "records=", "torn_bytes="]);
     let verbose = node.handle().page("/readyz?verbose");
     assert!(verbose.body.contains("[+] log writes"), "{}", verbose.body);
@@ -268,10 +270,10 @@ fn write(client: &mut Client, numbers: Range<usize>, bytes: usize) {
     for number in numbers.clone() {
         client.send(&dht::put(&key(number), &value(number, bytes)));
     }
-    expect(client, numbers, bytes);
+    expect_values(client, numbers, bytes);
 }
 
-fn expect(client: &mut Client, numbers: Range<usize>, bytes: usize) {
+fn expect_values(client: &mut Client, numbers: Range<usize>, bytes: usize) {
     for number in numbers {
         let found = client.read(&key(number));
         assert!(found == Some(value(number, bytes)), "value {number}");
@@ -302,13 +304,4 @@ fn place_of(plan: &Plan, key: &str) -> String {
     let line = ini.lines().position(|line| line.starts_with(key));
     let line = line.expect("the setting is in the file") + 1;
     format!("node.ini:{line}")
-}
-
-/// Expects that the process ended with `code` and printed one line, which has all of `words`.
-fn expect_refusal(finished: &Finished, code: i32, words: &[&str]) {
-    let text = finished.stderr.trim_end();
-    assert_eq!(finished.code, Some(code), "looking for {words:?}: {text}");
-    assert_eq!(text.lines().count(), 1, "one line, not: {text}");
-    let missing: Vec<_> = words.iter().filter(|word| !text.contains(**word)).collect();
-    assert!(missing.is_empty(), "{missing:?} not in: {text}");
 }

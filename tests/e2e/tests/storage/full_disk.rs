@@ -28,7 +28,7 @@ fn a_full_tmpfs_refuses_writes_until_there_is_room() {
     }
     let _permit = Permit::take(UNITS);
     let memory = Mount::tmpfs("64m");
-    fill(&memory, super::on_io_uring());
+    fill_and_free(&memory, super::on_io_uring());
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn a_full_ext4_refuses_writes_until_there_is_room() {
     let _permit = Permit::take(UNITS);
     let memory = Mount::tmpfs("80m");
     let disk = Disk::create(&memory.path().join("image"), 64 << 20);
-    fill(disk.mounted(), "io_driver = epoll");
+    fill_and_free(disk.mounted(), "io_driver = epoll");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn fill_within_segment(dir: &Path, settings: &[&str], fill: impl Fn(), free: imp
     });
     let mut writers = [Writer::new("within", Mix { keys: 2000, ..MIX }, 1)];
     until_acknowledged(&mut writers[0], &node, 100);
-    fill();
+    fill_and_free();
     until_full(&mut writers[0], &node);
     // A dropped write may come back if the node ends before there is room.
     writers[0].look(&mut node.client());
@@ -118,7 +118,7 @@ fn fill_within_segment(dir: &Path, settings: &[&str], fill: impl Fn(), free: imp
     until_acknowledged(&mut writers[0], &node, 100);
     durable::verify(&mut writers, &node);
 
-    fill();
+    fill_and_free();
     until_full(&mut writers[0], &node);
     node.stop();
     node.launch();
@@ -173,7 +173,7 @@ fn a_limit_on_file_sizes_does_not_kill_the_node() {
 }
 
 /// Fills the file system with a node's log, and then frees space.
-fn fill(disk: &Mount, driver: &str) {
+fn fill_and_free(disk: &Mount, driver: &str) {
     let data = disk.path().join("data");
     let mut node = RingBuilder::new(1)
         .set(SETTINGS)

@@ -16,6 +16,7 @@ use harness::{binaries, http, workdir};
 use redis::Commands as _;
 use serde_json::json;
 
+use crate::expect::expect;
 use crate::redis::{connect, run};
 
 #[test]
@@ -33,7 +34,7 @@ fn the_values_of_a_ring_survive_the_loss_of_its_hosts_and_of_all_addresses() {
     for some in Vec::from_iter(&wanted).chunks(50) {
         let () = client.mset(some).expect("stored");
     }
-    expect(dir, "backup early --from node-0/data", 3, "uses it");
+    expect_command(dir, "backup early --from node-0/data", 3, "uses it");
 
     ring.stop(2);
     ring.wait_ideal(&[0, 1], secs(60));
@@ -52,14 +53,14 @@ fn the_values_of_a_ring_survive_the_loss_of_its_hosts_and_of_all_addresses() {
     deadline::until("the last host is in doubt", secs(60), || {
         run(&mut client, "GET k").contains("doubt").then_some(())
     });
-    expect(
+    expect_command(
         dir,
         &format!("backup last --partial -a {admin}"),
         0,
         "is partial",
     );
     assert!(values(&dir.join("last")) == wanted);
-    expect(dir, "restore last --check", 1, "is partial: 1530 keys");
+    expect_command(dir, "restore last --check", 1, "is partial: 1530 keys");
     for cursor in ["x", "32768", "1-ff"] {
         assert_eq!(
             http::send(admin, &format!("GET /backup?copies={cursor}"), "\r\n").status,
@@ -68,39 +69,39 @@ fn the_values_of_a_ring_survive_the_loss_of_its_hosts_and_of_all_addresses() {
     }
     ring.crash();
 
-    expect(
+    expect_command(
         dir,
         "backup moved --from node-2/data",
         3,
         ring.nodes[1].p2p.as_str(),
     );
-    expect(
+    expect_command(
         dir,
         "backup moved --from node-2/data --all-hosts -c node-2/node.ini",
         3,
         "16384 of 16384 slots",
     );
-    expect(
+    expect_command(
         dir,
         "backup moved --from node-0/data --from node-0/data",
         2,
         "two folders",
     );
-    expect(dir, "backup moved --from node-0", 3, "not the data_dir");
-    expect(
+    expect_command(dir, "backup moved --from node-0", 3, "not the data_dir");
+    expect_command(
         dir,
         &format!("backup moved --from node-0/data -a {admin}"),
         2,
         "cannot be used with",
     );
-    expect(
+    expect_command(
         dir,
         "backup stale --from node-2/data --partial",
         0,
         "is partial",
     );
-    expect(dir, "restore stale --check --json", 1, r#""partial":true"#);
-    expect(
+    expect_command(dir, "restore stale --check --json", 1, r#""partial":true"#);
+    expect_command(
         dir,
         "backup moved --from node-0/data --from node-1/data --from node-2/data",
         0,
@@ -114,7 +115,7 @@ fn the_values_of_a_ring_survive_the_loss_of_its_hosts_and_of_all_addresses() {
     );
 
     let new = RingBuilder::new(1).single();
-    expect(
+    expect_command(
         dir,
         &format!("restore moved -a {}", new.plan.admin()),
         0,
@@ -124,7 +125,7 @@ fn the_values_of_a_ring_survive_the_loss_of_its_hosts_and_of_all_addresses() {
         connect(new.plan.resp()).get(&["key 0", "key 20"]),
         Ok((None::<String>, "new".to_owned()))
     );
-    expect(
+    expect_command(
         dir,
         &format!("restore last -a {}", new.plan.admin()),
         0,
@@ -134,7 +135,7 @@ fn the_values_of_a_ring_survive_the_loss_of_its_hosts_and_of_all_addresses() {
         "serve -c node-0/node.ini --set data_dir={}/node-1/data",
         dir.display()
     );
-    expect(dir, &moved, 3, "chordite backup FILE --from DIR");
+    expect_command(dir, &moved, 3, "chordite backup FILE --from DIR");
 }
 
 #[test]
@@ -145,7 +146,7 @@ fn a_ring_that_serves_keeps_its_format_when_a_manifest_is_lost() {
 #[test]
 fn an_encrypted_ring_that_refuses_starts_with_a_rebuilt_manifest() {
     let dir = workdir::create("disk-key");
-    expect(&dir, "keygen --disk key", 0, "");
+    expect_command(&dir, "keygen --disk key", 0, "");
     let key = dir.join("key").display().to_string();
     lose_a_manifest(
         &[
@@ -170,7 +171,7 @@ fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
         "wal rebuild-manifest -c node.ini",
         dir.join("data/manifest.json"),
     );
-    expect(dir, rebuild, 3, "uses it");
+    expect_command(dir, rebuild, 3, "uses it");
     ring.stop(1);
     let read = || Manifest::read(&dir.join("data")).expect("valid");
     // The log has no record of format 5, so the node learns that format from its peers.
@@ -179,21 +180,21 @@ fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
         format: 3 + u32::from(settings.contains(&"minority=refuse")),
         ..it
     });
-    expect(dir, rebuild, 2, "--force");
+    expect_command(dir, rebuild, 2, "--force");
 
     fs::remove_file(&file).expect("it is there");
-    expect(dir, "serve -c node.ini", 3, "wal rebuild-manifest");
-    expect(dir, &format!("{rebuild} --format 2"), 2, "has format 3");
-    expect(
+    expect_command(dir, "serve -c node.ini", 3, "wal rebuild-manifest");
+    expect_command(dir, &format!("{rebuild} --format 2"), 2, "has format 3");
+    expect_command(
         dir,
         &format!("{rebuild} --ring other"),
         3,
         "--advertise and --ring",
     );
-    expect(dir, &format!("{rebuild} --dry-run"), 0, "would write");
+    expect_command(dir, &format!("{rebuild} --dry-run"), 0, "would write");
     assert_eq!(read(), None);
     // Without the settings, only the log tells the number of virtual nodes.
-    expect(
+    expect_command(
         dir,
         &format!("wal rebuild-manifest --dir data --advertise {name} --ring dev {key_flag}"),
         0,
@@ -204,9 +205,9 @@ fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
     let by_hand = json!({ "format": 2, "node": name, "ring": "dev", "shards": 1, "generation": 0 });
     fs::write(&file, by_hand.to_string()).expect("writable");
     for command in ["serve", "wal verify", "wal salvage"] {
-        expect(dir, &format!("{command} -c node.ini"), 3, misfit);
+        expect_command(dir, &format!("{command} -c node.ini"), 3, misfit);
     }
-    expect(dir, rebuild, 0, "manifest.json.old");
+    expect_command(dir, rebuild, 0, "manifest.json.old");
     assert_eq!(read(), lost);
     ring.restart(1);
     ring.wait_whole(&ring.all());
@@ -221,14 +222,12 @@ fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
 
 /// Runs `chordite` in the folder `dir`.
 #[track_caller]
-pub(crate) fn expect(dir: &Path, line: &str, code: i32, words: &str) {
+pub(crate) fn expect_command(dir: &Path, line: &str, code: i32, words: &str) {
     let args: Vec<_> = line.split_whitespace().collect();
     let tool = Process::start_with(&binaries::chordite(), &args, |command| {
         command.current_dir(dir);
     });
-    let done = tool.wait(secs(60));
-    let has_words = done.stdout.contains(words) || done.stderr.contains(words);
-    assert!(done.code == Some(code) && has_words, "{line}: {done:?}");
+    expect(&tool.wait(secs(60)), code, &[words]);
 }
 
 /// `dir` and all files and folders below it.

@@ -154,7 +154,7 @@ fn text(value: &Value) -> &str {
 }
 
 /// Writes values of 100 kB without a lifetime, until one is refused for lack of memory.
-fn fill(client: &mut Connection) {
+fn write_until_refused(client: &mut Connection) {
     let value = vec![1_u8; 100_000];
     let is_full = (0..3_000).any(|key| {
         let written = cmd("SET").arg(key).arg(&value).exec(client);
@@ -220,7 +220,7 @@ fn a_write_that_its_owner_refuses_raises_an_alarm() {
     let Some(ring) = Watched::start("--set shards=4 --set memory_max=128MiB") else {
         return;
     };
-    fill(&mut ring.client());
+    write_until_refused(&mut ring.client());
     ring.expect_alarms(&[NEARLY_FULL, REFUSES]);
     ring.wait_for(&format!(
         "ALERTS{{alertname='{REFUSES}',alertstate='firing'}}"
@@ -241,7 +241,7 @@ fn a_write_that_only_its_replicas_have_no_room_for_raises_an_alarm() {
     let address = ring.hosts.switch.address(owner);
     let raise = format!("sed -i s/16MiB/1GiB/ chordite-ring/{address}/node.ini; chordite reload");
     ring.hosts.run(owner, &ring.hosts.dir, &raise);
-    fill(&mut ring.client());
+    write_until_refused(&mut ring.client());
     let alarms = ring.alarms();
     assert!(
         alarms.contains(REFUSES) && alarms.contains(NEARLY_FULL),
@@ -274,6 +274,6 @@ fn a_cache_raises_an_alarm_only_when_it_has_nothing_left_to_evict() {
     }
     ring.wait_for("chordite_store_refused_full_total > 0");
     ring.expect_alarms(&[]);
-    fill(&mut client);
+    write_until_refused(&mut client);
     assert!(ring.alarms().contains(REFUSES));
 }

@@ -17,7 +17,8 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-use super::{expect, import};
+use super::import;
+use crate::expect::expect;
 use crate::redis::{connect, run};
 
 /// `issue NAME KEY EXTENSIONS [FLAGS…]` writes `NAME.pem` and `NAME.key`. Before OpenSSL 3.2, a
@@ -130,9 +131,9 @@ fn a_refused_server_is_copied_once_its_own_certificate_is_trusted() {
             };
             let ends = (port, target.plan.admin());
             let refused = folder.import(ends, trusted, None);
-            expect(&refused, 5, cause);
-            expect(&refused, 5, "add the server's own certificate");
-            expect(&folder.import(ends, name, None), 0, COPIED);
+            expect(&refused, 5, &[cause]);
+            expect(&refused, 5, &["add the server's own certificate"]);
+            expect(&folder.import(ends, name, None), 0, &[COPIED]);
         }
     }
 }
@@ -155,7 +156,7 @@ fn a_server_with_an_unsupported_key_is_told_the_keys_that_work() {
                 return;
             };
             let ended = folder.import((port, target.plan.admin()), "ca", None);
-            expect(&ended, code, words);
+            expect(&ended, code, &[words]);
         }
     }
 }
@@ -183,7 +184,7 @@ fn a_client_certificate_may_have_version_1_and_its_refusal_is_named() {
             (Some(["client"; 2]), 0, COPIED),
         ] {
             let ended = folder.import((port, target.plan.admin()), "old", own);
-            expect(&ended, code, words);
+            expect(&ended, code, &[words]);
         }
     }
 }

@@ -10,7 +10,8 @@ use harness::{binaries, valkey};
 use proto::slot::Slot;
 use rustix::process::Signal;
 
-use super::{assert_equal, expect, fill, import};
+use super::{assert_equal, import, store_all_types};
+use crate::expect::expect;
 use crate::redis::{connect, run};
 
 #[test]
@@ -20,17 +21,21 @@ fn a_sentinel_and_a_replica_that_may_lack_keys_name_their_primary() {
         return;
     };
     let target = RingBuilder::new(1).single();
-    fill(&mut connect(primary), 100);
+    store_all_types(&mut connect(primary), 100);
     let (_sentinel, sentinel) = start(&format!(
         "sentinel monitor shop 127.0.0.1 {} 2",
         primary.port()
     ));
-    expect(&copy(sentinel, &target), 5, &format!("{primary} for shop"));
+    expect(
+        &copy(sentinel, &target),
+        5,
+        &[&format!("{primary} for shop")],
+    );
     let (_replica, replica) = follow(primary);
     expect(
         &copy(replica, &target),
         5,
-        &format!("its primary {primary}"),
+        &[&format!("its primary {primary}")],
     );
 
     ask(primary, "CONFIG SET repl-diskless-sync-delay 0");
@@ -38,13 +43,13 @@ fn a_sentinel_and_a_replica_that_may_lack_keys_name_their_primary() {
     let (_second, second) = follow(replica);
     wait(second, "INFO", "master_link_status:up");
     for source in [second, replica, primary] {
-        expect(&copy(source, &target), 0, "imported 100 keys");
+        expect(&copy(source, &target), 0, &["imported 100 keys"]);
         assert_equal(&mut [primary, target.plan.resp()].map(connect), 100);
     }
 
     ask(primary, "SET brief 1 PX 2000");
     let expired = copy_across(second, &target, || wait(second, "DBSIZE", "100"));
-    expect(&expired, 0, "imported 100 keys");
+    expect(&expired, 0, &["imported 100 keys"]);
 
     // The links stay up, but the replica applies nothing.
     ask(replica, "CLIENT PAUSE 600000 WRITE");
@@ -52,10 +57,12 @@ fn a_sentinel_and_a_replica_that_may_lack_keys_name_their_primary() {
     expect(
         &copy(second, &target),
         1,
-        &format!("lags behind its primary: name the primary {primary}"),
+        &[&format!(
+            "lags behind its primary: name the primary {primary}"
+        )],
     );
     ask(primary, "CONFIG SET requirepass other");
-    expect(&copy(replica, &target), 1, "has not confirmed");
+    expect(&copy(replica, &target), 1, &["has not confirmed"]);
 }
 
 #[test]
@@ -65,16 +72,16 @@ fn a_source_that_changes_or_loads_its_keys_gives_an_error() {
         return;
     };
     let target = RingBuilder::new(1).single();
-    fill(&mut connect(source), 2_000);
+    store_all_types(&mut connect(source), 2_000);
     let written = copy_across(source, &target, || drop(ask(source, "SET late 1")));
-    expect(&written, 1, "has taken writes");
+    expect(&written, 1, &["has taken writes"]);
     let saved = copy_across(source, &target, || drop(ask(source, "SAVE")));
-    expect(&saved, 0, "imported 2001 keys");
+    expect(&saved, 0, &["imported 2001 keys"]);
     let flushed = copy_across(source, &target, || {
         drop(["FLUSHALL", "SAVE"].map(|it| ask(source, it)));
     });
-    expect(&flushed, 1, "listed 0 of the 2001 keys");
-    fill(&mut connect(source), 2_000);
+    expect(&flushed, 1, &["listed 0 of the 2001 keys"]);
+    store_all_types(&mut connect(source), 2_000);
 
     ask(
         source,
@@ -83,7 +90,7 @@ fn a_source_that_changes_or_loads_its_keys_gives_an_error() {
     let mut reloader = connect(source);
     reloader.send_packed_command(b"DEBUG RELOAD\r\n").unwrap();
     wait(source, "INFO", "\\nloading:1");
-    expect(&copy(source, &target), 5, "still loading");
+    expect(&copy(source, &target), 5, &["still loading"]);
 }
 
 #[test]
@@ -98,7 +105,7 @@ fn a_cluster_is_imported_whole_unless_its_slots_move_or_lack_a_primary() {
     let id = |node| ask(node, "CLUSTER MYID").replace('\'', "");
     let (target, primaries) = (RingBuilder::new(1).single(), [first, second]);
     ask(first, "CLUSTER ADDSLOTSRANGE 0 8191");
-    expect(&copy(first, &target), 5, "slots without a primary");
+    expect(&copy(first, &target), 5, &["slots without a primary"]);
     ask(second, "CLUSTER ADDSLOTSRANGE 8192 16383");
     for (epoch, node) in (1..).zip([first, second, replica]) {
         ask(node, &format!("CLUSTER SET-CONFIG-EPOCH {epoch}"));
@@ -123,7 +130,7 @@ fn a_cluster_is_imported_whole_unless_its_slots_move_or_lack_a_primary() {
             "OK"
         );
     }
-    expect(&copy(replica, &target), 0, "imported 100 keys");
+    expect(&copy(replica, &target), 0, &["imported 100 keys"]);
 
     let slot = (0..100).map(slot_of).find(|it| *it < 8192).unwrap();
     wait(
@@ -131,7 +138,11 @@ fn a_cluster_is_imported_whole_unless_its_slots_move_or_lack_a_primary() {
         &format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(second)),
         "OK",
     );
-    expect(&copy(second, &target), 5, &format!("slot {slot} is moving"));
+    expect(
+        &copy(second, &target),
+        5,
+        &[&format!("slot {slot} is moving")],
+    );
     wait(first, &format!("CLUSTER SETSLOT {slot} STABLE"), "OK");
 
     let migrate = |from, to| {
@@ -149,19 +160,19 @@ fn a_cluster_is_imported_whole_unless_its_slots_move_or_lack_a_primary() {
         migrate(first, second);
         migrate(second, first);
     });
-    expect(&there_and_back, 1, "have moved");
+    expect(&there_and_back, 1, &["have moved"]);
     expect(
         &copy_across(first, &target, || migrate(first, second)),
         1,
-        "have moved",
+        &["have moved"],
     );
-    expect(&copy(first, &target), 0, "imported 100 keys");
+    expect(&copy(first, &target), 0, &["imported 100 keys"]);
 
     drop(second_server);
     expect(
         &copy(first, &target),
         5,
-        &format!("cannot read the source {second}"),
+        &[&format!("cannot read the source {second}")],
     );
 }
 

@@ -8,7 +8,8 @@ use harness::builder::RingBuilder;
 use harness::resp::bulk;
 use harness::{skip, workdir};
 
-use super::{expect, import};
+use super::import;
+use crate::expect::expect;
 use crate::redis::{connect, run};
 
 #[test]
@@ -43,8 +44,8 @@ fn a_self_signed_certificate_is_accepted_only_if_it_is_the_trusted_one() {
             ],
         )
     };
-    expect(&copy("own"), 0, "imported 1 key");
-    expect(&copy("other"), 5, "certificate");
+    expect(&copy("own"), 0, &["imported 1 key"]);
+    expect(&copy("other"), 5, &["certificate"]);
 }
 
 /// Regression: "imported 0 keys", and exit code 0.
@@ -62,7 +63,11 @@ fn a_key_that_info_does_not_list_is_copied() {
             thread::spawn(move || relay(&client, source_address));
         }
     });
-    expect(&import(&url, target.plan.admin(), &[]), 0, "imported 1 key");
+    expect(
+        &import(&url, target.plan.admin(), &[]),
+        0,
+        &["imported 1 key"],
+    );
     assert_eq!(
         run(&mut connect(target.plan.resp()), "GET fruit"),
         "'apple'"

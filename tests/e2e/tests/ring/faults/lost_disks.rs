@@ -15,7 +15,7 @@ pub(super) fn a_restored_folder_removes_no_acknowledged_write(mode: Mode) {
     lose_writes(mode, |dir| {
         fs::remove_dir_all(dir.join("data")).expect("it is there");
         fs::rename(dir.join("snapshot"), dir.join("data")).expect("it is there");
-        rescue::expect(dir, "wal distrust -c node.ini", 0, "is distrusted");
+        rescue::expect_command(dir, "wal distrust -c node.ini", 0, "is distrusted");
     });
 }
 
@@ -30,7 +30,7 @@ pub(super) fn a_salvaged_folder_removes_no_acknowledged_write(mode: Mode) {
             }
             fs::write(path, bytes).expect("writable");
         }
-        rescue::expect(
+        rescue::expect_command(
             dir,
             "wal salvage -c node.ini",
             0,

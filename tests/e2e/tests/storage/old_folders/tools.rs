@@ -12,7 +12,7 @@ use proto::key::Key;
 use proto::message::level::FormatLevel;
 
 use super::{FIXTURES, assert_format_3, assert_format_5, assert_whole, manifest};
-use crate::storage::rescue::{expect, tree};
+use crate::storage::rescue::{expect_command, tree};
 
 #[test]
 fn the_folders_of_every_release_give_whole_backups_and_stay_as_they_are() {
@@ -37,11 +37,11 @@ fn the_folders_of_every_release_give_whole_backups_and_stay_as_they_are() {
         );
         let before = snapshot(dir);
         if let Some((code, flag)) = refusal.zip(flags.split(' ').next()) {
-            expect(dir, &backup, code, flag);
+            expect_command(dir, &backup, code, flag);
         }
-        expect(dir, &format!("{backup} {flags}"), 0, "/file\n");
+        expect_command(dir, &format!("{backup} {flags}"), 0, "/file\n");
         assert!(snapshot(dir) == before, "{fixture}");
-        expect(
+        expect_command(
             &node.plan.dir,
             &format!("restore file -a {}", node.plan.admin()),
             0,
@@ -67,7 +67,7 @@ fn released_backups_are_restored_whole() {
             "restore format-{format}-ring.backup -a {}",
             node.plan.admin()
         );
-        expect(
+        expect_command(
             FIXTURES.as_ref(),
             &restore,
             0,
@@ -94,9 +94,9 @@ fn the_manifest_of_every_release_is_rebuilt() {
         let lost = manifest(&data);
         fs::write(data.join("manifest.json"), [0; 100]).expect("writable");
         if let Some((code, flag)) = refusal.zip(flags.split(' ').next()) {
-            expect(dir, REBUILD, code, flag);
+            expect_command(dir, REBUILD, code, flag);
         }
-        expect(dir, &format!("{REBUILD} {flags}"), 0, "wrote");
+        expect_command(dir, &format!("{REBUILD} {flags}"), 0, "wrote");
         // A founder that has logged its memberships is a host like any other.
         let founder = lost.level == FormatLevel::Founding;
         assert_eq!(manifest(&data), Manifest { founder, ..lost });
@@ -112,13 +112,13 @@ fn a_rebuild_notices_lost_shards_and_keeps_other_generations() {
     fs::remove_file(data.join("manifest.json")).expect("it is there");
     let (shard, away) = (data.join("wal-0/shard-001"), dir.join("away"));
     fs::rename(&shard, &away).expect("it is there");
-    expect(dir, REBUILD, 3, "shard-001 is missing");
+    expect_command(dir, REBUILD, 3, "shard-001 is missing");
     fs::rename(away, shard).expect("it is there");
     fs::rename(dir.join("node-1/data/wal-1"), data.join("wal-1")).expect("it is there");
-    expect(dir, REBUILD, 2, "generations [0, 1]");
-    expect(dir, &format!("{REBUILD} --generation 0"), 0, "quarantine-1");
+    expect_command(dir, REBUILD, 2, "generations [0, 1]");
+    expect_command(dir, &format!("{REBUILD} --generation 0"), 0, "quarantine-1");
     assert!(data.join("quarantine-1/shard-000").is_dir());
-    expect(dir, "wal verify --dir node-0/data", 0, "would start");
+    expect_command(dir, "wal verify --dir node-0/data", 0, "would start");
 }
 
 fn unpack_all(fixture: &str) -> Option<PathBuf> {

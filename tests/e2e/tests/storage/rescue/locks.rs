@@ -7,7 +7,7 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use redis::Commands as _;
 
-use super::{expect, tree, values};
+use super::{expect_command, tree, values};
 use crate::redis::{connect, run};
 
 #[test]
@@ -46,7 +46,7 @@ fn a_backup_of_all_folders_has_no_lock_that_was_deleted_after_a_host_left() {
     assert!(has_trace(3));
 
     let from = String::from_iter((0..4).map(|node| format!(" --from node-{node}/data")));
-    expect(dir, &format!("backup all{from}"), 0, "in all\n");
+    expect_command(dir, &format!("backup all{from}"), 0, "in all\n");
     let saved = values(&dir.join("all"));
     let count = |name| saved.keys().filter(|it| it.starts_with(name)).count();
     assert_eq!((count("held"), count("released")), (40, 0));

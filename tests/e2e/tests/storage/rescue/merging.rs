@@ -21,7 +21,7 @@ use storage::wal::hard_state::EncodedHardState;
 use storage::wal::header::SegmentHeader;
 use storage::wal::names::{Lsn, SegmentNumber};
 
-use super::{expect, values};
+use super::{expect_command, values};
 
 #[test]
 fn old_tombstones_and_expired_values_hide_older_values_and_dropped_slots_do_not() {
@@ -61,7 +61,7 @@ fn a_floor_hides_only_the_values_that_the_ring_may_evict() {
         },
         &all[..1],
     );
-    expect(dir, "backup file --from a --from b", 2, "`eviction`");
+    expect_command(dir, "backup file --from a --from b", 2, "`eviction`");
     let with = |policy| names(dir, &format!("--from a --from b {}", config(policy)));
     assert_eq!(with("eviction = allkeys-lru"), ["both", "later"]);
     assert_eq!(
@@ -84,7 +84,7 @@ fn a_folder_older_than_the_tombstones_counts_only_if_its_slots_need_it() {
         write(dir, host, 30, &group("abc", 2), &[put("new", 30, 0)]);
     }
     let all = "--from a --from b --from c";
-    expect(dir, &format!("backup other {all}"), 2, "`minority` decides");
+    expect_command(dir, &format!("backup other {all}"), 2, "`minority` decides");
     let refusing = config("minority = refuse\ndata_dir = a");
     assert_eq!(names(dir, &format!("{all} {refusing}")), ["new"]);
 }
@@ -94,7 +94,7 @@ fn a_majority_of_whole_copies_is_enough_only_with_refuse_and_damage_never_passes
     let dir = &workdir::create("majority");
     let segment = write(dir, "a", 1, &group("abc", 1), &[put("key", 1, 0)]);
     write(dir, "b", 1, &group("abc", 1), &[]);
-    expect(
+    expect_command(
         dir,
         "backup file --from a --from b",
         3,
@@ -115,10 +115,10 @@ fn a_majority_of_whole_copies_is_enough_only_with_refuse_and_damage_never_passes
         },
         &[],
     );
-    expect(dir, &format!("backup other {refusing}"), 3, "--partial");
+    expect_command(dir, &format!("backup other {refusing}"), 3, "--partial");
     let bytes = fs::read(&segment).expect("a segment");
     fs::write(segment, &bytes[..BLOCK_BYTES]).expect("writable");
-    expect(dir, "backup other --from a --partial", 6, "wal salvage");
+    expect_command(dir, "backup other --from a --partial", 6, "wal salvage");
     assert!(!dir.join("other").exists());
 }
 
@@ -157,9 +157,9 @@ fn the_highest_whole_copy_is_taken_alone() {
     assert_eq!(names(dir, all), ["{t}kept", "{t}last"]);
 
     write_ranked("c", 3, RankState::Partial, &[kept]);
-    expect(dir, "wal distrust --dir a", 0, "is distrusted");
+    expect_command(dir, "wal distrust --dir a", 0, "is distrusted");
     let lack = "1 of 16384 slots may lack writes";
-    expect(dir, &format!("backup other {all}"), 3, lack);
+    expect_command(dir, &format!("backup other {all}"), 3, lack);
 }
 
 /// The group has deleted a lock, and its logs have no tombstone any more.
@@ -196,7 +196,7 @@ fn copies_outside_the_group_bring_back_no_deleted_value() {
 
 /// The names in a complete backup with these arguments.
 fn names(dir: &Path, args: &str) -> Vec<String> {
-    expect(dir, &format!("backup file --force {args}"), 0, "in file\n");
+    expect_command(dir, &format!("backup file --force {args}"), 0, "in file\n");
     values(&dir.join("file")).into_keys().collect()
 }
 
