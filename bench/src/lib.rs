@@ -5,8 +5,7 @@
 //! schema of its report. `process` starts all processes, with the harness of the tests. Pure files
 //! (`stats`, `ratio`, `verdict`, `measure`) compute the figures, and `result` writes them.
 //!
-//! This crate is built without optimisation. Code that runs for each request belongs into
-//! `chordite-load`.
+//! Code that runs for each request is in `chordite-load`.
 
 #![forbid(unsafe_code)]
 

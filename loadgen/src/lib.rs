@@ -4,8 +4,7 @@
 //! The generator knows the node only through `proto`: the DHT API codec, the TLS link and the ids.
 //! [`run::run`] executes a [`plan::Plan`] and returns a [`report::Summary`] with its histogram.
 //!
-//! This crate has the [`commands`], and is built without optimisation. Code that runs for each
-//! request belongs into `chordite-driver`.
+//! This crate has the [`commands`]. Code that runs for each request is in `chordite-driver`.
 
 pub mod commands;
 mod compat;

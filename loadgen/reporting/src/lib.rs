@@ -1,6 +1,6 @@
 //! The reports of the load generator, which `bench` and the simulator use too: [`table`] for a
 //! terminal, [`html`] with its [`plot`]s for a browser, and [`Summary`] for programs. This code runs
-//! after a measurement, and is built without optimisation.
+//! after a measurement.
 //!
 //! # The schema of `summary.json`
 //!

@@ -3,7 +3,7 @@
 //! wrong.
 //!
 //! The folders group the commands as the help does. The files beside them serve all commands.
-//! This crate is built without optimisation, so a loop over records belongs into `chordite-data`.
+//! Loops over records are in `chordite-data`, which the quick tier optimises.
 
 #![doc(hidden)]
 

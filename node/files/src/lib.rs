@@ -4,8 +4,7 @@
 //! certificates, and [`trust`] loads them. Every error names the file and has an [`exit`] code.
 //! [`killed`] lets a start wait for an earlier process that still has its files open.
 //!
-//! This code runs at a start, at a reload and in commands. It is built without optimisation, so a
-//! loop over records belongs into `chordite-data`.
+//! This code runs at a start, at a reload and in commands. Loops over records are in `chordite-data`.
 
 #![doc(hidden)]
 

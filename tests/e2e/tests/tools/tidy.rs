@@ -54,15 +54,13 @@ fn every_crate_takes_the_lints_of_the_workspace() {
     }
 }
 
-/// A profile inherits the exceptions for single packages, so it has to undo each of them.
+/// `cargo install` takes the profile `release`, and has to give the program of the packages.
 #[test]
-fn the_profile_of_packages_optimises_every_crate_fully() {
+fn no_crate_of_an_installation_is_exempt_from_optimisation() {
     let profiles = &manifest(".")["profile"];
-    let exceptions = profiles["release"]["package"].as_table().unwrap();
-    for package in exceptions.keys() {
-        let own = profiles["production"]["package"].get(package);
-        let level = own.and_then(|it| it["opt-level"].as_integer());
-        assert_eq!(level, Some(3), "{package} in the profile `production`");
+    for name in ["release", "production"] {
+        let profile = profiles[name].to_string();
+        assert!(!profile.contains("opt-level"), "{name}: {profile}");
     }
 }
 
