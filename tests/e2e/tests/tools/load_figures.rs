@@ -7,10 +7,12 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::http;
 use harness::process::{self, Process};
-use harness::skip::{SYSTEM_PYTHON, has_module, program};
+use harness::skip::{SYSTEM_PYTHON, program};
 use harness::{binaries, workdir};
 use rustix::process::Signal;
 use serde_json::Value;
+
+use crate::redis::libraries::fetch_python_packages;
 
 const RATE: u64 = 10_000;
 
@@ -134,6 +136,7 @@ fn the_highest_possible_rate_is_found() {
 
 const PYTHON: &str = r#"
 import json, sys
+sys.path.insert(0, sys.argv[2])
 from hdrh.histogram import HdrHistogram
 from hdrh.log import HistogramLogReader
 all = HdrHistogram(1, 3_600_000_000_000, 3)
@@ -156,7 +159,8 @@ print("ok")
 
 #[test]
 fn another_library_reads_the_same_percentiles() {
-    if !has_module("hdrh") {
+    let modules = workdir::create("hdrh");
+    if !fetch_python_packages(&modules, &["hdrhistogram==0.10.8"]) {
         return;
     }
     let node = RingBuilder::new(1).single();
@@ -176,6 +180,7 @@ fn another_library_reads_the_same_percentiles() {
     ];
     let ended = Process::finish(&binaries::loadgen(), &args, secs(60));
     assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
-    let said = program(SYSTEM_PYTHON, &["-c", PYTHON, &out]).expect("it was there");
+    let modules = modules.display().to_string();
+    let said = program(SYSTEM_PYTHON, &["-c", PYTHON, &out, &modules]).expect("it was there");
     assert_eq!(said.stdout, "ok\n", "{}", said.stderr);
 }
