@@ -254,16 +254,19 @@ impl Drop for Frozen<'_> {
 }
 
 /// Detaches everything below `dir`, newest first: mounts that a killed test program has left
-/// behind. Each ends with its last user.
+/// behind.
 pub fn release(dir: &Path) {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
     let below: Vec<&str> = points
         .filter(|point| Path::new(point).starts_with(dir))
         .collect();
-    for point in below.into_iter().rev() {
-        let _ = run("umount", &["-l", point]);
-    }
+    below.into_iter().rev().for_each(detach);
+}
+
+/// Takes a mount out of the tree at once. It ends with its last user.
+fn detach(point: &str) {
+    let _ = run("umount", &["-l", point]);
 }
 
 /// Whether a loop device uses an image.
@@ -286,12 +289,12 @@ pub(crate) fn mount_image(image: &Path, dir: &Path, options: &str) -> Result<(),
 }
 
 /// Unmounts `dir`. A process that was just killed may hold it for a moment. After five seconds the
-/// mount is detached, so that it ends with its last user.
+/// mount is detached.
 pub(crate) fn unmount(dir: &Path) {
     let dir = text(dir);
     let gone = deadline::within(secs(5), || run("umount", &[&dir]).ok());
     if gone.is_none() {
-        let _ = run("umount", &["-l", &dir]);
+        detach(&dir);
     }
 }
 
@@ -343,6 +346,18 @@ mod tests {
         });
         disk.unmount();
         disk.mount();
+    }
+
+    #[test]
+    fn a_mount_that_stays_in_use_is_detached() {
+        if is_skipped() {
+            return;
+        }
+        let memory = Mount::tmpfs("1m");
+        let dir = memory.path().to_path_buf();
+        let _user = fs::File::create(dir.join("open")).unwrap();
+        drop(memory);
+        assert!(!is_mounted(&dir));
     }
 
     #[test]
