@@ -301,7 +301,7 @@ impl Gateway {
         let is_awaited = operation.peer() == Some(from);
         // A late refusal still tells the length, and saves a read from further attempts.
         let is_retried = !operation.is_write()
-            && operation.silent.as_ref() == Some(from)
+            && operation.history.silent.as_ref() == Some(from)
             && !matches!(operation.stage, Stage::Queue | Stage::Room);
         if let Message::Answer(Answer::Failed(failed)) = &message
             && let Some(bytes) = proto::cause::room_lacked(failed)
@@ -314,7 +314,7 @@ impl Gateway {
         }
         if let Message::Late { at_ms } = message {
             self.clocks.note(from.clone(), at_ms, cx.now);
-            operation.was_late = true;
+            operation.history.was_late = true;
             if let Some(reply) = operation.outlived_gateway(at_ms) {
                 // Only that gateway may extend the limit, because its client's next write waits for it.
                 cx.outbox.reply(reply, &message);
@@ -347,10 +347,10 @@ impl Gateway {
             }
             (Some(NotMember), _) => self.disowned(index, cx),
             // The peer needs permission to pass the write on to the serving host.
-            (Some(NoRoute), _) if operation.is_write() && !operation.may_be_passed_on => {
-                (operation.may_be_passed_on, operation.stage) = (true, Stage::Lookup);
-                operation.failures = operation.failures.max(1);
-                match operation.is_chained {
+            (Some(NoRoute), _) if operation.is_write() && !operation.history.may_be_passed_on => {
+                (operation.history.may_be_passed_on, operation.stage) = (true, Stage::Lookup);
+                operation.history.failures = operation.history.failures.max(1);
+                match operation.sequencing.is_chained {
                     true => self.requeue(index),
                     false => self.begin(index, cx),
                 }
@@ -540,7 +540,7 @@ impl Gateway {
             return self.end(index, answer.borrowed(), cx);
         }
         let operation = self.operations.at(index);
-        if operation.is_overtaken && operation.lost_write.is_none() {
+        if operation.sequencing.is_overtaken && operation.lost_write.is_none() {
             return self.end(index, Answer::Failed(pipeline::overtaken()), cx);
         }
         self.drop_early(index);
@@ -582,7 +582,8 @@ impl Gateway {
         // The arc cache may be older than this node's own arcs.
         let mut presumed = cx.router.cached(&target).filter(|_| !is_own);
         let aside = &cx.owner.on_probation;
-        if !aside.is_empty() && operation.failures == 0 && operation.ordering_key.is_some() {
+        if !aside.is_empty() && operation.history.failures == 0 && operation.ordering_key.is_some()
+        {
             match cx.owner.view.deputy_of(&target, aside) {
                 Some(deputy) if *deputy.name() != self.name => presumed = Some(deputy),
                 Some(_) if !operation.is_taken_back => return self.plan(Step::Serve, index),
@@ -630,8 +631,10 @@ impl Gateway {
         let place = self.slot_map.place(&name);
         let operation = self.attempt(index, name, cx.router, cx.now);
         let ordering_key = operation.ordering_key;
-        let tag = operation.passed_tag().filter(|_| operation.is_diverted);
-        operation.may_be_passed_on |= tag.is_some();
+        let tag = operation
+            .passed_tag()
+            .filter(|_| operation.history.is_diverted);
+        operation.history.may_be_passed_on |= tag.is_some();
         let Some(request_batch) = place.and_then(|it| self.batch_of(index, it, Some(cx))) else {
             return self.send_alone(index, tag.unwrap_or(TAG_OPERATION), 0, cx);
         };
@@ -694,7 +697,7 @@ impl Gateway {
                 self.stragglers.forget_write(ordering_key, write.id);
             }
         }
-        let (is_write, is_chained) = (operation.began_as_write(), operation.is_chained);
+        let (is_write, is_chained) = (operation.began_as_write(), operation.sequencing.is_chained);
         let Operation { terms, task, .. } = operation;
         // The gateway of another node tries again after this refusal, so no client sees it.
         let is_repeated = !terms.asker.is_client()

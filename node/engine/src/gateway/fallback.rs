@@ -57,7 +57,7 @@ impl Gateway {
         }
         let silent = match &operation.stage {
             Stage::Owner(name) => Some(name),
-            _ => operation.silent.as_ref(),
+            _ => operation.history.silent.as_ref(),
         };
         let name = cx.router.detour(&operation.position, silent, cx.now);
         let Some(name) = name.filter(|it| !self.avoided.contains(it)).cloned() else {
@@ -72,9 +72,9 @@ impl Gateway {
         self.counters.relayed_requests += 1;
         let until = cx.now.mono + self.request_deadline / 2;
         operation.limit_write(until, self.clocks.ahead_ms(&name, cx.now), cx.now);
-        operation.may_be_passed_on = true;
+        operation.history.may_be_passed_on = true;
         operation.stage = Stage::Relay(name);
-        (operation.sent_at, operation.until) = (cx.now.mono, until);
+        (operation.attempt.sent_at, operation.until) = (cx.now.mono, until);
         self.send_alone(index, TAG_OPERATION, RELAYED, cx);
         self.sweep.expect(until);
     }

@@ -76,50 +76,70 @@ pub(super) struct Operation {
     pub(super) position: Id,
     /// The requests that this one has to stay in order with, if there may be any.
     pub(super) ordering_key: Option<OrderingKey>,
-    pub(super) stage: Stage,
-    /// When the last attempt has left.
-    pub(super) sent_at: Duration,
-    /// The end of the wait for a peer, or of a pause.
-    pub(super) until: Duration,
-    pub(super) length: Length,
-    /// When the owner was first too busy for its long value.
-    pub(super) busy_since: Option<Duration>,
-    /// When the operation is relayed to a third node, if it has not ended by then.
-    /// [`Duration::MAX`] if it is not relayed, or not again.
-    pub(super) relay_at: Duration,
-    pub(super) route: Route,
-    /// The last peer that was asked and did not answer.
-    pub(super) silent: Option<NodeName>,
-    /// Whether a peer was asked.
-    pub(super) was_sent: bool,
-    /// How many attempts have failed.
-    pub(super) failures: u16,
-    /// Whether it was sent to a host that the ring does not name for the key.
-    pub(super) is_diverted: bool,
-    /// Whether its peer may send it to another host, where it can arrive after the death of that peer.
-    pub(super) may_be_passed_on: bool,
-    /// Whether it came back from a shard of this node, which did not serve its slot.
-    pub(super) is_taken_back: bool,
-    /// Whether the path on which it was last sent has ended, so that no answer comes.
-    pub(super) is_stranded: bool,
-    /// Whether its last attempt cannot be on its way any more, although the outcome may be unknown.
-    pub(super) has_landed: bool,
     /// The id with which another gateway has sent the write. It has that gateway's time limit.
     pub(super) given_id: Option<WriteId>,
-    /// Whether a peer has read an attempt too late.
-    pub(super) was_late: bool,
+    /// The id with which it was sent, if it began as the member of a request batch.
+    pub(super) former_id: Option<RequestId>,
+    /// Whether it came back from a shard of this node, which did not serve its slot.
+    pub(super) is_taken_back: bool,
     /// Whether it is a write that is sent again only after a refusal, whatever it does.
     pub(super) is_sent_once: bool,
     /// The write whose outcome this read asks for.
     pub(super) lost_write: Option<LostWrite>,
-    /// Whether its present attempt is in one request batch with others of its sequence.
+
+    pub(super) stage: Stage,
+    /// The end of the wait for a peer, or of a pause.
+    pub(super) until: Duration,
+    /// When the operation is relayed to a third node, if it has not ended by then.
+    /// [`Duration::MAX`] if it is not relayed, or not again.
+    pub(super) relay_at: Duration,
+    pub(super) length: Length,
+    /// When the owner was first too busy for its long value.
+    pub(super) busy_since: Option<Duration>,
+    /// The hops and timeouts that the answer reports.
+    pub(super) route: Route,
+
+    pub(super) attempt: Attempt,
+    pub(super) history: History,
+    pub(super) sequencing: Sequencing,
+}
+
+/// The last attempt of an operation. The next attempt starts without any of this.
+#[derive(Debug, Default)]
+pub(super) struct Attempt {
+    pub(super) sent_at: Duration,
+    /// Whether its path has ended, so that no answer comes. The peer may still apply it.
+    pub(super) is_stranded: bool,
+    /// Whether it cannot be on its way any more, because its peer is dead. The outcome may be unknown.
+    pub(super) has_landed: bool,
+}
+
+/// The lessons of all attempts so far, which decide how the next one is sent.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// Whether a peer was asked.
+    pub(super) was_sent: bool,
+    /// The failed attempts. With any, the pauses grow, and the operation is sent without followers.
+    pub(super) failures: u16,
+    /// The last peer that was asked and did not answer.
+    pub(super) silent: Option<NodeName>,
+    /// Whether a peer has read an attempt after its time limit.
+    pub(super) was_late: bool,
+    /// Whether it was sent to a host that the ring does not name for the key.
+    pub(super) is_diverted: bool,
+    /// Whether a peer may send it to another host, where it can arrive after the death of that peer.
+    pub(super) may_be_passed_on: bool,
+}
+
+/// The relation of an operation to the others of its sequence: see [`super::pipeline`].
+#[derive(Debug, Default)]
+pub(super) struct Sequencing {
+    /// Whether it was sent in one request batch with others. That lasts until it returns to the queue.
     pub(super) is_chained: bool,
-    /// Whether its sequence has had its followers refused on the way through a third node, or would have.
+    /// Whether an earlier request of its sequence has reached the owner only through a third node.
     pub(super) is_behind_detour: bool,
     /// Whether a later request of its sequence may have taken effect, so that it must not be sent again.
     pub(super) is_overtaken: bool,
-    /// The id with which it was sent, if it began as the member of a request batch.
-    pub(super) former_id: Option<RequestId>,
 }
 
 impl Operation {
@@ -127,32 +147,23 @@ impl Operation {
         let write = task.request().and_then(Request::write_id);
         Self {
             given_id: write.filter(|_| !terms.asker.is_client()),
-            has_landed: false,
             terms,
             task,
             position,
             ordering_key: None,
-            stage: Stage::Queue,
-            sent_at: Duration::ZERO,
-            until: Duration::MAX,
-            length: Length::Unknown,
-            busy_since: None,
-            relay_at,
-            route: Route::default(),
-            silent: None,
-            was_sent: false,
-            failures: 0,
-            is_diverted: false,
-            may_be_passed_on: false,
+            former_id: None,
             is_taken_back: false,
-            is_stranded: false,
-            was_late: false,
             is_sent_once: false,
             lost_write: None,
-            is_chained: false,
-            is_behind_detour: false,
-            is_overtaken: false,
-            former_id: None,
+            stage: Stage::Queue,
+            until: Duration::MAX,
+            relay_at,
+            length: Length::Unknown,
+            busy_since: None,
+            route: Route::default(),
+            attempt: Attempt::default(),
+            history: History::default(),
+            sequencing: Sequencing::default(),
         }
     }
 
@@ -197,7 +208,7 @@ impl Operation {
     /// Whether the gateway of another node sent the request to this one as the owner. That gateway
     /// repeats it if this node fails.
     pub(super) fn is_passed_on(&self, router: &Router) -> bool {
-        !self.terms.asker.is_client() && (self.is_diverted || router.owns(&self.position))
+        !self.terms.asker.is_client() && (self.history.is_diverted || router.owns(&self.position))
     }
 
     /// The tag with which this node passes on the request of another gateway. It counts the hosts
@@ -290,7 +301,7 @@ impl Operation {
         } else {
             READ_TIMEOUT_MIN
         };
-        let until = match self.is_repeatable() || self.was_late {
+        let until = match self.is_repeatable() || self.history.was_late {
             true => now.mono + timeout_min.max(rto * OWNER_TIMEOUT_RTOS),
             false => now.mono + timeout_min,
         };
@@ -300,12 +311,12 @@ impl Operation {
             until - self.answer_time()
         };
         self.limit_write(given_up, ahead_ms, now);
-        (self.stage, self.sent_at, self.until) = (Stage::Owner(name), now.mono, until);
+        (self.stage, self.attempt.sent_at, self.until) = (Stage::Owner(name), now.mono, until);
     }
 
     /// The last part of the wait for the owner, in which only the answer is still expected.
     pub(super) fn answer_time(&self) -> Duration {
-        match self.is_repeatable() || self.was_late {
+        match self.is_repeatable() || self.history.was_late {
             true => Duration::ZERO,
             false => WRITE_TIMEOUT_MIN - WRITE_LIMIT,
         }
@@ -315,9 +326,9 @@ impl Operation {
     /// whether that is new.
     pub(super) fn chain(&mut self) -> bool {
         if matches!(self.stage, Stage::Owner(_)) {
-            self.until = self.until.max(self.sent_at + WRITE_TIMEOUT_MIN);
+            self.until = self.until.max(self.attempt.sent_at + WRITE_TIMEOUT_MIN);
         }
-        !std::mem::replace(&mut self.is_chained, true)
+        !std::mem::replace(&mut self.sequencing.is_chained, true)
     }
 
     /// The peer that has to answer.
@@ -341,7 +352,8 @@ impl Operation {
     /// Returns whether it does.
     pub(super) fn wait_longer(&mut self, now: Now) -> bool {
         let is_long = self.length == Length::Granted;
-        let may_wait = (is_long || self.is_chained || !self.is_repeatable()) && !self.is_stranded;
+        let may_wait = (is_long || self.sequencing.is_chained || !self.is_repeatable())
+            && !self.attempt.is_stranded;
         if may_wait {
             self.until = now.mono + READ_TIMEOUT_MIN;
         }
@@ -368,7 +380,7 @@ impl Operation {
             Stage::Queue | Stage::Room => return self.terms.deadline,
             Stage::Lookup | Stage::Woken => Duration::MAX,
         };
-        let relay_at = if self.is_chained {
+        let relay_at = if self.sequencing.is_chained {
             Duration::MAX
         } else {
             self.relay_at
@@ -378,7 +390,7 @@ impl Operation {
 
     /// Whether it is time to relay the operation. One in a chain waits for the others first.
     pub(super) fn is_relay_due(&self, now: Now) -> bool {
-        self.stage != Stage::Queue && !self.is_chained && now.mono >= self.relay_at
+        self.stage != Stage::Queue && !self.sequencing.is_chained && now.mono >= self.relay_at
     }
 
     /// No earlier request is in the way any more. The time in the queue does not count as an
@@ -396,9 +408,9 @@ impl Operation {
     pub(super) fn note_silence(&mut self, now: Now) -> Option<(NodeName, Duration)> {
         self.route.timeouts = self.route.timeouts.saturating_add(1);
         let peer = self.peer()?.clone();
-        self.silent = Some(peer.clone());
+        self.history.silent = Some(peer.clone());
         self.terms.is_doubtful |= self.may_be_applied();
-        let silence = now.mono.saturating_sub(self.sent_at);
+        let silence = now.mono.saturating_sub(self.attempt.sent_at);
         self.is_write().then_some((peer, silence))
     }
 }
@@ -477,7 +489,7 @@ impl Operations {
 
     /// The request id of an attempt with this tag. It also tells whether the peer may pass the attempt on.
     pub(super) fn id_of(&mut self, index: u16, tag: u8) -> RequestId {
-        match self.at(index).may_be_passed_on {
+        match self.at(index).history.may_be_passed_on {
             true => ids::with_tag(self.number_of(index), tag),
             false => ids::with_tag(self.number_of(index), tag | DIRECT),
         }
@@ -510,12 +522,12 @@ impl Operations {
     pub(super) fn next_attempt(&mut self, index: u16) -> &mut Operation {
         let slot = &mut self.slots[usize::from(index)];
         let operation = slot.operation.as_mut().expect("it is in progress");
-        if operation.began_as_write() && operation.was_sent {
+        if operation.began_as_write() && operation.history.was_sent {
             slot.generation = slot.generation.wrapping_add(1);
         }
-        operation.was_sent = true;
-        operation.is_stranded = false;
-        operation.has_landed = false;
+        operation.history.was_sent = true;
+        // A retry forgets the fate of the last attempt's link and peer.
+        operation.attempt = Attempt::default();
         operation
     }
 

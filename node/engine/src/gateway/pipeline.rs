@@ -86,13 +86,13 @@ impl Gateway {
         // After a failure the first one tries alone. The answer to an earlier attempt may still end a read,
         // and that attempt could have run after the followers.
         let first = self.order.all(ordering_key).next();
-        if first.is_some_and(|it| self.operations.at(it).failures > 0)
+        if first.is_some_and(|it| self.operations.at(it).history.failures > 0)
             || self.stragglers.has(ordering_key)
         {
             return;
         }
         while let Some((index, last)) = self.order.follower(ordering_key)
-            && !self.operations.at(index).is_overtaken
+            && !self.operations.at(index).sequencing.is_overtaken
             && let Some(host) = self.request_batches.get(last).map(|it| it.host.clone())
             && let Some(place) = self.slot_map.place(&host)
             && let Some(request_batch) = self.batch_of(index, place, None)
@@ -151,9 +151,9 @@ impl Gateway {
         let (ordering_key, request) = operation.in_sequence();
         let access = Access::of(request);
         let may_be_applied = operation.terms.is_doubtful;
-        (operation.stage, operation.is_chained) = (Stage::Queue, false);
+        (operation.stage, operation.sequencing.is_chained) = (Stage::Queue, false);
         // The first of the sequence tries alone next, so that a refusal is not repeated for all of them.
-        operation.failures = self
+        operation.history.failures = self
             .order
             .earlier(ordering_key, index)
             .next()
@@ -174,7 +174,7 @@ impl Gateway {
         let it = self.operations.at(index);
         let ordering_key = it
             .ordering_key
-            .filter(|_| it.is_chained && !it.began_as_write());
+            .filter(|_| it.sequencing.is_chained && !it.began_as_write());
         let is_read = |earlier| !self.operations.at(earlier).began_as_write();
         if ordering_key
             .is_some_and(|ordering_key| self.order.earlier(ordering_key, index).any(is_read))
@@ -193,13 +193,17 @@ impl Gateway {
     pub(super) fn note_detour(&mut self, index: u16) {
         let it = self.operations.at(index);
         let is_relayed = matches!(it.stage, Stage::Relay(_));
-        let goes_alone = is_relayed || it.began_as_write() || it.is_chained || it.is_behind_detour;
+        let goes_alone = is_relayed
+            || it.began_as_write()
+            || it.sequencing.is_chained
+            || it.sequencing.is_behind_detour;
         let next = it
             .ordering_key
             .and_then(|ordering_key| self.order.all(ordering_key).nth(1));
         let next = next.map(|it| self.operations.at(it));
         if let Some(next) = next.filter(|it| goes_alone && it.stage == Stage::Queue) {
-            (next.failures, next.is_behind_detour) = (next.failures.max(1), true);
+            (next.history.failures, next.sequencing.is_behind_detour) =
+                (next.history.failures.max(1), true);
             if is_relayed && !next.is_write() && next.length == Length::Unknown {
                 next.relay_at = next.terms.since;
             }
@@ -209,7 +213,7 @@ impl Gateway {
     /// An operation is about to be repeated, so the early answers behind it are too old.
     pub(super) fn drop_early(&mut self, index: u16) {
         let it = self.operations.at(index);
-        if let Some(ordering_key) = it.ordering_key.filter(|_| it.was_sent) {
+        if let Some(ordering_key) = it.ordering_key.filter(|_| it.history.was_sent) {
             for later in self.order.all(ordering_key) {
                 self.operations.take_early(later);
             }
@@ -265,7 +269,7 @@ impl Gateway {
             let earlier = self.operations.at(earlier);
             // Plain writes that are all repeated in their order end with the right values.
             let is_restored = is_repeated && is_plain_write(earlier);
-            earlier.is_overtaken |= (is_write || earlier.is_write()) && !is_restored;
+            earlier.sequencing.is_overtaken |= (is_write || earlier.is_write()) && !is_restored;
         }
     }
 }

@@ -29,15 +29,15 @@ impl Gateway {
         self.promote_all(cx.router, |it| it.host == *host);
         for index in self.operations.select(|it| it.peer() == Some(host)) {
             let operation = self.operations.at(index);
-            if !operation.is_stranded && matches!(operation.stage, Stage::Owner(_)) {
+            if !operation.attempt.is_stranded && matches!(operation.stage, Stage::Owner(_)) {
                 operation.until = operation.until.saturating_sub(operation.answer_time());
                 self.sweep.expect(operation.until);
             }
-            operation.is_stranded |= was_up && operation.is_write();
-            operation.may_be_passed_on |= was_up && is_old;
-            if !operation.is_stranded {
+            operation.attempt.is_stranded |= was_up && operation.is_write();
+            operation.history.may_be_passed_on |= was_up && is_old;
+            if !operation.attempt.is_stranded {
                 operation.route.timeouts = operation.route.timeouts.saturating_add(1);
-                operation.silent = Some(host.clone());
+                operation.history.silent = Some(host.clone());
                 self.back_off(index, cx.now);
             }
         }
@@ -50,12 +50,12 @@ impl Gateway {
         self.sending.remove(host);
         self.promote_all(cx.router, |it| it.host == *host);
         let has_died = |it: &Operation| {
-            is_dead && it.peer() == Some(host) && !(it.is_write() && it.may_be_passed_on)
+            is_dead && it.peer() == Some(host) && !(it.is_write() && it.history.may_be_passed_on)
         };
         for index in self.operations.select(has_died) {
             let operation = self.operations.at(index);
             operation.until = cx.now.mono;
-            operation.has_landed = true;
+            operation.attempt.has_landed = true;
             self.sweep.expect(cx.now.mono);
         }
         if is_dead {
@@ -103,7 +103,8 @@ impl Gateway {
         let is_paused = |it: &Operation| it.stage == Stage::Pause && is_meant(it);
         for index in self.operations.select(is_paused) {
             let operation = self.operations.at(index);
-            (operation.stage, operation.failures) = (Stage::Woken, operation.failures.min(1));
+            (operation.stage, operation.history.failures) =
+                (Stage::Woken, operation.history.failures.min(1));
             self.plan(Step::Wake, index);
         }
     }
@@ -145,7 +146,7 @@ impl Gateway {
         if !operation.terms.asker.is_client() && operation.passed_tag().is_none() {
             return self.send_back(index, cx);
         }
-        (operation.route.rpcs, operation.is_diverted) = (1, true);
+        (operation.route.rpcs, operation.history.is_diverted) = (1, true);
         self.ask_owner(index, host, cx);
     }
 
@@ -195,8 +196,8 @@ impl Gateway {
         let operation = self.operations.at(index);
         self.counters.disowned += 1;
         cx.router.forget(&operation.position);
-        if operation.failures == 0 && !operation.is_chained {
-            operation.failures = 1;
+        if operation.history.failures == 0 && !operation.sequencing.is_chained {
+            operation.history.failures = 1;
             let is_own = cx.router.owns(&operation.position);
             self.seek(index, is_own, cx);
         } else {
@@ -222,8 +223,8 @@ impl Gateway {
     /// Waits before the next attempt, longer after each failure.
     pub(crate) fn back_off(&mut self, index: u16, now: Now) {
         let operation = self.operations.at(index);
-        let pause = PAUSE_MIN * (1 << operation.failures.min(PAUSE_DOUBLINGS));
-        operation.failures = operation.failures.saturating_add(1);
+        let pause = PAUSE_MIN * (1 << operation.history.failures.min(PAUSE_DOUBLINGS));
+        operation.history.failures = operation.history.failures.saturating_add(1);
         // To send a long value again costs both sides time.
         let mebibytes = operation.peer().map_or(0, |_| operation.held_bytes() >> 20);
         self.pause_until(index, now.mono + pause + PAUSE_PER_MIB * mebibytes as u32);
@@ -231,7 +232,7 @@ impl Gateway {
 
     pub(super) fn pause_until(&mut self, index: u16, mut until: Duration) {
         let operation = self.operations.at(index);
-        if operation.is_chained {
+        if operation.sequencing.is_chained {
             return self.requeue(index);
         }
         if operation.is_taken_back && !operation.terms.asker.is_client() {

@@ -51,14 +51,15 @@ impl Gateway {
     /// Remembers the present attempt of an operation, if it is a client's write that may still be on its way.
     pub(super) fn note_straggler(&mut self, index: u16, given_up: GivenUp, now: Now) {
         let operation = self.operations.at(index);
-        let is_under_way =
-            operation.is_write() && operation.ordering_key.is_some() && !operation.has_landed;
+        let is_under_way = operation.is_write()
+            && operation.ordering_key.is_some()
+            && !operation.attempt.has_landed;
         let Some(peer) = operation.peer().filter(|_| is_under_way) else {
             return;
         };
         // An earlier release passes writes on without permission.
-        let is_direct =
-            !operation.may_be_passed_on && self.slot_map.kind(peer) == Some(kind::REQUEST_BATCH);
+        let is_direct = !operation.history.may_be_passed_on
+            && self.slot_map.kind(peer) == Some(kind::REQUEST_BATCH);
         let wait = Duration::from_millis(SKEW_MS_MAX + SLEW_MS);
         let until = match given_up {
             _ if planted::takes(Shortcut::NoWaitForSlowClock) => return,
