@@ -66,11 +66,7 @@ pub(crate) struct Host {
     /// Whether a partition has just healed. The ring still names this host for too many slots, so
     /// it claims none.
     pub(crate) is_merging: bool,
-    /// Whether this host leaves the ring or has left it, and whether it will not come back.
-    pub(crate) is_leaving: bool,
-    pub(crate) is_gone: bool,
-    /// Whether it leaves on purpose. It finishes its writes before it counts as leaving.
-    pub(crate) is_retired: bool,
+    pub(crate) departure: Departure,
     /// The ticket of the last hard state that was set.
     pub(crate) ticket: u64,
     /// See [`crate::DoubtReport`].
@@ -79,6 +75,18 @@ pub(crate) struct Host {
     pub(crate) work: Unhashed<WorkCounts>,
     /// The groups of recent memberships. Most slots have the same group as many others.
     groups: Unhashed<BTreeSet<Arc<[NodeName]>>>,
+}
+
+/// How far this host has left the ring.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Departure {
+    /// Whether it leaves on purpose. It finishes its writes before it counts as leaving.
+    pub(crate) is_retired: bool,
+    /// Whether it serves nothing any more, and only hands over records. That ends if it has only lost its ring,
+    /// and joins again.
+    pub(crate) is_leaving: bool,
+    /// Whether it will not come back.
+    pub(crate) is_gone: bool,
 }
 
 /// A whole copy of this rank has become partial. All of its changes follow the lsn `after`.
@@ -109,9 +117,7 @@ impl Host {
             is_new: true,
             lacks_second_host: false,
             is_merging: false,
-            is_leaving: false,
-            is_gone: false,
-            is_retired: false,
+            departure: Departure::default(),
             ticket: 0,
             presumed: 0,
             given_up: 0,

@@ -181,10 +181,12 @@ impl Replica {
         let host = &mut self.host;
         host.is_new |= !host.placement.is_member();
         // A host that has left remembers its neighbours, because they take over its records.
-        if host.is_leaving && (view.own.is_empty() || host.is_retired && view.hops.is_empty()) {
+        if host.departure.is_leaving
+            && (view.own.is_empty() || host.departure.is_retired && view.hops.is_empty())
+        {
             return;
         }
-        let is_back = is_member && host.is_leaving && !host.is_retired;
+        let is_back = is_member && host.departure.is_leaving && !host.departure.is_retired;
         if !host
             .placement
             .set_view(view, now.mono + host.config.repair_delay)
@@ -194,16 +196,16 @@ impl Replica {
         }
         host.outbox.number_at_change = host.outbox.number;
         if is_back {
-            host.is_leaving = false;
+            host.departure.is_leaving = false;
             self.told.clear();
         }
         self.wake_by(self.places().next_given_up());
-        if self.host.is_leaving {
+        if self.host.departure.is_leaving {
             self.tell_leaving();
         }
         let named = view.own_slots();
         for slot in self.slots.all() {
-            let is_named = !self.host.is_leaving && named.contains(slot);
+            let is_named = !self.host.departure.is_leaving && named.contains(slot);
             if is_named == self.slots.named.contains(slot) && !is_back {
                 continue;
             }
@@ -476,7 +478,7 @@ impl Replica {
     /// The path to a host has ended: the link is refused, broken or silent.
     pub fn handle_unreachable(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         // A host that leaves has to remember which others have left.
-        if !self.host.is_leaving {
+        if !self.host.departure.is_leaving {
             self.host.reach.left.remove(host);
         }
         self.untold.remove(host);

@@ -17,7 +17,7 @@ use proto::planted::{self, Bug, Shortcut};
 use proto::slot::Slot;
 use storage::wal::names::Lsn;
 
-use self::follower::Follower;
+use self::follower::{Debt, Follower};
 use self::gate::Gate;
 use crate::claim::Leadership;
 use crate::claim::catch_up::{Lack, Learners};
@@ -190,7 +190,7 @@ impl SlotState {
 
     /// Whether this host at most keeps a copy, and need not hand it over.
     pub(crate) fn is_passive(&self) -> bool {
-        !self.leadership.has_duty() && !self.follower.is_needed
+        !self.leadership.has_duty() && !self.follower.debt.to_group
     }
 
     /// Whether this host has no part in the slot, apart from a planned offer.
@@ -616,7 +616,11 @@ impl SlotState {
         let is_member = host.protocol().logs_memberships() && copies.standing(slot).is_member();
         let is_needed =
             copies.committed() < copies.appended() || copies.has_records(slot) || is_member;
-        self.follower.owe(was_leading && is_needed, is_needed, now);
+        let debt = Debt {
+            to_owner: was_leading && is_needed,
+            to_group: is_needed,
+        };
+        self.follower.owe(debt, now);
     }
 
     /// Another host leaves the ring. It serves nothing any more, but still hands over records.

@@ -10,7 +10,7 @@ impl Replica {
     /// Finishes the writes in progress and stops serving, because this host is about to leave the
     /// ring: for good, or until it starts again. See [`Replica::has_handed_over`].
     pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
-        (self.host.is_retired, self.host.is_gone) = (true, is_for_good);
+        (self.host.departure.is_retired, self.host.departure.is_gone) = (true, is_for_good);
         if is_for_good {
             self.host.scheduler.pace.0.note_leaving(now.mono);
         }
@@ -30,7 +30,7 @@ impl Replica {
     /// Stops to serve, because this host is in no ring.
     pub(super) fn leave(&mut self, copies: &dyn Copies, now: Now) {
         self.leaves_by = None;
-        if std::mem::replace(&mut self.host.is_leaving, true) {
+        if std::mem::replace(&mut self.host.departure.is_leaving, true) {
             return;
         }
         self.was_empty = copies.committed() == copies.appended();

@@ -208,7 +208,7 @@ impl Replica {
             && self.slots.doubtful.is_empty()
             && self.slots.shared.is_empty()
             && !self.protocol().writes_need_majority()
-            && !(self.host.is_leaving && self.protocol().remembers_groups())
+            && !(self.host.departure.is_leaving && self.protocol().remembers_groups())
     }
 
     /// Whether other hosts may go on without this one. They need not be in its view of the ring.
@@ -402,9 +402,9 @@ impl Replica {
             self.host.reach.left.contains(it) || self.was_empty && self.host.reach.is_lost(it)
         };
         let is_last = self.places().neighbours().all(is_out);
-        match self.host.is_gone {
-            true => self.was_empty && is_last || followers.all(|it| !it.is_needed),
-            false => is_last || followers.all(|it| !it.is_owing),
+        match self.host.departure.is_gone {
+            true => self.was_empty && is_last || followers.all(|it| !it.debt.to_group),
+            false => is_last || followers.all(|it| !it.debt.to_owner),
         }
     }
 
@@ -423,11 +423,11 @@ impl Replica {
                     state.is_passive()
                         && state.follower.is_loose() == self.slots.loose.contains(slot)
                 );
-                let is_loose = self.slots.loose.contains(slot) && !self.host.is_leaving;
+                let is_loose = self.slots.loose.contains(slot) && !self.host.departure.is_leaving;
                 report.loose += u64::from(is_loose && copies.has_records(slot));
                 continue;
             }
-            report.leaving += u64::from(state.follower.is_needed);
+            report.leaving += u64::from(state.follower.debt.to_group);
             if self.is_serving(slot) || self.is_in_doubt(|| slot) {
                 report.served += 1;
                 report.lacking +=
@@ -437,7 +437,7 @@ impl Replica {
                 report.lacking += 1;
             } else {
                 report.unserved += u64::from(state.leadership.is_named);
-                let is_loose = state.follower.is_loose() && !self.host.is_leaving;
+                let is_loose = state.follower.is_loose() && !self.host.departure.is_leaving;
                 report.loose += u64::from(is_loose && copies.has_records(slot));
             }
         }

@@ -43,26 +43,45 @@ pub(crate) struct Follower {
     shown_in: Option<Term>,
     /// Grows whenever an earlier answer to an offer becomes void.
     exchange: Unhashed<u32>,
-    /// Whether the followed host owes the answer to a check whether it serves, and to an offer.
-    is_checked: bool,
-    is_offered: bool,
-    /// Whether an offer is due, and waits for credit.
-    is_queued: bool,
-    /// When the followed host counts as stalled, if it owes such an answer.
+    open: OpenQuestions,
+    /// When the followed host counts as stalled, if it owes an answer.
     answer_by: Duration,
     /// The slot is not claimed before this time, because the followed host was asked.
     checked_until: Option<Duration>,
-    /// When the copy is offered next, and the offers in a row that may have had newer records.
-    offer_at: Option<Duration>,
-    offers: u32,
+    next_offer: NextOffer,
     /// Whether the copy is released, and records are left to be removed.
     pub(crate) is_dropping: bool,
-    /// Whether this host leaves, and the next owner may lack records.
-    pub(crate) is_owing: bool,
-    /// Whether this host leaves, and some host that should have a copy may lack records.
-    pub(crate) is_needed: bool,
+    pub(crate) debt: Debt,
     /// Answers that wait for this host's disk, in the order of their lsns.
     deferred: VecDeque<Deferred>,
+}
+
+/// The questions that the followed host has yet to answer. One verdict answers both.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+struct OpenQuestions {
+    /// Does that host serve the slot?
+    check: bool,
+    /// Is this copy still needed?
+    offer: bool,
+}
+
+/// The plan for the next offer. It ends when this host stops following.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+struct NextOffer {
+    at: Option<Duration>,
+    /// The offers in a row that may have had newer records. Each doubles the pause.
+    repeats: u32,
+    /// Whether the offer is due, and waits for credit.
+    is_queued: bool,
+}
+
+/// The hosts that may still lack records of this one, which leaves the ring.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Debt {
+    /// The next owner. Even a host that only restarts waits for it.
+    pub(crate) to_owner: bool,
+    /// Any host that should have a copy. Only a host that leaves for good waits for those.
+    pub(crate) to_group: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -115,18 +134,18 @@ impl Follower {
     }
 
     pub(crate) const fn is_checking(&self) -> bool {
-        self.is_checked || self.checked_until.is_some()
+        self.open.check || self.checked_until.is_some()
     }
 
     /// Whether no owner is known to have seen this copy.
     pub(crate) const fn is_loose(&self) -> bool {
-        self.followed.is_none() || self.is_offered || self.has_led
+        self.followed.is_none() || self.open.offer || self.has_led
     }
 
     /// Whether further records of this host change nothing here. While an offer is open, each of them
     /// has to void a late `Release`.
     pub(crate) fn is_settled(&self, host: &NodeName) -> bool {
-        self.followed() == Some(host) && !self.is_checked && !self.is_offered
+        self.followed() == Some(host) && !self.open.check && !self.open.offer
     }
 
     pub(crate) fn deferred(&self) -> impl Iterator<Item = (&NodeName, ReplyTo)> {
@@ -148,7 +167,7 @@ impl Follower {
 
     pub(crate) fn next_due(&self) -> Option<Duration> {
         let answer_by = self.asked().map(|_| self.answer_by);
-        [self.offer_at, self.checked_until, answer_by]
+        [self.next_offer.at, self.checked_until, answer_by]
             .into_iter()
             .flatten()
             .min()
@@ -157,7 +176,7 @@ impl Follower {
     /// The followed host, if it owes the answer to a check or an offer.
     pub(crate) fn asked(&self) -> Option<&NodeName> {
         self.followed()
-            .filter(|_| self.is_checked || self.is_offered)
+            .filter(|_| self.open.check || self.open.offer)
     }
 
     pub(crate) fn silent(&self, now: Duration) -> Option<&NodeName> {
@@ -181,28 +200,29 @@ impl Follower {
     /// Follows no host any more, and ignores the answers to earlier offers.
     pub(crate) fn unfollow(&mut self) {
         self.void_answers();
-        self.is_queued = false;
-        (self.followed, self.checked_until) = (None, None);
-        (self.offer_at, self.offers) = (None, 0);
+        self.followed = None;
+        self.checked_until = None;
+        self.next_offer = NextOffer::default();
     }
 
     pub(crate) const fn end_check(&mut self) {
-        (self.is_checked, self.checked_until) = (false, None);
+        (self.open.check, self.checked_until) = (false, None);
     }
 
     const fn void_answers(&mut self) {
         self.exchange.0 = self.exchange.0.wrapping_add(2) % EXCHANGE_IDS;
-        (self.is_checked, self.is_offered, self.is_dropping) = (false, false, false);
+        self.open = OpenQuestions::default();
+        self.is_dropping = false;
     }
 
     /// Follows a host that claims the slot.
     pub(crate) fn follow_claim(&mut self, host: &NodeName, distance: Id, now: Duration) {
-        if self.is_offered || self.is_queued {
+        if self.open.offer || self.next_offer.is_queued {
             self.offer_again(now);
         }
-        let offer_at = self.offer_at;
+        let offer_at = self.next_offer.at;
         self.unfollow();
-        (self.followed, self.offer_at) = (Some((host.clone(), distance)), offer_at);
+        (self.followed, self.next_offer.at) = (Some((host.clone(), distance)), offer_at);
     }
 
     /// Follows a host that sends records or compares them. Returns false if the ring allows no
@@ -217,11 +237,11 @@ impl Follower {
         if before.is_none_or(|(it, _)| it != *host) {
             // Perhaps no other host knows of this copy, and this one stops serving before it has
             // the records.
-            self.offer_at = Some(soon);
-        } else if self.is_offered {
+            self.next_offer.at = Some(soon);
+        } else if self.open.offer {
             self.offer_again(cx.now.mono);
-        } else if self.offers == 0 {
-            self.offer_at.take_if(|at| *at > soon);
+        } else if self.next_offer.repeats == 0 {
+            self.next_offer.at.take_if(|at| *at > soon);
         }
         self.void_answers();
         true
@@ -284,9 +304,9 @@ impl Follower {
             }
             let is_member = membership.names(cx.host.name());
             self.is_live = is_member && (self.is_live || is_in_sync);
-            if is_member && is_in_sync && !cx.host.is_leaving {
+            if is_member && is_in_sync && !cx.host.departure.is_leaving {
                 // The owner has seen the copy, and needs it.
-                (self.offer_at, self.offers) = (None, 0);
+                (self.next_offer.at, self.next_offer.repeats) = (None, 0);
             } else if !is_member && cx.copies.has_records(cx.slot) {
                 self.offer_by(cx.now.mono + RETRY);
             }
@@ -472,33 +492,39 @@ impl Follower {
 
     /// Asks the followed host whether it serves the slot, because another host wants to.
     pub(crate) fn check(&mut self, cx: &mut Context<'_>) {
-        if self.followed.is_some() && !self.is_checked {
-            self.is_checked = true;
+        if self.followed.is_some() && !self.open.check {
+            self.open.check = true;
             self.checked_until = Some(cx.now.mono + cx.host.config.reach_timeout);
             self.send_offer(cx);
         }
     }
 
     /// Sets the hand-overs that this host must finish before it may stop.
-    pub(crate) fn owe(&mut self, is_owing: bool, is_needed: bool, now: Duration) {
-        (self.is_owing, self.is_needed) = (is_owing, is_needed);
-        self.offer_at = is_needed.then_some(now + HAND_OVER_PAUSE);
+    pub(crate) fn owe(&mut self, debt: Debt, now: Duration) {
+        self.debt = debt;
+        self.next_offer.at = debt.to_group.then_some(now + HAND_OVER_PAUSE);
     }
 
     pub(crate) fn offer_by(&mut self, at: Duration) {
-        self.offer_at = Some(self.offer_at.map_or(at, |planned| planned.min(at)));
+        self.next_offer.at = Some(self.next_offer.at.map_or(at, |planned| planned.min(at)));
     }
 
     /// The owner may lack records of this copy, and the link may break while it takes them.
     fn offer_again(&mut self, now: Duration) {
-        self.offer_by(now + RETRY * (1 << self.offers));
-        self.offers = OFFER_DOUBLINGS.min(self.offers + 1);
+        self.offer_by(now + RETRY * (1 << self.next_offer.repeats));
+        self.next_offer.repeats = OFFER_DOUBLINGS.min(self.next_offer.repeats + 1);
     }
 
     /// Handles the timers. A host that is about to claim the slot offers nothing.
     pub(crate) fn handle_timeout(&mut self, will_claim: bool, cx: &mut Context<'_>) {
         self.checked_until.take_if(|at| *at <= cx.now.mono);
-        if self.offer_at.take_if(|at| *at <= cx.now.mono).is_some() && !will_claim {
+        if self
+            .next_offer
+            .at
+            .take_if(|at| *at <= cx.now.mono)
+            .is_some()
+            && !will_claim
+        {
             self.offer(cx);
         }
     }
@@ -511,15 +537,15 @@ impl Follower {
             return self.drop_records(cx);
         }
         // A host that leaves must not overlook records that are still on their way to its disk.
-        let is_storing = cx.host.is_leaving && cx.copies.is_storing(cx.slot);
+        let is_storing = cx.host.departure.is_leaving && cx.copies.is_storing(cx.slot);
         if !has_records && !is_storing && !self.has_needed_membership(cx) {
-            (self.is_owing, self.is_needed) = (false, false);
+            self.debt = Debt::default();
             self.has_led = false;
             return;
         }
         let host = self.followed().or_else(|| self.peek_nearest(cx)).cloned();
-        self.is_queued = !cx.admit(Work::Background, &host);
-        if self.is_queued {
+        self.next_offer.is_queued = !cx.admit(Work::Background, &host);
+        if self.next_offer.is_queued {
             return;
         }
         if self.followed.is_none()
@@ -529,7 +555,7 @@ impl Follower {
             let distance = cx.host.placement.distance(cx.slot, &host, 0);
             self.followed = distance.map(|distance| (host, distance));
         }
-        self.is_offered = self.followed.is_some();
+        self.open.offer = self.followed.is_some();
         self.send_offer(cx);
     }
 
@@ -537,15 +563,19 @@ impl Follower {
     /// before it is in the group. The group then still follows it, and offers nothing for minutes.
     fn has_needed_membership(&self, cx: &Context<'_>) -> bool {
         let hard_state = cx.hard_state();
-        hard_state.is_member() || self.has_led && hard_state.mark.is_some() && !cx.host.is_leaving
+        hard_state.is_member()
+            || self.has_led && hard_state.mark.is_some() && !cx.host.departure.is_leaving
     }
 
     /// Plans the next offer, unless there is one.
     pub(crate) fn plan(&mut self, will_claim: bool, cx: &mut Context<'_>) {
-        if std::mem::take(&mut self.is_queued) && !will_claim {
+        if std::mem::take(&mut self.next_offer.is_queued) && !will_claim {
             self.offer(cx);
         }
-        if self.offer_at.is_some() || !cx.host.placement.has_others() || self.is_queued {
+        if self.next_offer.at.is_some()
+            || !cx.host.placement.has_others()
+            || self.next_offer.is_queued
+        {
             return;
         }
         let has_copy = || {
@@ -554,10 +584,10 @@ impl Follower {
                 || self.has_needed_membership(cx)
                 || cx.copies.is_storing(cx.slot)
         };
-        let is_awaited = self.is_owing || self.is_needed && cx.host.is_gone;
-        self.offer_at = Some(if is_awaited && !self.is_offered {
+        let is_awaited = self.debt.to_owner || self.debt.to_group && cx.host.departure.is_gone;
+        self.next_offer.at = Some(if is_awaited && !self.open.offer {
             cx.now.mono + HAND_OVER_PAUSE
-        } else if self.is_needed || (self.followed.is_none() || self.has_led) && has_copy() {
+        } else if self.debt.to_group || (self.followed.is_none() || self.has_led) && has_copy() {
             // No host has asked for this copy, which may have what the others lack.
             cx.now.mono + RETRY
         } else {
@@ -568,7 +598,7 @@ impl Follower {
     fn send_offer(&mut self, cx: &mut Context<'_>) {
         self.answer_by = cx.now.mono + cx.host.urgent_timeout();
         let Some(host) = self.followed() else { return };
-        let (at_ms, is_gone) = (cx.now.wall_ms, cx.host.is_gone);
+        let (at_ms, is_gone) = (cx.now.wall_ms, cx.host.departure.is_gone);
         // While records are on their way to the disk, the digest differs from that of every copy.
         // So the owner compares the records, which waits for the disk, before it releases.
         let unseen = cx
@@ -586,15 +616,15 @@ impl Follower {
 
     /// Takes the followed host's answer to an offer.
     pub(crate) fn take_verdict(&mut self, response: Response, cx: &mut Context<'_>) {
-        (self.is_checked, self.is_offered) = (false, false);
+        self.open = OpenQuestions::default();
         self.has_led &= !matches!(
             response,
             Response::Release | Response::Keep { has_all: true, .. }
         );
         match response {
             // The records of a host that leaves stay on its disk. It may come back.
-            Response::Release if cx.host.is_leaving => {
-                (self.is_owing, self.is_needed) = (false, false);
+            Response::Release if cx.host.departure.is_leaving => {
+                self.debt = Debt::default();
             }
             Response::Release if cx.hard_state().is_member() => {}
             Response::Release => {
@@ -614,28 +644,28 @@ impl Follower {
                 has_all,
                 are_in_sync,
             } => {
-                self.is_owing &= !has_all;
-                self.is_needed &= !are_in_sync;
+                self.debt.to_owner &= !has_all;
+                self.debt.to_group &= !are_in_sync;
                 if !is_serving {
                     self.unfollow();
-                } else if self.is_needed {
-                    self.offer_at = None;
+                } else if self.debt.to_group {
+                    self.next_offer.at = None;
                 } else if has_all {
-                    self.offers = 0;
+                    self.next_offer.repeats = 0;
                 } else {
                     self.offer_again(cx.now.mono);
                 }
             }
             Response::Elsewhere { host } => {
                 self.unfollow();
-                (self.nearest, self.offer_at) = (Some(host), Some(cx.now.mono));
+                (self.nearest, self.next_offer.at) = (Some(host), Some(cx.now.mono));
             }
             _ => self.offer_again(cx.now.mono),
         }
     }
 
     fn drop_records(&mut self, cx: &mut Context<'_>) {
-        (self.is_dropping, self.offer_at) = (true, Some(cx.now.mono));
+        (self.is_dropping, self.next_offer.at) = (true, Some(cx.now.mono));
         if cx.may_drop() {
             cx.host.outbox.push(Output::Drop { slot: cx.slot });
         }
@@ -651,7 +681,8 @@ impl Follower {
 
     pub(crate) fn peek_nearest<'a>(&'a self, cx: &'a Context<'_>) -> Option<&'a NodeName> {
         let told = self.nearest.as_ref().filter(|host| *host != cx.host.name());
-        let may_ask = |peer: &Peer| !cx.host.is_leaving || !cx.host.reach.is_lost(peer.name());
+        let may_ask =
+            |peer: &Peer| !cx.host.departure.is_leaving || !cx.host.reach.is_lost(peer.name());
         told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name()))
     }
 }

@@ -201,7 +201,12 @@ impl SlotState {
         // The claimant needs the records that this host is still taking from others, and those of
         // hosts that have left the ring and are still up. Two hosts that leave do not name each
         // other: a claimant would never come to an end.
-        let left = cx.host.reach.left.iter().filter(|_| !cx.host.is_leaving);
+        let left = cx
+            .host
+            .reach
+            .left
+            .iter()
+            .filter(|_| !cx.host.departure.is_leaving);
         let sources = self.repair.sessions.iter().map(|it| &it.host).chain(left);
         for host in sources
             .filter(|host| *host != from)
@@ -237,7 +242,7 @@ impl SlotState {
 
     /// This host or the one that it follows, if that is nearer to the slot than the claimant.
     fn nearer(&self, from: &NodeName, distance: Id, cx: &Context<'_>) -> Option<NodeName> {
-        if cx.host.is_leaving {
+        if cx.host.departure.is_leaving {
             return None;
         }
         if !self.leadership.is_replica() {
@@ -289,7 +294,7 @@ impl SlotState {
         let other = match self.leadership.is_replica() {
             true => self
                 .followed()
-                .filter(|host| *host != from && !cx.host.is_leaving && !is_later),
+                .filter(|host| *host != from && !cx.host.departure.is_leaving && !is_later),
             false => Some(cx.host.name()),
         };
         if let Some(host) = other.cloned() {
@@ -302,7 +307,7 @@ impl SlotState {
             cx.copies.observe(owner_term.clock);
         }
         owner_term.is_none_or(|it| accept_term(it.term, to, cx))
-            && (cx.host.is_leaving || self.follower.follow(from, vnode, cx))
+            && (cx.host.departure.is_leaving || self.follower.follow(from, vnode, cx))
     }
 
     fn store(
@@ -394,7 +399,11 @@ impl SlotState {
         if self.followed() == Some(from) {
             self.follower.unfollow();
         }
-        if let Some(host) = self.followed().filter(|_| !cx.host.is_leaving).cloned() {
+        if let Some(host) = self
+            .followed()
+            .filter(|_| !cx.host.departure.is_leaving)
+            .cloned()
+        {
             return Some(Response::Elsewhere { host });
         }
         let lacks = match self.leadership.is_complete() {
@@ -403,7 +412,7 @@ impl SlotState {
             true => Some(Lack::Nothing),
             false
                 if !is_full
-                    || cx.host.is_leaving
+                    || cx.host.departure.is_leaving
                     || cx.copies.is_full() && !has_better_copy(from, cx)
                     || cx.host.hang.is_aside() =>
             {
@@ -418,7 +427,7 @@ impl SlotState {
         let progress = if let Some(lacks) = lacks.filter(|_| is_nearer()) {
             let declines = lacks == Lack::Room && self.learners.released().any(|it| it == from);
             // Requests need not wait for the learner's claim, unless the gate has another reason to be closed.
-            if declines && self.learners.hosts().count() == 1 && !cx.host.is_retired {
+            if declines && self.learners.hosts().count() == 1 && !cx.host.departure.is_retired {
                 self.gate.yields_until = self.gate.yields_until.min(Some(cx.now.mono));
             }
             self.learners.add((from, to), lacks, is_full, cx.now.mono);
@@ -579,7 +588,7 @@ fn is_willing(
             cx.protocol().checks_gaps() && follower::admit_write(expected, records, cx)
         }
         None => {
-            (!cx.host.is_leaving || cx.protocol().stores_while_leaving())
+            (!cx.host.departure.is_leaving || cx.protocol().stores_while_leaving())
                 && !has_rank(cx)
                 && clear_stale(from, authority.owner_term, cx)
         }

@@ -588,10 +588,10 @@ fn an_owner_that_retires_answers_its_writes_and_leaves_then() {
         .begin_memberships(1, false, &mut owner.records, owner.now);
     let [frame] = frames(&mut owner);
     owner.replica.retire(false, &owner.records, owner.now);
-    assert!(!owner.replica.host.is_leaving);
+    assert!(!owner.replica.host.departure.is_leaving);
     assert_eq!(
         owner.ack(read(&frame).span),
         [(owner.records.appended().0, 2)]
     );
-    assert!(owner.replica.host.is_leaving);
+    assert!(owner.replica.host.departure.is_leaving);
 }
