@@ -240,27 +240,24 @@ impl SlotState {
         times.into_iter().flatten().min()
     }
 
-    /// Lets each machine take its next step.
+    /// Lets each machine take its next step, after an input or a timer.
+    ///
+    /// The phases follow a host's way through its roles: an old term ends, a replica claims, a claimant wins, and an
+    /// owner leads. So one call goes as far as it can without an answer. No phase prepares work for an earlier one,
+    /// because no further call is planned for that.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+        // The cached route follows from the state that this step may change.
         cx.stream.route.0 = None;
         self.learners.expire(cx.now.mono);
         self.repair_at.take_if(|at| *at <= cx.now.mono);
+        // The answers to the followed host describe this copy as a replica's, so they leave before a claim changes it.
         self.follower.flush(cx);
-        if !self.leadership.is_replica() && !cx.protocol().continues(self.leadership.protocol) {
-            self.claim_again(cx);
-        }
-        if self.gate.is_drained(cx) {
-            self.stop(cx);
-        }
-        if self.leadership.should_retry_claim(cx) || self.lacks_majority(cx.host) {
-            self.reclaim(cx);
-        }
-        if cx.host.gives_up_slots() {
-            self.step_aside(cx);
-        }
+
+        self.end_term_if_due(cx);
         if self.leadership.is_replica() {
             self.try_claim(cx);
         }
+        // A claim is judged by the copies that it has taken, so sessions end first.
         if !self.repair.sessions.is_empty() {
             self.repair.unblock(self.sending(cx.stream, cx.host), cx);
             self.end_sessions(cx);
@@ -273,19 +270,51 @@ impl SlotState {
         } else if self.leadership.is_replica() {
             self.follower.plan(self.is_meant(), cx);
         }
+        // The claim and the owner only queue sessions, so that all of them ask for credit together.
         if !self.repair.sessions.is_empty() {
-            let group = self.leadership.group();
-            self.repair
-                .rely_on(|host| group.is_some_and(|it| it.relies_on(host)));
-            self.repair
-                .start_queued(self.sending(cx.stream, cx.host), cx);
+            self.start_sessions(cx);
         }
+        // A hand-over needs an empty stream and a learner in sync, and `lead` may just have brought about both.
         let was_closed = self.gate.is_closed();
         self.hand_over(cx);
         if self.gate.is_closed() != was_closed {
+            // `lead` may have cached a route with the gate's former state.
             cx.stream.route.0 = None;
         }
+        self.assert_role(cx);
+    }
 
+    /// Ends this host's term or claim if it cannot go on, and perhaps claims again.
+    fn end_term_if_due(&mut self, cx: &mut Context<'_>) {
+        if !self.leadership.is_replica() && !cx.protocol().continues(self.leadership.protocol) {
+            // With requests in progress this only drains the gate, which a later step finds drained.
+            self.claim_again(cx);
+        }
+        if self.gate.is_drained(cx) {
+            self.stop(cx);
+        }
+        // A host that has just stopped has neither doubt to retry nor a group, so it claims only if it is meant to.
+        if self.leadership.should_retry_claim(cx) || self.lacks_majority(cx.host) {
+            self.reclaim(cx);
+        }
+        // This is last, so that no claim above takes the slot back from the deputy.
+        if cx.host.gives_up_slots() {
+            self.step_aside(cx);
+        }
+    }
+
+    fn start_sessions(&mut self, cx: &mut Context<'_>) {
+        // A session's first request depends on whether its host was told that it is in sync, and `lead` may just have
+        // told it.
+        let group = self.leadership.group();
+        self.repair
+            .rely_on(|host| group.is_some_and(|it| it.relies_on(host)));
+        self.repair
+            .start_queued(self.sending(cx.stream, cx.host), cx);
+    }
+
+    /// Each machine has state only in the roles that use it.
+    fn assert_role(&self, cx: &Context<'_>) {
         let is_replica = self.leadership.is_replica();
         assert!(
             is_replica || self.followed().is_none(),
@@ -415,10 +444,15 @@ impl SlotState {
     }
 
     fn claim(&mut self, cx: &mut Context<'_>) {
+        assert!(
+            self.leadership.is_replica(),
+            "the last term ends before a claim begins"
+        );
         if self
             .leadership
             .claim(self.follower.holding(0, cx), &mut self.repair, cx)
         {
+            // From here on, no record of the former owner may change the copy that the claim compares.
             self.follower.unfollow();
             self.follower.has_led = cx.protocol().logs_memberships();
             cx.tip.lose();
@@ -475,64 +509,82 @@ impl SlotState {
         open_stream(self.leadership.start_stamp, cx);
     }
 
+    /// Takes an owner's step. The group follows from the sessions that have ended, new sessions from the group, and the
+    /// answers to clients from both.
     fn lead(&mut self, cx: &mut Context<'_>) {
         self.leadership.plan_reminder(cx);
         if self.compare_at.is_none() && cx.host.placement.has_others() {
             self.compare_at = Some(cx.next_comparison(1));
         }
+        // The copy of a slot in doubt may lack records, so it must not be sent to other hosts.
         if self.leadership.is_complete() {
             self.end_sessions(cx);
-            let learners = &self.learners;
-            let stamps = (
-                cx.stream.bound(),
-                self.leadership
-                    .protocol
-                    .checks_gaps()
-                    .then(|| cx.stream.position()),
-            );
-            if let Some(group) = self.leadership.group_mut() {
-                group.advance(&self.repair, stamps, |it| learners.contains(it), cx);
-                if group.is_open {
-                    self.follower.is_live = true;
-                }
-            }
-            let (slot, sending) = (cx.slot, self.sending(cx.stream, cx.host));
-            let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
-            // The founder of a ring would build the groups of all slots, only to hand them over.
-            let is_passing = !self.leadership.is_named
-                && group.is_some_and(|it| it.membership.group.len() == 1)
-                && cx.host.reach.expects_claims(cx.now.mono)
-                && !cx.copies.has_records(slot);
-            let may_wait = |other: &NodeName, cx: &Context<'_>| {
-                // A write that began before the host was a replica waits for it.
-                let is_needed = cx
-                    .stream
-                    .queue()
-                    .is_some_and(|it| it.has_missed(cx.host.outbox.senders.find(other)))
-                    || has_part(other, group, learners);
-                group.is_some_and(|it| it.is_busy_with(other))
-                    || learners.lack_of(other) == Some(Lack::Nothing) && cx.stream.is_empty()
-                    || !is_needed
-                        && (is_passing
-                            || self.repair_at.is_some()
-                            || cx.host.placement.is_substitute(slot, other))
-            };
-            // A comparison may set a stale copy aside, so this host has to remember its own one first.
-            if !group.is_some_and(|it| it.ticket().is_some() && !it.is_open) {
-                self.repair.advance(&targets, may_wait, sending, cx);
-            }
+            self.advance_group(cx);
+            self.advance_repair(cx);
+            // A session that ends at once can put a host in sync, and no answer would cause another step.
             if self.end_sessions(cx) {
                 return self.lead(cx);
             }
         }
         if !cx.stream.is_empty() {
-            // Other hosts may count by now.
-            let quorum = self.renew_route(cx.slot, cx.stream, cx.host).read_quorum;
-            cx.stream.answer(cx.copies.committed(), &mut cx.host.outbox);
-            if cx.stream.reads > 0 {
-                cx.host.rounds.note_time(cx.now.mono);
-                cx.host.rounds.move_reads(cx.slot, Some(quorum));
+            self.answer_requests(cx);
+        }
+    }
+
+    /// Tells the hosts that are in sync so, and changes the membership.
+    fn advance_group(&mut self, cx: &mut Context<'_>) {
+        let position = self
+            .leadership
+            .protocol
+            .checks_gaps()
+            .then(|| cx.stream.position());
+        let (stamps, learners) = ((cx.stream.bound(), position), &self.learners);
+        if let Some(group) = self.leadership.group_mut() {
+            group.advance(&self.repair, stamps, |it| learners.contains(it), cx);
+            if group.is_open {
+                self.follower.is_live = true;
             }
+        }
+    }
+
+    /// Queues a comparison for each host that gets the writes and may lack records, unless it can wait.
+    fn advance_repair(&mut self, cx: &mut Context<'_>) {
+        let (slot, learners) = (cx.slot, &self.learners);
+        let sending = self.sending(cx.stream, cx.host);
+        let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
+        // A comparison may set a stale copy aside, so this host has to remember its own one first.
+        if group.is_some_and(|it| it.ticket().is_some() && !it.is_open) {
+            return;
+        }
+        // The founder of a ring would build the groups of all slots, only to hand them over.
+        let is_passing = !self.leadership.is_named
+            && group.is_some_and(|it| it.membership.group.len() == 1)
+            && cx.host.reach.expects_claims(cx.now.mono)
+            && !cx.copies.has_records(slot);
+        let may_wait = |other: &NodeName, cx: &Context<'_>| {
+            // A write that began before the host was a replica waits for it.
+            let is_needed = cx
+                .stream
+                .queue()
+                .is_some_and(|it| it.has_missed(cx.host.outbox.senders.find(other)))
+                || has_part(other, group, learners);
+            group.is_some_and(|it| it.is_busy_with(other))
+                || learners.lack_of(other) == Some(Lack::Nothing) && cx.stream.is_empty()
+                || !is_needed
+                    && (is_passing
+                        || self.repair_at.is_some()
+                        || cx.host.placement.is_substitute(slot, other))
+        };
+        self.repair.advance(&targets, may_wait, sending, cx);
+    }
+
+    /// Judges the requests in progress by the present group, in which other hosts may count by now.
+    fn answer_requests(&mut self, cx: &mut Context<'_>) {
+        let quorum = self.renew_route(cx.slot, cx.stream, cx.host).read_quorum;
+        cx.stream.answer(cx.copies.committed(), &mut cx.host.outbox);
+        if cx.stream.reads > 0 {
+            cx.host.rounds.note_time(cx.now.mono);
+            cx.host.rounds.move_reads(cx.slot, Some(quorum));
         }
     }
 

@@ -38,8 +38,8 @@ pub(crate) struct Scheduler {
     throttled_until: Duration,
     /// When the next portion is due.
     pub(crate) due: Option<Duration>,
-    /// The privilege of the slot that takes a step now.
-    privilege: Privilege,
+    /// The priority of the slot that takes a step now.
+    priority: Priority,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -53,10 +53,12 @@ pub(crate) enum Work {
     Repair,
 }
 
+/// The limits that apply to the requests that a slot sends in one step.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) enum Privilege {
+pub(crate) enum Priority {
+    /// Nothing waits for the step, so its requests need both credit and room in the pace.
     #[default]
-    None,
+    Background,
     /// The slot has requests or an exchange in progress, so the pace does not apply.
     Unpaced,
     /// A client waits for the step, so it needs no credit either.
@@ -93,12 +95,12 @@ impl Scheduler {
     ) -> bool {
         let was_blocked = self.blocked[work as usize].contains(slot);
         self.unblock(slot);
-        if self.privilege == Privilege::Hurried {
+        if self.priority == Priority::Hurried {
             return true;
         }
         let mut hosts = hosts.into_iter().peekable();
         let is_paced =
-            work != Work::Urgent && self.privilege == Privilege::None && hosts.peek().is_some();
+            work != Work::Urgent && self.priority == Priority::Background && hosts.peek().is_some();
         let must_rest = work == Work::Repair && self.rests_until(now).is_some();
         let queue = self.credit.0.queue_of_spent(hosts);
         if let Some(queue) = queue.or(must_rest.then_some(&mut self.throttled)) {
@@ -122,7 +124,7 @@ impl Scheduler {
     pub(crate) fn admit_records(&mut self, slot: Slot, host: &NodeName) -> bool {
         self.windows
             .0
-            .admit(host, slot, self.privilege == Privilege::Hurried)
+            .admit(host, slot, self.priority == Priority::Hurried)
     }
 
     /// A slot has to take a step.
@@ -206,14 +208,14 @@ impl Scheduler {
     }
 
     /// Any step takes all news into account.
-    pub(crate) fn begin_step(&mut self, slot: Slot, privilege: Privilege) {
-        assert_eq!(self.privilege, Privilege::None, "steps do not nest");
-        self.privilege = privilege;
+    pub(crate) fn begin_step(&mut self, slot: Slot, priority: Priority) {
+        assert_eq!(self.priority, Priority::Background, "steps do not nest");
+        self.priority = priority;
         self.outdated.set(slot, false);
     }
 
     pub(crate) const fn end_step(&mut self) {
-        self.privilege = Privilege::None;
+        self.priority = Priority::Background;
     }
 
     /// Notes the bytes of records that were sent or taken to make copies equal. `rate` is the most
@@ -289,7 +291,7 @@ mod tests {
         assert!(scheduler.admit(first, Work::Background, [&other], now));
         assert!(!scheduler.admit(first, Work::Background, [&slow], now));
         assert!(!scheduler.admit(urgent, Work::Urgent, [&slow], now));
-        scheduler.begin_step(hurried, Privilege::Hurried);
+        scheduler.begin_step(hurried, Priority::Hurried);
         assert!(scheduler.admit(hurried, Work::Background, [&slow], now));
         assert_eq!(scheduler.next(Duration::from_secs(60)), None);
         for row in &mut rows[..CREDIT / 2] {
@@ -307,9 +309,9 @@ mod tests {
         scheduler.push_overdue(overdue, false);
         scheduler.push(other, false);
         scheduler.push(other, false);
-        scheduler.begin_step(told, Privilege::None);
+        scheduler.begin_step(told, Priority::Background);
         scheduler.end_step();
-        scheduler.begin_step(overdue, Privilege::None);
+        scheduler.begin_step(overdue, Priority::Background);
         let order = std::iter::from_fn(|| scheduler.next(Duration::ZERO));
         assert_eq!(Vec::from_iter(order), [overdue, other]);
     }
@@ -333,7 +335,7 @@ mod tests {
         assert!(scheduler.admit(slot, Work::Urgent, [&host], now));
         assert!(!scheduler.admit(slot, Work::Claim, [&host], now));
         assert!(scheduler.is_waiting(slot));
-        scheduler.begin_step(slot, Privilege::Unpaced);
+        scheduler.begin_step(slot, Priority::Unpaced);
         assert!(scheduler.admit(slot, Work::Claim, [&host], now));
     }
 

@@ -1,4 +1,8 @@
 //! The steps of slots: at once for an input, and in portions for the backlog of the scheduler.
+//!
+//! A *step* applies an input to one slot, and then calls [`SlotState::advance`]. It may return credit or room for
+//! which other slots wait, but steps do not nest. So each function that other modules call ends with
+//! [`Replica::resume`], which gives those slots their steps.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +15,7 @@ use crate::copies::Copies;
 use crate::host::context::Context;
 use crate::host::pace::Exchange;
 use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
-use crate::host::scheduler::Privilege;
+use crate::host::scheduler::Priority;
 use crate::slot::SlotState;
 
 /// After a change of the ring, each followed host is asked about one slot, and so is each host of a group
@@ -33,14 +37,14 @@ impl Replica {
         now: Now,
         input: impl FnOnce(&mut SlotState, &mut Context<'_>),
     ) {
-        self.step_alone(slot, Privilege::None, copies, now, input);
+        self.apply(slot, Priority::Background, copies, now, input);
         self.resume(copies, now);
     }
 
     /// Lets a slot skip the backlog, because a client waits for it.
     #[cold]
     pub(super) fn step_hurried(&mut self, slot: Slot, copies: &mut dyn Copies, now: Now) {
-        self.step_waiting(slot, Privilege::Hurried, copies, now);
+        self.advance_waiting(slot, Priority::Hurried, copies, now);
         self.resume(copies, now);
     }
 
@@ -53,12 +57,13 @@ impl Replica {
         input: impl Fn(&mut SlotState, &mut Context<'_>),
     ) {
         for slot in slots {
-            self.step_alone(slot, Privilege::None, copies, now, &input);
+            self.apply(slot, Priority::Background, copies, now, &input);
         }
         self.resume(copies, now);
     }
 
-    /// Lets all slots take a step that may have something to do after news of a host or of the ring.
+    /// Lets all slots take a step that may have something to do after news of a host or of the ring. The busy
+    /// ones take it now, which also cancels their entries in the backlog. So the backlog is filled first.
     pub(super) fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
         self.host.void_routes();
         if self.has_view() {
@@ -97,15 +102,17 @@ impl Replica {
         for slot in slots {
             let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
             if !state.is_at_rest(cx.stream) {
-                self.step_alone(slot, Privilege::None, copies, now, &input);
+                self.apply(slot, Priority::Background, copies, now, &input);
                 continue;
             }
             input(state, &mut cx);
-            // A slot without a majority must answer no further request.
+            // The step cannot wait if the input has started something. A slot without a majority must answer
+            // no further request.
             if !state.is_at_rest(cx.stream) || state.lacks_majority(cx.host) {
-                self.step_alone(slot, Privilege::None, copies, now, |_, _| {});
+                self.advance(slot, copies, now);
                 continue;
             }
+            // The slot's route may be out of date, so no request may use it before the step.
             self.slots.withdraw(slot);
             self.slots.classify(slot);
             if self.slots.of_interest.contains(slot) && self.has_view() {
@@ -125,8 +132,10 @@ impl Replica {
         self.check_next_partners(copies, now);
     }
 
-    /// Works off as much of the backlog as the pace allows, and plans the next portion.
+    /// Works off as much of the backlog as the pace allows, and plans the next portion. Any step can change
+    /// what is most urgent, so the choice starts from the top after each.
     pub(super) fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
+        // A late timer shortens this portion, so the pace hears of it first.
         if let Some(due) = self.host.scheduler.due {
             self.host.scheduler.pace.0.note_delay(due, now.mono);
         }
@@ -134,23 +143,28 @@ impl Replica {
             let scheduler = &mut self.host.scheduler;
             let is_checking = !self.partner_check.slots.is_empty();
             if let Some(slot) = scheduler.next_unpaced() {
-                self.step_alone(slot, Privilege::None, copies, now, |_, _| {});
+                // Clients or other hosts wait for this slot, so a spent portion must not stop it.
+                self.advance(slot, copies, now);
             } else if !is_checking && !scheduler.has_work(now.mono) {
+                // This comes before the pace, so that an idle core sets no timer.
                 scheduler.pace.0.note_done(now.mono);
                 break None;
             } else if !scheduler.pace.0.allows_step(now.mono) {
                 break scheduler.pace.0.next_at();
             } else if is_checking && !scheduler.has_unserved() {
+                // The check yields to slots without an owner. It precedes the rest of the backlog, whose work
+                // would rely on partners that may be gone.
                 scheduler.pace.0.note_step(now.mono);
                 self.check_next_partners(copies, now);
             } else if let Some(slot) = scheduler.next(now.mono) {
                 scheduler.pace.0.note_step(now.mono);
-                self.step_waiting(slot, Privilege::None, copies, now);
+                self.advance_waiting(slot, Priority::Background, copies, now);
             }
         };
         self.wake_by(self.host.scheduler.next_due(now.mono));
     }
 
+    /// Files a slot under its new state, and sets the timer for its next step.
     pub(super) fn reindex(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
         let soon = now.mono + TIMER_PAUSE;
         let due = self
@@ -169,43 +183,53 @@ impl Replica {
         !self.places().view().own.is_empty()
     }
 
-    fn step_waiting(
+    /// Lets a slot take a step without an input.
+    fn advance(&mut self, slot: Slot, copies: &mut dyn Copies, now: Now) {
+        self.apply(slot, Priority::Background, copies, now, |_, _| {});
+    }
+
+    /// Lets a slot from the backlog take its step. Its timers, if they are due, are the input.
+    fn advance_waiting(
         &mut self,
         slot: Slot,
-        privilege: Privilege,
+        priority: Priority,
         copies: &mut dyn Copies,
         now: Now,
     ) {
         let is_overdue = self.host.scheduler.take_overdue(slot);
-        self.step_alone(slot, privilege, copies, now, |state, cx| {
+        self.apply(slot, priority, copies, now, |state, cx| {
             if is_overdue {
                 state.handle_timeout(cx);
             }
         });
     }
 
-    fn step_alone(
+    /// Takes one step. The caller has to call [`Replica::resume`] afterwards.
+    fn apply(
         &mut self,
         slot: Slot,
-        mut privilege: Privilege,
+        mut priority: Priority,
         copies: &mut dyn Copies,
         now: Now,
         input: impl FnOnce(&mut SlotState, &mut Context<'_>),
     ) {
         let served_all_slots = self.serves_all_slots();
-        if privilege == Privilege::None && self.slots.is_in_progress(slot) {
-            privilege = Privilege::Unpaced;
+        // The pace counts an exchange when it begins. To slow it down later would only keep others waiting.
+        if priority == Priority::Background && self.slots.is_in_progress(slot) {
+            priority = Priority::Unpaced;
         }
         self.host.work.0.steps += 1;
-        self.host.scheduler.begin_step(slot, privilege);
+        self.host.scheduler.begin_step(slot, priority);
         let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
         input(state, &mut cx);
         state.advance(&mut cx);
         // A host that is alone asks only hosts that are away, which costs the ring nothing.
         let is_takeover = state.leadership.is_taking_over() && cx.host.placement.has_others();
         self.host.scheduler.end_step();
+        // The checks below read the indexes.
         self.reindex(slot, copies, now);
-        if privilege == Privilege::None && self.slots.is_in_progress(slot) {
+        // The slot was not in progress before, so this step has begun an exchange.
+        if priority == Priority::Background && self.slots.is_in_progress(slot) {
             let exchange = match is_takeover {
                 true if self.places().follows_lost(slot) => Exchange::Failover,
                 true => Exchange::Takeover,
@@ -215,6 +239,7 @@ impl Replica {
             self.host.scheduler.pace.0.note_exchange(exchange, now.mono);
         }
         if self.serves_all_slots() && !served_all_slots {
+            // The take-over has ended, and with it the reasons to ask these hosts or to wait longer for answers.
             self.host.reach.reminding.clear();
             self.host.scheduler.credit.0.forget_founder();
             self.host.is_new = false;
@@ -241,13 +266,16 @@ impl Replica {
                 .chain(state.followed());
             let unasked = partners.filter(|host| !self.partner_check.asked.contains(host));
             for host in Vec::from_iter(unasked.cloned()) {
-                self.step_alone(slot, Privilege::None, copies, now, |state, cx| match state
-                    .leadership
-                    .is_complete()
-                {
-                    true => state.repair.compare(&host, true, cx),
-                    false => state.follower.check(cx),
-                });
+                self.apply(
+                    slot,
+                    Priority::Background,
+                    copies,
+                    now,
+                    |state, cx| match state.leadership.is_complete() {
+                        true => state.repair.compare(&host, true, cx),
+                        false => state.follower.check(cx),
+                    },
+                );
                 self.partner_check.asked.insert(host);
             }
         }
