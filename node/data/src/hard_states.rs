@@ -1,5 +1,6 @@
 //! The last hard state and the rank of each slot in the logs of a folder, as its node would restore
-//! them.
+//! them. A tool that rewrites or rescues a log carries these over: without its term a host could follow a replaced
+//! owner, and with too low a rank its copy could lose a claim to an older one.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -19,6 +20,8 @@ pub(crate) struct HardStates {
 }
 
 impl HardStates {
+    /// Call this for the entries of a log in their order, because the last hard state of a slot counts. A position
+    /// only rises, so records and positions may come before or after it.
     pub(crate) fn apply(&mut self, entry: &Entry<'_>) {
         match entry {
             Entry::Standing(entry) => {
@@ -28,6 +31,7 @@ impl HardStates {
                     self.raise(slot, stamp);
                 }
             }
+            // A write raises the rank of a whole copy without an entry of its own.
             Entry::Record(record) if !record.is_forget() => {
                 self.raise(record.key.slot(), record.version.stamp);
             }
@@ -64,11 +68,13 @@ impl HardStates {
         let hard_states = equals
             .iter()
             .map(|((hard_state, rank), slots)| EncodedHardState::ranked(hard_state, *rank, slots));
+        // The new log lacks the records that have ended, so the positions get entries of their own.
         let positions = positions.chunks(POSITIONS_IN_ENTRY_MAX);
         let entries = positions
             .map(EncodedHardState::of_positions)
             .chain(hard_states);
         let entries = Vec::from_iter(entries);
+        // The list is repeated as a whole, so that the copies of an entry lie apart.
         iter::repeat_n(entries, HARD_STATE_COPIES)
             .flatten()
             .collect()

@@ -397,6 +397,8 @@ impl Gateway {
                 self.renew_sequence(index, cx.now);
             }
             let operation = self.operations.at(index);
+            // The deadline comes first, so that no attempt leaves after it. A relay comes before a retry, which would
+            // ask the silent owner again.
             if cx.now.mono >= operation.terms.deadline {
                 // A silent owner may be dead: the next request has to look it up again.
                 if matches!(operation.stage, Stage::Owner(_)) {
@@ -534,7 +536,8 @@ impl Gateway {
         }
     }
 
-    /// Begins an operation, or its next attempt. It is the first of its sequence.
+    /// Begins an operation, or its next attempt. It is the first of its sequence. The cases that end it come first,
+    /// and then the waits, so that it asks for room only when no straggler can hold it up any more.
     fn begin(&mut self, index: u16, cx: &mut Context<'_>) {
         if let Some(answer) = self.operations.take_early(index) {
             return self.end(index, answer.borrowed(), cx);
@@ -714,6 +717,7 @@ impl Gateway {
         let answer = terms.settle(answer);
         cx.outbox.answer(terms.asker, &answer);
         if is_chained {
+            // This finds the earlier requests by the operation's place in its sequence, so it precedes the removal.
             self.end_chained(index, &answer);
         }
         self.remove(index);

@@ -1,4 +1,16 @@
 //! Attempts that have failed, and the pauses before the next ones.
+//!
+//! A retry must neither apply a write twice nor let it replace the client's next write. So it depends on how
+//! the attempt has failed:
+//!
+//! | the attempt | the next step |
+//! |---|---|
+//! | was refused, or has never left | Nothing has changed, so any request is sent again. |
+//! | got no answer, and is repeatable | It is sent again. The old attempt of a write is a [straggler](super::stragglers). |
+//! | got no answer, and is not repeatable | The gateway gives up, and may ask for [its outcome](super::outcome). |
+//!
+//! The stage names the peer of an attempt, and a pause replaces the stage. So each path notes the peer's
+//! silence before it pauses. A request in a chain does not pause, but returns to [its queue](super::pipeline).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,9 +38,9 @@ impl Gateway {
         self.close_batches(host);
         // An earlier release passes writes on without permission.
         let is_old = self.slot_map.kind(host) != Some(kind::REQUEST_BATCH);
-        self.promote_all(cx.router, |it| it.host == *host);
-        for index in self.operations.select(|it| it.peer() == Some(host)) {
+        for index in self.operations_at(host, cx.router) {
             let operation = self.operations.at(index);
+            // No answer can come, so the wait ends with the time limit. A second loss must not shorten it again.
             if !operation.attempt.is_stranded && matches!(operation.stage, Stage::Owner(_)) {
                 operation.until = operation.until.saturating_sub(operation.answer_time());
                 self.sweep.expect(operation.until);
@@ -48,15 +60,14 @@ impl Gateway {
     pub(crate) fn handle_down(&mut self, host: &NodeName, is_dead: bool, cx: &mut Context<'_>) {
         self.slot_map.set_features(host, 0);
         self.sending.remove(host);
-        self.promote_all(cx.router, |it| it.host == *host);
-        let has_died = |it: &Operation| {
-            is_dead && it.peer() == Some(host) && !(it.is_write() && it.history.may_be_passed_on)
-        };
-        for index in self.operations.select(has_died) {
+        for index in self.operations_at(host, cx.router) {
             let operation = self.operations.at(index);
-            operation.until = cx.now.mono;
-            operation.attempt.has_landed = true;
-            self.sweep.expect(cx.now.mono);
+            if is_dead && !(operation.is_write() && operation.history.may_be_passed_on) {
+                // The next sweep treats it like any timeout, but notes no straggler.
+                operation.until = cx.now.mono;
+                operation.attempt.has_landed = true;
+                self.sweep.expect(cx.now.mono);
+            }
         }
         if is_dead {
             self.stragglers.forget_host(host);
@@ -65,7 +76,15 @@ impl Gateway {
         for index in self.operations.select(|it| it.is_held() && it.is_write()) {
             self.send_back(index, cx);
         }
+        // The held writes have ended above, so this starts none of them.
         self.wake(|_| true);
+    }
+
+    /// The indices of the requests that wait for a host. Only operations can fail or pause, so the members of request
+    /// batches become operations first.
+    fn operations_at(&mut self, host: &NodeName, router: &Router) -> Vec<u16> {
+        self.promote_all(router, |it| it.host == *host);
+        self.operations.select(|it| it.peer() == Some(host))
     }
 
     /// Holds back the requests for a peer, or lets them go on.
@@ -161,6 +180,7 @@ impl Gateway {
         let operation = self.operations.at(index);
         let is_foreign = !operation.terms.asker.is_client();
         match way {
+            // This comes first: a write beyond its time limit must not be served, even if the slot is open by now.
             _ if is_foreign && !operation.is_valid(cx.now) => self.send_back(index, cx),
             Way::Hold(_) if is_foreign && !operation.may_wait_here(cx.router, cx.now) => {
                 self.send_back(index, cx);
@@ -233,9 +253,11 @@ impl Gateway {
     pub(super) fn pause_until(&mut self, index: u16, mut until: Duration) {
         let operation = self.operations.at(index);
         if operation.sequencing.is_chained {
+            // A retry after a pause could arrive behind the later requests of its chain.
             return self.requeue(index);
         }
         if operation.is_taken_back && !operation.terms.asker.is_client() {
+            // The other gateway has to get a refusal before its own timeout, after which a write would be unknown.
             until = until.min(operation.held_until());
         }
         (operation.stage, operation.until) = (Stage::Pause, until);
@@ -245,6 +267,10 @@ impl Gateway {
     /// A peer has not answered in time. Tries again, unless the request must not be applied twice,
     /// or is a write that the gateway of another node repeats by itself.
     pub(super) fn missed(&mut self, index: u16, given_up: GivenUp, cx: &mut Context<'_>) {
+        assert!(
+            self.operations.at(index).peer().is_some(),
+            "a silence is noted before a pause forgets the peer"
+        );
         self.note_silence(index, given_up, cx.now);
         let delay = self.relay_delay();
         let operation = self.operations.at(index);
@@ -274,7 +300,9 @@ impl Gateway {
         let Some(write) = LostWrite::of(operation).filter(|_| may_ask) else {
             return self.fail(index, FailureCode::NoRoute, cx);
         };
-        (operation.terms.is_doubtful, operation.relay_at) = (true, cx.now.mono + delay);
+        // If the read fails too, the client has to hear that its write may be applied.
+        operation.terms.is_doubtful = true;
+        operation.relay_at = cx.now.mono + delay;
         self.operations.turn_into_read(index, write);
         self.pause(index, cx);
     }
