@@ -348,7 +348,8 @@ impl Gateway {
             (Some(NotMember), _) => self.disowned(index, cx),
             // The peer needs permission to pass the write on to the serving host.
             (Some(NoRoute), _) if operation.is_write() && !operation.history.may_be_passed_on => {
-                (operation.history.may_be_passed_on, operation.stage) = (true, Stage::Lookup);
+                operation.history.may_be_passed_on = true;
+                operation.stage = Stage::Lookup;
                 operation.history.failures = operation.history.failures.max(1);
                 match operation.sequencing.is_chained {
                     true => self.requeue(index),

@@ -222,13 +222,16 @@ impl Leadership {
 
     /// Becomes a replica, which claims again if it is still meant to serve.
     pub(crate) fn stop(&mut self) {
-        (self.role, self.due) = (Role::Replica, None);
+        self.role = Role::Replica;
+        self.due = None;
     }
 
     /// Another host is to serve the slot.
     pub(crate) fn resign(&mut self) {
         self.stop();
-        (self.is_caught_up, self.is_successor, self.doubt) = (false, false, None);
+        self.is_caught_up = false;
+        self.is_successor = false;
+        self.doubt = None;
     }
 
     /// Claims again after a pause. With `at_once`, the first two retries need no pause.
@@ -240,7 +243,8 @@ impl Leadership {
 
     /// The next claim begins with a catch-up.
     pub(crate) const fn catch_up_first(&mut self) {
-        (self.has_rival, self.is_caught_up) = (true, false);
+        self.has_rival = true;
+        self.is_caught_up = false;
     }
 
     /// Another host may serve the slot, so the next claim catches up first and forgets earlier refusals.
@@ -355,7 +359,9 @@ impl Leadership {
             && catch_up.source == *from
             && !goes_on(catch_up)
         {
-            (self.role, self.is_caught_up, self.is_successor) = (Role::Replica, true, true);
+            self.role = Role::Replica;
+            self.is_caught_up = true;
+            self.is_successor = true;
         }
     }
 
@@ -425,7 +431,8 @@ impl Leadership {
             evidence.add(host.name(), own);
             evidence.set_rank(host.name(), cx.rank());
         }
-        (self.role, self.is_caught_up) = (Role::Claiming(evidence), true);
+        self.role = Role::Claiming(evidence);
+        self.is_caught_up = true;
         self.protocol = cx.protocol();
         repair.begin_claim(self.protocol);
         hosts
@@ -544,9 +551,11 @@ impl Leadership {
             cx.log_rank(Some(Rank::whole(self.term, self.start_stamp)));
         }
         let group = Group::succeed(self.term, &evidence, verdict, cx);
-        (self.role, self.doubt) = (Role::Known(Box::new(group)), None);
+        self.role = Role::Known(Box::new(group));
+        self.doubt = None;
         // If this host loses the slot and its copy falls behind, another one has to hand over.
-        (self.is_caught_up, self.has_rival) = (false, false);
+        self.is_caught_up = false;
+        self.has_rival = false;
     }
 
     /// Makes the first membership of a slot that had none. An owner goes on without a claim.

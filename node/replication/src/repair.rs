@@ -69,7 +69,8 @@ impl Repair {
     /// Forgets all other copies, because a claim begins.
     pub(crate) fn begin_claim(&mut self, protocol: Protocol) {
         self.reset();
-        (self.is_claim, self.protocol) = (true, protocol);
+        self.is_claim = true;
+        self.protocol = protocol;
     }
 
     pub(crate) fn session(&self, host: &NodeName) -> Option<&SyncSession> {
@@ -122,7 +123,8 @@ impl Repair {
             at,
             has_long_timeout: cx.host.is_new,
         };
-        (session.at_ms, session.is_repeated) = (at_ms, is_repeated);
+        session.at_ms = at_ms;
+        session.is_repeated = is_repeated;
         let exchange = Some(session.exchange.0);
         let request = Request::Claim {
             vnode: cx.vnode(),
@@ -221,10 +223,8 @@ impl Repair {
             return (source == cx.host.name()).then_some(true);
         };
         let is_equal = session.held == Some(cx.digest(session.at_ms));
-        (session.way, session.stage) = (
-            Way::Pull(rank),
-            if is_equal { Stage::Done } else { Stage::Queued },
-        );
+        session.way = Way::Pull(rank);
+        session.stage = if is_equal { Stage::Done } else { Stage::Queued };
         while self.poll_done(cx).is_some() {}
         Some(is_equal)
     }
@@ -237,7 +237,8 @@ impl Repair {
     ) {
         for session in self.sessions.iter_mut().filter(|it| !is_wanted(&it.host)) {
             // The floor of a copy that is not chosen may stand for deletes that never counted.
-            (session.stage, session.floor) = (Stage::Done, 0);
+            session.stage = Stage::Done;
+            session.floor = 0;
         }
         while self.poll_done(cx).is_some() {}
     }

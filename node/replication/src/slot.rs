@@ -243,14 +243,14 @@ impl SlotState {
     /// Lets each machine take its next step, after an input or a timer.
     ///
     /// The phases follow a host's way through its roles: an old term ends, a replica claims, a claimant wins, and an
-    /// owner leads. So one call goes as far as it can without an answer. No phase prepares work for an earlier one,
-    /// because no further call is planned for that.
+    /// owner leads. So one call goes as far as it can without an answer. Work that a phase leaves for an earlier one
+    /// needs a timer or an answer, because nothing else calls this again.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         // The cached route follows from the state that this step may change.
         cx.stream.route.0 = None;
         self.learners.expire(cx.now.mono);
         self.repair_at.take_if(|at| *at <= cx.now.mono);
-        // The answers to the followed host describe this copy as a replica's, so they leave before a claim changes it.
+        // A deferred answer can make this copy whole, which a claim in this step has to count.
         self.follower.flush(cx);
 
         self.end_term_if_due(cx);
@@ -626,8 +626,9 @@ impl SlotState {
         if !planted::takes(Shortcut::ValueOutlivesTerm) && std::mem::take(&mut stream.reads) > 0 {
             host.rounds.move_reads(slot, None);
         }
-        (self.gate, self.priming.0, self.compare_at) =
-            (Gate::after(host.outbox.number), None, None);
+        self.gate = Gate::after(host.outbox.number);
+        self.priming.0 = None;
+        self.compare_at = None;
     }
 
     /// Stops, and claims again after a pause.

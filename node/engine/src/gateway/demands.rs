@@ -39,7 +39,8 @@ impl Gateway {
         // After the grant, a refusal belongs to an earlier attempt.
         if operation.length != Length::Granted && operation.ordering_key.is_some() {
             let is_new = operation.length == Length::Unknown;
-            (operation.length, operation.relay_at) = (Length::Long(bytes), Duration::MAX);
+            operation.length = Length::Long(bytes);
+            operation.relay_at = Duration::MAX;
             self.operations.long += usize::from(is_new);
             self.requeue(index);
         }
@@ -57,7 +58,8 @@ impl Gateway {
             return;
         };
         let operation = self.operations.at(index);
-        (operation.length, operation.stage) = (Length::Granted, Stage::Lookup);
+        operation.length = Length::Granted;
+        operation.stage = Stage::Lookup;
         self.operations.held_bytes += operation.held_bytes();
         self.renew_sequence(index, cx.now);
         if is_wanted {

@@ -74,7 +74,8 @@ impl Gateway {
         operation.limit_write(until, self.clocks.ahead_ms(&name, cx.now), cx.now);
         operation.history.may_be_passed_on = true;
         operation.stage = Stage::Relay(name);
-        (operation.attempt.sent_at, operation.until) = (cx.now.mono, until);
+        operation.attempt.sent_at = cx.now.mono;
+        operation.until = until;
         self.send_alone(index, TAG_OPERATION, RELAYED, cx);
         self.sweep.expect(until);
     }
@@ -131,7 +132,8 @@ impl Gateway {
         if let Answer::Owner(owner) = &mut answer {
             owner.elapsed_us = elapsed_us(operation.terms.since, cx.now);
         }
-        (operation.route.rpcs, operation.route.cached) = (1, false);
+        operation.route.rpcs = 1;
+        operation.route.cached = false;
         add_route(&mut answer, operation.route);
         self.note_detour(index);
         self.end(index, answer, cx);

@@ -311,7 +311,9 @@ impl Operation {
             until - self.answer_time()
         };
         self.limit_write(given_up, ahead_ms, now);
-        (self.stage, self.attempt.sent_at, self.until) = (Stage::Owner(name), now.mono, until);
+        self.stage = Stage::Owner(name);
+        self.attempt.sent_at = now.mono;
+        self.until = until;
     }
 
     /// The last part of the wait for the owner, in which only the answer is still expected.
@@ -561,9 +563,11 @@ impl Operations {
         self.held_bytes -= self.at(index).held_bytes();
         let operation = self.next_attempt(index);
         if let Task::Request(request) = &mut operation.task {
-            (request.action, request.name) = (Action::Get, None);
+            request.action = Action::Get;
+            request.name = None;
         }
-        (operation.lost_write, operation.is_sent_once) = (Some(write), false);
+        operation.lost_write = Some(write);
+        operation.is_sent_once = false;
     }
 
     /// Removes an operation. Returns its ordering key.

@@ -59,7 +59,8 @@ impl Gateway {
         );
         let (terms, relay_at) = self.terms(member.asker, None, since);
         let mut operation = self.operation(terms, request, relay_at);
-        (operation.former_id, operation.route) = (Some(ids::released(id)), FIRST_ROUTE);
+        operation.former_id = Some(ids::released(id));
+        operation.route = FIRST_ROUTE;
         let index = self.operations.insert(operation);
         self.order
             .join(member.ordering_key, index, Access::of(&request));
@@ -151,7 +152,8 @@ impl Gateway {
         let (ordering_key, request) = operation.in_sequence();
         let access = Access::of(request);
         let may_be_applied = operation.terms.is_doubtful;
-        (operation.stage, operation.sequencing.is_chained) = (Stage::Queue, false);
+        operation.stage = Stage::Queue;
+        operation.sequencing.is_chained = false;
         // The first of the sequence tries alone next, so that a refusal is not repeated for all of them.
         operation.history.failures = self
             .order
@@ -202,8 +204,8 @@ impl Gateway {
             .and_then(|ordering_key| self.order.all(ordering_key).nth(1));
         let next = next.map(|it| self.operations.at(it));
         if let Some(next) = next.filter(|it| goes_alone && it.stage == Stage::Queue) {
-            (next.history.failures, next.sequencing.is_behind_detour) =
-                (next.history.failures.max(1), true);
+            next.history.failures = next.history.failures.max(1);
+            next.sequencing.is_behind_detour = true;
             if is_relayed && !next.is_write() && next.length == Length::Unknown {
                 next.relay_at = next.terms.since;
             }

@@ -165,7 +165,8 @@ impl Gateway {
         if !operation.terms.asker.is_client() && operation.passed_tag().is_none() {
             return self.send_back(index, cx);
         }
-        (operation.route.rpcs, operation.history.is_diverted) = (1, true);
+        operation.route.rpcs = 1;
+        operation.history.is_diverted = true;
         self.ask_owner(index, host, cx);
     }
 
@@ -260,7 +261,8 @@ impl Gateway {
             // The other gateway has to get a refusal before its own timeout, after which a write would be unknown.
             until = until.min(operation.held_until());
         }
-        (operation.stage, operation.until) = (Stage::Pause, until);
+        operation.stage = Stage::Pause;
+        operation.until = until;
         self.sweep.expect(until);
     }
 

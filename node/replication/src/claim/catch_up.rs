@@ -68,7 +68,8 @@ impl CatchUp {
 
     /// This host cannot store the records.
     pub(crate) fn note_full(&mut self, host: &Host) {
-        (self.is_full, self.has_hung) = (true, host.is_unreliable());
+        self.is_full = true;
+        self.has_hung = host.is_unreliable();
     }
 
     /// The source, if it owes an answer.
@@ -82,7 +83,8 @@ impl CatchUp {
 
     /// The source serves the slot.
     pub(crate) fn wait(&mut self, cx: &Context<'_>) {
-        (self.is_asked, self.is_served) = (false, true);
+        self.is_asked = false;
+        self.is_served = true;
         self.due = cx.now.mono + REPEAT_PAUSE;
     }
 
@@ -99,7 +101,9 @@ impl CatchUp {
         let may_serve = self.is_served || !self.is_full;
         let declines = may_serve && cx.host.stays_away();
         if declines {
-            (self.is_asked, self.is_served, self.due) = (false, false, cx.now.mono);
+            self.is_asked = false;
+            self.is_served = false;
+            self.due = cx.now.mono;
             self.advance(cx);
         }
         declines
@@ -111,8 +115,10 @@ impl CatchUp {
         let Some(source) = next_source(hint, &self.tried, cx) else {
             return false;
         };
-        (self.source, self.due) = (source, cx.now.mono);
-        (self.is_asked, self.is_served) = (false, false);
+        self.source = source;
+        self.due = cx.now.mono;
+        self.is_asked = false;
+        self.is_served = false;
         self.is_full &= hint == Some(&self.source);
         self.advance(cx);
         true
@@ -128,7 +134,8 @@ impl CatchUp {
         } else {
             cx.host.urgent_timeout()
         };
-        (self.is_asked, self.due) = (true, cx.now.mono + timeout);
+        self.is_asked = true;
+        self.due = cx.now.mono + timeout;
         let has_room = !cx.host.stays_away() && !cx.copies.is_full();
         if !has_room {
             self.note_full(cx.host);
@@ -275,7 +282,8 @@ impl Learners {
     ) {
         for learner in self.0.iter_mut().filter(|it| it.is_ready(&has_records)) {
             if let Some(Unhashed(to)) = learner.to.take() {
-                (learner.until, learner.is_full) = (now + CLAIM_WAIT_MAX, false);
+                learner.until = now + CLAIM_WAIT_MAX;
+                learner.is_full = false;
                 host.outbox
                     .reply(to, Response::Progress(term, Progress::Ready));
             }

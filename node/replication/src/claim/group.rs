@@ -246,7 +246,9 @@ impl Group {
             self.members.retain(|it| it.host != *host);
             return has_membership;
         }
-        (member.tenure, member.sent, member.confirmed) = (Tenure::Unreachable, None, None);
+        member.tenure = Tenure::Unreachable;
+        member.sent = None;
+        member.confirmed = None;
         true
     }
 
@@ -287,7 +289,8 @@ impl Group {
             if !self.is_confirmed(cx.host) {
                 return;
             }
-            (self.is_open, self.former) = (true, None);
+            self.is_open = true;
+            self.former = None;
             if self.ticket.is_some() {
                 return;
             }
@@ -314,7 +317,8 @@ impl Group {
             {
                 let expected = position
                     .map(|it| Rank::expected(self.membership.term, it, member.is_relied_on()));
-                (member.sent, member.since) = (wanted, cx.now.mono);
+                member.sent = wanted;
+                member.since = cx.now.mono;
                 let (membership, copy) = (self.membership.clone(), member.copy);
                 let request = Request::Membership {
                     membership,
@@ -396,7 +400,8 @@ impl Group {
                 member.tenure = Tenure::Dismissed;
                 continue;
             }
-            (member.tenure, member.since) = (Tenure::Dismissing, cx.now.mono);
+            member.tenure = Tenure::Dismissing;
+            member.since = cx.now.mono;
             cx.ask(host, None, Request::Dismiss(term));
         }
         self.members

@@ -144,7 +144,8 @@ impl Context<'_> {
         let name = self.host.name().clone();
         self.log(|hard_state| {
             hard_state.term = hard_state.term.max(membership.term);
-            (hard_state.mark, hard_state.name) = (Some(membership.clone()), Some(name));
+            hard_state.mark = Some(membership.clone());
+            hard_state.name = Some(name);
             hard_state.is_void &= !is_complete;
             hard_state.is_stale &= !is_complete;
         });

@@ -337,8 +337,8 @@ impl SyncSession {
                 let (wanted, surplus) = ranked::differing(listed, &own)
                     .into_iter()
                     .partition::<Vec<_>, _>(is_listed);
-                (self.wanted, self.to_store) =
-                    (wanted, surplus.into_iter().map(mirror::forget).collect());
+                self.wanted = wanted;
+                self.to_store = surplus.into_iter().map(mirror::forget).collect();
             }
         }
     }
@@ -366,7 +366,8 @@ impl SyncSession {
     }
 
     fn ask(&mut self, stage: Stage, request: Request, cx: &mut Context<'_>) {
-        (self.stage, self.since) = (stage, cx.now.mono);
+        self.stage = stage;
+        self.since = cx.now.mono;
         cx.ask(&self.host, Some(self.exchange.0), request);
     }
 

@@ -10,7 +10,8 @@ impl Replica {
     /// Finishes the writes in progress and stops serving, because this host is about to leave the
     /// ring: for good, or until it starts again. See [`Replica::has_handed_over`].
     pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
-        (self.host.departure.is_retired, self.host.departure.is_gone) = (true, is_for_good);
+        self.host.departure.is_retired = true;
+        self.host.departure.is_gone = is_for_good;
         if is_for_good {
             self.host.scheduler.pace.0.note_leaving(now.mono);
         }

@@ -25,7 +25,8 @@ impl Replica {
     /// read after the input was received.
     #[doc(hidden)]
     pub const fn trust_clock(&mut self, uses_leases: bool) {
-        (self.host.promises.is_allowed, self.host.rounds.uses_leases) = (true, uses_leases);
+        self.host.promises.is_allowed = true;
+        self.host.rounds.uses_leases = uses_leases;
     }
 
     #[inline]

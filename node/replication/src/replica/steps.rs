@@ -135,7 +135,7 @@ impl Replica {
     /// Works off as much of the backlog as the pace allows, and plans the next portion. Any step can change
     /// what is most urgent, so the choice starts from the top after each.
     pub(super) fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
-        // A late timer shortens this portion, so the pace hears of it first.
+        // After a standstill, requests of clients may wait unseen. The pace has to know that before it sizes this portion.
         if let Some(due) = self.host.scheduler.due {
             self.host.scheduler.pace.0.note_delay(due, now.mono);
         }

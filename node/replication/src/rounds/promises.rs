@@ -67,10 +67,12 @@ impl Promises {
                 self.askers.len() - 1
             });
         let asker = &mut self.askers[place];
-        (asker.round, asker.wanted_until) = (asker.round.max(probe.round), now + PROMISE_TIME);
+        asker.round = asker.round.max(probe.round);
+        asker.wanted_until = now + PROMISE_TIME;
         let is_free = self.refuses_until <= now;
         if is_free {
-            (asker.promised_until, asker.is_contested) = (asker.wanted_until, false);
+            asker.promised_until = asker.wanted_until;
+            asker.is_contested = false;
         }
         is_free
     }
@@ -79,7 +81,8 @@ impl Promises {
     pub(crate) fn contest(&mut self, tie: u64, now: Duration) {
         for asker in &mut self.askers {
             if asker.tie == tie && now < asker.wanted_until {
-                (asker.is_contested, self.refuses_until) = (true, now + REFUSAL_TIME);
+                asker.is_contested = true;
+                self.refuses_until = now + REFUSAL_TIME;
             } else if planted::takes(Shortcut::SecondClaimSkipsWait) {
                 asker.is_contested = false;
             }

@@ -89,10 +89,9 @@ impl Quorum {
 
     /// Another read has become the first one.
     pub(super) fn restart_timer(&mut self, now: Duration) {
-        (self.since, self.ask_at) = (
-            now,
-            now + (self.round_trip * PATIENCE_ROUND_TRIPS).clamp(PATIENCE_MIN, PATIENCE_MAX),
-        );
+        self.since = now;
+        self.ask_at =
+            now + (self.round_trip * PATIENCE_ROUND_TRIPS).clamp(PATIENCE_MIN, PATIENCE_MAX);
     }
 
     /// Adds the voters that this quorum needs to those that are `chosen` for the next round.

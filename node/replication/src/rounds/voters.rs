@@ -153,7 +153,8 @@ impl Voter {
         if is_late || answer.slots.is_none() && answer.epoch != self.epoch {
             return false;
         }
-        (self.answered, self.epoch) = (self.answered.max(answer.round), answer.epoch);
+        self.answered = self.answered.max(answer.round);
+        self.epoch = answer.epoch;
         if let Some(slots) = answer.slots {
             self.slots = slots;
         }
@@ -169,7 +170,8 @@ impl Voter {
     /// Takes the answer of a peer without rounds. It covers only its own slots, and promises nothing.
     pub(super) fn take_confirmed(&mut self, confirmed: &Confirmed, now: Duration) {
         if confirmed.round > self.answered {
-            (self.answered, self.slots) = (confirmed.round, SlotSet::from_iter([]));
+            self.answered = confirmed.round;
+            self.slots = SlotSet::from_iter([]);
         }
         if confirmed.round == self.answered {
             confirmed

@@ -98,7 +98,8 @@ pub(crate) fn partial(mut rank: Rank, position: u64) -> Rank {
         return Rank::expected(Term::default(), 0, false);
     }
     if rank.is_whole() && !planted::takes(Shortcut::NoPartialBit) {
-        (rank.position, rank.state) = (rank.position.max(position), RankState::Partial);
+        rank.position = rank.position.max(position);
+        rank.state = RankState::Partial;
     }
     rank
 }
@@ -252,7 +253,9 @@ impl Tip {
         if !self.is_at(rank) {
             self.since = appended;
         }
-        (self.term, self.position, self.range) = (Some(rank.term), rank.position, None);
+        self.term = Some(rank.term);
+        self.position = rank.position;
+        self.range = None;
     }
 
     /// Whether the copy has been in sync in this term ever since the log ended at `lsn`.

@@ -193,7 +193,8 @@ impl Follower {
 
     /// This host may have missed a record.
     pub(crate) const fn lapse(&mut self, tip: &mut Tip) {
-        (self.is_live, self.shown_in) = (false, None);
+        self.is_live = false;
+        self.shown_in = None;
         tip.lapse();
     }
 
@@ -206,7 +207,8 @@ impl Follower {
     }
 
     pub(crate) const fn end_check(&mut self) {
-        (self.open.check, self.checked_until) = (false, None);
+        self.open.check = false;
+        self.checked_until = None;
     }
 
     const fn void_answers(&mut self) {
@@ -222,7 +224,8 @@ impl Follower {
         }
         let offer_at = self.next_offer.at;
         self.unfollow();
-        (self.followed, self.next_offer.at) = (Some((host.clone(), distance)), offer_at);
+        self.followed = Some((host.clone(), distance));
+        self.next_offer.at = offer_at;
     }
 
     /// Follows a host that sends records or compares them. Returns false if the ring allows no
@@ -306,7 +309,8 @@ impl Follower {
             self.is_live = is_member && (self.is_live || is_in_sync);
             if is_member && is_in_sync && !cx.host.departure.is_leaving {
                 // The owner has seen the copy, and needs it.
-                (self.next_offer.at, self.next_offer.repeats) = (None, 0);
+                self.next_offer.at = None;
+                self.next_offer.repeats = 0;
             } else if !is_member && cx.copies.has_records(cx.slot) {
                 self.offer_by(cx.now.mono + RETRY);
             }
@@ -658,14 +662,16 @@ impl Follower {
             }
             Response::Elsewhere { host } => {
                 self.unfollow();
-                (self.nearest, self.next_offer.at) = (Some(host), Some(cx.now.mono));
+                self.nearest = Some(host);
+                self.next_offer.at = Some(cx.now.mono);
             }
             _ => self.offer_again(cx.now.mono),
         }
     }
 
     fn drop_records(&mut self, cx: &mut Context<'_>) {
-        (self.is_dropping, self.next_offer.at) = (true, Some(cx.now.mono));
+        self.is_dropping = true;
+        self.next_offer.at = Some(cx.now.mono);
         if cx.may_drop() {
             cx.host.outbox.push(Output::Drop { slot: cx.slot });
         }

@@ -228,7 +228,8 @@ impl Senders {
     /// Ends all frames. Call this before any other message, which must not overtake the writes.
     #[inline]
     pub(crate) fn flush(&mut self, outputs: &mut Outputs) {
-        (self.stagger.has_writes, self.stagger.waiting) = (false, None);
+        self.stagger.has_writes = false;
+        self.stagger.waiting = None;
         if !self.filled.is_empty() {
             self.flush_others(None, outputs);
         }
