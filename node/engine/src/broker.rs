@@ -148,6 +148,12 @@ impl Broker {
         self.leases.is_empty() && self.handover.is_none()
     }
 
+    /// Whether there may be pushes, now or after a change of the hub's term.
+    #[inline]
+    pub(crate) fn has_work(&self) -> bool {
+        !self.is_idle() || !self.pushes.is_empty()
+    }
+
     /// Notes the term in which this core serves the hub now. If one has ended, its leases go to the
     /// hosts that are likely to serve next.
     pub(crate) fn handle_tenure(

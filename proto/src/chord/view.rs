@@ -183,6 +183,7 @@ impl RoutingView {
     }
 
     /// Whether any member of this node serves.
+    #[inline]
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.own.iter().any(|member| member.serving)

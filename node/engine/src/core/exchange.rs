@@ -80,7 +80,9 @@ impl Core {
                 &Message::Evict(evict),
             );
         }
-        self.drain_broker();
+        if self.owner.broker.has_work() {
+            self.drain_broker();
+        }
         if self.owner.without_effects().replica.take_opened() {
             let replica = self.owner.replica();
             self.gateway.wake_served(|slot| replica.is_serving(slot));
@@ -117,6 +119,7 @@ impl Core {
         }
     }
 
+    #[cold]
     fn drain_broker(&mut self) {
         if !self.owner.broker.is_idle() {
             self.owner.note_tenure(self.now);

@@ -103,9 +103,13 @@ impl Memberships {
     /// Call this before each view and each request of another host.
     #[inline]
     pub(super) fn begin(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
-        if self.applied.is_some() || !shard.is_serving() {
-            return;
+        if self.applied.is_none() && shard.is_serving() {
+            self.start(replica, shard, now);
         }
+    }
+
+    #[cold]
+    fn start(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
         let was_off = shard.stamp() < stamp_at(now.wall_ms.saturating_sub(self.tombstone_age_ms));
         // A log with terms and without memberships is not the one with which the host has founded.
         self.is_founder &= Slot::all().all(|slot| *shard.hard_state(slot) == HardState::BLANK);

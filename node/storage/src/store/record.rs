@@ -130,6 +130,7 @@ impl<'a> Record<'a> {
     }
 
     /// Whether its value is a change of an earlier version, and no value of its own.
+    #[inline]
     #[must_use]
     pub fn is_delta(&self) -> bool {
         Delta::of(self).is_some()
