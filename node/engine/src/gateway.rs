@@ -6,6 +6,9 @@
 //! Requests travel in batches, and keep the order of their connection: see [`pipeline`] and [`stragglers`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
+//! A request that goes straight into a request batch is only a *member* of it. The gateway *promotes* a member to an
+//! operation when the request needs state of its own. A *straggler* is a write that was given up and may still arrive.
+//!
 //! After any call that takes `&mut self`, call [`Gateway::poll_own`] until it returns `None`,
 //! then [`Gateway::poll_timeout`]. Frames, answers and lookups go straight into the [`Context`].
 
@@ -293,6 +296,7 @@ impl Gateway {
         message: Message<'_>,
         cx: &mut Context<'_>,
     ) {
+        // The request may still be a member of a batch, and the steps below find only operations.
         self.promote(id, cx.router);
         let Some(index) = self.operations.sent_as(id) else {
             return;
@@ -500,6 +504,7 @@ impl Gateway {
         let Some(ordering_key) = self.operations.at(index).ordering_key else {
             return Some(index);
         };
+        // An earlier request of the sequence may be a member. It is promoted first, so that this one queues behind it.
         if let Some(member) = self.request_batches.member_with_bit(ordering_key) {
             self.promote(member, cx.router);
         }
@@ -629,6 +634,7 @@ impl Gateway {
             return self.pause_briefly(index, cx.now);
         }
         let operation = self.operations.at(index);
+        // The asking gateway has to know which writes can outlive this node. It sends this one again with permission.
         if operation.is_write() && operation.terms.asker.is_direct() {
             return self.end(index, Answer::Failed(failure(FailureCode::NoRoute)), cx);
         }

@@ -65,12 +65,14 @@ impl Gateway {
             operation.relay_at = cx.now.mono + delay;
             return;
         };
+        // This records the peer and the attempt that are given up, so it precedes the new attempt and its stage.
         self.note_silence(index, GivenUp::Here, cx.now);
         let operation = self.operations.next_attempt(index);
         // The silent owner may be dead: the next request has to look it up again.
         cx.router.forget(&operation.position);
         self.counters.relayed_requests += 1;
         let until = cx.now.mono + self.request_deadline / 2;
+        // The write expires when this node gives the third one up, or it could replace the client's next write.
         operation.limit_write(until, self.clocks.ahead_ms(&name, cx.now), cx.now);
         operation.history.may_be_passed_on = true;
         operation.stage = Stage::Relay(name);

@@ -35,6 +35,7 @@ impl Fences {
     #[inline]
     pub(crate) fn note_mailed(&mut self, slot: Slot) {
         self.mailed.set(slot, true);
+        // A fence that is already on its way is ahead of this request, so its return must not free the slot.
         if !self.open.is_empty() {
             self.open.remove(&slot);
         }
@@ -50,6 +51,7 @@ impl Fences {
 impl Gateway {
     /// Whether an operation must not leave the node yet. Mails a fence if it waits for another core.
     pub(super) fn hold_for_fence(&mut self, index: u16, cx: &mut Context<'_>) -> bool {
+        // These reads wait on this core itself, so the operation waits for them without a fence.
         if self.operations.at(index).is_behind_reads(cx.owner) {
             return true;
         }
@@ -70,6 +72,7 @@ impl Gateway {
         let is_before = |it: &Operation| {
             it.terms.asker.core() == from && it.slot_of_client() == Some(fence.slot)
         };
+        // A straggler has no operation any more, but its write may still arrive after the next one.
         !self.operations.iter().any(is_before) && !self.stragglers.has_slot(from, fence.slot)
     }
 

@@ -33,6 +33,7 @@ impl Probation {
 
 /// Several hosts tell of one stall, and their notices do not arrive together.
 const GAP_MIN: Duration = Duration::from_millis(1_500);
+/// A stall begins or extends a probation only if it follows the previous one within this time.
 const GAP_MAX: Duration = Duration::from_secs(60);
 /// A probation ends so long after the last stall.
 pub const PROBATION: Duration = Duration::from_secs(30);

@@ -1,5 +1,8 @@
 //! The other hosts, as the copies know them. The copies go on without those that have no path, make
 //! no progress or refuse records.
+//!
+//! A host is *lost* for all slots if it is in the field `away`, and *refusing* only for single slots. [`Reach::is_away`]
+//! covers both. The slots route their writes by it, so that a write does not wait for a host that will not store it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,6 +21,7 @@ pub(crate) struct Reach {
     /// For each such host without a link: the slots that have asked them since the last attempt failed.
     askers: Unhashed<BTreeMap<NodeName, BTreeSet<Slot>>>,
     /// Grows with each change of `away`.
+    /// A new value voids the cached routes of all slots, so `Host::void_routes` raises it too.
     pub(crate) epoch: Unhashed<u64>,
     /// Hosts that have refused records of a slot. They keep their other slots.
     refusing: BTreeMap<NodeName, Refusals>,

@@ -4,6 +4,9 @@
 //! News about a host or the ring, timers and returned credit only put slots into the *backlog*, which
 //! the replica works off at one [`Pace`]. Received messages never wait here, because their order with the
 //! streams matters. Neither does a slot that has to stop serving, or for which a client waits.
+//!
+//! Four limits can hold a slot up. The pace protects this core's clients. A peer's [`Credit`] bounds the slots that wait
+//! for its answers, and [`Windows`] bound the bytes in flight to or from it. `repair_rate` bounds the bytes in a second.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -105,6 +108,7 @@ impl Scheduler {
         let queue = self.credit.0.queue_of_spent(hosts);
         if let Some(queue) = queue.or(must_rest.then_some(&mut self.throttled)) {
             match work {
+                // The slot keeps its earlier entry, so that repeated steps do not fill the queue.
                 _ if was_blocked => {}
                 Work::Urgent => queue.urgent.push_back(slot),
                 Work::Claim => queue.paced.push_front(slot),
@@ -113,6 +117,7 @@ impl Scheduler {
             self.blocked[work as usize].set(slot, true);
             return false;
         }
+        // The pace comes last, so that a slot without credit waits in its peer's queue and not in the backlog.
         let must_wait = is_paced && !self.pace.0.allows_exchange(now);
         if must_wait {
             self.push(slot, work == Work::Claim);

@@ -1,6 +1,10 @@
 //! The part of a host that keeps a copy of a slot for another one: it stores the records and memberships
 //! of the host that it follows, asks whether its copy is still needed, and hands it over when it
 //! leaves the ring.
+//!
+//! The owner counts on this host's answers as durable, so they wait in `deferred` until the disk has what they confirm.
+//! An *offer* describes the copy to the followed host, and only the verdict `Release` lets this host drop it as surplus.
+//! A *check* is an offer that finds out whether that host still serves. The hard state's `mark` is its newest membership.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -87,6 +91,7 @@ pub(crate) struct Debt {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Deferred {
     lsn: Lsn,
+    /// The hard state that has to be synced first. It is 0 if the answer needs none.
     ticket: u64,
     host: NodeName,
     to: Unhashed<ReplyTo>,
@@ -294,6 +299,7 @@ impl Follower {
             copy = CopyState::Merged;
         }
         let is_in_sync = copy == CopyState::InSync;
+        // If the owner has seen this copy in its term, it knows the records from this host's own time as owner.
         self.has_led &= copy == CopyState::Unseen || !has_shown;
         if cx
             .hard_state()
@@ -391,6 +397,7 @@ impl Follower {
             if !cx.is_logged(first.ticket) && !cx.copies.is_stuck() {
                 return;
             }
+            // `Held` is the vote for a claimant. The former owner may still answer reads under this host's promise.
             if matches!(first.answer, Answer::Held { .. }) && !cx.may_vote() {
                 return;
             }
@@ -630,6 +637,7 @@ impl Follower {
             Response::Release if cx.host.departure.is_leaving => {
                 self.debt = Debt::default();
             }
+            // A claimant would still count this host's membership as a complete copy, so the records stay.
             Response::Release if cx.hard_state().is_member() => {}
             Response::Release => {
                 self.lapse(cx.tip);

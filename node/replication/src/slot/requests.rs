@@ -1,5 +1,11 @@
 //! Checks the right of another host to make a request about a slot, and passes the request to the
 //! machine that it concerns.
+//!
+//! These checks keep a replaced owner from changing the copy. A request has to suit this host's protocol. A claimant must
+//! then be no farther from the slot than the host that this one follows, and its term must not be older than the logged one.
+//!
+//! `expected` is the rank that the owner assumes for this copy, and `None` from an owner without ranks. A *learner* is a
+//! host that catches up before it claims. The hard state's `mark` is its newest membership.
 
 use proto::id::Id;
 use proto::membership::Term;
@@ -92,6 +98,7 @@ impl SlotState {
                 let response = self.take_offer(from, &copy, at_ms, is_gone, cx);
                 cx.reply(to, response);
             }
+            // A host that wants the slot itself takes no orders about the group. The sender has to win a claim here first.
             Request::Membership { .. } | Request::Dismiss(_) if !self.leadership.is_replica() => {
                 cx.reply(to, follows_itself(cx));
             }
@@ -183,6 +190,7 @@ impl SlotState {
         at_ms: u64,
         cx: &mut Context<'_>,
     ) {
+        // The distance is checked before the term is logged, or a refused claimant's term would depose the owner.
         if let Some(host) = self.nearer(from, distance, cx) {
             self.follower.check(cx);
             if self.followed() == Some(&host) {
@@ -596,6 +604,7 @@ fn is_willing(
 }
 
 /// Logs a term, or tells the sender the higher one that this host has.
+/// Returns whether the request may go on. An equal term passes, because all requests of one owner carry it.
 fn accept_term(term: Term, to: ReplyTo, cx: &mut Context<'_>) -> bool {
     let own = cx.hard_state().term;
     if term < own {

@@ -1,4 +1,7 @@
 //! Derives the route of a slot from its machines.
+//!
+//! The route names the hosts that get a write (the *targets*), and those whose answers commit it. The slot's stream caches
+//! it, so that a write need not consult the machines. `find_route` has to agree with every cached route that is still valid.
 
 use std::sync::Arc;
 
@@ -68,6 +71,7 @@ impl SlotState {
         let mut majorities = Vec::new();
         if let Some(group) = group.filter(|_| needs_majority) {
             for hosts in group.groups() {
+                // `needed` counts only other hosts. The owner's own copy completes the majority if this group names it.
                 let needed = hosts.len() / 2 + usize::from(!hosts.contains(&placement.name));
                 majorities.push((ids(hosts, &|it| group.counts(it)), needed));
             }

@@ -1,4 +1,7 @@
 //! The messages and writes of all slots on their way to other hosts.
+//!
+//! Writes collect in open frames, while other messages are queued at once. [`Outbox::send`] ends those frames first.
+//! Otherwise a comparison or a membership could reach a replica before the writes that it covers.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -68,4 +71,5 @@ pub(crate) fn intern<T: Ord + ?Sized>(known: &mut BTreeSet<Arc<T>>, item: &Arc<T
     Arc::clone(item)
 }
 
+/// Bounds a set of `intern`, which never learns that an item is unused. Clearing the set only loses some sharing.
 const INTERNED_MAX: usize = 1_024;
