@@ -18,7 +18,8 @@ pub struct ReplicaConfig {
     pub zone: Zone,
     /// The time between two comparisons of the same copies.
     pub compare_interval: Duration,
-    /// The time after which a host that does not confirm a write counts as out of reach.
+    /// The unit of the deadlines for other hosts. A host that does not confirm a write within four times this time
+    /// counts as out of reach (docs/design/replication.md#the-life-of-a-copy).
     pub reach_timeout: Duration,
     /// The time that a lost host has to come back before another one gets copies in its place.
     pub repair_delay: Duration,

@@ -149,7 +149,8 @@ impl Protocol {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Rules {
     doubt: DoubtRules,
-    /// The tie of this core's terms, if the ring keeps memberships.
+    /// The random number in this core's terms, which orders two claims with the same counter. It is `None` unless the
+    /// ring keeps memberships.
     tie: Option<u64>,
     /// Whether all hosts know ranks, and the settings allow them. The memberships may begin later.
     pub(crate) allows_ranks: bool,
@@ -176,6 +177,7 @@ impl Rules {
         self.tie.map(|tie| Term { counter, tie })
     }
 
+    /// Call this before [`Rules::set_ranks`], because only that method computes `allows_ranks` from these settings.
     pub(crate) const fn set_doubt(&mut self, doubt: DoubtRules) {
         self.doubt = doubt;
         self.update();

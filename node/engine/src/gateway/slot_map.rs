@@ -10,7 +10,8 @@ use storage::store::prefetch;
 
 #[derive(Default)]
 pub(crate) struct SlotMap {
-    /// For each slot the place of its host. It holds only in this `epoch` of the router.
+    /// For each slot the *place* of its host, which is an index into `hosts`. It holds only in this `epoch` of the
+    /// router, which changes with the router's arcs.
     places: Vec<u16>,
     pub(super) hosts: Vec<Host>,
     epoch: u64,
@@ -19,15 +20,18 @@ pub(crate) struct SlotMap {
 pub(super) struct Host {
     pub(super) name: NodeName,
     kind: u8,
-    /// The number of the last request batch for each of its cores.
+    /// The number of the last request batch for each of its cores. Further requests may join that batch until it is
+    /// sent.
     pub(super) request_batches: Vec<Option<u64>>,
 }
 
 impl SlotMap {
-    /// A path to a host with these features is up. Without any, the host is forgotten.
+    /// Takes the feature bits of a host when a path to it is up. With 0, the host is forgotten. A host that does not
+    /// tell its number of cores is left out too, because each request batch is for one core.
     pub(crate) fn set_features(&mut self, name: &NodeName, features: u64) {
         if let Some(place) = self.place(name) {
             self.hosts.swap_remove(place);
+            // The removal has given another host this place, so the cached places could name the wrong host.
             self.places.clear();
         }
         let (name, request_batches) = (name.clone(), vec![None; streams_of(features).into()]);

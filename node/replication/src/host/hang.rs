@@ -1,4 +1,8 @@
 //! Whether this host's disk hangs, and how long the host then leaves its slots to others.
+//!
+//! Such a host still answers pings, so the failure detector moves none of its slots. The host has to *step aside* by
+//! itself (docs/design/failover.md#a-disk-that-hangs). Its refusals end as soon as the disk moves (`is_aside`). Its
+//! slots return only later (`stays_away`), so that a disk that keeps stalling does not move them back and forth.
 
 use std::time::Duration;
 
@@ -56,7 +60,7 @@ impl Hang {
         self.is_aside
     }
 
-    /// Whether [`Hang::note`] has to be called regularly.
+    /// Whether [`Hang::note`] has to be called regularly. Only such a call ends an incident, or lets the slack grow.
     pub(crate) const fn has_incident(&self) -> bool {
         self.incident.is_some()
     }
@@ -93,6 +97,7 @@ impl Hang {
             seen_at: now,
             stage: Stage::Late,
         });
+        // Each stall is timed by itself, so that many short ones do not add up to a long slack.
         if before == DiskState::Working {
             incident.late_at = now;
         }
@@ -106,6 +111,7 @@ impl Hang {
     pub(crate) fn step_aside(&mut self, now: Duration) {
         let incident = self.incident.as_mut().expect("the disk hangs");
         self.is_aside = true;
+        // Further hangs within one incident are no relapses, because the host has not come back in between.
         if std::mem::replace(&mut incident.stage, Stage::Aside) < Stage::Aside {
             self.relapses = match self.returned_at {
                 Some(at) if now < at + RELAPSE_TIME => RELAPSES_MAX.min(self.relapses + 1),

@@ -1,4 +1,8 @@
 //! Whether this host's disk is full, which other hosts could serve in its place, and which of them are full.
+//!
+//! `writable` keeps a host with a full or hung disk from giving up its slots while too few others can write. `suspects`
+//! keeps an owner from taking a value that no majority can store, which would block the slot's reads and deletes.
+//! `node/replication/src/replica/disk.rs` asks the other hosts, and acts on their answers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -63,7 +67,8 @@ impl Room {
         is_new
     }
 
-    /// Notes whether a host is full, if it has refused records.
+    /// Takes the answer of a host about its room. A host with room is a suspect no longer. A full one stays a suspect,
+    /// so that it is asked again until it has room.
     pub(crate) fn judge(&mut self, host: &NodeName, is_full: bool) {
         match self.suspects.get_mut(host) {
             Some(suspect) if is_full => suspect.is_full = true,
@@ -94,13 +99,14 @@ impl Room {
         self.writable.retain(|_, at| now < at.0 + ANSWER_LIFETIME);
     }
 
-    /// This host asks no longer, so the answers become old.
+    /// Call this when this host stops asking for room. Otherwise it could later give up its slots on old answers.
     pub(crate) fn forget_others(&mut self) {
         self.writable.clear();
     }
 }
 
-/// Less than the time from a late disk to a hanging one.
+/// This is less than the time from a late disk to a hung one. So a neighbour whose disk has stalled together with this
+/// one no longer counts as writable when this host decides whether to step aside.
 const ANSWER_LIFETIME: Duration = Duration::from_millis(1_500);
 /// A full host takes its slots back when it has had room for so long. Compaction may free a segment
 /// that is full again at once.

@@ -1,4 +1,10 @@
 //! The way of a read through its round or its lease, and the answers to the probes of other owners.
+//!
+//! Without a round or a lease, an owner that has been replaced would answer with old values (docs/design/reads.md).
+//!
+//! A change of a slot's route or term only notes that its waiting reads have to move. So the methods call
+//! `settle_reads` before they add or judge reads. Otherwise a former quorum could confirm a read, or a new read could
+//! overtake one that waits.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -46,7 +52,8 @@ impl Replica {
         }
     }
 
-    /// Whether [`Replica::use_lease`] would succeed, and change nothing.
+    /// Whether [`Replica::use_lease`] would succeed, and change nothing. A visit from another core needs this, because
+    /// it cannot send the probe that renews a lease.
     #[inline]
     #[doc(hidden)]
     pub fn has_fresh_lease(&self, slot: Slot, now: Now) -> bool {
@@ -137,9 +144,11 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) -> RoundAnswer {
+        // A probe that asks for no promise ends the earlier ones, so claims that have waited for them may go on.
         let has_promised = self.host.promises.handle_probe(probe, now.mono);
         self.resume_claims(copies, now);
-        // No epoch of an earlier process or of another core may recur.
+        // The epoch is the version of the set of slots, and the owner keeps its old set while the epoch is the same. So
+        // no epoch of an earlier process or of another core may recur, and the epochs begin at a random number.
         let first = match planted::takes(Shortcut::EpochRestartsAtZero) {
             true => Some(0),
             false => self.host.rules.term(0).map(|it| it.tie.swap_bytes()),
@@ -178,6 +187,7 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
+        // The answer concerns the terms of another core, or of an earlier process.
         if answer.tie != self.host.rounds.tie {
             return;
         }
@@ -271,7 +281,7 @@ impl Replica {
         }
     }
 
-    /// Moves the reads whose slots have taken a step.
+    /// Moves the waiting reads to the present quorums of their slots, and refuses those whose terms have ended.
     #[inline]
     pub(super) fn settle_reads(&mut self) {
         if self.host.rounds.has_moves() {

@@ -1,4 +1,7 @@
 //! The cores of peers that can confirm reads, each with its newest answer and its open probes.
+//!
+//! A voter's answer confirms only the slots in its set, because another host may have claimed the others
+//! (docs/design/reads.md#rounds).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Index, IndexMut};
@@ -42,9 +45,11 @@ pub(super) struct Voter {
     pub(super) peer: PeerId,
     pub(super) core: u8,
     pub(super) link: Link,
-    /// The newest answer.
+    /// The round of the newest answer.
     pub(super) answered: u64,
+    /// The version of `slots`. Each probe names it, so that the peer sends the set only after a change.
     pub(super) epoch: Option<u64>,
+    /// The slots for which the peer has confirmed this core's terms.
     slots: SlotSet,
     pub(super) leased_until: Duration,
     /// The last probe, and those without an answer.
@@ -58,7 +63,8 @@ pub(super) struct Voter {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Probe {
     pub(super) round: u64,
-    /// The probe has not left before this time.
+    /// The probe has not left before this time. A lease counts from here and not from the answer, because a slow answer
+    /// would let the lease outlast the peer's promise.
     pub(super) at: Duration,
     pub(super) wants_promise: bool,
 }
@@ -148,6 +154,7 @@ impl Voter {
 
     /// Returns false if a later answer has overtaken this one, or its set is not known.
     pub(super) fn take_answer(&mut self, answer: RoundAnswer, now: Duration) -> bool {
+        // An older set could bring back a slot that another host has claimed since.
         let is_late =
             answer.round < self.answered && !planted::takes(Shortcut::LateAnswerReplacesSet);
         if is_late || answer.slots.is_none() && answer.epoch != self.epoch {
@@ -205,7 +212,8 @@ impl Voter {
         self.open.clear();
     }
 
-    /// Ends the lease, and those that the open probes would bring.
+    /// Ends the lease, and those that the open probes would bring. The next probe frees the peer from its promises, so
+    /// an answer that is still on its way must not begin a lease.
     pub(super) fn end_lease(&mut self) {
         self.leased_until = Duration::ZERO;
         self.open.iter_mut().for_each(|it| it.wants_promise = false);

@@ -1,5 +1,8 @@
 //! The receiving side of the streams of writes: holds acknowledgements until the disk has their
 //! records.
+//!
+//! The owner counts an acknowledgement towards a write's quorum. If it left earlier, a crash of this host could leave
+//! an answered write on too few disks.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,7 +18,7 @@ use crate::output::Output;
 pub(crate) struct Receipts {
     /// In the order of their lsns. A refusal keeps its place, or the sender would see a gap.
     acks: VecDeque<(Lsn, ReplyTo, Ack)>,
-    /// The slot of each of their records.
+    /// The slot of each of their records, in the same order. If the log drops a record, this tells which copy lacks it.
     pub(crate) slots: VecDeque<Slot>,
 }
 
@@ -39,6 +42,7 @@ impl Receipts {
                 true => self.slots.clear(),
                 false => drop(self.slots.drain(..ack.span.count as usize)),
             }
+            // The search ends at any other kind of output, so that a joined acknowledgement does not overtake it.
             let mut recent = outputs.iter_mut().rev().map_while(|it| match it {
                 Output::Ack { to, ack } => Some((to, ack)),
                 _ => None,
@@ -56,6 +60,7 @@ impl Receipts {
     pub(crate) fn handle_dropped(&mut self, kept: Lsn) -> BTreeSet<Slot> {
         let mut dropped = 0;
         for (lsn, _, ack) in self.acks.iter_mut().filter(|(lsn, ..)| *lsn > kept) {
+            // The refusal must not wait for its old lsn, which the log may never commit.
             (*lsn, ack.is_stored) = (kept, false);
             dropped += ack.span.count as usize;
         }

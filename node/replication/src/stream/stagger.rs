@@ -11,7 +11,7 @@ use super::route::PeerId;
 pub(crate) struct Stagger {
     /// The caller has to run the timers, or the last write would never reach all replicas.
     pub(crate) is_on: bool,
-    /// Whether a write was sent since the frames last ended.
+    /// Whether a write has joined the open frames since the last flush or end of a turn.
     pub(super) has_writes: bool,
     /// The peer whose frames wait, or will wait at the end of this turn, and until when.
     pub(super) waiting: Option<(PeerId, Duration)>,
@@ -30,6 +30,7 @@ impl Stagger {
         // Only a write in flight promises a next one. If a replica is slow, the others must not wait.
         let is_busy = |peer: &PeerId| oldest(*peer).is_some_and(|it| now < it + WAIT_MAX);
         if targets.iter().all(is_busy) {
+            // The peer that has just waited does not wait again, because its deadline would move on with every turn.
             let next = targets.iter().find(|it| Some(**it) != former);
             self.waiting = next.map(|peer| (*peer, now + WAIT_MAX));
         }

@@ -1,4 +1,7 @@
-//! Finds the queue for the writes of each slot, and keeps the rows in step with the queues.
+//! Holds each write in a queue until this host has committed it, and its quorum has stored it.
+//!
+//! Slots with the same quorum share a queue (`node/replication/src/stream/queue.rs`). Each slot's stream remembers the
+//! place of its last write there, so the slot's writes are found without a search of the whole queue.
 //!
 //! A slot's own queue also keeps the exceptions from the watermarks: a write that a replica has
 //! refused or was never sent, and one that it has got through a repair or a `Store`. Once that queue
@@ -25,7 +28,8 @@ use crate::stream::route::{PeerId, WriteQuorum};
 pub(super) struct SharedQueues(Vec<Queue>);
 
 impl Slots {
-    /// Sends a write, and adds it to a queue. Returns whether it is the first one there.
+    /// Sends a write, and adds it to a queue. Returns whether it is the first one in a shared queue. The caller then
+    /// sets the timer for its deadline, which also covers the writes behind it.
     pub(crate) fn write(
         &mut self,
         slot: Slot,
@@ -38,6 +42,8 @@ impl Slots {
         let stream = &mut self.streams[place];
         stream.send(slot, record, &mut host.outbox, now);
         let route = stream.route.0.as_deref().expect("a write has a route");
+        // The write may need a repair to reach its quorum, or the route may be outdated. So the slot takes a step at
+        // the next progress of the disk, and does not wait for the scheduler.
         if route.is_repairing || host.scheduler.is_outdated(slot) {
             self.waiting.insert(slot, DiskWait::NEXT);
         }
@@ -71,6 +77,8 @@ impl Slots {
     pub(crate) fn release(&mut self, host: &mut Host, committed: Lsn) {
         for at in 0..self.queues.0.len() {
             let queue = &mut self.queues.0[at];
+            // The routes have changed, so this quorum may be outdated. The slots get queues of their own, which the end
+            // of this function judges by their present routes.
             if queue.quorum.epoch != host.reach.epoch.0 {
                 self.split(at);
                 continue;
@@ -82,6 +90,7 @@ impl Slots {
                 if matches!(stream.writes, Writes::Shared(_, last) if last == place) {
                     stream.writes = Writes::None;
                     self.writing.set(write.slot, false);
+                    // A hand-over may have waited for this last write.
                     if stream.route().is_closed {
                         self.drained.push(write.slot);
                     }
