@@ -435,13 +435,21 @@ impl Leadership {
         self.is_caught_up = true;
         self.protocol = cx.protocol();
         repair.begin_claim(self.protocol);
-        hosts
-            .iter()
-            .for_each(|host| self.ask(host, false, repair, cx));
+        hosts.iter().for_each(|host| self.ask(host, repair, cx));
         true
     }
 
-    pub(crate) fn ask(
+    /// Sends the claim to a host, if this one claims the slot.
+    pub(crate) fn ask(&mut self, host: &NodeName, repair: &mut Repair, cx: &mut Context<'_>) {
+        self.send_claim(host, false, repair, cx);
+    }
+
+    /// Like [`Leadership::ask`], but the claim goes on without the host if its link fails once more.
+    pub(crate) fn ask_again(&mut self, host: &NodeName, repair: &mut Repair, cx: &mut Context<'_>) {
+        self.send_claim(host, true, repair, cx);
+    }
+
+    fn send_claim(
         &mut self,
         host: &NodeName,
         is_repeated: bool,
@@ -491,7 +499,7 @@ impl Leadership {
                 );
             }
             for host in hosts {
-                self.ask(&host, false, repair, cx);
+                self.ask(&host, repair, cx);
             }
         }
         let Role::Claiming(evidence) = &mut self.role else {

@@ -10,7 +10,7 @@ pub struct ReplicaConfig {
     /// The number of hosts that have a copy of each slot, the serving one included.
     pub copies: usize,
     /// The number of hosts that must have a write on their disks before it is answered, if as many
-    /// are in reach.
+    /// are in reach. With `minority = refuse`, a write also needs a majority of its group.
     pub write_quorum: usize,
     /// The number of hosts that must be in reach for a write. With fewer it is refused.
     pub write_quorum_min: usize,

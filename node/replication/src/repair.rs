@@ -266,8 +266,18 @@ impl Repair {
         }
     }
 
-    /// Begins to compare copies with a host, unless a session is in progress.
-    pub(crate) fn compare(&mut self, host: &NodeName, pushes: bool, cx: &Context<'_>) {
+    /// Compares copies with a host, and sends it the records that it lacks.
+    pub(crate) fn bring_in_sync(&mut self, host: &NodeName, cx: &Context<'_>) {
+        self.compare(host, true, cx);
+    }
+
+    /// Compares copies with a host that gets no records, and only hands over its own.
+    pub(crate) fn take_newer(&mut self, host: &NodeName, cx: &Context<'_>) {
+        self.compare(host, false, cx);
+    }
+
+    /// Begins a session, unless one with that host is in progress.
+    fn compare(&mut self, host: &NodeName, pushes: bool, cx: &Context<'_>) {
         assert!(!self.is_claim, "a claimant compares no copies");
         if self.session(host).is_none() {
             self.begin(host, cx.copies.appended(), pushes);
@@ -299,7 +309,7 @@ impl Repair {
                 && self.session(host).is_none()
                 && !cx.host.reach.is_away(cx.slot, host);
             if is_needed && self.rest_until.is_none() && !may_wait(host, cx) {
-                self.compare(host, true, cx);
+                self.bring_in_sync(host, cx);
             }
         }
         for session in &mut self.sessions {
@@ -528,6 +538,7 @@ impl Repair {
 
     fn begin(&mut self, host: &NodeName, covers: Lsn, pushes: bool) -> &mut SyncSession {
         self.abort(host);
+        // Sessions get odd exchange ids and offers even ones, so that no answer is taken for the other kind.
         self.begun.0 = self.begun.0.wrapping_add(2);
         let place = self.sessions.partition_point(|it| it.host < *host);
         let way = if self.protocol.mirrors() && !self.is_claim {

@@ -244,7 +244,7 @@ impl SlotState {
     ///
     /// The phases follow a host's way through its roles: an old term ends, a replica claims, a claimant wins, and an
     /// owner leads. So one call goes as far as it can without an answer. Work that a phase leaves for an earlier one
-    /// needs a timer or an answer, because nothing else calls this again.
+    /// waits for the next step, so an input, a timer or the scheduler has to cause one.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         // The cached route follows from the state that this step may change.
         cx.stream.route.0 = None;
@@ -270,11 +270,11 @@ impl SlotState {
         } else if self.leadership.is_replica() {
             self.follower.plan(self.is_meant(), cx);
         }
-        // The claim and the owner only queue sessions, so that all of them ask for credit together.
+        // The phases above only queue their comparisons, so that all of them ask for credit together.
         if !self.repair.sessions.is_empty() {
             self.start_sessions(cx);
         }
-        // A hand-over needs an empty stream and a learner in sync, and `lead` may just have brought about both.
+        // A hand-over waits for an empty stream and a learner in sync, and `lead` may just have brought about both.
         let was_closed = self.gate.is_closed();
         self.hand_over(cx);
         if self.gate.is_closed() != was_closed {
@@ -297,7 +297,8 @@ impl SlotState {
         if self.leadership.should_retry_claim(cx) || self.lacks_majority(cx.host) {
             self.reclaim(cx);
         }
-        // This is last, so that no claim above takes the slot back from the deputy.
+        // This is last, because a stop above would reopen the gate that it closes, and a claim that has just begun
+        // would never end on a hanging disk.
         if cx.host.gives_up_slots() {
             self.step_aside(cx);
         }
@@ -459,7 +460,7 @@ impl SlotState {
             // A host without room is nearer to the slot, and may have its only membership.
             for host in self.learners.hosts() {
                 if self.repair.session(host).is_none() {
-                    self.leadership.ask(host, false, &mut self.repair, cx);
+                    self.leadership.ask(host, &mut self.repair, cx);
                 }
             }
             if cx.protocol().logs_memberships() {
@@ -684,11 +685,11 @@ impl SlotState {
         self.learners.remove(host);
         self.leadership.hear_source(host, |_| false);
         if self.leadership.is_claiming() && self.repair.session(host).is_none() {
-            self.leadership.ask(host, false, &mut self.repair, cx);
+            self.leadership.ask(host, &mut self.repair, cx);
         } else if self.leadership.is_complete() && cx.protocol().fetches_from_leavers() {
             self.repair.distrust(host);
             self.repair.abort(host);
-            self.repair.compare(host, false, cx);
+            self.repair.take_newer(host, cx);
         }
     }
 
@@ -736,7 +737,7 @@ impl SlotState {
         if let Some(session) = self.repair.abort(host) {
             self.leadership.discard_answer(host);
             if may_repeat && !session.is_repeated {
-                self.leadership.ask(host, true, &mut self.repair, cx);
+                self.leadership.ask_again(host, &mut self.repair, cx);
             }
         }
     }
@@ -889,7 +890,7 @@ impl SlotState {
             let may_wait =
                 !self.repair.is_in_sync(host) && cx.host.placement.is_substitute(cx.slot, host);
             if !cx.host.reach.is_away(cx.slot, host) && !may_wait {
-                self.repair.compare(host, true, cx);
+                self.repair.bring_in_sync(host, cx);
             }
         }
     }

@@ -1,11 +1,11 @@
 //! Attempts that have failed, and the pauses before the next ones.
 //!
-//! A retry must neither apply a write twice nor let it replace the client's next write. So it depends on how
-//! the attempt has failed:
+//! A retry must neither apply a write twice nor let it replace the client's next write. So, for a client's
+//! request, it depends on how the attempt has failed:
 //!
 //! | the attempt | the next step |
 //! |---|---|
-//! | was refused, or has never left | Nothing has changed, so any request is sent again. |
+//! | was refused for a reason that may pass, or has never left | Nothing has changed, so any request is sent again. |
 //! | got no answer, and is repeatable | It is sent again. The old attempt of a write is a [straggler](super::stragglers). |
 //! | got no answer, and is not repeatable | The gateway gives up, and may ask for [its outcome](super::outcome). |
 //!

@@ -122,8 +122,8 @@ impl Hang {
 
     fn end_incident(&mut self, now: Duration) {
         let was_aside = self.stays_away();
-        let probation = PROBATION * if was_aside { 1 << self.relapses } else { 1 };
-        let ended = self.incident.take_if(|it| now >= it.seen_at + probation);
+        let recovery = RECOVERY_TIME * if was_aside { 1 << self.relapses } else { 1 };
+        let ended = self.incident.take_if(|it| now >= it.seen_at + recovery);
         if ended.is_some() && was_aside {
             self.returned_at = Some(now);
         }
@@ -136,7 +136,7 @@ impl Hang {
 }
 
 /// A disk has to work for so long before its host comes back. Each relapse doubles that time.
-const PROBATION: Duration = Duration::from_secs(3);
+const RECOVERY_TIME: Duration = Duration::from_secs(3);
 const RELAPSES_MAX: u32 = 4;
 /// A hang is a relapse within this time after the host's return.
 const RELAPSE_TIME: Duration = Duration::from_secs(60);

@@ -1,7 +1,7 @@
 //! The other hosts, as the copies know them. The copies go on without those that have no path, make
 //! no progress or refuse records.
 //!
-//! A host is *lost* for all slots if it is in the field `away`, and *refusing* only for single slots. [`Reach::is_away`]
+//! A host is *lost* for all slots if it is in the field `lost`, and *refusing* only for single slots. [`Reach::is_away`]
 //! covers both. The slots route their writes by it, so that a write does not wait for a host that will not store it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +17,10 @@ use crate::unhashed::Unhashed;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Reach {
     /// Hosts that could not be reached. From time to time one slot tries again.
-    away: BTreeSet<NodeName>,
+    lost: BTreeSet<NodeName>,
     /// For each such host without a link: the slots that have asked them since the last attempt failed.
     askers: Unhashed<BTreeMap<NodeName, BTreeSet<Slot>>>,
-    /// Grows with each change of `away`.
+    /// Grows with each change of `lost`.
     /// A new value voids the cached routes of all slots, so `Host::void_routes` raises it too.
     pub(crate) epoch: Unhashed<u64>,
     /// Hosts that have refused records of a slot. They keep their other slots.
@@ -52,12 +52,12 @@ impl Reach {
     }
 
     pub(crate) fn is_lost(&self, host: &NodeName) -> bool {
-        self.away.contains(host)
+        self.lost.contains(host)
     }
 
     /// A host cannot be reached. Returns when to try again.
     pub(crate) fn lose(&mut self, host: &NodeName, now: Duration) -> Duration {
-        self.epoch.0 += u64::from(self.away.insert(host.clone()));
+        self.epoch.0 += u64::from(self.lost.insert(host.clone()));
         self.heard_at.0.remove(host);
 
         *self.retry_at.get_or_insert(now + RETRY)
@@ -96,15 +96,15 @@ impl Reach {
         self.forget(host)
     }
 
-    /// Stops trying a host, and returns whether it was away. Its askers are still noted, or the next failed
+    /// Stops trying a host, and returns whether it was lost. Its askers are still noted, or the next failed
     /// send to it would cost a pass over all slots.
     pub(crate) fn forget(&mut self, host: &NodeName) -> bool {
         if self.askers.0.len() > ASKED_HOSTS_MAX {
             self.askers.0.remove(host);
         }
-        let was_away = self.away.remove(host);
-        self.epoch.0 += u64::from(was_away);
-        was_away
+        let was_lost = self.lost.remove(host);
+        self.epoch.0 += u64::from(was_lost);
+        was_lost
     }
 
     pub(crate) fn note_answer(&mut self, host: &NodeName, now: Duration) {
@@ -162,8 +162,8 @@ impl Reach {
             .flat_map(Refusals::take_wave)
             .collect();
         self.refusing.retain(|_, refusals| !refusals.is_empty());
-        self.retry_at = (!self.away.is_empty() || !self.refusing.is_empty()).then_some(now + RETRY);
-        (self.away.iter().cloned().collect(), retried)
+        self.retry_at = (!self.lost.is_empty() || !self.refusing.is_empty()).then_some(now + RETRY);
+        (self.lost.iter().cloned().collect(), retried)
     }
 }
 

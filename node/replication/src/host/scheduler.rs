@@ -59,7 +59,7 @@ pub(crate) enum Work {
 /// The limits that apply to the requests that a slot sends in one step.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) enum Priority {
-    /// Nothing waits for the step, so its requests need both credit and room in the pace.
+    /// The requests need credit and, unless they are urgent, room in the pace.
     #[default]
     Background,
     /// The slot has requests or an exchange in progress, so the pace does not apply.

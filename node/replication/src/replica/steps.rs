@@ -1,7 +1,7 @@
 //! The steps of slots: at once for an input, and in portions for the backlog of the scheduler.
 //!
 //! A *step* applies an input to one slot, and then calls [`SlotState::advance`]. It may return credit or room for
-//! which other slots wait, but steps do not nest. So each function that other modules call ends with
+//! which other slots wait, but steps do not nest. So each input of the replica has to end with
 //! [`Replica::resume`], which gives those slots their steps.
 
 use std::collections::BTreeSet;
@@ -124,7 +124,8 @@ impl Replica {
         self.resume(copies, now);
     }
 
-    /// Begins the check anew, so that a burst of views costs one pass.
+    /// Begins the check anew, so that a burst of views costs one pass. The caller has to call [`Replica::resume`]
+    /// afterwards.
     pub(super) fn check_partners(&mut self, copies: &mut dyn Copies, now: Now) {
         self.partner_check = PartnerCheck::default();
         self.partner_check.slots.extend(self.slots.active.iter());
@@ -272,7 +273,7 @@ impl Replica {
                     copies,
                     now,
                     |state, cx| match state.leadership.is_complete() {
-                        true => state.repair.compare(&host, true, cx),
+                        true => state.repair.bring_in_sync(&host, cx),
                         false => state.follower.check(cx),
                     },
                 );

@@ -122,7 +122,7 @@ impl Replica {
                 .map(|(slot, _)| slot);
             match slot {
                 Some(slot) => self.step(slot, copies, now, |state, cx| {
-                    state.repair.compare(&host, true, cx);
+                    state.repair.bring_in_sync(&host, cx);
                 }),
                 None => drop(self.host.reach.forget(&host)),
             }

@@ -220,5 +220,5 @@ impl Voter {
     }
 }
 
-/// The answers to further probes still confirm reads, but bring no lease.
+/// Beyond this, each probe replaces the newest one. The answer to a replaced probe still confirms reads, but brings no lease.
 const OPEN_PROBES_MAX: usize = 256;

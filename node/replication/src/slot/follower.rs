@@ -69,7 +69,7 @@ struct OpenQuestions {
     offer: bool,
 }
 
-/// The plan for the next offer. It ends when this host stops following.
+/// The plan for the next offer. [`Follower::unfollow`] drops it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct NextOffer {
     at: Option<Duration>,
@@ -216,7 +216,8 @@ impl Follower {
         self.checked_until = None;
     }
 
-    const fn void_answers(&mut self) {
+    fn void_answers(&mut self) {
+        // The odd ids belong to the sessions of a repair.
         self.exchange.0 = self.exchange.0.wrapping_add(2) % EXCHANGE_IDS;
         self.open = OpenQuestions::default();
         self.is_dropping = false;

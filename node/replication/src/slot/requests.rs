@@ -502,7 +502,7 @@ impl SlotState {
             is_merged |= has_answered && self.leadership.protocol.mirrors();
             if (is_news || !is_merged) && self.repair.session(from).is_none() {
                 // The other host was out of reach when this one asked for its copy.
-                self.leadership.ask(from, true, &mut self.repair, cx);
+                self.leadership.ask_again(from, &mut self.repair, cx);
             }
         }
         if self.leadership.is_complete() && (is_merged || !self.leadership.protocol.mirrors()) {
@@ -539,7 +539,7 @@ impl SlotState {
                 || host.placement.is_substitute(cx.slot, from)
                 || host.reach.is_away(cx.slot, from)
             {
-                self.repair.compare(from, false, cx);
+                self.repair.take_newer(from, cx);
                 self.repair.note_digest(from, holding.digest);
             }
         }

@@ -89,7 +89,7 @@ impl SlotState {
                         .evidence()
                         .is_some_and(|it| it.has_answered(&host));
                 if !has_answered && self.repair.session(&host).is_none() {
-                    self.leadership.ask(&host, false, &mut self.repair, cx);
+                    self.leadership.ask(&host, &mut self.repair, cx);
                 }
             }
             Response::Failed if is_current => self.abort_session(from, true, cx),
@@ -201,7 +201,7 @@ impl SlotState {
         if self.leadership.is_complete() {
             // With ranks, a foreign copy is taken when its host offers it.
             if !self.leadership.protocol.mirrors() {
-                self.repair.compare(from, false, cx);
+                self.repair.take_newer(from, cx);
             }
             if let Some(group) = self.leadership.group_mut().filter(|_| holding.is_live) {
                 group.inform(from, false);
@@ -210,7 +210,7 @@ impl SlotState {
             self.leadership.add_witness(from);
             self.reclaim(cx);
         } else if self.repair.session(from).is_none() {
-            self.leadership.ask(from, true, &mut self.repair, cx);
+            self.leadership.ask_again(from, &mut self.repair, cx);
         }
     }
 

@@ -108,7 +108,7 @@ fn fill_within_segment(dir: &Path, settings: &[&str], fill: impl Fn(), free: imp
     });
     let mut writers = [Writer::new("within", Mix { keys: 2000, ..MIX }, 1)];
     until_acknowledged(&mut writers[0], &node, 100);
-    fill_and_free();
+    fill();
     until_full(&mut writers[0], &node);
     // A dropped write may come back if the node ends before there is room.
     writers[0].look(&mut node.client());
@@ -118,7 +118,7 @@ fn fill_within_segment(dir: &Path, settings: &[&str], fill: impl Fn(), free: imp
     until_acknowledged(&mut writers[0], &node, 100);
     durable::verify(&mut writers, &node);
 
-    fill_and_free();
+    fill();
     until_full(&mut writers[0], &node);
     node.stop();
     node.launch();

@@ -227,6 +227,7 @@ pub(crate) fn expect_command(dir: &Path, line: &str, code: i32, words: &str) {
     let tool = Process::start_with(&binaries::chordite(), &args, |command| {
         command.current_dir(dir);
     });
+    println!("chordite {line}");
     expect(&tool.wait(secs(60)), code, &[words]);
 }
 
