@@ -327,7 +327,7 @@ impl Broker {
             match leases.get_mut(&holder).filter(|it| !it.is_cut) {
                 Some(lease) => {
                     self.pushes
-                        .push_back((holder.0, holder.1, lease.push(topic, text, is_held)))
+                        .push_back((holder.0, holder.1, lease.push(topic, text, is_held)));
                 }
                 None => drop(leases.remove(&holder)),
             }

@@ -35,6 +35,7 @@ use crate::host::scheduler::Scheduler;
 use crate::message::{ExchangeId, Request, Response};
 use crate::output::Output;
 use crate::repair::mirror;
+use crate::slot::follower::Debt;
 use crate::slot::table::Slots;
 use crate::slot::{Loss, SlotState};
 use crate::stream::queue::Delivery;
@@ -213,7 +214,7 @@ impl Replica {
             let state = self.slots.get_mut(slot);
             state.leadership.set_named(is_named, now.mono);
             if is_back {
-                state.follower.owe(false, false, now.mono);
+                state.follower.owe(Debt::default(), now.mono);
             }
             self.slots.classify(slot);
             let is_served = self.is_serving(slot) || self.is_in_doubt(|| slot);

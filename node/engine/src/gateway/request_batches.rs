@@ -246,7 +246,7 @@ impl Gateway {
                 let out = outbox.frames_to(&request_batch.host);
                 match kind {
                     kind::BATCH => {
-                        request_batch::append_as_batch(out, &request_batch.frame, ids::released)
+                        request_batch::append_as_batch(out, &request_batch.frame, ids::released);
                     }
                     _ => out.extend_from_slice(&request_batch.frame),
                 }

@@ -60,7 +60,7 @@ impl Parcel {
             Some(Mail::RequestBatch(request_batch))
                 if request_batch.terms.with_id(id) == *terms =>
             {
-                request_batch.len += 1
+                request_batch.len += 1;
             }
             _ => self.mail.push(Mail::RequestBatch(RequestBatch {
                 terms: *terms,

@@ -194,7 +194,7 @@ impl Owner {
             self.counters.claimed_records += records.len() as u64;
         }
         self.steer_copies(|it, shard| {
-            it.handle_response(from, slot, exchange, response, shard, now)
+            it.handle_response(from, slot, exchange, response, shard, now);
         });
     }
 

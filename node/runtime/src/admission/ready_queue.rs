@@ -336,7 +336,7 @@ mod tests {
         let (queue, task) = (ReadyQueue::default(), Rc::default());
         let wait_queue = &queue.client_handshakes;
         let fill = || {
-            (0..HANDSHAKES_WAITING_MAX).for_each(|_| wait_queue.push(&wait_queue.waiting, &task))
+            (0..HANDSHAKES_WAITING_MAX).for_each(|_| wait_queue.push(&wait_queue.waiting, &task));
         };
         let context = &mut Context::from_waker(Waker::noop());
         fill();

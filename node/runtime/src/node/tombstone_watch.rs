@@ -82,7 +82,7 @@ pub(super) async fn run(node: &Node, mut looks: watch::Receiver<Shards>) -> Infa
             ledger.look(shards.dropped, risk, Instant::now());
             if risk == Risk::UntilInSync && Instant::now() >= survey_at {
                 if let Ok(hosts) = survey(node).await {
-                    ledger.confirm(hosts);
+                    ledger.confirm(&hosts);
                 }
                 survey_at = Instant::now() + SURVEY_PAUSE;
             }
@@ -193,7 +193,7 @@ impl Ledger {
     }
 
     /// Takes a survey that has begun after the last look.
-    fn confirm(&mut self, hosts: BTreeMap<String, bool>) {
+    fn confirm(&mut self, hosts: &BTreeMap<String, bool>) {
         let Some(batch) = &mut self.batch else { return };
         let in_sync = hosts.iter().filter(|(_, is_in_sync)| **is_in_sync);
         batch.in_sync.extend(in_sync.map(|(host, _)| host.clone()));
@@ -279,10 +279,10 @@ mod tests {
     fn hosts_confirm_one_by_one_and_only_earlier_drops() {
         let (mut ledger, now) = (Ledger::default(), Instant::now());
         ledger.look(10, Risk::UntilInSync, now);
-        ledger.confirm(hosts([true, false]));
+        ledger.confirm(&hosts([true, false]));
         assert_eq!(ledger.judged, 0);
         ledger.look(25, Risk::UntilInSync, now);
-        ledger.confirm(hosts([false, true]));
+        ledger.confirm(&hosts([false, true]));
         assert_eq!((ledger.judged, ledger.counted), (10, 0));
         ledger.look(27, Risk::Present, now);
         assert_eq!((ledger.judged, ledger.counted), (27, 17));
@@ -293,7 +293,7 @@ mod tests {
         for risk in [Risk::Unknown, Risk::UntilInSync] {
             let (mut ledger, now) = (Ledger::default(), Instant::now());
             ledger.look(10, risk, now);
-            ledger.confirm(hosts([true, false]));
+            ledger.confirm(&hosts([true, false]));
             ledger.look(20, risk, now + PATIENCE / 2);
             assert_eq!(ledger.counted, 0);
             ledger.look(30, risk, now + PATIENCE);

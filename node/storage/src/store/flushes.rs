@@ -108,7 +108,7 @@ impl Flushes {
 pub(crate) fn obey_tombstone(store: &mut Store, tombstone: &Record<'_>) {
     match tombstone.key.flushed_database() {
         Some(database) if tombstone.is_forget() => {
-            lift_flush(store, database, tombstone.key.slot())
+            lift_flush(store, database, tombstone.key.slot());
         }
         Some(database) if tombstone.value.is_none() => {
             flush(

@@ -234,7 +234,7 @@ impl Run {
                 self.promises.memberships = Memberships::Begun(faults);
             }
             Memberships::Begun(before) if faults > before => {
-                self.promises.memberships = Memberships::Disturbed
+                self.promises.memberships = Memberships::Disturbed;
             }
             Memberships::Begun(_) if self.world.cores().all(is_upgraded) && self.is_sound() => {
                 let has =

@@ -142,9 +142,7 @@ async fn count_copies(task: &Task, wanted: u64, end: &Cell<Duration>) -> u8 {
             worst.ask(task).await;
         }
     };
-    if usize::from(count) + 1
-        >= connections.shell.look(|core| core.replica().replication()) as usize
-    {
+    if usize::from(count) + 1 >= connections.shell.look(|core| core.replica().replication()) {
         written.0.take();
     }
     count
