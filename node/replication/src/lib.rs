@@ -62,19 +62,19 @@
 //! });
 //!
 //! // The network delivers all messages, and returns the first other output. It has one link for
-//! // each request, and remembers its round for the answer.
-//! let mut rounds = Vec::new();
+//! // each request, and remembers its exchange id for the answer.
+//! let mut exchanges = Vec::new();
 //! let mut deliver = |hosts: &mut [(Replica, Shard); 2]| loop {
 //!     let (at, output) = (0..2).find_map(|at| Some((at, hosts[at].0.pop_output()?)))?;
 //!     let (from, (replica, shard)) = (peers[at].name(), &mut hosts[1 - at]);
 //!     match output {
-//!         Output::Request { round, request, .. } => {
-//!             let to = ReplyTo { core: 0, link: rounds.len() as u64, request: RequestId(0) };
-//!             rounds.push(round);
+//!         Output::Request { exchange, request, .. } => {
+//!             let to = ReplyTo { core: 0, link: exchanges.len() as u64, request: RequestId(0) };
+//!             exchanges.push(exchange);
 //!             replica.handle_request(from, to, slot, *request, shard, now);
 //!         }
 //!         Output::Response { to, response } => {
-//!             replica.handle_response(from, slot, rounds[to.link as usize], response, shard, now);
+//!             replica.handle_response(from, slot, exchanges[to.link as usize], response, shard, now);
 //!         }
 //!         other => return Some(other),
 //!     }
