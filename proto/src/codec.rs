@@ -39,6 +39,8 @@ mod slots;
 mod stream;
 
 pub use compat::encode_rank_level;
+#[doc(hidden)]
+pub use compat::run;
 pub use decode::decode;
 #[doc(hidden)]
 pub use decode::decode_success;

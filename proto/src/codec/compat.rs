@@ -50,3 +50,15 @@ impl<'a> Append<'a> {
         iter::from_fn(move || Some(Appended::split_off(&mut rest, is_ranked)?.read()))
     }
 }
+
+/// The former names in [`super::request_batch`], which the simulators of releases use.
+#[doc(hidden)]
+pub mod run {
+    pub use crate::codec::request_batch::{
+        Entry, FEATURE_REQUEST_BATCHES as FEATURE_RUNS, append, entries,
+    };
+}
+
+/// The former name of [`super::kind::REQUEST_BATCH`].
+#[doc(hidden)]
+pub const RUN: u8 = super::kind::REQUEST_BATCH;

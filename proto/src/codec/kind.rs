@@ -211,6 +211,8 @@ pub const ROUND_ANSWER: u8 = 121;
 /// Requests on keys, which [`super::request_batch::entries`] reads.
 #[doc(hidden)]
 pub const REQUEST_BATCH: u8 = 123;
+#[doc(hidden)]
+pub use super::compat::RUN;
 
 /// The kind of a message.
 #[inline]
