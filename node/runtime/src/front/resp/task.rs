@@ -54,7 +54,7 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// The same for a job that needs room, because its reply may have values.
+    /// Runs a job in the same order as [`Self::alone`]. Its client keeps its room, because the reply may have values.
     pub(super) fn alone_with_values(&mut self, job: impl Job) -> Done {
         self.alone_as(Shape::Raw, job)
     }
@@ -86,7 +86,7 @@ impl Turn<'_> {
         self.spawn_as(Shape::Integer, written, held_bytes, job);
     }
 
-    /// The same for a reply of any shape, which decides whether the client needs room for values.
+    /// Runs a job like [`Self::spawn`]. The `shape` of its reply decides whether the client needs room for values.
     pub(super) fn spawn_as(
         &mut self,
         shape: Shape,
