@@ -3,6 +3,18 @@
 //! ```text
 //! Replica -> CatchingUp -> Claiming -> Known | InDoubt | NoMembership -> Replica
 //! ```
+//!
+//! A claim keeps a host from serving a slot whose acknowledged writes it may lack
+//! (docs/design/replication.md#one-claim). It takes these steps:
+//!
+//! 1. `Leadership::claim` picks a term above all that this host knows, and asks the hosts that may have a copy.
+//! 2. `Leadership::advance_claim` asks the further hosts that the answers name. It takes records only when all have
+//!    answered or are lost, because each answer can change the group and the best copy.
+//! 3. The verdict comes when this host's disk has those records, and its own promises to the former owner are over.
+//!
+//! A host is *named* if the ring makes it the slot's owner. It *leads* once its claim has ended, even in doubt. A
+//! *rival* is another host that may serve the slot. `node/replication/src/claim/evidence.rs` defines the words for the
+//! answers.
 
 pub(crate) mod catch_up;
 pub(crate) mod evidence;
@@ -47,7 +59,7 @@ pub(crate) struct Leadership {
     pub(crate) start_stamp: u64,
     /// Whether the next claim begins without catching up.
     is_caught_up: bool,
-    /// Whether the owner has stopped for this one, whose claim must not wait then.
+    /// Whether the former owner has stopped serving for this host. The next claim then does not wait for credit.
     is_successor: bool,
     /// Whether another host may serve the slot, although this one has not heard of it.
     pub(crate) has_rival: bool,
@@ -103,7 +115,7 @@ impl Leadership {
         self.is_claiming() || self.catch_up().is_some_and(|it| !it.is_full)
     }
 
-    /// Whether this host is more than a replica, or was until the last change of the ring.
+    /// Whether the ring names this host, or the host catches up, claims or leads, or has a declared doubt.
     pub(crate) fn has_duty(&self) -> bool {
         self.is_named || !matches!(self.role, Role::Replica) || self.awaited().is_some()
     }
@@ -178,6 +190,8 @@ impl Leadership {
         }
     }
 
+    /// The term for this host's requests, if the protocol has terms. `clock` is the bound of stamps that the receiver
+    /// has to log. The origin is `None` until the slot is known.
     pub(crate) fn owner_term(&self, clock: u64, host: &Host) -> Option<OwnerTerm> {
         let origin = self.group().map(|group| group.membership.origin);
         host.protocol().checks_terms().then_some(OwnerTerm {
@@ -216,6 +230,7 @@ impl Leadership {
         self.is_named = is_named;
     }
 
+    /// Notes another host's term, which the next claim has to exceed.
     pub(crate) fn note_term(&mut self, term: Term) {
         self.seen = self.seen.max(term.counter);
     }
@@ -365,8 +380,8 @@ impl Leadership {
         }
     }
 
-    /// Asks the next hosts for their copies, and to follow this one, if they have credit.
-    /// Returns whether the claim has begun.
+    /// Asks the next hosts for their copies, and to follow this one. Returns false if the claim has to wait for credit,
+    /// which limits the slots that wait for one peer. `own` is the answer of this host itself.
     pub(crate) fn claim(
         &mut self,
         own: Holding,
@@ -384,6 +399,8 @@ impl Leadership {
             };
             hosts.extend(host.placement.hosts_after(cx.slot).take(most).cloned());
         }
+        // Other hosts may have records too: those that serve slots of this one, the founder of a new ring, those that
+        // have left it, and those that have shown a copy during a doubt.
         let left = host
             .reach
             .left
@@ -399,7 +416,8 @@ impl Leadership {
                 .chain(witnesses)
                 .cloned(),
         );
-        // A replica that the ring does not name would forget its claim while it waits.
+        // Only a named host waits for credit, because any other may resign at its next step. A successor does not wait
+        // either, because no host serves the slot meanwhile.
         let may_wait = self.is_named && !std::mem::take(&mut self.is_successor);
         // A host that knows no other one goes on to ask those in its membership, so it needs their credit.
         let group_hosts = own
@@ -416,6 +434,7 @@ impl Leadership {
             take_head_start(cx.copies, cx.now);
         }
         let (host, mut evidence) = (&*cx.host, Box::<Evidence>::default());
+        // The last claim may have ended before its term was logged, so the hard state alone is not enough.
         let counter = self
             .seen
             .max(self.term.counter)
@@ -432,9 +451,11 @@ impl Leadership {
             evidence.set_rank(host.name(), cx.rank());
         }
         self.role = Role::Claiming(evidence);
+        // If this claim fails, the next one does not repeat the catch-up.
         self.is_caught_up = true;
         self.protocol = cx.protocol();
         repair.begin_claim(self.protocol);
+        // The requests come last, because `ask` does nothing in another role, and `begin_claim` drops all sessions.
         hosts.iter().for_each(|host| self.ask(host, repair, cx));
         true
     }
@@ -464,6 +485,7 @@ impl Leadership {
         }
     }
 
+    /// Takes a host's answer to the claim. `clock` is the greatest stamp that it has seen, above which the term begins.
     pub(crate) fn handle_held(&mut self, from: &NodeName, copy: CopyInfo, clock: u64) {
         if let Role::Claiming(evidence) = &mut self.role {
             evidence.add(from, *copy.holding);
@@ -486,6 +508,8 @@ impl Leadership {
         // The term is logged only at the end, but the wait for a promise should overlap with the claim.
         cx.contest(self.term);
         let criteria = self.criteria(cx);
+        // A request to a further host ends the state between sources. So this comes first, and no copy is chosen while
+        // an answer is outstanding.
         if let Some(evidence) = self.evidence().filter(|_| repair.is_between_sources()) {
             let mut hosts = evidence.unasked();
             if hosts.is_empty() && cx.protocol().asks_nearest_first() && !evidence.is_conclusive() {
@@ -520,6 +544,7 @@ impl Leadership {
         true
     }
 
+    /// Ends the claim with the verdict on its answers.
     fn decide(&mut self, evidence: Box<Evidence>, criteria: Criteria, cx: &mut Context<'_>) {
         self.refused = 0;
         if !cx.protocol().may_doubt() {
@@ -529,6 +554,8 @@ impl Leadership {
         }
         let verdict = evidence.verdict(criteria);
         if verdict == Verdict::InDoubt {
+            // The claimant's own answer is one of the answers. A host that is cut off logs no term if writes need a
+            // majority, or it would depose the owner on its return.
             if cx.protocol().logs_unanswered_terms() || evidence.answers().count() > 1 {
                 cx.log_term(self.term);
             }
@@ -541,6 +568,7 @@ impl Leadership {
             });
             doubt.judged_at = cx.now.mono;
             doubt.has_news = false;
+            // `doubt_wait` runs on through repeated claims, but starts anew after one that has reached less than half.
             doubt.half_since = evidence
                 .has_half()
                 .then(|| doubt.half_since.unwrap_or(since));
@@ -561,7 +589,7 @@ impl Leadership {
         let group = Group::succeed(self.term, &evidence, verdict, cx);
         self.role = Role::Known(Box::new(group));
         self.doubt = None;
-        // If this host loses the slot and its copy falls behind, another one has to hand over.
+        // This host may lose the slot and fall behind, so a later claim may need a catch-up again.
         self.is_caught_up = false;
         self.has_rival = false;
     }
@@ -598,11 +626,12 @@ impl Leadership {
 }
 
 impl Doubt {
+    /// When clients begin to hear of the doubt, unless they do already.
     fn declared_at(&self, host: &Host) -> Option<Duration> {
         (!self.is_declared).then(|| self.since + host.config.reach_timeout * 2)
     }
 
-    /// The next time at which fewer answers are enough.
+    /// The next time at which fewer answers are enough. A time that the last verdict has seen would only repeat it.
     fn ends_at(&self, host: &Host) -> Option<Duration> {
         host.rules
             .doubt_deadlines(self.since, self.half_since)
@@ -618,23 +647,30 @@ fn take_copies(
     repair: &mut Repair,
     cx: &mut Context<'_>,
 ) -> bool {
+    // The own rank may have changed since the claim began, for example because the disk has committed more writes.
     if evidence.has_ranks() {
         evidence.set_rank(cx.host.name(), cx.rank());
     }
     match evidence.choice(cx.host.name()) {
         Some(Choice::Mirror(source, rank)) => match repair.mirror(source, rank, cx) {
+            // The mirror is complete. Only copies of another origin are merged into it, and only now, because a mirror
+            // would remove their records again.
             Some(true) => repair.pass_over(|it| evidence.is_foreign(it), cx),
+            // The mirror is in progress, or the claim has gone too far with other copies and has to begin anew.
             is_done => return is_done.is_some(),
         },
+        // No copy can be chosen, so the claim takes none and ends in doubt.
         Some(Choice::Wait) if evidence.verdict(criteria) == Verdict::InDoubt => {
             repair.pass_over(|_| false, cx);
         }
+        // The copies are merged: they have no ranks, the ranks cannot decide, or the loss is accepted.
         _ => {
             if !skip_stale(evidence, criteria, repair, cx) {
                 return false;
             }
         }
     }
+    // A stale copy is not passed on, because it could bring deleted values back.
     let may_push = cx.protocol().shares_during_claim() && !cx.hard_state().is_stale;
     let left = cx.host.reach.left.clone();
     repair.choose_source(
@@ -654,7 +690,9 @@ fn skip_stale(
 ) -> bool {
     let is_in_doubt = || evidence.verdict(criteria) == Verdict::InDoubt;
     let unwanted = evidence.unwanted(criteria);
+    // In doubt, this host keeps its stale copy, which may be the only one left.
     if unwanted.contains(cx.host.name()) && !is_in_doubt() {
+        // The membership first names the hosts whose copies replace this one, so that a later claim asks them.
         let sources = evidence
             .group()
             .filter(|it| evidence.is_keeper(it) && !unwanted.contains(it));

@@ -1,5 +1,15 @@
-//! The replica of a core: it passes each input to the slots that it concerns, and collects their
-//! outputs.
+//! The replica of a core: it passes each input to the slots that it concerns, and collects their outputs. Despite its
+//! name, it plays the owner's part too.
+//!
+//! An input first changes the state that all slots share, and then lets slots take their steps, so that each step sees
+//! the news. A core has thousands of slots, and must not step them all in every turn
+//! (`node/replication/src/replica/steps.rs`):
+//!
+//! - `step` and `step_each` step their slots at once.
+//! - `tell_each` passes the input at once, but leaves the steps of slots at rest to the scheduler's *backlog*.
+//! - `advance_all` voids all routes and fills the backlog. Only the slots with requests in progress step at once.
+//!
+//! A host is *lost* when it has no path or has missed a deadline. The slots go on without it until it is *back*.
 
 mod appends;
 mod disk;
@@ -54,8 +64,9 @@ pub struct Replica {
     was_empty: bool,
     /// This host leaves when its writes are answered, and at this time at the latest.
     leaves_by: Option<Duration>,
-    /// Hosts that were told that this one leaves, and those of them that have not confirmed it.
+    /// The hosts that were told that this one leaves.
     told: BTreeSet<NodeName>,
+    /// Those of `told` that are in reach and have not confirmed it.
     untold: BTreeSet<NodeName>,
     /// When to ping the hosts that slots in doubt wait for, and to look at a full or late disk.
     recheck_at: Option<Duration>,
@@ -121,6 +132,7 @@ impl Replica {
     pub fn set_ranks(&mut self, are_known: bool, copies: &mut impl Copies, now: Now) {
         let is_new = self.host.rules.set_ranks(are_known);
         let allows_ranks = self.host.rules.allows_ranks;
+        // An open frame keeps the layout with which it began, so the next writes need new frames.
         self.host.outbox.flush();
         self.host.outbox.senders.sends_ranks = allows_ranks;
         let outdated = self
@@ -176,6 +188,7 @@ impl Replica {
     /// Takes over a new routing view.
     pub fn handle_view(&mut self, view: &SharedView, copies: &mut impl Copies, now: Now) {
         let is_member = view.is_serving();
+        // The host leaves before it takes the view, because it has to tell the neighbours in the old one.
         if self.places().is_member() && !is_member {
             self.leave(copies, now);
         }
@@ -187,6 +200,7 @@ impl Replica {
         {
             return;
         }
+        // A host that has only lost its ring serves again when it has joined one. A retired host does not.
         let is_back = is_member && host.departure.is_leaving && !host.departure.is_retired;
         if !host
             .placement
@@ -202,8 +216,11 @@ impl Replica {
         }
         self.wake_by(self.places().next_given_up());
         if self.host.departure.is_leaving {
+            // The view may have new neighbours, which have not been told.
             self.tell_leaving();
         }
+        // Most slots take their steps later, from the backlog. So this loop updates the indexes that a step would,
+        // because they decide which slots enter the backlog, and which go first.
         let named = view.own_slots();
         for slot in self.slots.all() {
             let is_named = !self.host.departure.is_leaving && named.contains(slot);
@@ -214,13 +231,16 @@ impl Replica {
             let state = self.slots.get_mut(slot);
             state.leadership.set_named(is_named, now.mono);
             if is_back {
+                // The host stays, so it no longer has to hand its copy over.
                 state.follower.owe(Debt::default(), now.mono);
             }
             self.slots.classify(slot);
             let is_served = self.is_serving(slot) || self.is_in_doubt(|| slot);
             self.slots.unserved.set(slot, is_named && !is_served);
         }
+        // Usually the step that serves the last slot clears this, but a view may leave no slot to serve.
         self.host.is_new &= !is_member || !self.serves_all_slots();
+        // The check has to be followed by `resume`, with which `claim_all` ends.
         self.check_partners(copies, now);
         self.claim_all(copies, now);
     }
@@ -278,13 +298,15 @@ impl Replica {
         {
             self.advance_all(copies, now);
         }
-        // After many joins at once, the claims of other slots in doubt may have missed the sender too.
+        // The sender serves a slot of this host. After many joins at once, the claims of other slots in doubt may have
+        // missed it too. This precedes the step, which also notes the sender, so that its first reminder is recognised.
         if request == Request::Remind
             && !self.slots.doubtful.is_empty()
             && self.host.reach.reminding.insert(from.clone())
         {
             self.retry_doubts(from, |evidence| !evidence.has_asked(from));
         }
+        // The sender counts as in reach for this step already. The other slots follow afterwards.
         let is_back = self.host.reach.hear(from);
         self.step(slot, copies, now, |state, cx| {
             state.handle_request((from, to), request, cx);
@@ -320,6 +342,7 @@ impl Replica {
         }
         let is_back = self.host.reach.hear(from);
         match response {
+            // A write went as a `Store`, which no watermark covers.
             Response::Stored {
                 write: Some(number),
             } => {
@@ -331,6 +354,7 @@ impl Replica {
                     .release_own(slot, &mut self.host, copies.committed());
                 self.after_answers(copies, now);
             }
+            // Outside an exchange, a `Store` without a write has carried the base of a delta.
             Response::Stored { write: None } if exchange.is_none() => {
                 let peer = self.host.outbox.senders.id(from);
                 self.host.outbox.senders.end_base(peer, slot);
@@ -349,6 +373,9 @@ impl Replica {
                         Response::Failed | Response::Follows { .. } | Response::Outdated(_)
                     );
                 state.handle_response(from, exchange, response, cx);
+                // The answer does not say which `Store` it refuses. After `Failed`, none of the slot is awaited. The
+                // other answers concern a term, so only the writes before its end are given up. That end is read last,
+                // because the answer may just have caused it.
                 if may_refuse_write {
                     let upto = if is_refusal {
                         u64::MAX
@@ -389,7 +416,8 @@ impl Replica {
     #[doc(hidden)]
     pub fn begin_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
         let was_alone = self.lacks_hosts() && self.protocol().catches_up_first();
-        // A lone host also has slots between two claims, whose refusals would keep them from passing requests on.
+        // A lone host also has slots that are between two claims. These give way too, which makes them forget their
+        // refusals, because a refused slot passes no requests on.
         let slots = self.slots.select(|it| match was_alone {
             true => it.leadership.has_duty(),
             false => !it.leadership.is_replica() && it.leadership.has_doubt(),
@@ -431,7 +459,8 @@ impl Replica {
                 .0
                 .share(founder, joiners.hosts.len());
         }
-        // A slot in doubt is claimed again even if the ring names another host by then, but a replica is not.
+        // The slots in doubt become replicas. Otherwise they would be claimed again even if the ring names another host
+        // by then.
         self.step_each(
             self.slots.doubtful.iter().collect(),
             copies,
@@ -456,6 +485,7 @@ impl Replica {
     #[doc(hidden)]
     pub fn end_seconding(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.lacks_second_host = false;
+        // The hold shows only in the indexes of the table, so a step without an input ends it.
         let is_held = |it: &SlotState| it.leadership.is_known();
         let mut slots = self.slots.select(is_held);
         slots.retain(|slot| !self.is_serving(*slot));
@@ -483,6 +513,7 @@ impl Replica {
             self.host.reach.left.remove(host);
         }
         self.untold.remove(host);
+        // The host can no longer be a deputy, and is no longer asked whether it is full.
         self.host.room.note_other(host, false, now.mono);
         self.host.room.judge(host, false);
         self.host.outbox.senders.close(host);
@@ -532,6 +563,7 @@ impl Replica {
             mirror::undo_change(change, kept, &mut cx);
         }
         self.refuse_receipts(kept, copies);
+        // A slot is concerned if it has lost a write, waits for the disk, or has just become partial.
         let has_lost = |slot: &Slot| self.last_unconfirmed(*slot) > Some(kept);
         let mut slots = BTreeSet::from_iter(self.slots.writing.iter().filter(has_lost));
         slots.extend(self.slots.select(|it| it.disk_wait(kept).is_some()));
@@ -559,6 +591,7 @@ impl Replica {
             });
             self.step_each(slots, copies, now, |_, _| {});
         }
+        // This follows the release of the writes, which may have drained slots.
         self.after_answers(copies, now);
         if self.protocol().delegates_when_full()
             && copies.is_full()
@@ -579,6 +612,7 @@ impl Replica {
         }
         let stream = self.slots.stream_mut(slot);
         let stamp = stream.next_stamp(now);
+        // This host's own next claim has to begin above the bound too.
         copies.observe(stream.bound());
         Some(stamp)
     }
@@ -647,7 +681,7 @@ impl Replica {
         loop {
             let output = self.host.outbox.outputs.pop_front()?;
             match output {
-                // A later request of the same turn counts on the records.
+                // A later input of the same turn has cancelled the drop, because the records are needed again.
                 Output::Drop { slot } if !self.slots.get_mut(slot).follower.is_dropping => {}
                 Output::Request { .. } | Output::Response { .. } => {
                     self.host.work.0.messages += 1;
@@ -670,7 +704,7 @@ impl Replica {
         }
     }
 
-    /// Lets the slots in doubt claim again whose last claims have missed a host.
+    /// Lets each slot in doubt claim again if its last claim `has_missed` this host.
     fn retry_doubts(&mut self, host: &NodeName, has_missed: impl Fn(&Evidence) -> bool) {
         for slot in Vec::from_iter(self.slots.doubtful.iter()) {
             let leadership = &mut self.slots.get_mut(slot).leadership;
@@ -727,7 +761,9 @@ impl Replica {
         }
         let retry_at = self.host.reach.lose(host, now.mono);
         self.wake_by(Some(retry_at));
-        // Each send to a dead host ends here, which must not cost a pass over all slots.
+        // Each send to a dead host ends here, which must not cost a pass over all slots. So only the first loss of its
+        // link looks at them all, and a further one at the slots that have asked the host since. `depends_on` ignores
+        // requests in progress, so the busy slots are always told.
         let mut slots = self.busy_slots();
         match (loss == Loss::Link)
             .then(|| self.host.reach.take_askers(host))

@@ -1,5 +1,9 @@
-//! The row of a slot in the table, which is all that its requests touch: its route, its stamps, and the way
-//! to its writes in flight.
+//! The owner's row of a slot in the table: its route, its stamps, and the way to its writes in flight. A request
+//! touches only this row, because the slot's machines do not fit into the processor's cache.
+//!
+//! With `minority = refuse`, the row assigns stamps only up to a *bound* that a majority has logged. Each write
+//! proposes a higher bound, and its commit confirms that one. The stamp of the last write is the slot's *position*.
+//! With ranks, the next write names it, so that a replica notices a gap.
 
 pub(crate) mod outbox;
 pub(crate) mod priming;
@@ -44,7 +48,7 @@ pub(crate) enum Writes {
     None,
     /// The number of a shared queue, and the place of the slot's last write in it.
     Shared(u32, u64),
-    /// It is never empty.
+    /// The slot's own queue, which is never empty.
     Own(Box<Queue>),
 }
 
@@ -60,7 +64,9 @@ const _: () = assert!(
 /// logged, and every later claimant begins above that bound.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Stamps {
+    /// The slot's position.
     last: u64,
+    /// The highest bound that a majority has logged.
     confirmed: u64,
     /// The bound that goes with the next requests.
     proposed: u64,
@@ -87,11 +93,13 @@ impl Stream {
         self.stamps.last
     }
 
+    /// Whether the next stamp is within the confirmed bound. If not, a write waits for those in flight.
     pub(crate) const fn has_stamps(&self) -> bool {
         self.stamps.last < self.stamps.confirmed
     }
 
-    /// The stamp of the next write. Its time is about that of the last answered one.
+    /// The stamp of the next write. Its time is about that of the last answered one. The position moves only when the
+    /// write is sent.
     #[inline]
     pub(crate) fn next_stamp(&mut self, now: Now) -> u64 {
         let Stamps {
@@ -99,6 +107,8 @@ impl Stream {
             confirmed,
             proposed,
         } = &mut self.stamps;
+        // The clock may be far above the confirmed bound, so only the proposal follows it. The stamp catches up once
+        // that proposal is confirmed, and leaves `STAMPS_AHEAD` stamps for the writes behind it.
         let stamp = last
             .saturating_add(1)
             .max(confirmed.saturating_sub(STAMPS_AHEAD));
@@ -156,6 +166,9 @@ impl Stream {
             now.mono,
             &mut outbox.outputs,
         );
+        // The position moves after the send, because a write names the position before it. A stamp can exceed the bound
+        // if it has to beat an older record of its key. The next stamps do not follow such a one, except with ranks,
+        // where the replicas take each stamp as their position.
         if record.version.stamp <= self.stamps.confirmed || route.checks_gaps() {
             self.stamps.last = self.stamps.last.max(record.version.stamp);
         }
@@ -203,7 +216,8 @@ impl Stream {
         self.confirm_bound(bound);
     }
 
-    /// This host stops serving. The outcomes of the writes in progress are unknown.
+    /// This host stops serving. The outcomes of the writes in progress are unknown. The reads still count, because the
+    /// caller has to end them in the rounds.
     pub(crate) fn close(&mut self, outbox: &mut Outbox) {
         for write in self.queue().iter().flat_map(|it| &it.writes) {
             outbox.push(Output::Unknown { lsn: write.lsn });
@@ -237,7 +251,8 @@ impl Stream {
     }
 }
 
-/// The explorer's fingerprint leaves out the place in a shared queue, which depends on all earlier writes.
+/// The simulator's explorer tells states apart by their hashes. These leave out the place in a shared queue, which
+/// depends on all earlier writes.
 impl Hash for Writes {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         if let Self::Own(queue) = self {

@@ -1,7 +1,9 @@
-//! Operations whose long answers wait for room: see [`crate::core::room`].
+//! Operations whose long answers wait until this node has memory for them (`node/engine/src/core/room.rs`).
 //!
-//! Such an operation is under way alone in its sequence. The time until its grant counts
-//! neither towards its deadline, nor towards those of the operations behind it.
+//! An owner refuses such a request and tells the length of its answer. Once the operation is first in its sequence, the
+//! gateway sends the shell a *demand* for that many bytes. The shell reserves them and *grants* the demand, and the
+//! operation tries again, alone in its sequence. The wait for the grant counts neither towards its deadline, nor
+//! towards those of the operations behind it.
 
 use std::time::Duration;
 
@@ -25,8 +27,9 @@ impl Gateway {
         bytes: usize,
         cx: &mut Context<'_>,
     ) {
+        // The key is on this node, so later requests of the sequence would otherwise bypass the gateway.
         self.own_until = self.own_until.max(terms.deadline);
-        // Behind other operations it tries again when its turn has come.
+        // A request that has to queue gets no index here. It tries again in its turn, and may be refused anew.
         if let Some(index) = self.admit_request(*terms, request, Duration::MAX, cx) {
             self.put_off(index, bytes);
         }
@@ -36,7 +39,8 @@ impl Gateway {
     #[cold]
     pub(crate) fn put_off(&mut self, index: u16, bytes: usize) {
         let operation = self.operations.at(index);
-        // After the grant, a refusal belongs to an earlier attempt.
+        // After the grant, a refusal belongs to an earlier attempt. Only the request of one of this node's clients has
+        // an ordering key, and only such a client can get a grant.
         if operation.length != Length::Granted && operation.ordering_key.is_some() {
             let is_new = operation.length == Length::Unknown;
             operation.length = Length::Long(bytes);
@@ -53,6 +57,7 @@ impl Gateway {
         (it.terms, request.borrowed(), it.length == Length::Granted)
     }
 
+    /// Lets the operation of a demand go on, or fails it if its client has gone.
     pub(crate) fn handle_grant(&mut self, demand: &Demand, is_wanted: bool, cx: &mut Context<'_>) {
         let Some(index) = self.operations.find(demand.number) else {
             return;
@@ -60,6 +65,8 @@ impl Gateway {
         let operation = self.operations.at(index);
         operation.length = Length::Granted;
         operation.stage = Stage::Lookup;
+        // `Gateway::begin` has subtracted these bytes for the wait. They count again even if the operation fails below,
+        // because its removal subtracts them.
         self.operations.held_bytes += operation.held_bytes();
         self.renew_sequence(index, cx.now);
         if is_wanted {
@@ -70,8 +77,9 @@ impl Gateway {
         }
     }
 
-    /// The owner serves the slot of an operation, but is busy. A long value has to wait for the others before
-    /// it, and a long message for its subscribers, so it gets more time. The owner may be stuck, so that has an end.
+    /// The owner serves the slot of an operation, but is busy. A long value has to wait for the others before it, and a
+    /// long message for its subscribers, so their sequences get more time. The extensions are limited, because the
+    /// owner may be stuck.
     pub(crate) fn note_busy(&mut self, index: u16, now: Now) {
         let operation = self.operations.at(index);
         if operation.length == Length::Granted || operation.held_bytes() > batch::BYTES_FULL {
@@ -82,7 +90,8 @@ impl Gateway {
         }
     }
 
-    /// A part of a long answer has arrived. To ask again or elsewhere would only fetch more copies.
+    /// A part of a long answer has arrived, so the reads that wait for this peer are not repeated or relayed for a
+    /// while. Another attempt would only fetch another copy of the answer.
     pub(crate) fn handle_chunk(&mut self, from: &NodeName, now: Now) {
         self.sending
             .insert(from.clone(), now.mono + self.relay_delay());
@@ -106,4 +115,5 @@ impl Gateway {
     }
 }
 
+/// A busy owner renews the deadline of an operation for at most so many times `request_deadline`.
 const BUSY_DEADLINES_MAX: u32 = 10;

@@ -1,9 +1,12 @@
-//! The requests of one turn for one core of an owner travel as a request batch, which has one buffer, one
-//! time and one deadline for all of them.
+//! The requests of one turn for one core of an owner travel as a request batch, which has one buffer, one time and one
+//! deadline for all of them.
 //!
-//! A request that depends on no other one, and whose owner is known, is only a *member* of its request batch.
-//! It becomes an operation if anything else happens than a prompt answer: see [`super::pipeline`].
-//! The buffer of the request batch has its bytes for that.
+//! A request that depends on no other one, and whose owner is known, is only a *member* of its request batch, which
+//! spares it the state of an operation. It is *promoted* to an operation if it does not succeed promptly, or if another
+//! request of its sequence arrives (`node/engine/src/gateway/pipeline.rs`). So a sequence has at most one member, and
+//! that is its oldest request. The buffer keeps the bytes of the members for their promotion.
+//!
+//! Operations travel in request batches too, but keep their own bytes and ids.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -27,9 +30,11 @@ use crate::request::{Asker, StringReaders};
 pub(crate) struct RequestBatches {
     /// In the order of their numbers and times. Those from `unsent` on have not left yet.
     request_batches: VecDeque<RequestBatch>,
+    /// The number of the request batch at the front.
     first: u64,
     unsent: u64,
-    /// A bit for the low part of the ordering key of each member. No two members have the same bit.
+    /// A bit for the low part of the ordering key of each member. No two members have the same bit, because a request
+    /// whose bit is set becomes an operation. So the end of a member can clear its bit.
     filter: Vec<u64>,
     pub(super) members: usize,
     pub(super) held_bytes: usize,
@@ -72,6 +77,8 @@ impl Gateway {
     ) -> Option<()> {
         let (slot, bytes) = (request.slot(), request.held_bytes());
         let ordering_key = self.order.ordering_key_of(asker, &request.key, slot)?;
+        // A member leaves without regard to other requests. So no earlier one of its sequence may be in progress,
+        // either in this gateway or among the reads that wait in the owner of this core.
         if is_for_broker(request)
             || self.holds_queue(ordering_key)
             || cx.owner.is_reading(asker, || slot)
@@ -148,6 +155,7 @@ impl Gateway {
                 cx.outbox.answer(member.asker, answer);
                 self.request_batches.remove(header.request);
             } else {
+                // Any other answer needs an operation, so `handle_answer` first promotes a member.
                 let message = codec::decode(&self.params, header.kind, body)?;
                 self.handle_answer(header.request, from, message, cx);
             }
@@ -155,8 +163,8 @@ impl Gateway {
         Ok(())
     }
 
-    /// The number of the request batch that a request of so many `bytes` may join, on its way to the host at `place`.
-    /// Without the context `opens_in`, no new request batch begins.
+    /// The number of the request batch that a request of so many `bytes` may join, on its way to the host at `place` in
+    /// the slot map. Without the context `opens_in`, no new request batch begins.
     #[inline(always)]
     pub(super) fn batch_for(
         &mut self,
@@ -165,7 +173,8 @@ impl Gateway {
         bytes: usize,
         opens_in: Option<&Context<'_>>,
     ) -> Option<u64> {
-        // A request can be encoded when it arrives only if it keeps its name in this ring.
+        // A request batch encodes a request as it is, so it cannot serve a ring whose messages must lose the names of
+        // their keys. A slot that needs a fence may still have earlier requests in another core of this node.
         if !self.capabilities.sends_names
             || bytes > batch::BYTES_FULL
             || self.fences.is_needed(slot)
@@ -199,9 +208,12 @@ impl Gateway {
         let timeouts = [WRITE_LIMIT.min(self.request_deadline), relay_delay];
         let ahead_ms = self.clocks.ahead_ms(&host.name, now);
         let prompt = READ_TIMEOUT_MIN.min(relay_delay);
+        // Members have no timers. This sweep promotes those that have no answer by then.
         self.sweep.expect(now.mono + prompt);
         let number = request_batches.first + request_batches.request_batches.len() as u64;
         let (mut frame, requests) = request_batches.spare.pop().unwrap_or_default();
+        // The id in the frame's header names the owner's core. The ids of the members name the request batch instead,
+        // and their places in it.
         let id = RequestId::of(self.core, TAG_MEMBER, core.into(), 0);
         request_batch::begin(&mut frame, id);
         request_batches.held_bytes += frame.len();
@@ -235,6 +247,7 @@ impl Gateway {
         {
             let own = request_batch.requests.len();
             batch::close(&mut request_batch.frame, 0);
+            // Each request in progress gets an equal share of the room for long answers.
             if let Some(room) = request_batches.room {
                 batch::set_room(
                     &mut request_batch.frame,
@@ -252,6 +265,7 @@ impl Gateway {
                 }
             }
             request_batches.unsent += 1;
+            // Only members need the buffer once it has left.
             if request_batch.members == 0 {
                 request_batches.free((request_batches.unsent - 1 - request_batches.first) as usize);
             }
@@ -270,7 +284,7 @@ impl RequestBatches {
         self.filter.get(word).is_some_and(|it| it & bit != 0)
     }
 
-    /// The member that has the bit of an ordering key.
+    /// The member that has the bit of an ordering key. It may belong to another sequence.
     pub(super) fn member_with_bit(&self, ordering_key: OrderingKey) -> Option<RequestId> {
         let is_it = |it: &Option<Member>| {
             it.is_some_and(|it| filter_bit(it.ordering_key) == filter_bit(ordering_key))
@@ -299,6 +313,7 @@ impl RequestBatches {
         (id.tag() & !DIRECT == TAG_MEMBER).then_some((request_batch, member))
     }
 
+    /// Removes a member that has ended or is promoted. [`Self::member`] must have found it.
     #[inline(always)]
     pub(super) fn remove(&mut self, id: RequestId) {
         let index = id.sequence().wrapping_sub(self.first as u32) as usize;
@@ -306,6 +321,7 @@ impl RequestBatches {
         let member = request_batch.requests[usize::from(id.instance())].take();
         request_batch.members -= 1;
         self.members -= 1;
+        // A request batch that has not left still needs its buffer. `Gateway::send_batches` frees it.
         if request_batch.members == 0 && (index as u64) < self.unsent - self.first {
             self.free(index);
         }
@@ -318,7 +334,8 @@ impl RequestBatches {
             .get(number.wrapping_sub(self.first as u32) as usize)
     }
 
-    /// Frees the buffers of a request batch that has ended. Its entry stays as long as an earlier one does.
+    /// Frees the buffers of a request batch that has ended. An empty frame marks its entry, which stays as long as an
+    /// earlier one does, because numbers are offsets into the queue.
     fn free(&mut self, index: usize) {
         let request_batch = &mut self.request_batches[index];
         let (mut frame, mut requests) = (
@@ -365,6 +382,7 @@ impl RequestBatch {
     }
 
     const fn id_of(&self, index: usize) -> RequestId {
+        // The index is the instance of the id.
         RequestId(self.id.0 | (index as u64) << u32::BITS)
     }
 

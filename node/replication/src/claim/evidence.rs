@@ -1,4 +1,13 @@
-//! The answers to a claim, on which the rules decide whether the slot is known and which copy counts.
+//! The answers to a claim, on which the rules decide whether the slot is known and which copy counts
+//! (docs/design/replication.md#known-slots). An answer counts for the verdict only if the claimant can still have its
+//! records.
+//!
+//! - A *witness* is a host that the claim has asked. It has nothing to do with the witnesses of the failure detector.
+//! - A *holding* is its answer. The `standing` in it is the host's hard state, and the `mark` its newest membership.
+//! - The *group* is that of the newest membership in any answer, so it can change with each answer.
+//! - A *keeper* is a host of the group whose membership has the group's origin, and which has not dropped its records.
+//! - A *live* host has had all records, and has been sent every write since.
+//! - A copy is *stale* if its host was off for longer than `tombstone_age`. A merge could bring deleted values back.
 
 use std::collections::BTreeSet;
 
@@ -31,6 +40,7 @@ struct Witness {
 }
 
 impl Evidence {
+    /// Notes that a host is asked. If it was asked before, its earlier answer no longer counts.
     pub(crate) fn note_asked(&mut self, host: &NodeName) {
         if self.has_asked(host) {
             return self.remove(host);
@@ -62,6 +72,7 @@ impl Evidence {
         self.asked(host).is_skipped = true;
     }
 
+    /// Takes back the answer of a host. The host still counts as asked, and as missing.
     pub(crate) fn remove(&mut self, host: &NodeName) {
         if let Some(witness) = self.witnesses.iter_mut().find(|it| it.host == *host) {
             witness.answer = None;
@@ -106,6 +117,7 @@ impl Evidence {
                 .is_some_and(|it| it.state == RankState::Foreign)
     }
 
+    /// Chooses by rank among the answers for which `counts` returns true. Returns `None` if the slot has no ranks.
     fn choose<'a>(
         &'a self,
         me: Option<&'a NodeName>,
@@ -113,6 +125,7 @@ impl Evidence {
     ) -> Option<Choice<&'a NodeName>> {
         let answers = self.answers().filter(|(host, it)| counts(host, it));
         let ranks = answers.map(|(host, holding)| {
+            // Ranks compare only within one origin, so a copy without such a membership counts as lost.
             let rank = self.rank(host).filter(|_| self.has_membership(holding));
             (host, rank.unwrap_or_default())
         });
@@ -181,7 +194,8 @@ impl Evidence {
         self.answer(host).is_some_and(|it| self.has_membership(it)) && self.is_in_group(host)
     }
 
-    /// Whether the whole group has answered, and a live host among them.
+    /// Whether the claim need not ask further successors: the whole group has answered, one of its keepers is live, and
+    /// the ranks allow a choice.
     pub(crate) fn is_conclusive(&self) -> bool {
         self.group().all(|it| self.has_answered(it))
             && self
@@ -190,11 +204,13 @@ impl Evidence {
             && self.choose(None, |_, _| true) != Some(Choice::Wait)
     }
 
+    /// Whether at least half of the group are keepers, which starts `doubt_wait`.
     pub(crate) fn has_half(&self) -> bool {
         let keepers = self.group().filter(|it| self.is_keeper(it)).count();
         keepers > 0 && keepers * 2 >= self.group().count()
     }
 
+    /// Whether an answer has a membership of the group's origin, and its host has not dropped the records.
     fn has_membership(&self, holding: &Holding) -> bool {
         let origin = holding
             .standing
@@ -220,7 +236,9 @@ impl Evidence {
             let is_related = memberships.all(|membership| Some(membership.origin) == self.origin());
             let without = self.judge(criteria, |_, it| !it.standing.is_stale);
             match self.verdict(criteria) {
+                // A later claim may reach enough hosts to do without the copy, but no merge can be undone.
                 Verdict::InDoubt => true,
+                // The missing copies are given up, so this one may be the best that is left.
                 Verdict::GivenUp => false,
                 Verdict::Known | Verdict::Presumed => {
                     is_related && (without == Verdict::Known || !self.is_in_group(host))
@@ -230,6 +248,7 @@ impl Evidence {
         unwanted.map(|(host, _)| host.clone()).collect()
     }
 
+    /// The verdict if only the answers for which `counts` returns true had come.
     fn judge(&self, criteria: Criteria, counts: impl Fn(&NodeName, &Holding) -> bool) -> Verdict {
         let mut votes = Votes::default();
         for host in self.group() {

@@ -1,5 +1,12 @@
-//! The place of this host in the ring: the slots that the ring names it for, and the next hosts,
-//! which should have copies.
+//! The place of this host in the ring: the slots that the ring names it for, and the next hosts, which should have
+//! copies.
+//!
+//! The placement keeps a restart from moving data. When the ring loses a virtual node, its place is *kept* for
+//! `repair_delay`. The *regulars* of a slot are the hosts that would have its copies if the kept ones were back, and
+//! the nearest host served. Any other replica is a *substitute*, which gets new writes, but older records only if they
+//! are needed.
+//!
+//! A host is *nearer* to a slot than another if its virtual node comes first after the slot's position.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,9 +51,9 @@ pub struct Placement {
     found: Found,
 }
 
-/// The known virtual nodes divide the ring into arcs, and all slots of an arc have the same hosts.
-/// These are computed when they are first needed. They follow from the rest of the state, so they
-/// make no difference between two places.
+/// A cache of the hosts for each *stretch*: the known virtual nodes divide the ring into stretches, and all slots of
+/// one have the same hosts. Each change of the neighbours, the kept places, the zones or the number of copies has to
+/// reset it. It follows from the rest of the state, so comparisons and hashes ignore it.
 #[derive(Clone, Default, Debug)]
 struct Found(OnceCell<Vec<Stretch>>);
 
@@ -93,7 +100,8 @@ impl Placement {
         let has_changed = view.own != self.view.own;
         if has_changed {
             let lost = lost_members(&self.view.own, &view.own);
-            // A virtual node that is back keeps its entry, because it returns to the lists one by one.
+            // A virtual node that is lost again gets a new time. One that is back keeps its entry, because it returns
+            // to the lists of neighbours one by one.
             self.lost.retain(|(peer, _)| !lost.contains(peer));
             for peer in lost {
                 let is_gone = self.gone.contains_key(peer.name());
@@ -226,6 +234,7 @@ impl Placement {
             let known = own
                 .chain(self.after.iter().flatten())
                 .chain(self.lost.iter().map(|(peer, _)| peer));
+            // The last end covers the slots between the highest virtual node and the end of the ring.
             let mut ends: Vec<_> = known
                 .map(|peer| peer.id().high())
                 .chain([u64::MAX])
@@ -252,6 +261,7 @@ impl Placement {
             let hosts = self.hosts_after(slot);
             return hosts.take(self.copies - 1).cloned().collect();
         }
+        // This host takes part in the choice, so that its zone counts as used.
         let own = [&self.name].into_iter();
         self.choose(own.chain(self.hosts_after(slot))).split_off(1)
     }
@@ -272,7 +282,8 @@ impl Placement {
         regulars.as_ref().is_some_and(|hosts| !hosts.contains(host))
     }
 
-    /// The hosts that would have the copies if all did their part, unless all do.
+    /// The regulars of a slot. `None` says that no replica is a substitute: no place is kept, and the ring names this
+    /// host and lists no nearer one.
     fn find_regulars(&self, slot: Slot) -> Option<Vec<NodeName>> {
         let has_nearer = self.peers_after(slot).count() < self.after_member(slot).len();
         if self.kept().next().is_none() && !has_nearer && self.is_named(slot) {
@@ -287,6 +298,7 @@ impl Placement {
         let others = self.after_member(slot).iter().chain(kept).chain(before);
         let mut hosts: BTreeMap<_, _> = others.map(|peer| (place(peer), peer.name())).collect();
         hosts.extend(self.own_distance(slot).map(|place| (place, &self.name)));
+        // Each host counts once, at its nearest virtual node.
         let mut known = Vec::new();
         hosts.retain(|_, host| {
             let is_new = !known.contains(host);
@@ -296,8 +308,8 @@ impl Placement {
         Some(self.choose(hosts.into_values()))
     }
 
-    /// Gives up the places of a host that has left for good, and keeps none for it before `until`.
-    /// Returns whether any was kept.
+    /// Gives up the places of a host that has left for good, and keeps none for it before `until`. Returns whether any
+    /// was kept, or the number of copies has changed.
     pub(crate) fn forget_lost(&mut self, host: &NodeName, until: Duration) -> bool {
         self.gone.insert(host.clone(), until);
         self.set_wanted(host, 0) | self.give_up(|(peer, _)| peer.name() == host)
@@ -317,6 +329,7 @@ impl Placement {
     fn give_up(&mut self, is_meant: impl Fn(&(Peer, Duration)) -> bool) -> bool {
         let lost = Vec::from_iter(self.lost.extract_if(.., |it| is_meant(it)));
         for (peer, _) in &lost {
+            // A host that has not come back no longer raises the number of copies.
             if self.neighbours().all(|it| it != peer.name()) {
                 self.set_wanted(peer.name(), 0);
             }
@@ -339,7 +352,7 @@ impl Placement {
         self.lost().filter(|it| !self.forgotten.contains(it.name()))
     }
 
-    /// The virtual nodes that the ring has lost within `repair_delay`.
+    /// The virtual nodes that the ring has lost within `repair_delay`, including those that are back.
     pub(crate) fn lost(&self) -> impl Iterator<Item = &Peer> {
         self.lost.iter().map(|(peer, _)| peer)
     }
@@ -428,11 +441,14 @@ fn lost_members(before: &[OwnMember], now: &[OwnMember]) -> Vec<Peer> {
             continue;
         };
         let me = own.me.id();
+        // A new host pushes the last successor out of a full list. So a missing successor is lost only if the list has
+        // shrunk, or now reaches past it.
         let is_in_reach = |peer: &&Peer| {
             let last = own.successors.last().map(|last| me.distance_to(&last.id()));
             own.successors.len() < before.successors.len()
                 || Some(me.distance_to(&peer.id())) < last
         };
+        // A former predecessor is lost unless a new host has joined between it and this one.
         let is_nearer = |peer: &&Peer| {
             let now = own.predecessor.as_ref().map(Peer::id);
             now.is_none_or(|now| peer.id().distance_to(&me) < now.distance_to(&me))

@@ -1,5 +1,8 @@
-//! Compares, lists and copies the records of a slot. Records that have ended at the asking host's
-//! time are left out everywhere, so that it does not matter when a host removes them.
+//! Compares, lists and copies the records of a slot, in portions that fit one message and one turn.
+//!
+//! A record has *ended* when no host needs it any more, even to hide an older one. Records that have ended at `at_ms`,
+//! the asking host's time, are left out of all lists, so that it does not matter when a host removes them. An *entry*
+//! describes a record without its value, and a *page* has all entries of a range of keys.
 
 use proto::key::Key;
 use proto::message::copies::{Copied, Entry};
@@ -17,8 +20,8 @@ use crate::host::window::FETCH_BYTES_MAX;
 use crate::message::Response;
 use crate::wire;
 
-/// The first records of a range in the order of their keys, and the bound up to which these are
-/// all. Among many ended or flushed records, a page ends early and may be empty.
+/// The first page of a range, in the order of the keys, and the key up to which it is complete. `None` is the end of
+/// the slot. Among many ended or flushed records, a page ends early and may be empty.
 pub(crate) fn page(
     slot: Slot,
     (mut after, mut last): KeyRange,
@@ -32,6 +35,8 @@ pub(crate) fn page(
                 entries.push(entry_of(record));
             }
         });
+        // A step visits its keys in any order, so the page can end only between steps, and is cut to size after the
+        // sort.
         if after.is_none() || last.is_some() && after >= last || entries.len() > PAGE_ENTRIES_MAX {
             break;
         }
@@ -50,8 +55,8 @@ pub(crate) fn page(
     (entries, last)
 }
 
-/// The answer to a `List`. Its last entry tells where the page ends, so a key without a record there is
-/// listed as one that has ended.
+/// The answer to a `List`. The message has no field for the end of its page, so the last entry has to tell it. If that
+/// key has no record, it is listed as a tombstone that has long ended, which the receiver removes.
 pub(crate) fn list(slot: Slot, after: Option<Key>, at_ms: u64, copies: &dyn Copies) -> Response {
     let (mut entries, last) = page(slot, (after, None), at_ms, copies);
     let bound = last.filter(|key| entries.last().is_none_or(|it| it.key != *key));
@@ -60,7 +65,7 @@ pub(crate) fn list(slot: Slot, after: Option<Key>, at_ms: u64, copies: &dyn Copi
     Response::Listed { entries, is_last }
 }
 
-/// This host's records of the listed keys.
+/// This host's entries for the listed keys. They suffice in place of a page if this host only takes newer records.
 pub(crate) fn counterparts(
     slot: Slot,
     listed: &[Entry],

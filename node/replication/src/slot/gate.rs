@@ -1,4 +1,9 @@
-//! Whether an owner takes new requests on a slot, or only finishes those in progress.
+//! Whether an owner takes new requests on a slot, or only finishes those in progress. To stop at once would leave the
+//! outcomes of its writes unknown.
+//!
+//! The gate closes in two ways. It *drains* when the term has to end, for example because a replica follows another
+//! host. The owner then stops for certain, and claims again if it is still meant to serve. It *yields* while the owner
+//! hands the slot over or leaves the ring. The term goes on meanwhile, so the gate can open again.
 
 use std::time::Duration;
 
@@ -7,12 +12,13 @@ use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Gate {
-    /// The writes up to this number were sent before this host last stopped serving.
+    /// The writes up to this number were sent before this host last stopped serving, or began to drain. Their refusals
+    /// belong to a term that is over or ending, so they do not count against the replica.
     pub(crate) closed_at: Unhashed<u64>,
-    /// No further request is taken, and those in progress have until then.
+    /// The time at which a draining owner stops, even if requests are still in progress.
     drains_until: Option<Duration>,
-    /// No request is taken until then, because of a hand-over. The slot is served again afterwards,
-    /// unless the successor has claimed it.
+    /// The time at which `SlotState::hand_over` may open a yielding gate again, unless the successor has claimed the
+    /// slot.
     pub(crate) yields_until: Option<Duration>,
 }
 
@@ -25,7 +31,8 @@ impl Gate {
         }
     }
 
-    /// This host stops serving when the requests in progress are answered.
+    /// Lets this host stop serving when the requests in progress are answered. A further call does not extend their
+    /// time.
     pub(super) fn drain(&mut self, cx: &Context<'_>) {
         self.drains_until
             .get_or_insert(cx.now.mono + cx.host.config.reach_timeout / 2);

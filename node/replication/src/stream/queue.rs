@@ -1,8 +1,13 @@
-//! The writes in flight, which wait for their quorum.
+//! The writes in flight, which wait for their quorum. A queue releases them in their order, and none before this host's
+//! log has committed it.
 //!
-//! All slots with the same quorum share one queue. An acknowledgement moves the watermark of a stream,
-//! and the queue releases all writes below the watermarks of enough hosts. Before anything else happens to
-//! a slot, its writes move into a queue of their own. So they can be judged anew, and hold up no other slot.
+//! All slots with the same quorum share one queue. An acknowledgement moves the *watermark* of a stream, and the queue
+//! releases all writes below the watermarks of enough hosts. Before anything else happens to a slot, its writes move
+//! into a queue of their own. So they can be judged anew, and hold up no other slot.
+//!
+//! A watermark also passes writes that its host has refused or was never sent, and it knows nothing of repairs. A
+//! *delivery* notes such an exception. The *place* of a write is its index, counted from 1 and including the released
+//! writes, so it stays valid while the front moves.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -27,7 +32,7 @@ pub(crate) struct Queue {
     pub(crate) writes: VecDeque<Write>,
     /// The exceptions from the watermarks, by write and host. A shared queue has none.
     deliveries: BTreeMap<(u64, PeerId), Delivery>,
-    /// The number of writes that have left. The place of a write counts these too.
+    /// The number of writes that were released.
     released: u64,
 }
 
@@ -69,6 +74,7 @@ impl Queue {
     /// Adds a write that was sent to the targets of `quorum`. Returns its place, which is above 0.
     #[inline]
     pub(crate) fn push(&mut self, write: Write, quorum: &Arc<WriteQuorum>) -> u64 {
+        // Callers need to order lsns only within a slot. The first test spares the usual write the search.
         let is_last = self.writes.back().is_none_or(|it| it.lsn < write.lsn)
             || self
                 .writes
@@ -82,8 +88,8 @@ impl Queue {
         self.released + self.writes.len() as u64
     }
 
-    /// Answers the writes that this host has committed and that `quorum` has, in their order. `end` gets each
-    /// of them with its place.
+    /// Answers the writes that this host has committed and that `quorum` has, in their order. `None` is the quorum to
+    /// which they were sent. `end` gets each of them with its place.
     #[inline]
     pub(crate) fn release(
         &mut self,
@@ -94,6 +100,8 @@ impl Queue {
     ) {
         let quorum = quorum.unwrap_or(&self.quorum);
         while let Some(first) = self.writes.front().filter(|it| it.lsn <= committed) {
+            // One count serves all writes up to the lowest watermark of the hosts that have the first one. With
+            // deliveries, any write may be an exception, so each is counted by itself.
             let mut watermark = if self.deliveries.is_empty() {
                 u64::MAX
             } else {
@@ -110,6 +118,7 @@ impl Queue {
                 && number <= watermark
                 && lsn <= committed
             {
+                // The quorum shrinks with the hosts in reach, so it can be complete with too few of them.
                 match hosts < quorum.hosts_min {
                     true => outbox.push(Output::Unknown { lsn }),
                     false => outbox.stored.push_back((lsn, hosts)),
@@ -161,7 +170,7 @@ impl Queue {
             .extend(writes.map(|it| ((it.number, peer), delivery)));
     }
 
-    /// Whether a write needs a repair to reach this host.
+    /// Whether a write needs a repair to reach this host. `None` is a host without an id, which was sent nothing.
     pub(crate) fn has_missed(&self, peer: Option<PeerId>) -> bool {
         peer.is_none_or(|peer| {
             self.writes
@@ -192,7 +201,8 @@ impl Queue {
             .for_each(|it| it.since = now);
     }
 
-    /// If a host has a write: the number up to which it has those after it too, apart from their deliveries.
+    /// Returns `None` unless the host has the write. Otherwise it also has the later writes up to the returned number,
+    /// except where their deliveries say otherwise.
     #[inline]
     fn stored_upto(&self, peer: PeerId, write: &Write, senders: &Senders) -> Option<u64> {
         match self.delivery_of(peer, write.number) {
@@ -227,7 +237,7 @@ impl Queue {
     }
 }
 
-/// The explorer's fingerprint. An empty queue leaves no trace in it.
+/// The simulator's explorer tells states apart by their hashes. An empty queue leaves no trace in these.
 impl Hash for Queue {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         for write in &self.writes {
