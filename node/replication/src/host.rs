@@ -1,4 +1,8 @@
 //! The state that all slots of a core share: the rules, the other hosts, and the pace of work.
+//!
+//! A *deputy* serves a slot in place of the host that the ring names. A host with a full or hung disk turns to deputies
+//! in stages, so that it gives up no slot that the others cannot serve: it asks for them (`seeks_deputies`), hands its
+//! slots over (`gives_up_slots`), and leaves the slots there until it has recovered (`stays_away`).
 
 pub(crate) mod context;
 pub(crate) mod credit;
@@ -48,9 +52,10 @@ pub(crate) struct Host {
     pub(crate) placement: Placement,
     pub(crate) reach: Reach,
     pub(crate) floors: Unhashed<Floors>,
-    /// Large slots with stale records that are still to be set aside.
+    /// The slots with more stale records than one step can set aside. The timers go on with one slot at a time.
     pub(crate) setting_aside: BTreeSet<Slot>,
-    /// The copies that have lately become partial, in the order of the log.
+    /// The copies that have lately become partial, in the order of the log. If the log drops all changes of such a
+    /// copy, the copy is whole again.
     pub(crate) first_changes: VecDeque<FirstChange>,
     pub(crate) scheduler: Scheduler,
     pub(crate) outbox: Outbox,
@@ -59,17 +64,20 @@ pub(crate) struct Host {
     pub(crate) room: Room,
     pub(crate) hang: Hang,
     pub(crate) probation: Probation,
-    /// Whether this host has not served all its slots since it joined the ring.
+    /// Whether this host has not served all its slots since it joined the ring. Its copies may be old, so its claims
+    /// and catch-ups wait longer for answers.
     pub(crate) is_new: bool,
-    /// Whether this host serves no slot whose majority it is alone, because it has just founded a larger ring.
+    /// Whether this host has founded a ring, and waits for a second copy. Until then it serves no slot for which it
+    /// alone is a majority.
     pub(crate) lacks_second_host: bool,
     /// Whether a partition has just healed. The ring still names this host for too many slots, so
     /// it claims none.
     pub(crate) is_merging: bool,
     pub(crate) departure: Departure,
-    /// The ticket of the last hard state that was set.
+    /// The ticket of the last hard state or rank that was logged. Tickets ascend, and the disk has all up to
+    /// [`Copies::standings_synced`]. An answer that promises a term or a membership waits for its ticket.
     pub(crate) ticket: u64,
-    /// See [`crate::DoubtReport`].
+    /// This count and the next one are those of [`crate::DoubtReport`].
     pub(crate) presumed: u64,
     pub(crate) given_up: u64,
     pub(crate) work: Unhashed<WorkCounts>,
@@ -85,7 +93,7 @@ pub(crate) struct Departure {
     /// Whether it serves nothing any more, and only hands over records. That ends if it has only lost its ring,
     /// and joins again.
     pub(crate) is_leaving: bool,
-    /// Whether it will not come back.
+    /// Whether it retires for good, and not only for a restart. That is set together with `is_retired`.
     pub(crate) is_gone: bool,
 }
 
@@ -126,7 +134,7 @@ impl Host {
         }
     }
 
-    /// Only records that still wait for the disk can be dropped.
+    /// Forgets the oldest `first_changes` whose records are on the disk. The log drops only records that still wait.
     pub(crate) fn forget_stored_changes(&mut self, copies: &(impl Copies + ?Sized)) {
         let changes = &mut self.first_changes;
         while changes
@@ -146,7 +154,8 @@ impl Host {
         self.rules.protocol()
     }
 
-    /// Whether this host asks its neighbours if they could serve in its place.
+    /// Whether this host asks its neighbours if they could serve in its place. A late disk suffices, so that the
+    /// answers are there when the disk counts as hung.
     pub(crate) fn seeks_deputies(&self) -> bool {
         self.room.is_lacking()
             || self.hang.disk() != DiskState::Working && self.protocol().delegates_when_full()
@@ -167,7 +176,7 @@ impl Host {
         self.hang.stays_away() || self.probation.until().is_some()
     }
 
-    /// Whether so many `able` hosts can serve without the other hosts of their `group`.
+    /// Whether `able` hosts, of a `group` of so many, can take writes without the rest of that group.
     pub(crate) const fn are_enough(&self, able: usize, group: usize) -> bool {
         able >= self.config.write_quorum_min
             && (!self.protocol().writes_need_majority() || able * 2 > group)
@@ -177,6 +186,7 @@ impl Host {
     pub(crate) fn timeout(&self) -> Duration {
         let timeout = (self.config.reach_timeout + self.reach.slack.0) * TIMEOUT_FACTOR;
         match self.hang.has_incident() {
+            // The other disks may hang like this one. `urgent_timeout` halves the sum, and so gets the slack once.
             true => timeout + self.hang.slack() * 2,
             false => timeout,
         }
@@ -196,9 +206,11 @@ impl Host {
     /// The routes of all slots have to be computed again.
     pub(crate) fn void_routes(&mut self) {
         self.reach.epoch.0 += 1;
+        // Routes name their read quorums by number, so these numbers may be reused only now.
         self.rounds.forget_quorums();
     }
 
+    /// Sends a request about a slot, behind the writes so far.
     pub(crate) fn ask(
         &mut self,
         to: &NodeName,
@@ -206,6 +218,7 @@ impl Host {
         exchange: ExchangeId,
         request: Request,
     ) {
+        // If the host has no link, the failed send then finds this slot without a pass over all slots.
         self.reach.note_ask(to, slot);
         let (to, request) = (to.clone(), Box::new(request));
         self.outbox.send(Output::Request {
@@ -217,4 +230,5 @@ impl Host {
     }
 }
 
+/// The deadline of progress, in multiples of `reach_timeout` (docs/design/replication.md#the-life-of-a-copy).
 const TIMEOUT_FACTOR: u32 = 8;

@@ -1,4 +1,7 @@
 //! The effects of replication, which its driver carries out.
+//!
+//! The driver has to send the messages for a host in their order, because a comparison or a membership must not
+//! overtake the writes that it covers. `Unknown`, `SetAside` and `Drop` are no messages, but work for this host.
 
 use proto::codec::AppendFrame;
 use proto::message::ReplyTo;
@@ -14,7 +17,8 @@ use crate::message::{ExchangeId, Request, Response};
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum Output {
-    /// Send a request, for `handle_request`. The box keeps the frequent outputs small.
+    /// Send a request, for `handle_request`. The driver passes `slot` and `exchange` to `handle_response` with the
+    /// answer. The box keeps the frequent outputs small.
     Request {
         to: NodeName,
         slot: Slot,
@@ -37,6 +41,6 @@ pub enum Output {
     Unknown { lsn: Lsn },
     /// Save these records for the operator. The slot has gone on without them.
     SetAside { records: Vec<Copied> },
-    /// Remove records of a slot, because enough other hosts have them. It recurs while any are left.
+    /// Remove some records of a slot, because enough other hosts have them. It recurs while any are left.
     Drop { slot: Slot },
 }

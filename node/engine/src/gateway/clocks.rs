@@ -1,5 +1,8 @@
-//! The clocks of peers that are ahead of this node's clock. They refuse writes as late until this
-//! node takes the difference into account.
+//! The clocks of peers that are ahead of this node's clock.
+//!
+//! Each attempt of a write carries a time limit, and the peer judges that limit by its own wall clock. A peer that is
+//! far enough ahead would refuse every write as late. Its refusal (`Message::Late`) tells its time, so the gateway adds
+//! the difference to the limits of later attempts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +15,7 @@ use proto::time::Now;
 pub(super) struct Clocks(BTreeMap<NodeName, (u64, Duration)>);
 
 impl Clocks {
-    /// Notes the time that a peer has told.
+    /// Notes the time at which a peer has refused a write as late. A clock that is behind counts as equal.
     pub(super) fn note(&mut self, peer: NodeName, at_ms: u64, now: Now) {
         self.0.retain(|_, (_, since)| now.mono < *since + KEPT_FOR);
         let ahead_ms = at_ms.saturating_sub(now.wall_ms);

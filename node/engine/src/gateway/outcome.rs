@@ -1,4 +1,4 @@
-//! Asks for the outcome of a write whose answer was lost, where a write is never sent twice.
+//! Asks for the outcome of a write whose answer was lost. With `minority = refuse`, such a write is not sent again.
 //!
 //! A second attempt could undo the write of another client that has seen the first one. So the
 //! operation becomes a read of the key, and keeps its place in its sequence. A record whose version has
@@ -18,6 +18,7 @@ pub(super) struct LostWrite {
     form: Form,
 }
 
+/// The kind of answer that the client expects for its write.
 #[derive(Clone, Copy, Debug)]
 enum Form {
     Stored,
@@ -25,8 +26,8 @@ enum Form {
 }
 
 impl LostWrite {
-    /// `None` if no read can give the answer: a read shows no tombstone, no old value, and none of
-    /// the replies of a program.
+    /// The write of an operation, if a read of its key can give its answer. A read shows no tombstone, no old value,
+    /// and none of the replies of a program.
     pub(super) fn of(operation: &Operation) -> Option<Self> {
         let (id, form) = match &operation.task.request()?.action {
             Action::Put { write, .. } => (*write, Form::Stored),
@@ -48,6 +49,7 @@ impl LostWrite {
     #[cold]
     pub(super) fn answer(self, read: Answer<&[u8]>) -> Answer<&[u8]> {
         let own = read.into_found().map(|(_, found)| found);
+        // A failed read, a missing key and another write's record all leave the outcome open.
         let Some(found) = own.filter(|it| self.id.has_version(&it.version)) else {
             return Answer::Failed(failure(FailureCode::Unknown));
         };

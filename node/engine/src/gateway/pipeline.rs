@@ -1,13 +1,17 @@
 //! Sends a client's requests in request batches, without waiting for the answers to earlier ones.
 //!
-//! Requests of one sequence that travel in one request batch form a *chain*. The owner carries them out in their
-//! order, and refuses all behind one that it does not carry out. If an attempt fails, its request waits
-//! until the whole chain has settled, and the rest is sent again in order. A request is not sent again
-//! once a later one may have taken effect: it is *overtaken*, and fails. Only plain writes with
-//! `minority = serve` are all repeated.
+//! The requests of one connection on one slot, a sequence, must take effect in their order although attempts fail.
+//! Those that travel in one request batch form a *chain*, in which all but the first are *followers*. The owner carries
+//! them out in their order, and refuses all behind one that it does not carry out. If an attempt fails, its request
+//! waits until no request of the chain is under way, and the rest is sent again in order. A request is not sent again
+//! once a later one may have taken effect: it is *overtaken*, and fails. Only plain writes with `minority = serve` are
+//! all repeated.
 //!
 //! A read does not overtake a read. If its answer is *early*, the gateway keeps that until the reads before
-//! it have ended, and drops it if one of them is repeated.
+//! it have ended, and drops it if one of them is repeated. Otherwise the client could see an old value after a
+//! newer one.
+//!
+//! These rules work on operations. So the gateway first *promotes* a request that is only a member of a request batch.
 
 use std::time::Duration;
 
@@ -38,7 +42,8 @@ impl Gateway {
         }
     }
 
-    /// Turns the members into operations whose answers are not prompt, and plans the next look.
+    /// Promotes the members whose answers are late, and sets the timer for the next ones. Only an operation can time
+    /// out or be relayed, so a member must not stay one beyond the earlier of these two times.
     pub(super) fn promote_late(&mut self, cx: &mut Context<'_>) {
         let timeout = READ_TIMEOUT_MIN.min(self.relay_delay());
         self.promote_all(cx.router, |it| it.since.mono + timeout <= cx.now.mono);
@@ -57,8 +62,10 @@ impl Gateway {
             request_batch.since,
             request_batch.host.clone(),
         );
+        // The deadline and the attempt count from the start of the request batch, not from the promotion.
         let (terms, relay_at) = self.terms(member.asker, None, since);
         let mut operation = self.operation(terms, request, relay_at);
+        // The owner's answer names the id of the member, and has to find the operation.
         operation.former_id = Some(ids::released(id));
         operation.route = FIRST_ROUTE;
         let index = self.operations.insert(operation);
@@ -67,10 +74,12 @@ impl Gateway {
         self.order
             .note_batch(member.ordering_key, index, id.sequence());
         self.request_batches.remove(id);
+        // This sends nothing: it records the attempt that the request batch carries.
         self.attempt(index, host, router, since);
     }
 
-    /// The request batch that an operation may join: see [`Gateway::batch_for`].
+    /// The request batch that an operation may join: see [`Gateway::batch_for`]. An operation travels alone if its
+    /// answer is known to be long, or if it is no request of this node's clients.
     pub(super) fn batch_of(
         &mut self,
         index: u16,
@@ -92,6 +101,8 @@ impl Gateway {
         {
             return;
         }
+        // The owner keeps the order only within one request batch. So a follower joins only if `last`, which has all
+        // earlier requests, is still the open batch for its slot. `None` keeps `batch_of` from opening another one.
         while let Some((index, last)) = self.order.follower(ordering_key)
             && !self.operations.at(index).sequencing.is_overtaken
             && let Some(host) = self.request_batches.get(last).map(|it| it.host.clone())
@@ -107,6 +118,7 @@ impl Gateway {
             };
             operation.chain();
             self.join_batch(index, request_batch, batch::FOLLOWS);
+            // The nearest comes first. If that one is in the chain already, so are all before it.
             for earlier in self.order.earlier(ordering_key, index) {
                 if !self.operations.at(earlier).chain() {
                     break;
@@ -115,8 +127,9 @@ impl Gateway {
         }
     }
 
-    /// Whether a frame that has waited may still leave. It may not if one of its requests was given up,
-    /// or if the peer has started again with another program. Its other requests are then sent anew.
+    /// Whether a frame that has waited for a path may still leave. It may not if one of its requests was given up,
+    /// because that request could take effect after a later one. Nor may it if the peer no longer takes this kind of
+    /// frame, as after a restart with another release. The other requests of the frame are then sent anew.
     pub(crate) fn wants(&mut self, frame: &Frame<'_>, to: &NodeName, cx: &mut Context<'_>) -> bool {
         let kind = frame.header.kind;
         if !matches!(kind, kind::REQUEST_BATCH | kind::BATCH) {
@@ -154,7 +167,8 @@ impl Gateway {
         let may_be_applied = operation.terms.is_doubtful;
         operation.stage = Stage::Queue;
         operation.sequencing.is_chained = false;
-        // The first of the sequence tries alone next, so that a refusal is not repeated for all of them.
+        // An operation with a failure takes no followers, and only the first of the sequence gets one. So it tries
+        // alone next, and a refusal is not repeated for all of them.
         operation.history.failures = self
             .order
             .earlier(ordering_key, index)
@@ -164,7 +178,8 @@ impl Gateway {
         if may_be_applied {
             self.overtake(index, true);
         }
-        // No late answer and no planned step may take it out of its place.
+        // No late answer and no planned step may take it out of its place. The step below may be its own, and has to
+        // carry the new number.
         self.operations.renumber(index);
         if let Some(next) = self.order.requeue(ordering_key, index, access) {
             self.plan(Step::Begin, next);
@@ -181,6 +196,7 @@ impl Gateway {
         if ordering_key
             .is_some_and(|ordering_key| self.order.earlier(ordering_key, index).any(is_read))
         {
+            // `begin` hands the answer out when this read is the first of its sequence.
             self.operations.keep_early(index, answer);
             self.requeue(index);
         } else {
@@ -188,13 +204,14 @@ impl Gateway {
         }
     }
 
-    /// The first operation of a sequence has reached its owner only through a third node. So the next one tries
-    /// alone, because its followers would be refused. Reads that a host passes on first risk one such
-    /// refusal, which makes a new host claim the slot. After a relay, a read does not wait for the owner again.
+    /// The first operation of a sequence has reached its owner only through a third node, which has passed it on or
+    /// relayed it. So the next one tries alone, because a host that passes a request on refuses its followers.
     #[cold]
     pub(super) fn note_detour(&mut self, index: u16) {
         let it = self.operations.at(index);
         let is_relayed = matches!(it.stage, Stage::Relay(_));
+        // After the first lone read that was passed on, the next operation still takes followers. Their refusal makes
+        // the new host claim the slot at once, which is quicker than passing each request on.
         let goes_alone = is_relayed
             || it.began_as_write()
             || it.sequencing.is_chained
@@ -204,15 +221,18 @@ impl Gateway {
             .and_then(|ordering_key| self.order.all(ordering_key).nth(1));
         let next = next.map(|it| self.operations.at(it));
         if let Some(next) = next.filter(|it| goes_alone && it.stage == Stage::Queue) {
+            // An operation with a failure takes no followers.
             next.history.failures = next.history.failures.max(1);
             next.sequencing.is_behind_detour = true;
             if is_relayed && !next.is_write() && next.length == Length::Unknown {
+                // The owner was out of reach just now, so this read does not wait for the relay delay again.
                 next.relay_at = next.terms.since;
             }
         }
     }
 
-    /// An operation is about to be repeated, so the early answers behind it are too old.
+    /// An operation is about to begin. If it was sent before, it now gets a later value, so the early answers behind
+    /// it are too old.
     pub(super) fn drop_early(&mut self, index: u16) {
         let it = self.operations.at(index);
         if let Some(ordering_key) = it.ordering_key.filter(|_| it.history.was_sent) {
@@ -222,20 +242,22 @@ impl Gateway {
         }
     }
 
-    /// Takes a client's read that has waited in the owner, and repeats it after a pause. It is older than all
-    /// operations of its sequence.
+    /// Takes a client's read that has waited in the owner of this core, and repeats it after a pause. It is older than
+    /// all operations of its sequence, so it goes to the front.
     pub(crate) fn take_displaced(
         &mut self,
         terms: &Terms,
         read: &Request<&[u8]>,
         cx: &mut Context<'_>,
     ) {
+        // Later requests on this node's own keys have to look for this read in the gateway, and wait behind it.
         self.own_until = self.own_until.max(terms.deadline);
         let Some(index) = self.admit(self.operation(*terms, *read, Duration::MAX), cx) else {
             return;
         };
         let (ordering_key, _) = self.operations.at(index).in_sequence();
         if let Some(former) = self.order.lead(ordering_key, index, Access::of(read)) {
+            // The operation that was first has neither left the node nor asked for room: see `is_behind_reads`.
             let it = self.operations.at(former);
             debug_assert!(
                 it.peer().is_none() && it.stage != Stage::Room,
@@ -246,8 +268,9 @@ impl Gateway {
         self.pause_briefly(index, cx.now);
     }
 
-    /// An operation of a chain ends with this answer.
+    /// An operation of a chain ends with this answer. Unless it was refused, it overtakes the earlier ones.
     pub(super) fn end_chained(&mut self, index: u16, answer: &Answer<&[u8]>) {
+        // `Invalid` is no refusal: an error such as a wrong type is a finding about the key, like the result of a read.
         let is_refused = matches!(answer, Answer::Failed(it)
         if !matches!(it.code, FailureCode::Unknown | FailureCode::Invalid));
         if !is_refused {
@@ -256,7 +279,7 @@ impl Gateway {
     }
 
     /// An operation may have taken effect, so the earlier ones of its sequence must not do so from now on.
-    /// `will_wait` says that it does not end yet.
+    /// `will_wait` says that it returns to the queue instead of ending, so that it may be repeated too.
     fn overtake(&mut self, index: u16, will_wait: bool) {
         let later = self.operations.at(index);
         let Some(ordering_key) = later
@@ -271,6 +294,7 @@ impl Gateway {
             let earlier = self.operations.at(earlier);
             // Plain writes that are all repeated in their order end with the right values.
             let is_restored = is_repeated && is_plain_write(earlier);
+            // A read that is followed by a read can be repeated, because early answers keep their order.
             earlier.sequencing.is_overtaken |= (is_write || earlier.is_write()) && !is_restored;
         }
     }

@@ -1,8 +1,12 @@
 //! Holds a sequence back while an attempt of an earlier write, a *straggler*, may still be applied.
 //!
-//! The gateway gives an attempt up at its time limit, and the client hears that at once. But an owner judges the
-//! limit by its own clock, which may be behind. So the next request of the sequence waits until the limit has passed on
-//! the slowest clock that the guarantees allow. A measured difference cannot shorten that, because a clock may step.
+//! Each attempt of a write carries a time limit in its `WriteId`, after which the owner refuses it. The gateway gives
+//! the attempt up at that limit, and the client hears that at once. But an owner judges the limit by its own clock,
+//! which may be behind, so the straggler could replace the client's next write. The next request of the sequence
+//! therefore waits until the limit has passed on the slowest clock that the guarantees allow. A measured difference
+//! cannot shorten that, because a clock may step.
+//!
+//! Reads wait too. Otherwise a write could appear after a read of its own connection has missed it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,10 +27,10 @@ pub(super) struct Stragglers(BTreeMap<OrderingKey, Vec<Straggler>>);
 struct Straggler {
     /// The id of the write, with the time limit of the attempt.
     id: WriteId,
-    /// The core of its client.
+    /// The core of its client, by which a fence finds it together with `slot`.
     core: u8,
     slot: Slot,
-    /// The only host that can apply it, unless that host may pass it on.
+    /// The only host that can apply it, whose death ends the wait. `None` if that host may pass it on.
     host: Option<NodeName>,
     /// The latest end of the wait, whatever the wall clock does.
     until: Duration,
@@ -41,7 +45,7 @@ pub(super) enum GivenUp {
 }
 
 impl Gateway {
-    /// The peer of an operation has not told its outcome.
+    /// The peer of an operation has not told its outcome. Call this before a pause or a new attempt forgets that peer.
     pub(super) fn note_silence(&mut self, index: u16, given_up: GivenUp, now: Now) {
         self.note_straggler(index, given_up, now);
         self.unanswered
@@ -57,16 +61,18 @@ impl Gateway {
         let Some(peer) = operation.peer().filter(|_| is_under_way) else {
             return;
         };
-        // An earlier release passes writes on without permission.
+        // A direct write cannot get beyond this peer. A peer without request batches runs an earlier release, which
+        // passes writes on without permission.
         let is_direct = !operation.history.may_be_passed_on
             && self.slot_map.kind(peer) == Some(kind::REQUEST_BATCH);
         let wait = Duration::from_millis(SKEW_MS_MAX + SLEW_MS);
         let until = match given_up {
             _ if planted::takes(Shortcut::NoWaitForSlowClock) => return,
-            // The owner itself has answered, so it has had the attempt.
+            // The owner itself has answered, so the attempt is no longer on its way.
             GivenUp::ByPeer if is_direct => return,
+            // The limit has passed on the peer's clock, but the owner's clock may be behind that one.
             GivenUp::ByPeer => now.mono + wait,
-            // The limit may have been extended for a clock that was ahead.
+            // One wait covers a slow clock. The other one covers a limit that was extended for a clock that was ahead.
             GivenUp::Here => now.mono.max(operation.until) + 2 * wait,
         };
         let (ordering_key, request) = operation.in_sequence();
@@ -90,7 +96,7 @@ impl Gateway {
     /// Pauses the first operation of a sequence if a straggler could take effect after it. Returns whether it does.
     pub(super) fn waits_for_stragglers(&mut self, index: u16, now: Now) -> bool {
         let operation = self.operations.at(index);
-        // The question for the outcome of a write promises nothing if it misses that write.
+        // The read for the outcome of a lost write need not wait. If it misses that write, it only answers "unknown".
         let ordering_key = operation
             .ordering_key
             .filter(|_| operation.lost_write.is_none());
@@ -105,7 +111,7 @@ impl Gateway {
         let Some(end) = others.filter_map(|it| it.end(now)).max() else {
             return false;
         };
-        // A relay would take it past them.
+        // A relay does not check for stragglers, so it must not become due during the pause.
         let relay_at = end + self.relay_delay();
         let operation = self.operations.at(index);
         operation.relay_at = operation.relay_at.max(relay_at);
@@ -125,7 +131,7 @@ impl Stragglers {
         !self.is_empty() && self.0.contains_key(&ordering_key)
     }
 
-    /// Whether any client of a core has one on a slot.
+    /// Whether any client of a core has a straggler on a slot.
     pub(super) fn has_slot(&self, core: u8, slot: Slot) -> bool {
         self.0
             .values()
@@ -133,7 +139,7 @@ impl Stragglers {
             .any(|it| it.core == core && it.slot == slot)
     }
 
-    /// A write that was sent once is known to be applied.
+    /// A read has found the record of a write. The write was sent only once, so no attempt of it is still on its way.
     pub(super) fn forget_write(&mut self, ordering_key: OrderingKey, write: WriteId) {
         if let Some(stragglers) = self.0.get_mut(&ordering_key) {
             stragglers.retain(|it| !it.is_of(write));
@@ -148,7 +154,7 @@ impl Stragglers {
         self.retain(|it| it.host.as_ref() != Some(host));
     }
 
-    /// Forgets those that no host applies any more. Returns when to call this again.
+    /// Forgets the stragglers that no host applies any more. Returns when to call this again.
     pub(super) fn sweep(&mut self, now: Now) -> Option<Duration> {
         self.retain(|it| it.end(now).is_some());
         self.0.values().flatten().filter_map(|it| it.end(now)).min()
@@ -163,11 +169,12 @@ impl Stragglers {
 }
 
 impl Straggler {
+    /// Whether it is an attempt of this write. `WriteId::new` drops the time limit, which differs between attempts.
     fn is_of(&self, write: WriteId) -> bool {
         WriteId::new(self.id.0) == WriteId::new(write.0)
     }
 
-    /// When the slowest clock will refuse it, unless it does already.
+    /// The end of the wait, at which an owner with the slowest clock refuses it. `None` if the wait is over.
     fn end(&self, now: Now) -> Option<Duration> {
         let left_ms = self.id.left_ms(now.wall_ms.saturating_sub(SKEW_MS_MAX))?;
         let end = self.until.min(now.mono + Duration::from_millis(left_ms));
@@ -177,5 +184,6 @@ impl Straggler {
 
 /// The difference between two hosts' clocks that docs/GUARANTEES.md allows.
 pub(super) const SKEW_MS_MAX: u64 = 500;
-/// Timers end early while a time service speeds their clocks up, by a twelfth of the limit and the wait.
+/// Timers end early while a time service speeds their clocks up. This margin is a twelfth of a limit of one second plus
+/// `SKEW_MS_MAX`.
 const SLEW_MS: u64 = 125;

@@ -1,5 +1,12 @@
 //! This host's disk is full or hangs: it finds out which other hosts can write, and steps aside if
 //! they are enough. If the others are full instead, it takes no values that they cannot copy.
+//!
+//! Every commit needs the owner's own disk, so its slots complete no write while that disk hangs. To *step aside* is to
+//! hand them to other hosts. The host asks first, because a hand-over to hosts that cannot write helps no client
+//! (docs/design/failover.md#a-disk-that-hangs).
+//!
+//! A *suspect* is a host that has refused records. A refusal can have other reasons than a full disk, so the suspect
+//! counts as full only when it says so. `Request::HasRoom` serves both questions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +30,7 @@ impl Replica {
         (self.host.config.reach_timeout * HANG_FACTOR).max(HANG_TIMEOUT_MIN)
     }
 
-    /// The last argument of [`Replica::handle_disk_state`].
+    /// The state that was last passed to [`Replica::handle_disk_state`].
     #[inline]
     #[must_use]
     pub const fn disk_state(&self) -> DiskState {
@@ -48,6 +55,8 @@ impl Replica {
     #[cold]
     pub fn handle_disk_state(&mut self, disk: DiskState, copies: &mut impl Copies, now: Now) {
         self.host.hang.note(disk, now.mono);
+        // Both calls read the new state. The neighbours are asked as soon as the disk is late, so their answers are
+        // usually there when it hangs. Otherwise `take_room` decides.
         self.recheck_now(copies, now);
         self.judge_hang(copies, now);
     }
@@ -60,6 +69,7 @@ impl Replica {
         let group = self.slots.get(slot).and_then(|it| it.leadership.group());
         group.is_some_and(|group| {
             let can_store = |it: &NodeName| !room.is_full(it) && !reach.is_away(slot, it);
+            // Hosts that are only away are no lack of room, so at least one replica has to be full.
             self.places()
                 .replicas(slot)
                 .iter()
@@ -68,7 +78,8 @@ impl Replica {
         })
     }
 
-    /// Asks a host that has refused records whether it is full.
+    /// Asks a host that has refused records whether it is full. Only its first refusal does so, and `recheck_disk`
+    /// repeats the question.
     pub(super) fn suspect(&mut self, host: &NodeName, slot: Slot, now: Now) {
         if self.protocol().writes_need_majority() && self.host.room.suspect(host, slot) {
             self.host.ask(host, slot, None, Request::HasRoom);
@@ -77,15 +88,19 @@ impl Replica {
         }
     }
 
+    /// Makes the periodic check of hosts and disks due, and runs it.
     pub(super) fn recheck_now(&mut self, copies: &dyn Copies, now: Now) {
         self.recheck_at = Some(now.mono);
         self.recheck_hosts(copies, now);
         self.wake_by(self.recheck_at);
     }
 
-    /// Notices that the disk has recovered. Until then, asks the neighbours about their disks.
+    /// Notices that the disk has recovered. Until then, asks the neighbours about their disks. It also asks the
+    /// suspects again.
     pub(super) fn recheck_disk(&mut self, copies: &dyn Copies, now: Now) {
         let host = &mut self.host;
+        // A recovery takes time without trouble, and no event marks its end. So the own disk is noted again first, and
+        // the steps below stop the checks and the questions if it has recovered.
         if host.room.is_lacking() {
             host.room.note_own(copies.is_full(), now.mono);
         }
@@ -96,6 +111,7 @@ impl Replica {
         for (suspect, slot) in host.room.suspects() {
             host.ask(&suspect, slot, None, Request::HasRoom);
         }
+        // The question is not about a slot, but every request names one. Any slot of this core will do.
         match self.slots.iter().next().filter(|_| host.seeks_deputies()) {
             Some((slot, _)) => BTreeSet::from_iter(host.placement.neighbours().cloned())
                 .iter()
@@ -114,13 +130,16 @@ impl Replica {
     ) {
         let host = &mut self.host;
         host.room.judge(from, !has_room);
+        // An answer is kept only while this host asks, or it could be old when it is needed. The slots take a step only
+        // if the answer adds a possible deputy, and if this host is giving them up.
         if host.seeks_deputies()
             && host.room.note_other(from, has_room, now.mono)
             && host.gives_up_slots()
         {
-            // Writes fail here until their slots step aside, so they cannot wait in the backlog.
+            // Writes fail here until their slots are handed over, so these steps cannot wait in the backlog.
             self.advance_all_now(copies, now);
         }
+        // The disk may hang already, and this answer may complete the hosts that it takes to step aside.
         self.judge_hang(copies, now);
     }
 
@@ -130,11 +149,15 @@ impl Replica {
         if host.hang.disk() != DiskState::Hung || host.hang.is_aside() {
             return;
         }
+        // Old answers must not count, because the disks of those hosts may have stalled together with this one.
         host.room.expire_others(now.mono);
         let others = BTreeSet::from_iter(host.placement.neighbours());
         let able = others.iter().filter(|it| host.room.is_writable(it)).count();
+        // A group has `copies` hosts, unless this host and its neighbours are fewer.
         if host.are_enough(able, host.placement.copies.min(1 + others.len())) {
+            // This comes first, because the slots refuse requests and hand over only if this host is aside.
             self.host.hang.step_aside(now.mono);
+            // Other owners must not wait for acknowledgements that need this disk.
             self.refuse_receipts(copies.committed(), copies);
             // The slots that wait for the disk refuse their requests, and return their credit.
             self.handle_committed(copies, now);

@@ -1,4 +1,12 @@
 //! The questions that the owner and the operators ask about the copies. They change nothing.
+//!
+//! Many of them come with each request. These read the sets and rows of `node/replication/src/slot/table.rs` where they
+//! can, because the slots' states do not fit into the processor's cache. Some take the slot as a closure, so that the
+//! key is hashed only if the answer depends on it.
+//!
+//! The ring *names* the host that should own a slot. A *deputy* serves the slot in its place, and a *learner* is a host
+//! that catches up with the one that serves. A replica *follows* the host whose claim it has accepted. The *backlog*
+//! has the slots whose next steps wait for the scheduler.
 
 use std::time::Duration;
 
@@ -66,13 +74,14 @@ impl Replica {
         !self.slots.in_doubt.is_empty() && self.slots.in_doubt.contains(slot())
     }
 
-    /// Whether a slot is in doubt, and has no news in the backlog that may end the doubt.
+    /// Whether a slot is in doubt, and no new claim that may end the doubt waits in the backlog.
     #[inline]
     #[doc(hidden)]
     pub fn stays_in_doubt(&self, mut slot: impl FnMut() -> Slot) -> bool {
         self.is_in_doubt(&mut slot) && !self.will_reclaim(slot())
     }
 
+    /// Whether a slot in doubt waits for a step, in which it could get an answer that its last claim has lacked.
     #[cold]
     fn will_reclaim(&self, slot: Slot) -> bool {
         self.host.scheduler.is_outdated(slot)
@@ -88,7 +97,8 @@ impl Replica {
         self.host.probation.until()
     }
 
-    /// Whether this host has joined a running ring, whose hosts serve its slots until it has claimed them.
+    /// Whether this host has joined a running ring, whose hosts serve its slots until it has claimed them. A ring that
+    /// is still forming does not count.
     #[doc(hidden)]
     pub const fn is_newcomer(&self) -> bool {
         self.host.is_new && !self.host.scheduler.pace.0.is_held
@@ -137,7 +147,7 @@ impl Replica {
         self.host.work.0
     }
 
-    /// The ticket of the last hard state that was set.
+    /// The ticket of the last hard state or rank that was logged: see [`Copies::standings_synced`].
     #[doc(hidden)]
     pub const fn ticket(&self) -> u64 {
         self.host.ticket
@@ -177,6 +187,8 @@ impl Replica {
     /// Whether this host serves slots and knows no other host for their copies.
     #[must_use]
     pub fn lacks_hosts(&self) -> bool {
+        // A host also counts as serving if it only holds its slots back: while the ring forms, or while it waits for a
+        // second copy.
         let is_idle = self.slots.known.is_empty() && self.slots.doubtful.is_empty();
         let is_held = self.host.scheduler.pace.0.is_held && self.places().is_member();
         (!is_idle || is_held || self.lacks_second_host() && self.places().is_member())
@@ -201,7 +213,8 @@ impl Replica {
         self.slots.unserved.is_empty()
     }
 
-    /// Whether this host's slots are all known, and their writes go only to the replicas.
+    /// Whether this host's slots are all known, and their writes go only to the replicas. If the host is also alone in
+    /// the ring, it can serve a request without looking at its slot.
     #[must_use]
     pub const fn is_plain(&self) -> bool {
         self.serves_all_slots()
@@ -214,6 +227,8 @@ impl Replica {
     /// Whether other hosts may go on without this one. They need not be in its view of the ring.
     #[must_use]
     pub fn has_partners(&self) -> bool {
+        // A membership can name hosts that the view lacks, as in a partition. A slot is `shared` if its group has other
+        // hosts, or if it has learners.
         self.places().has_others()
             || self.protocol().remembers_groups()
                 && !(self.serves_all_slots() && self.slots.shared.is_empty())
@@ -240,7 +255,8 @@ impl Replica {
         self.slots.writing.is_empty()
     }
 
-    /// The last write of a key, up to `upto`, that not enough hosts have confirmed.
+    /// The last write of a key, up to `upto`, that not enough hosts have confirmed. A flush that deletes the key counts
+    /// as its write.
     #[must_use]
     pub fn unconfirmed(&self, slot: Slot, key: &Key, upto: Lsn) -> Option<Lsn> {
         if !self.slots.writing.contains(slot) {
@@ -313,8 +329,8 @@ impl Replica {
         !may_pipeline || !stream.has_stamps()
     }
 
-    /// The host that probably serves a slot until this one claims it: the one that it follows, or else
-    /// the `next` one on the ring.
+    /// The host that probably serves a slot until this one claims it: the one that it follows, or else the `next` one
+    /// on the ring. `None` once this host catches up, claims, or has had a claim refused.
     #[doc(hidden)]
     pub fn server<'a>(&'a self, slot: Slot, next: Option<&'a NodeName>) -> Option<&'a NodeName> {
         let state = self
@@ -331,6 +347,7 @@ impl Replica {
         let has_rival = self.share(slot).is_some_and(|it| it.leadership.has_rival);
         let reach = &self.host.reach;
         let is_out = |host: &NodeName| reach.is_lost(host) || reach.left.contains(host);
+        // The condition is the same for all of them, so the result has all lost nodes or none.
         let lost = self
             .places()
             .lost()
@@ -338,13 +355,16 @@ impl Replica {
         lost.filter(move |it| !is_out(it.name()))
     }
 
-    /// The next host on the way to the one that serves a slot although another one claims it.
+    /// The next host on a detour around a broken link (`node/replication/src/fallback.rs`). A claimant passes the
+    /// slot's requests to a replica that has refused its claims, and that replica passes them to the owner.
     #[doc(hidden)]
     pub fn detour(&self, slot: Slot, now: Duration) -> Option<&NodeName> {
         let (host, state) = (
             self.host.reach.detours.0.get(slot, now)?,
             self.slots.get(slot)?,
         );
+        // The entry may be out of date. It holds for a replica that still follows that host, and for a claimant that
+        // the ring still names and the replicas still refuse.
         let is_rejected = state.leadership.is_named && state.leadership.is_rejected();
         state
             .followed()
@@ -398,10 +418,13 @@ impl Replica {
     #[must_use]
     pub fn has_handed_over(&self) -> bool {
         let mut followers = self.slots.iter().map(|(_, state)| &state.follower);
+        // A host without records does not wait for neighbours that it cannot reach.
         let is_out = |it: &NodeName| {
             self.host.reach.left.contains(it) || self.was_empty && self.host.reach.is_lost(it)
         };
         let is_last = self.places().neighbours().all(is_out);
+        // The last host may stop for a restart, because its records return with it. It may not leave for good with
+        // records that no other host has.
         match self.host.departure.is_gone {
             true => self.was_empty && is_last || followers.all(|it| !it.debt.to_group),
             false => is_last || followers.all(|it| !it.debt.to_owner),
@@ -413,6 +436,8 @@ impl Replica {
     pub fn report(&self, copies: &impl Copies) -> CopiesReport {
         let mut report = CopiesReport::default();
         for (slot, state) in self.slots.iter() {
+            // The first two cases spare most slots a look at their states. `in_sync` dates from a slot's last step, so
+            // it does not count for a slot with news in the backlog.
             if self.slots.in_sync.contains(slot) && !self.host.scheduler.is_outdated(slot) {
                 debug_assert!(state.is_in_sync(&self.places().replicas(slot), copies.committed()));
                 report.served += 1;
@@ -481,7 +506,8 @@ impl Replica {
     }
 }
 
-/// Whether this host does all that it can for a slot that it does not serve as known.
+/// Whether this host does all that it can for a slot that it does not serve as known: the slot is in doubt, or a deputy
+/// serves it because this host is full or unreliable. Such a slot does not count as unserved.
 fn is_excused(state: &SlotState) -> bool {
     let leadership = &state.leadership;
     leadership.awaited().is_some() || leadership.catch_up().is_some_and(CatchUp::is_delegated)

@@ -1,5 +1,13 @@
 //! The sending side of the streams of writes: numbers the peers, fills a frame for each core of
 //! each replica, and keeps the watermark up to which each stream is acknowledged.
+//!
+//! The queue of writes takes a write below a watermark as stored on that peer. But a watermark also passes writes that
+//! were refused or are overdue. So each method that passes one returns it, and the caller has to mark it as missed
+//! before the queue looks again.
+//!
+//! A write has a *number*, which counts all writes of this core, and a *position* in each stream that carries it, which
+//! counts only the writes of that stream. Acknowledgements name positions, and watermarks are numbers. The position of
+//! a slot, in a rank, is unrelated. A *single* is a record that travels outside the streams, in a `Store` of its own.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -24,6 +32,7 @@ pub(crate) struct Senders {
     peers: Vec<Peer>,
     /// The streams that have got a frame since the last flush.
     filled: Vec<(PeerId, u8)>,
+    /// The id of the last stream. No id is reused, so an acknowledgement from an earlier link finds no stream.
     streams_opened: u64,
     pub(crate) stagger: Stagger,
     /// Whether the next write is followed by another one of its transaction.
@@ -37,31 +46,36 @@ struct Peer {
     name: NodeName,
     /// One for each of its cores, from the Hello of a link to its end.
     streams: Vec<Sender>,
-    /// Their number, which outlasts the link.
+    /// The number of its cores, which outlasts the link.
     cores: u8,
-    /// The records that went as a `Store` each: bases of deltas, and writes that found no stream.
+    /// The singles without an outcome, in the order of their numbers: bases of deltas, and writes that found no stream.
     singles: VecDeque<Single>,
+    /// When the peer last acknowledged or refused writes of a stream.
     acked_at: Duration,
 }
 
+/// The stream to one core of a peer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Sender {
     stream: u64,
-    /// The stream says nothing about the writes up to this number.
+    /// The watermark does not cover the writes up to this number. They precede the stream, or were given up.
     since: u64,
     /// The position of the first write in `sent`.
     first: u64,
-    /// The writes without an outcome. A refusal needs their slots, even if they are answered by then.
+    /// The number and the slot of each write without an outcome. A refusal needs the slot, even if the other replicas
+    /// have committed the write by then.
     sent: VecDeque<(u64, Slot)>,
-    /// The starts of their frames.
+    /// The starts of the frames that have these writes. The age and the bytes of a backlog are measured by frames.
     starts: VecDeque<Start>,
     /// The bytes of all values so far.
     bytes: u64,
+    /// The frame that still takes writes. These are in `sent` already.
     frame: Option<AppendFrame>,
-    /// The length of the longest of the last few frames.
+    /// The length of the longest recent frame, less an eighth for each frame since. It sizes the next buffer.
     usual_frame_bytes: usize,
 }
 
+/// The position, the sender's `bytes` and the time at the first write of a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Start {
     position: u64,
@@ -142,12 +156,13 @@ impl Senders {
         for sender in &mut peer.streams {
             sender.pass(u64::MAX);
             sender.sent.shrink_to_fit();
+            // The watermark has just passed writes that the peer may lack, so it must not count for them.
             sender.since = number;
         }
     }
 
-    /// Encodes a write once, and adds it to the frames for the targets of its route. `position` is that
-    /// of the slot before it.
+    /// Encodes a write once, and adds it to the frames for the targets of its route. `position` is not one in a stream,
+    /// but that of the slot before this write.
     #[inline]
     pub(crate) fn send(
         &mut self,
@@ -162,9 +177,12 @@ impl Senders {
             record.head(),
             record.value.map_or(0, <[u8]>::len),
         );
+        // The first write of a turn chooses the peer whose frames wait. The choice looks for writes in flight, so it
+        // comes before this write is added.
         if !std::mem::replace(&mut self.stagger.has_writes, true) && self.stagger.is_on {
             self.begin_turn(route, slot, at);
         }
+        // This write may need any of its targets, so it overrules that choice.
         if !route.has_spare_target {
             self.stagger.waiting = None;
         }
@@ -195,6 +213,7 @@ impl Senders {
             frame.push_record(before(), &head, record);
             sender.sent.push_back((number, slot));
             sender.bytes += bytes as u64;
+            // A replica stores a transaction as a whole only if one frame has all of its records.
             if frame.bytes() >= FRAME_BYTES && !record.is_continued {
                 peer.flush(core, outputs);
             }
@@ -217,7 +236,7 @@ impl Senders {
         self.stagger.has_writes
     }
 
-    /// Ends the frames that the writes of this turn need for their quorum.
+    /// Ends the frames of this turn, except those for the peer that the stagger lets wait.
     #[inline]
     pub(crate) fn end_turn(&mut self, outputs: &mut Outputs) {
         if std::mem::take(&mut self.stagger.has_writes) {
@@ -253,7 +272,8 @@ impl Senders {
         }
     }
 
-    /// If the stream to a peer has passed a write of a slot: the number up to which it has passed all.
+    /// The watermark of the stream that carries a slot to a peer, if it covers the write with this number. The stream
+    /// has an outcome for all of its writes up to the watermark.
     #[inline]
     pub(crate) fn watermark(&self, id: PeerId, slot: Slot, number: u64) -> Option<u64> {
         let peer = &self.peers[id.0 as usize];
@@ -262,15 +282,16 @@ impl Senders {
         (sender.since < number && number <= watermark).then_some(watermark)
     }
 
-    /// Moves a watermark to the end of an acknowledgement, or just past the next write that is not stored. It
-    /// returns that write, whose delivery the caller has to set at once. A write in the gap before the acknowledgement is
-    /// not stored, because a full mailbox drops frames.
+    /// Moves a watermark to the end of an acknowledgement, or just past the next write that is not stored. It returns
+    /// that write, whose delivery the caller has to set at once. Call this until it returns `None`. A write in the gap
+    /// before the acknowledgement is not stored, because a full mailbox drops frames.
     #[inline]
     pub(crate) fn advance(&mut self, id: PeerId, ack: &Ack, now: Duration) -> Option<(u64, Slot)> {
         let Peer {
             streams, acked_at, ..
         } = &mut self.peers[id.0 as usize];
         *acked_at = now;
+        // The streams of one link have consecutive ids, in the order of the peer's cores.
         let core = ack.span.stream.checked_sub(streams.first()?.stream)?;
         let sender = streams
             .get_mut(core as usize)
@@ -282,7 +303,8 @@ impl Senders {
         None
     }
 
-    /// Whether a peer has a backlog, unless it has made no progress on it `since`.
+    /// Whether long writes have to wait for a peer's backlog. They do not wait for a peer that is stuck: one that owes
+    /// a write from before `since`, and has acknowledged nothing after that time.
     pub(crate) fn is_backlogged(&self, id: PeerId, since: Duration) -> bool {
         let peer = &self.peers[id.0 as usize];
         let singles = peer.singles.iter().map(|it| it.bytes);
@@ -294,6 +316,7 @@ impl Senders {
             && (peer.acked_at >= since || peer.oldest().all(|(_, at)| at >= since))
     }
 
+    /// Notes the base of a delta that the caller sends, so that it counts towards the peer's backlog and lag.
     pub(crate) fn begin_base(
         &mut self,
         id: PeerId,
@@ -326,7 +349,7 @@ impl Senders {
         }
     }
 
-    /// A peer has refused a `Store` of a slot. The refusal does not say which of those up to `upto`.
+    /// A peer has refused a `Store` of a slot. The refusal does not say which one, so all up to the number `upto` end.
     pub(crate) fn end_singles(&mut self, name: &NodeName, slot: Slot, upto: u64) {
         if let Some(id) = self.find(name) {
             self.peers[id.0 as usize]
@@ -335,7 +358,8 @@ impl Senders {
         }
     }
 
-    /// Removes a write that was sent to a host by this time. The caller has to set its delivery at once.
+    /// Removes a write without an outcome that was sent to a peer at `by` or earlier. The caller has to set its
+    /// delivery at once.
     pub(crate) fn pop_overdue(&mut self, id: PeerId, by: Duration) -> Option<(u64, Slot)> {
         let peer = &mut self.peers[id.0 as usize];
         if peer.singles.front().is_some_and(|it| it.at <= by) {
@@ -363,7 +387,7 @@ impl Senders {
 }
 
 impl Sender {
-    /// Begins a frame, or goes on with one whose earlier writes were given up.
+    /// Begins a frame. If all writes of the open frame were given up, that frame goes on, and only gets a new `Start`.
     #[cold]
     fn start(&mut self, is_ranked: bool, at: Duration) {
         let position = self.first + self.sent.len() as u64;
@@ -395,6 +419,7 @@ impl Sender {
         }
         self.first += count;
         self.sent.drain(..count as usize);
+        // The first start has to stay that of the frame with the oldest write in `sent`.
         while self
             .starts
             .get(1)
@@ -415,7 +440,8 @@ impl Peer {
         outputs: &mut Outputs,
     ) {
         self.singles.push_back(sent);
-        // A part of a transaction must not leave a copy whole, so it follows no position.
+        // Singles carry a transaction record by record. A copy with only a part of it must not stay whole, so such a
+        // record names a position that no copy has.
         let expected = before.map(|it| Rank {
             position: if record.is_continued {
                 NO_POSITION
@@ -462,7 +488,8 @@ impl Peer {
     }
 }
 
-/// The explorer's fingerprint: only the writes on their way tell two states apart.
+/// The fingerprint for the explorer of states (`tests/sim/src/copies/explore.rs`). Only the writes on their way tell
+/// two states apart.
 impl Hash for Senders {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         for (name, id) in &self.ids {
