@@ -1,5 +1,16 @@
 //! Repair: the sessions of one slot, and the copies that they have found to be in sync. It runs on
 //! the host that claims or serves the slot.
+//!
+//! A *session* makes this copy and that of one other host equal (`node/replication/src/repair/session.rs`). It *pushes*
+//! if that host gets records, and does not only hand over its own. A claimant has a session with each host that it
+//! asks, and takes their records from one host at a time. An owner has sessions with its *targets*, the hosts that get
+//! its writes.
+//!
+//! The rest of the slot relies on two results, so each event that may make them untrue has to withdraw them. A copy is
+//! *merged* if this host needs none of its records any more. It is *in sync* if it also has all records of this host.
+//!
+//! A *digest* is the checksum of a copy's committed records that have not ended by the time `at_ms`. A *keeper* is a
+//! host of the group whose copy was complete once.
 
 pub(crate) mod floors;
 pub(crate) mod mirror;
@@ -29,6 +40,7 @@ use crate::unhashed::Unhashed;
 pub(crate) struct Repair {
     /// At most one for each host, in the order of the names.
     pub(crate) sessions: Vec<SyncSession>,
+    /// The counter from which the sessions get their exchange ids.
     begun: Unhashed<u32>,
     /// Whether the sessions belong to a claim.
     is_claim: bool,
@@ -57,7 +69,8 @@ struct Merged {
 }
 
 impl Repair {
-    /// Forgets all other copies.
+    /// Forgets all other copies. `begun` stays, so that a late answer matches no new session. `taken` stays, because
+    /// those records may still be on their way to the disk.
     pub(crate) fn reset(&mut self) {
         *self = Self {
             begun: self.begun,
@@ -136,8 +149,10 @@ impl Repair {
         cx.ask(host, exchange, request);
     }
 
+    /// Notes the floor of a host's copy, by which its session deletes the values that the host has forgotten.
     pub(crate) fn note_floor(&mut self, host: &NodeName, exchange: ExchangeId, floor: u64) {
-        // Since the merge, that copy has had only deletes of this host.
+        // An owner that mirrors takes nothing from other copies. And a merged copy has had only the deletes of this
+        // host since, so its floor tells nothing new.
         if !self.is_claim && (self.protocol.mirrors() || self.has_merged(host, None)) {
             return;
         }
@@ -186,10 +201,13 @@ impl Repair {
         is_keeper: impl Fn(&NodeName) -> bool,
         cx: &mut Context<'_>,
     ) {
+        // The own digest covers the records of the last source only once they are committed.
         if !self.is_between_sources() || !self.has_committed(cx.copies.committed()) {
             return;
         }
         for session in &mut self.sessions {
+            // An empty copy still needs its session if its floor may delete values here, or if it may have to get
+            // records.
             let is_empty =
                 session.held == Some(0) && session.floor == 0 && !is_keeper(&session.host);
             if is_empty || session.held == Some(cx.digest(session.at_ms)) {
@@ -212,6 +230,7 @@ impl Repair {
         rank: Rank,
         cx: &mut Context<'_>,
     ) -> Option<bool> {
+        // The caller comes back only between sources, so the session with this one has ended.
         if self.source.as_ref() == Some(source) {
             return Some(true);
         }
@@ -247,7 +266,8 @@ impl Repair {
     pub(crate) fn rely_on(&mut self, is_relied_on: impl Fn(&NodeName) -> bool) {
         for session in &mut self.sessions {
             session.is_relied_on = is_relied_on(&session.host);
-            // The host checks its first membership against its last comparison, so that one has to end first.
+            // The host checks the membership that declares it in sync against its last comparison. So that membership
+            // has to wait until this session has ended.
             if session.way == Way::Push && !session.is_relied_on {
                 self.in_sync.retain(|it| *it != session.host);
             }
@@ -344,6 +364,7 @@ impl Repair {
     /// Starts the sessions that wait for credit, if the slot gets it.
     pub(crate) fn start_queued(&mut self, sending: Sending, cx: &mut Context<'_>) {
         for session in &mut self.sessions {
+            // The position is that of the step in which the session began, however long it waits for credit.
             session.position.get_or_insert(sending.position);
         }
         let work = match sending.is_urgent {
@@ -386,6 +407,8 @@ impl Repair {
                 self.mismatches = MISMATCHES_MAX.min(self.mismatches + 1);
             }
             (Stage::Fetching, Response::Fetched { records }) if !records.is_empty() => {
+                // A value whose tombstone this cache has dropped must not come back. Its sender gets a tombstone
+                // instead.
                 let (forgotten, new): (Vec<_>, _) = records
                     .iter()
                     .partition(|it| way == Way::Merge && floors::has_forgotten(&record_of(it), cx));
@@ -403,11 +426,14 @@ impl Repair {
             }
             _ => {}
         }
+        // The session goes on only after the fetched records were accepted, so a refusal never lets it end as done. It
+        // may then find own records that have to go.
         self.sessions[place].handle_response(response, sending, cx);
         let tombstones = std::mem::take(&mut self.sessions[place].to_store);
         self.take((from, way), &Vec::from_iter(&tombstones), is_beyond_cap, cx)
     }
 
+    /// Stores the records that a session has brought.
     fn take(
         &mut self,
         (from, way): (&NodeName, Way),
@@ -419,6 +445,7 @@ impl Repair {
             return Ok(());
         }
         let change = Vec::from_iter(records.iter().copied().map(record_of));
+        // The copy is logged as partial before its first record changes, so that a crash leaves no false rank.
         if self.protocol.ranks_copies() {
             let intake = match way {
                 _ if is_beyond_cap => Intake::Claim,
@@ -428,10 +455,12 @@ impl Repair {
             mirror::begin_change(0, (&change, intake), cx)?;
         }
         if way != Way::Merge {
+            // `taken` advances even after an error, because some of the records may be stored.
             let replaced = mirror::replace(&change, is_beyond_cap, cx);
             self.taken = Some(cx.copies.appended());
             return replaced;
         }
+        // This looks at the own values, so it precedes the records that may replace them.
         let is_repeated = self.were_dropped(from, records, cx);
         for record in &change {
             cx.copies.observe(record.version.stamp);
@@ -455,10 +484,10 @@ impl Repair {
         Ok(())
     }
 
-    /// Whether these are tombstones that this host has had before, and that hide none of its values.
+    /// Whether these are tombstones that this host has had before and has dropped, and that hide none of its values.
     /// At the memory cap each comparison brings some, which would otherwise keep the copies out of sync.
     fn were_dropped(&self, from: &NodeName, records: &[&Copied], cx: &Context<'_>) -> bool {
-        // The value of a third host may be on its way to the disk while the session is outdated.
+        // While the session is outdated, a value of a third host may be on its way to the disk, where `find` misses it.
         self.has_merged(from, None)
             && self.session(from).is_some_and(|it| !it.is_outdated)
             && records.iter().map(|it| record_of(it)).all(|record| {
@@ -475,7 +504,8 @@ impl Repair {
         self.taken = Some(cx.copies.appended());
     }
 
-    /// Removes the next session that has ended.
+    /// Removes the next session that has ended, and notes its copy as merged. The copy is also in sync if an owner has
+    /// pushed to it, and has got no records from a third host meanwhile.
     pub(crate) fn poll_done(&mut self, cx: &mut Context<'_>) -> Option<SyncSession> {
         let place = self
             .sessions
@@ -483,10 +513,12 @@ impl Repair {
             .position(|it| it.stage == Stage::Done)?;
         let session = self.sessions.remove(place);
         floors::inherit(session.floor, cx);
+        // This frees the memory, because a core has thousands of slots, and most have no session.
         if self.sessions.is_empty() {
             self.sessions = Vec::new();
         }
         let host = &session.host;
+        // `end_claim` compares the digest again. A push has changed that copy, so its digest is out of date then.
         let at_ms = (self.is_claim && !session.pushes).then_some(session.at_ms);
         self.merged.retain(|it| it.host != *host);
         let place = self.merged.partition_point(|it| it.host < *host);
@@ -554,7 +586,7 @@ impl Repair {
     }
 }
 
-/// The pause after two comparisons in a row that found a difference. It doubles with each further
-/// one.
+/// The pause after two comparisons in a row that found a difference. It about doubles with each further
+/// one, up to 1.3 s at `MISMATCHES_MAX`.
 const MISMATCH_PAUSE: Duration = Duration::from_millis(5);
 const MISMATCHES_MAX: u32 = 8;

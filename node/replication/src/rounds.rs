@@ -1,6 +1,12 @@
-//! Confirms reads (docs/design/reads.md). An answer for which the owner has written nothing waits until a
-//! majority has answered a *round* that left after the request arrived, with the slot in its set. One
-//! round serves all reads of a turn. With a *lease* from an earlier round, a read need not wait.
+//! Confirms reads, so that an owner that has been replaced does not answer with old values (docs/design/reads.md).
+//!
+//! An answer for which the owner has written nothing waits until a majority has answered a *round* that left after
+//! the request arrived. Each *voter*, a core of a peer, answers with the set of slots for which it still has this
+//! core's term, and the read's slot has to be in it. One round serves all reads of a turn. With a *lease* from an
+//! earlier round, a read need not wait.
+//!
+//! `add` queues a read at its *quorum*, the voters that can confirm it. `send` probes enough of them at the end of the
+//! turn, and `judge` turns their answers into `verdicts`. A *ticket* is the caller's number for a read.
 
 pub(crate) mod promises;
 mod quorum;
@@ -28,14 +34,16 @@ pub(crate) struct Rounds {
     pub(crate) uses_leases: bool,
     /// No probe asks for a promise before this time.
     rests_until: Duration,
+    /// The random number in all terms of this core. A probe names it in place of a list of slots.
     pub(crate) tie: u64,
     /// The number of the next round.
     round: u64,
     voters: Voters,
     quorums: Vec<Quorum>,
     ids: BTreeMap<Majorities, QuorumId>,
-    /// The quorums that have reads, and those that need a round.
+    /// The quorums that have reads.
     busy: Vec<QuorumId>,
+    /// The quorums that need a round, for their reads or to renew a lease.
     needy: Vec<QuorumId>,
     /// The voters that get a probe in the next round.
     chosen: Vec<VoterId>,
@@ -51,6 +59,7 @@ pub(crate) struct Rounds {
     pub(crate) questions: VecDeque<(PeerId, Question)>,
     /// The tickets of the reads that wait no longer, each with whether it is confirmed.
     pub(crate) verdicts: VecDeque<(u32, bool)>,
+    /// When `handle_timeout` has to ask further voters.
     pub(crate) due: Option<Duration>,
 }
 
@@ -74,7 +83,8 @@ impl Rounds {
         self.now = self.now.max(now);
     }
 
-    /// The number of the quorum for a slot whose route has these majorities.
+    /// The number of the quorum for a slot whose route has these majorities. It leaves out a group in which this host
+    /// is a majority by itself.
     pub(crate) fn quorum(&mut self, slot: Slot, majorities: &[(Peers, usize)]) -> QuorumId {
         let mut voters = |peers: &Peers| peers.iter().map(|it| self.voters.of(*it, slot)).collect();
         let shared = majorities.iter().filter(|(_, needed)| *needed > 0);
@@ -87,7 +97,8 @@ impl Rounds {
         })
     }
 
-    /// Forgets the quorums, unless any is in use. Call this only when all routes are void.
+    /// Forgets the quorums, unless any is in use. Call this only when all routes are void, because a route refers to
+    /// its quorum by number.
     pub(crate) fn forget_quorums(&mut self) {
         if self.busy.is_empty() && self.needy.is_empty() {
             self.quorums.clear();
@@ -106,6 +117,7 @@ impl Rounds {
 
     /// Forgets all probes and answers of a peer, which is reached in this way from now on.
     pub(crate) fn reset(&mut self, peer: PeerId, link: Link) {
+        // The waiting reads may have counted on these probes and answers, so they need another round.
         self.voters.reset(peer, link);
         for at in 0..self.busy.len() {
             self.want(self.busy[at], Need::Majority, self.now);
@@ -140,14 +152,18 @@ impl Rounds {
 
     /// Gives up all leases for a while, so that the claims of the next owner wait for no promise.
     pub(crate) fn release_leases(&mut self, now: Duration) {
+        // Each call extends the rest, but only the first one finds leases to give up.
         if !self.uses_leases || now < std::mem::replace(&mut self.rests_until, now + REST_TIME) {
             return;
         }
         self.note_time(now);
         for (id, voter) in (0..).map(VoterId).zip(&mut self.voters.all) {
+            // The lease has to end before the probe leaves that frees the voter from its promise.
             if !planted::takes(Shortcut::ReleaseKeepsLease) {
                 voter.end_lease();
             }
+            // A promise counts from the probe's arrival, so it ends later than `PROMISE_TIME` after the probe left. A
+            // wrong guess is safe: it costs a probe, or lets a claim wait for the promise.
             let may_bind = voter.is_awaited() || now < voter.asked.at + PROMISE_TIME * 2;
             if voter.asked.wants_promise && may_bind && !self.chosen.contains(&id) {
                 self.chosen.push(id);
@@ -215,6 +231,7 @@ impl Rounds {
                 quorum.restart_timer(now);
             }
         }
+        // The emptied quorums leave `busy` first, or `add` would list them twice.
         self.plan();
         for (
             Wait {
@@ -255,6 +272,7 @@ impl Rounds {
         term: impl Fn(Slot) -> Term,
     ) {
         let now = self.now;
+        // All quorums choose before any probe is made, so that a voter of several quorums gets only one.
         while let Some(id) = self.needy.pop() {
             self.quorums[id.0].choose(&self.voters, &mut self.chosen, &gets_frame, now);
         }
@@ -272,8 +290,9 @@ impl Rounds {
                     .push_back((voter.peer, Question::Round(voter.core, probe)));
             } else {
                 let own = self.busy().filter(|it| it.voters().any(|it| it == id));
-                // Each answer replaces the last one. So the slots of earlier probes are repeated if a read
-                // may still wait for a second voter.
+                // Each answer of a peer without rounds replaces its last one. So the slots of earlier probes are
+                // repeated if a read may still wait for a second voter, or is late. Otherwise the probe names only the
+                // slots of the reads since the last one.
                 let known = |it: &Quorum| {
                     if it.needs_one && !self.repeats {
                         voter.asked.round
@@ -297,6 +316,7 @@ impl Rounds {
             self.ask_by_slot(id, slots, &term);
         }
         self.repeats = false;
+        // A read that arrives from now on needs the next round, because this one may have left before it.
         self.round += u64::from(!planted::takes(Shortcut::ProbeNumberReused));
     }
 
@@ -324,9 +344,12 @@ impl Rounds {
         now: Duration,
         end: impl FnMut(Slot),
     ) {
+        // A peer with rounds gets such a probe only to fetch later terms, which come as `Outdated`. This answer must
+        // not replace its set of slots.
         if self.link(peer).has_rounds {
             return;
         }
+        // Only a slot tells which core of the peer has answered.
         let Some(slot) = confirmed.slots.first() else {
             for voter in self.voters.of_peer(peer) {
                 voter.end_probes(confirmed.round, now);
@@ -352,6 +375,7 @@ impl Rounds {
             let waited = now.saturating_sub(quorum.since);
             quorum.ask_at = quorum.since + timeout.min(waited * 2);
             if waited >= timeout {
+                // A late timer may find voters that were never asked for this read, and must not blame them.
                 let (voters, first) = (quorum.voters().map(|it| &self.voters[it]), quorum.waits[0]);
                 stalled.extend(
                     voters
@@ -410,7 +434,10 @@ impl Rounds {
             if !quorum.voters().any(|it| it == id) {
                 continue;
             }
+            // The answer covers the reads up to its round, which are at the front. With a lease it may cover later
+            // ones.
             let covers_all = now < voter.leased_until || planted::takes(Shortcut::OldProbeConfirms);
+            // The first `kept` reads go on waiting. They are skipped, so that a missing slot blocks no other slot.
             let (mut kept, mut has_advanced, mut has_missed) = (0, false, false);
             while let Some(&wait) = quorum.waits.get(kept)
                 && (wait.round <= voter.answered || covers_all)
@@ -428,6 +455,8 @@ impl Rounds {
                     end(wait.slot);
                     continue;
                 }
+                // The voter may have a later term for the slot, or no membership. The next round asks it for the term,
+                // and asks the other voters, which may still confirm the read.
                 if wait.round <= voter.answered && voter.link.has_rounds && !voter.has(wait.slot) {
                     has_missed = true;
                     self.missed.entry(id).or_default().insert(wait.slot);
@@ -444,6 +473,7 @@ impl Rounds {
         self.plan();
     }
 
+    /// Removes the quorums without reads from `busy`, and sets the timer for the others.
     fn plan(&mut self) {
         self.busy.retain(|it| !self.quorums[it.0].waits.is_empty());
         self.due = self.busy().map(|it| it.ask_at).min();
@@ -465,7 +495,7 @@ impl Rounds {
     }
 }
 
-/// The explorer's fingerprint leaves out the quorums and voters that no read has used.
+/// The simulator recognises states by their hashes. The quorums and voters that no read has used make no difference.
 impl Hash for Rounds {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         (self.round, self.rests_until).hash(hasher);
@@ -475,5 +505,6 @@ impl Hash for Rounds {
     }
 }
 
-/// The slots of a hand-over follow each other within this time.
+/// A core asks for no promise for so long after it has stopped serving a slot. The slots of a hand-over follow each
+/// other within this time.
 const REST_TIME: Duration = Duration::from_millis(200);

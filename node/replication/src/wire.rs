@@ -1,7 +1,19 @@
-//! Translates the messages of replication into those of `proto`, and back.
+//! Translates the messages of replication into those of `proto`, and back, so that hosts of different releases
+//! understand each other.
 //!
 //! Released messages cannot grow, so later requests travel as older ones with reserved numbers, and
 //! ranks travel beside them. No other module knows these numbers.
+//!
+//! | message | form on the wire |
+//! |---|---|
+//! | `Ping`, `HasRoom` | a `Fetch` of no keys, which every release answers, with a reserved exchange id |
+//! | `Store` of a repair | a `Store` with a reserved number in place of the write's |
+//! | `CatchUp` without room | a `CatchUp` with a reserved digest |
+//! | `Claim` that wants a rank | a `Claim` with any rank beside it |
+//! | `Offer` without a hard state | `Spare` |
+//! | a request with an owner's term | the request inside `InTerm` |
+//!
+//! `proto` keeps the released names: `member` is a virtual node, `Mark` a membership, and `level` means in sync.
 
 use proto::key::KEY_BYTES;
 use proto::message::copies::{Ask, Reply};
@@ -22,6 +34,7 @@ impl Request {
         while let Ask::InTerm(outer, inner) = ask {
             (owner_term, ask) = (Some(outer), *inner);
         }
+        // A message has one rank beside it, whose meaning depends on the request.
         let (source, expected) = (rank, rank);
         let authority = |vnode| Authority {
             vnode,
@@ -250,6 +263,7 @@ impl Response {
     #[must_use]
     pub fn from_wire(exchange: u32, reply: Reply, rank: Option<Rank>) -> (ExchangeId, Self) {
         let response = match reply {
+            // This is first, because a no comes as `Failed` or `Fetched`, and must not count as a refusal of records.
             _ if exchange == ROOM_EXCHANGE => Self::Room(reply == HAS_ROOM),
             Reply::Fetched { .. } if exchange == PING_EXCHANGE => Self::Pong,
             Reply::Fetched { records } => Self::Fetched { records },
@@ -364,6 +378,7 @@ pub(crate) const fn unstreamed<'a>(record: &Streamed<'a>) -> Record<'a> {
     }
 }
 
+/// The approximate bytes of a record in a message, by which a repair limits its messages and its rate.
 pub(crate) fn size(record: &Record<'_>) -> usize {
     record.content_bytes() + RECORD_BYTES
 }
@@ -391,7 +406,8 @@ const fn with_hard_state(holding: Box<Holding>, rank: Option<Rank>) -> CopyInfo 
 pub const NO_EXCHANGE: u32 = u32::MAX - 1;
 const PING_EXCHANGE: u32 = u32::MAX - 3;
 const ROOM_EXCHANGE: u32 = u32::MAX - 5;
-/// Earlier releases cannot serve in place of a full host. They answer `Fetched`, which means no.
+/// The yes to `HasRoom`, which no `Fetch` gets otherwise. Earlier releases cannot serve in place of a full host. They
+/// answer `Fetched`, which means no.
 const HAS_ROOM: Reply = Reply::Compared { is_same: true };
 /// The number of a `Store` with the records of a repair.
 const PUSHED: u64 = 0;

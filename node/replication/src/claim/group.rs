@@ -1,6 +1,18 @@
 //! The group of a known slot, as its owner keeps it. The owner sends out the first membership, adds hosts
 //! that are in sync, and removes those that are away or replaced. One change ends before the next
 //! one begins.
+//!
+//! A later claimant trusts the newest membership that it finds (docs/design/replication.md#known-slots). The two kinds
+//! of rings justify that trust in different ways:
+//!
+//! - With `minority = refuse`, a change adds or removes one host, and needs a majority in sync of both the former and
+//!   the new group. So the majorities of successive groups overlap (`change_one`).
+//! - With `minority = serve`, one *live* host, which believes that it has got all writes, makes a slot known. So the
+//!   owner *dismisses* a host, which ends that belief, before it stops sending it writes (`grown`, `shrunk`).
+//!
+//! `replicas` are the hosts that should have copies by the ring, and the group moves towards them. A membership's
+//! *step* counts the changes within its term. A *ticket* is the number by which the log reports that a hard state is
+//! synced.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +34,11 @@ use crate::unhashed::Unhashed;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Group {
     pub(crate) membership: Membership,
-    /// The ticket of the membership, until this host's disk has it. No other host gets it before.
+    /// The ticket of the membership, until this host's disk has it.
     ticket: Option<u64>,
     /// The hosts of the membership before, while a change is in progress.
     former: Option<Arc<[NodeName]>>,
-    /// Whether the first membership is out, so that clients may be answered.
+    /// Whether the first membership is confirmed, so that clients may be answered.
     pub(crate) is_open: bool,
     /// The hosts that get the memberships, and those that are being removed.
     members: Vec<Member>,
@@ -37,6 +49,7 @@ pub(crate) struct Group {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Member {
     host: NodeName,
+    /// The state that its next membership declares.
     copy: CopyState,
     /// The step and the state in the last membership that was sent, and in the last one confirmed.
     sent: Option<(u32, CopyState)>,
@@ -51,7 +64,7 @@ enum Tenure {
     Stays,
     /// It leaves the ring for good.
     Leaves,
-    /// It was sent `Dismiss`.
+    /// It was sent `Dismiss`, and still gets the writes until it answers.
     Dismissing,
     Dismissed,
     /// It could not be dismissed, and gets no memberships.
@@ -74,6 +87,7 @@ impl Group {
         cx: &mut Context<'_>,
     ) -> Self {
         let me = cx.host.name().clone();
+        // After an accepted loss, the slot begins anew: with this host alone, and with a new origin.
         let is_lost = verdict == Verdict::GivenUp;
         cx.host.lacks_second_host &= !is_lost;
         let mut hosts: Vec<_> = evidence.group().filter(|_| !is_lost).cloned().collect();
@@ -82,19 +96,25 @@ impl Group {
             hosts.retain(|host| evidence.has_answered(host));
             hosts.truncate(GROUP_HOSTS_MAX - 1);
         }
+        // With majorities the first membership keeps the group, even without this host. `change_one` adds it later.
         if hosts.is_empty() || !cx.protocol().changes_need_majority() {
             hosts.push(me.clone());
         }
-        // After a long stop of all hosts, the absent ones must not set their newer records aside.
+        // A host sets its stale copy aside for an owner of the same origin. But if the slot is only presumed known from
+        // stale copies, as after a long stop of all hosts, the absent hosts may have newer records. A new origin keeps
+        // them.
         let is_guess = verdict == Verdict::Presumed
             && evidence
                 .answers()
                 .any(|(host, it)| it.standing.is_stale && evidence.is_keeper(host));
         let origin = evidence.origin().filter(|_| !is_lost && !is_guess);
         let mut group = Self::new(term, origin.unwrap_or(term.tie ^ term.counter), hosts, cx);
-        // An owner serves only once enough hosts have its membership, and the claim of a known slot has met one.
+        // An owner serves only once enough hosts have its membership, and the claim of a known slot has reached one of
+        // them. So no host has served in a later term than that of the newest membership.
         let newest = evidence.newest().filter(|_| verdict == Verdict::Known);
         group.previous_term.0 = newest.map(|it| it.term);
+        // The hosts of the group get the membership, and so do those that only believe to be in it. A host without a
+        // membership gets its first one when it is in sync.
         for (host, holding) in evidence.answers() {
             let hard_state = &holding.standing;
             let is_named = hard_state.mark.is_some() && group.membership.names(host);
@@ -105,6 +125,7 @@ impl Group {
                 };
             }
         }
+        // Without majorities, a later change removes a silent host, which cannot be dismissed.
         for host in evidence.missing() {
             if group.membership.names(host) && !cx.protocol().changes_need_majority() {
                 group.member(host).tenure = Tenure::Unreachable;
@@ -199,6 +220,7 @@ impl Group {
         if let Some(member) = self.find_mut(host)
             && let Some(sent) = member.sent.filter(|sent| sent.0 == step)
         {
+            // `distrust` may have lowered `sent` meanwhile, and a late answer must not make the host count again.
             member.confirmed = member.confirmed.max(Some((step, copy.min(sent.1))));
         }
     }
@@ -209,7 +231,8 @@ impl Group {
         }
     }
 
-    /// A host has shown a membership that names it, so it gets the present membership.
+    /// A host has shown a membership that names it, so it gets the present membership. It `is_gone` if it has left the
+    /// ring for good.
     pub(crate) fn inform(&mut self, host: &NodeName, is_gone: bool) {
         let member = self.member(host);
         member.tenure = match member.tenure {
@@ -242,6 +265,7 @@ impl Group {
             return true;
         };
         if matches!(member.tenure, Tenure::Stays | Tenure::Leaves) {
+            // The host stays in the group, but no change waits for its answer any more.
             let has_membership = is_open || member.confirmed.is_some();
             self.members.retain(|it| it.host != *host);
             return has_membership;
@@ -266,7 +290,8 @@ impl Group {
         loop {
             self.ticket
                 .take_if(|ticket| *ticket <= cx.copies.standings_synced());
-            // A host whose log is stuck may serve, but no group may come to depend on it.
+            // No other host gets a membership before this host's disk has it. Without majorities, a host whose log is
+            // stuck may still send its first one and serve, but it begins no change.
             if self
                 .ticket
                 .is_some_and(|ticket| self.membership.step > 0 || !cx.is_logged(ticket))
@@ -275,6 +300,7 @@ impl Group {
             }
             let needs_majority = cx.protocol().changes_need_majority();
             for host in &repair.in_sync {
+                // With majorities, a new replica confirms that it is in sync before a change adds it to the group.
                 let is_candidate = needs_majority && replicas.contains(host);
                 if is_candidate || self.groups().any(|group| group.contains(host)) {
                     let member = self.member(host);
@@ -291,9 +317,11 @@ impl Group {
             }
             self.is_open = true;
             self.former = None;
+            // The log is stuck, as above.
             if self.ticket.is_some() {
                 return;
             }
+            // A removed host is forgotten only now, so that it has got the membership that removes it.
             let membership = &self.membership;
             self.members.retain(|it| {
                 membership.names(&it.host) || needs_majority && replicas.contains(&it.host)
@@ -315,6 +343,8 @@ impl Group {
             if member.sent < wanted
                 && !matches!(member.tenure, Tenure::Unreachable | Tenure::Dismissing)
             {
+                // This precedes the change of `sent`. The membership that first declares a copy in sync must not expect
+                // it to be whole already.
                 let expected = position
                     .map(|it| Rank::expected(self.membership.term, it, member.is_relied_on()));
                 member.sent = wanted;
@@ -327,6 +357,7 @@ impl Group {
                     expected,
                 };
                 cx.ask(&member.host, None, request);
+                // The floor follows the membership, because the host takes it only once it is live.
                 if let Some(floor) = floors::own(cx).filter(|_| copy == CopyState::InSync) {
                     cx.ask(&member.host, None, Request::Floor(floor));
                 }
@@ -334,6 +365,7 @@ impl Group {
         }
     }
 
+    /// Whether no membership lacks its answer, and the hosts in sync are a majority where the protocol needs one.
     fn is_confirmed(&self, host: &Host) -> bool {
         let has_majority = || self.is_majority(host.name(), |it| self.counts(it));
         let is_confirmed = self.members.iter().all(|it| it.sent == it.confirmed)
@@ -383,6 +415,7 @@ impl Group {
         cx: &mut Context<'_>,
     ) -> Option<Vec<NodeName>> {
         let (hosts, term) = (Arc::clone(&self.membership.group), self.membership.term);
+        // A host in reach is replaced only when the slot has enough copies in sync without it.
         let is_complete = replicas.len() + 1 >= cx.host.placement.copies
             && replicas.iter().all(|it| self.counts(it));
         for host in hosts.iter() {
@@ -410,7 +443,8 @@ impl Group {
             .then(|| self.keepers().cloned().collect())
     }
 
-    /// The group with one host more or less, so that its majorities overlap with the present ones.
+    /// The group with one host more or less, so that its majorities overlap with the present ones. The group grows
+    /// before it shrinks, so that a replacement does not reduce the number of copies.
     fn change_one(&self, replicas: &[NodeName], cx: &Context<'_>) -> Option<Vec<NodeName>> {
         let host = &*cx.host;
         let (me, hosts) = (host.name(), &self.membership.group);
@@ -425,8 +459,10 @@ impl Group {
             .into_iter()
             .chain(replicas)
             .filter(|it| !hosts.contains(it) && !leaves(it));
+        // A host that leaves stays in the group while another one in reach may still get in sync and replace it.
         let may_grow = new.clone().any(|it| !host.reach.is_away(cx.slot, it));
-        // A substitute may be in sync because a write has waited for it. The lost host still keeps its place.
+        // A substitute stands in for a host that may soon return. It may be in sync because a write has waited for it,
+        // but the other host still keeps its place.
         let is_regular = |it: &NodeName| it == me || !host.placement.is_substitute(cx.slot, it);
         if let Some(new) =
             new.find(|it| counts(it) && is_regular(it) && hosts.len() < GROUP_HOSTS_MAX)
@@ -438,8 +474,10 @@ impl Group {
         let going = hosts
             .iter()
             .filter(|it| *it != me && (is_surplus(it) || leaves(it) && !may_grow));
+        // A host that leaves goes first, and then one that is not in sync.
         let going = going.min_by_key(|it| (!leaves(it), counts(it)))?;
         let rest: Vec<_> = hosts.iter().filter(|it| *it != going).cloned().collect();
+        // The change could not end, and writes would wait, unless a majority of the rest is in sync.
         (rest.contains(me) && is_majority(&rest, counts)).then_some(rest)
     }
 
@@ -475,6 +513,8 @@ impl Group {
 }
 
 impl Member {
+    /// Takes back that the copy is in sync. `sent` falls too, so that the membership is sent again after the next
+    /// comparison. `confirmed` falls with it, so that the host neither counts nor seems to owe an answer.
     fn distrust(&mut self) {
         self.copy = self.copy.min(CopyState::Merged);
         for (_, copy) in self.sent.iter_mut().chain(&mut self.confirmed) {

@@ -1,8 +1,13 @@
-//! Floors stand in for the tombstones that a cache has no memory for.
+//! Floors stand in for the tombstones that a cache has no memory for. Without them, a merge with an older copy would
+//! bring deleted values back.
 //!
 //! A copy's floor is the greatest stamp of a tombstone that it has dropped while it had
-//! all records. If the copy has no record of a key, a value up to the floor was deleted. A wrong
-//! guess only evicts a value, so the rule applies to those values that the policy may evict.
+//! all records. If the copy has no record of a key, a value up to the floor was deleted: the copy has *forgotten* it. A
+//! wrong guess only evicts a value, so the rule applies to those values that the policy may evict. A floor of 0 is
+//! none.
+//!
+//! `has_forgotten` applies this host's floor to the records of another host, and `forgotten_by` applies the other
+//! host's floor to the own ones.
 
 use proto::message::ReplyTo;
 use proto::message::copies::{Copied, Entry};
@@ -14,7 +19,7 @@ use storage::store::record::Record;
 use crate::host::context::Context;
 use crate::message::Response;
 
-/// Sends the floor of this host's copy ahead of an answer.
+/// Sends the floor of this host's copy. Call this before `Held` or `Listed`, which the receiver judges by that floor.
 pub(crate) fn tell(to: ReplyTo, cx: &mut Context<'_>) {
     if let Some(floor) = own(cx) {
         cx.reply(to, Response::Floor(floor));
@@ -27,8 +32,11 @@ pub(crate) fn own(cx: &Context<'_>) -> Option<u64> {
     if floors.eviction == Eviction::None {
         return None;
     }
+    // The tombstones that were dropped since the floors were last logged count only if the copy was complete then. An
+    // incomplete copy lacks keys that were never deleted.
     let is_rising =
         !hard_state.is_void && floors.live.as_ref().is_some_and(|it| it.contains(cx.slot));
+    // The logged floor may be higher than the exact one, because it is a bound for all slots of the core.
     let floor = floors
         .exact
         .get(&cx.slot)
@@ -42,7 +50,7 @@ pub(crate) fn own(cx: &Context<'_>) -> Option<u64> {
     .filter(|it| *it > 0)
 }
 
-/// This copy has all records of one with this floor.
+/// Raises this copy's floor. Call this only when the copy has all records of one with that floor.
 pub(crate) fn inherit(floor: u64, cx: &mut Context<'_>) {
     let logged = cx.hard_state().floor;
     if floor > 0 && cx.host.floors.0.raise(cx.slot, floor, logged) {
@@ -51,9 +59,10 @@ pub(crate) fn inherit(floor: u64, cx: &mut Context<'_>) {
     }
 }
 
-/// Whether this host has once had another one's record, or a later one, and has dropped its tombstone.
+/// Whether this host takes the `record` of another host for deleted, by a tombstone that it has dropped since.
 pub(crate) fn has_forgotten(record: &Record<'_>, cx: &Context<'_>) -> bool {
     own(cx).is_some_and(|floor| {
+        // `find` does not see a record that is on its way to the disk.
         let mut has_any = cx.copies.is_writing(&record.key);
         cx.copies
             .find(cx.slot, &record.key, &mut |_| has_any = true);
@@ -63,8 +72,8 @@ pub(crate) fn has_forgotten(record: &Record<'_>, cx: &Context<'_>) -> bool {
     })
 }
 
-/// Tombstones for the own values that a copy with this floor has forgotten. Both lists cover the
-/// same keys.
+/// Tombstones for the `own` values that another copy with this floor has forgotten. That copy has `listed` its records
+/// of the same range of keys, in ascending order.
 pub(crate) fn forgotten_by(
     floor: u64,
     listed: &[Entry],
@@ -86,7 +95,8 @@ pub(crate) fn forgotten_by(
     tombstones
 }
 
-/// The tombstone that hides this value and no later one. The shard gives it its end.
+/// The tombstone that hides this value and no later one, because it has the very next version. A tombstone needs none.
+/// The end of 1 is a placeholder, which the shard extends when the tombstone replaces the value (`Record::replacing`).
 pub(crate) fn tombstone_of(record: &Record<'_>) -> Option<Copied> {
     let version = Version {
         source: record.version.source.saturating_add(1),

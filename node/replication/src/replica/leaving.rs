@@ -1,4 +1,8 @@
 //! This host leaves the ring: it finishes its writes, stops serving, and tells its neighbours.
+//!
+//! A planned stop begins with `retire`, which gives the requests in progress a `reach_timeout` to end, so that their
+//! outcomes are not unknown. `leave` then ends all terms. A host that loses its ring calls `leave` at once. Afterwards
+//! each slot offers its copy to the other hosts (`node/replication/src/slot/follower.rs`).
 
 use proto::time::Now;
 
@@ -22,29 +26,40 @@ impl Replica {
         self.leaves_by = Some(until);
         self.wake_by(self.leaves_by);
         for slot in self.slots.select(|it| it.leadership.is_leading()) {
+            // The slot takes no new requests. It would serve again after `yields_until`, so that time only has to be
+            // later than `leaves_by`.
             self.slots.get_mut(slot).gate.yields_until = Some(until * 2);
+            // The cached route still says that the gate is open.
             self.slots.withdraw(slot);
             self.reindex(slot, copies, now);
         }
     }
 
-    /// Stops to serve, because this host is in no ring.
+    /// Stops serving, because this host has retired or is in no ring. Both can happen to one host, so a second call
+    /// only ends the wait of `retire`.
     pub(super) fn leave(&mut self, copies: &dyn Copies, now: Now) {
         self.leaves_by = None;
         if std::mem::replace(&mut self.host.departure.is_leaving, true) {
             return;
         }
+        // A host without records need not wait for neighbours that it cannot reach. Records on their way to the disk
+        // count too.
         self.was_empty = copies.committed() == copies.appended();
         for slot in self.slots.all() {
             self.was_empty &= !copies.has_records(slot);
+            // The slot's writes leave the queue that they share with other slots, because the end of a term closes only
+            // the slot's own queue.
             self.slots.separate(slot);
             let (state, stream, _) = self.slots.parts(slot);
             state.leave(slot, stream, &mut self.host, copies, now.mono);
             self.reindex(slot, copies, now);
         }
+        // This is last, because the message says that this host serves nothing any more.
         self.tell_leaving();
     }
 
+    /// Tells each neighbour once, also those that a later view brings. A neighbour stays in `untold` until it confirms
+    /// or cannot be reached.
     pub(super) fn tell_leaving(&mut self) {
         for to in self.host.placement.neighbours() {
             if self.told.insert(to.clone()) {

@@ -1,7 +1,9 @@
-//! The promises of a core to the owners that read from leases: for [`PROMISE_TIME`] after a probe, it
-//! counts for no term that replaces one of the asker's.
+//! The promises of a core to the owners that read from leases (docs/design/reads.md#leases). For `PROMISE_TIME` after
+//! a probe, the core helps no other host to take the asker's slots. Otherwise that host could write while the asker
+//! still answers reads from its own copy.
 //!
-//! Such a term *contests* the promise. The core logs the term at once, but answers no claim and ends none
+//! An *asker* is the core of an owner, and is known by the tie that all its terms have. A term that replaces one of
+//! the asker's *contests* the promise. The core logs the term at once, but answers no claim and ends none
 //! of its own until the promise is over. It makes no new promises meanwhile, so the waits of all slots
 //! overlap.
 
@@ -16,10 +18,12 @@ pub(super) const PROMISE_TIME: Duration = Duration::from_millis(50);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Promises {
+    /// Whether the clock is fit for promises. See `Replica::trust_clock`.
     pub(crate) is_allowed: bool,
     askers: Vec<Asker>,
     /// The promises of an earlier process may last until then.
     inherited_until: Duration,
+    /// No promise is made before this time, because one was contested.
     refuses_until: Duration,
     /// The slots whose claims wait, and until when.
     waiting: BTreeSet<Slot>,
@@ -30,14 +34,17 @@ pub(crate) struct Promises {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Asker {
     tie: u64,
+    /// The latest round in which it has asked.
     round: u64,
+    /// The end of the promise for which it has last asked, even if that was refused.
     wanted_until: Duration,
     promised_until: Duration,
     is_contested: bool,
 }
 
 impl Promises {
-    /// Call this before the process answers its first claim.
+    /// Assumes that the process before this one has just made a promise, because promises are not logged. Call this
+    /// before the process answers its first claim.
     pub(crate) fn inherit(&mut self, now: Duration) {
         if self.is_allowed && !planted::takes(Shortcut::RestartForgetsPromise) {
             self.inherited_until = now + PROMISE_TIME;
@@ -47,10 +54,13 @@ impl Promises {
     /// Makes or ends the promise to the sender of a probe. Returns whether it has made one.
     pub(crate) fn handle_probe(&mut self, probe: &RoundProbe, now: Duration) -> bool {
         if !probe.wants_promise || !self.is_allowed {
+            // The owner has given up its leases. But if a later probe has overtaken this one, the owner may rely on the
+            // promise for that probe.
             let is_later = |it: &Asker| {
                 it.round > probe.round && !planted::takes(Shortcut::LateReleaseEndsPromise)
             };
             self.askers.retain(|it| it.tie != probe.tie || is_later(it));
+            // The waiting claims may go on sooner now.
             self.due = self.due.map(|_| self.binds_until());
             return false;
         }
@@ -71,6 +81,7 @@ impl Promises {
         asker.wanted_until = now + PROMISE_TIME;
         let is_free = self.refuses_until <= now;
         if is_free {
+            // A contested promise is over by now, because `REFUSAL_TIME` is longer than a promise.
             asker.promised_until = asker.wanted_until;
             asker.is_contested = false;
         }
@@ -89,7 +100,7 @@ impl Promises {
         }
     }
 
-    /// Whether this core may count for a new term. If not, the slot waits for [`Promises::take_due`].
+    /// Whether this core may answer a claim, or end its own. If not, the slot waits for [`Promises::take_due`].
     pub(crate) fn admit(&mut self, slot: Slot, now: Duration) -> bool {
         let until = self.binds_until();
         if now < until {
@@ -109,6 +120,8 @@ impl Promises {
         Some(portion)
     }
 
+    /// The end of the last contested promise. It holds up the claims of all slots: once a slot has logged the new term,
+    /// its hard state no longer names the asker, and a second claim would skip the wait.
     fn binds_until(&self) -> Duration {
         let contested = self.askers.iter().filter(|it| it.is_contested);
         contested

@@ -1,4 +1,8 @@
 //! The reads that wait for the same majorities, and the choice of the voters that are asked for them.
+//!
+//! A *voter* is the core of a peer that has a slot's copy. A *quorum* has the voters of one group, or of two groups
+//! during a change, and all slots with these voters share it. `is_majority` and `Wait::is_confirmed_by` guard
+//! against stale reads. The choice of voters only affects how long a read waits, and how many probes it costs.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +14,8 @@ use smallvec::SmallVec;
 use super::voters::{LEASE_TIME, Voter, VoterId, Voters};
 use crate::stream::route::PeerId;
 
-/// For each group whose majority has to confirm a read: the voters that count, and how many it takes.
+/// For each group whose majority has to confirm a read: the voters that count, and how many it takes besides this
+/// host. That number is never 0.
 pub(super) type Majorities = Vec<(Vec<VoterId>, usize)>;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -23,8 +28,9 @@ pub(super) struct Quorum {
     pub(super) need: Need,
     /// A read from a lease renews it from this time on.
     pub(super) renew_at: Duration,
-    /// Since when the first read has been the first, and when all voters are asked for it.
+    /// When the first read in `waits` became the first.
     pub(super) since: Duration,
+    /// When all voters are asked, unless that read is confirmed before.
     pub(super) ask_at: Duration,
     /// The longest round trip among the voters that were chosen last.
     round_trip: Duration,
@@ -39,16 +45,18 @@ pub(super) struct Wait {
     pub(super) may_use_lease: bool,
 }
 
-/// The voters that the next round has to ask.
+/// The voters that the next round has to ask. Of two needs, the later variant wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(super) enum Need {
     #[default]
     Nothing,
-    /// A majority, of which those count that were asked lately.
+    /// A majority, to renew a lease. A voter that was asked within half a lease, perhaps for another quorum, counts
+    /// without a new probe.
     Renewal,
     Majority,
-    /// All that were not asked for the last read.
+    /// All that have got no probe since the last read arrived, because an answer has lacked a slot.
     Others,
+    /// Even those that were asked already, because a read is late.
     All,
 }
 
@@ -61,7 +69,7 @@ impl Quorum {
         }
     }
 
-    /// Some of them come twice.
+    /// The voters of all groups. A voter of two groups comes twice.
     pub(super) fn voters(&self) -> impl Iterator<Item = VoterId> {
         self.majorities.iter().flat_map(|(ids, _)| ids).copied()
     }
@@ -87,7 +95,7 @@ impl Quorum {
             .map(|it| it.slot)
     }
 
-    /// Another read has become the first one.
+    /// Call this when another read has become the first one, so that it gets the full time to wait.
     pub(super) fn restart_timer(&mut self, now: Duration) {
         self.since = now;
         self.ask_at =
@@ -114,6 +122,9 @@ impl Quorum {
             let near = nearest.unwrap_or_default() * 2 + NEAR_TIME;
             let is_renewed =
                 |it: &Voter| need == Need::Renewal && now < it.asked.at + LEASE_TIME / 2;
+            // The first `needed` voters in this order are asked, and false sorts first. A voter with rounds is best,
+            // because only it can give a lease. Among the near voters, one that is asked anyway costs no probe, and one
+            // that gets a frame anyway costs no packet.
             let mut ranked = SmallVec::<[_; 4]>::from_iter(ids.iter().map(|id| {
                 let (voter, delay) = (&voters[*id], voters[*id].delay(now));
                 let is_asked = chosen.contains(id) || is_renewed(voter);
@@ -140,7 +151,8 @@ impl Quorum {
                         renewed_at = renewed_at.min(voter.asked.at);
                         false
                     }
-                    // A near voter that was slow for a moment has to get its place back.
+                    // Only a probe corrects the estimate of a round trip. So a near voter that was slow for a moment is
+                    // tried again from time to time, or it would never get its place back.
                     _ => {
                         is_needed
                             || voter.shortest_trip * 2 + NEAR_TIME < self.round_trip
@@ -152,12 +164,14 @@ impl Quorum {
                 }
             }
         }
+        // The lease ends with the oldest probe on which it rests, so the next renewal counts from that one.
         self.renew_at = renewed_at + LEASE_TIME / 2;
     }
 }
 
 impl Wait {
-    /// Whether a voter had counted for no later term of the slot when the read arrived.
+    /// Whether a voter had helped no later owner of the slot when the read arrived. The proof is its answer to a probe
+    /// that left after the read, or a promise that still binds it.
     #[inline]
     pub(super) fn is_confirmed_by(&self, voter: &Voter, now: Duration) -> bool {
         let is_recent =
@@ -172,6 +186,7 @@ const PATIENCE_ROUND_TRIPS: u32 = 4;
 const PATIENCE_MIN: Duration = Duration::from_millis(10);
 const PATIENCE_MAX: Duration = Duration::from_millis(200);
 
-/// A voter that gets a frame anyway may be slower than twice the nearest one by this time.
+/// A voter is near if its delay exceeds twice that of the nearest one by at most this time.
 const NEAR_TIME: Duration = Duration::from_millis(1);
+/// The least time between two probes that only measure the round trip of a voter again.
 const RETRIAL_PAUSE: Duration = Duration::from_secs(1);

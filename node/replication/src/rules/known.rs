@@ -1,4 +1,8 @@
 //! Decides whether the answers to a claim make a slot known (docs/design/replication.md#known-slots).
+//!
+//! A claimant that serves without these answers could lack acknowledged writes. The answers count within the group of
+//! the newest membership. A host with a membership has once had all records. It is *live* if it has also been sent
+//! every write since, without a restart, a pause or a refused record.
 
 use std::time::Duration;
 
@@ -9,11 +13,13 @@ use super::Rules;
 /// The rule by which a slot is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// A live host, the whole group, or a majority has answered.
+    /// The whole group has answered, with at least one membership. Or a majority with memberships has, or one live host
+    /// in a ring with `minority = serve`.
     Known,
-    /// Half of the group has answered, and `doubt_wait` is over.
+    /// Half of the group has answered with memberships, and `doubt_wait` is over. The latest writes may be lost. Only a
+    /// ring with `minority = serve` presumes.
     Presumed,
-    /// The loss of the other copies is accepted.
+    /// The loss of the other copies is accepted, by `chordite accept-loss` or after `give_up_after`.
     GivenUp,
     InDoubt,
 }
@@ -21,9 +27,11 @@ pub(crate) enum Verdict {
 /// The answers from the group of the newest membership.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Votes {
+    /// The size of the group.
     pub(crate) hosts: usize,
     pub(crate) answered: usize,
-    /// The hosts that have answered with a membership, and whether one of them is live.
+    /// The hosts that have answered with a membership of the newest one's origin and have not dropped their records,
+    /// and whether one of them is live.
     pub(crate) with_membership: usize,
     pub(crate) has_live: bool,
 }
@@ -33,6 +41,7 @@ pub(crate) struct Votes {
 pub(crate) struct Criteria {
     pub(crate) rules: Rules,
     pub(crate) waited: Duration,
+    /// How long half of the group has been answering with memberships.
     pub(crate) waited_with_half: Duration,
     pub(crate) accepts_loss: bool,
 }
@@ -43,6 +52,8 @@ impl Criteria {
         let (rules, hosts, with_membership) =
             (self.rules.doubt, votes.hosts, votes.with_membership);
         let is_over = |time: Option<Duration>, waited| time.is_some_and(|time| time <= waited);
+        // With `minority = refuse` each acknowledged write is on a majority, which overlaps with any other majority but
+        // not with any half. Otherwise a write goes to all live hosts, so one of them is enough.
         let (is_enough, is_half) = match rules.needs_majority {
             true => (with_membership * 2 > hosts, false),
             false => (
@@ -50,7 +61,9 @@ impl Criteria {
                 with_membership > 0 && with_membership * 2 >= hosts,
             ),
         };
+        // If the whole group has answered, waiting would bring no further copy.
         let is_known = is_enough || votes.answered == hosts && with_membership > 0;
+        // The verdicts are tried in the order of their risk, so an accepted loss counts only if nothing better holds.
         if is_known && has_choice || is_half && planted::is(Bug::HalfAtOnce) {
             Verdict::Known
         } else if is_half

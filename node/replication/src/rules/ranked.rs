@@ -1,5 +1,9 @@
 //! The five rules by which ranks keep the copies of a slot on one history
 //! (docs/design/replication.md#ranks). They only decide, and their callers log and send.
+//!
+//! A *position* is the stamp of a write. A copy is *whole* if it has exactly the records of its rank, and *partial* if
+//! a repair has changed it since. Each write, comparison and membership of the owner names the rank that it *expects*
+//! of the copy. That rank is whole if the owner has declared the copy in sync, and so relies on it.
 
 #[cfg(test)]
 mod tests;
@@ -19,12 +23,14 @@ use storage::wal::names::Lsn;
 pub(crate) struct Tip {
     /// `None` unless the copy is in sync.
     term: Option<Term>,
-    /// The position outlasts the term, because the writes up to it may still be acknowledged.
+    /// The last write that the copy has taken in sync. It stays when `term` is cleared, because the writes up to it may
+    /// still be acknowledged.
     position: u64,
     /// The last lsn when the copy got in sync.
     since: Lsn,
     /// The position up to which the last comparison covers the slot. A claim covers all of it.
     compared_at: Option<u64>,
+    /// `None` while the copy is in sync, and after it may have missed a record.
     range: Option<GaplessRange>,
 }
 
@@ -44,9 +50,11 @@ pub fn rank_of(
     has_records: impl FnOnce() -> bool,
 ) -> Rank {
     let (term, state) = match (logged, &hard_state.mark) {
+        // The host has dropped the records, so its copy is lost, whatever rank it has logged.
         _ if hard_state.is_void => return Rank::default(),
         (Some(rank), _) => return rank,
         (None, Some(membership)) => (membership.term, RankState::Unranked),
+        // No membership ties these records to the slot's history.
         (None, None) if has_records() => (Term::default(), RankState::Foreign),
         (None, None) => (Term::default(), RankState::Lost),
     };
@@ -77,7 +85,7 @@ impl Tip {
         }
     }
 
-    /// The records no longer follow the owner's writes.
+    /// The copy is no longer in sync: its records have stopped following the owner's writes.
     pub(crate) const fn lose(&mut self) {
         self.term = None;
     }
@@ -124,6 +132,7 @@ impl Tip {
             self.term.is_none(),
             "a copy becomes partial before a write after a gap"
         );
+        // After a gap, the range begins anew with this write. `note_write` extends it once the write is stored.
         let (term, first) = before.order();
         if self
             .range
@@ -158,11 +167,14 @@ pub fn choose<H: Copy + PartialEq>(answers: &[(H, Rank)], group: &[H], me: Optio
         .map(|(_, rank)| rank);
     let answered = members.clone().count();
     assert!(answered <= group.len(), "a host answers once");
+    // Only the hosts of the group vote, although a copy outside it may be chosen. A lost copy has no vote, because its
+    // host may have acknowledged writes that it no longer has.
     let votes = Vec::from_iter(members.filter(|it| it.state != RankState::Lost));
     let (has_all, lost) = (answered == group.len(), group.len() - votes.len());
     let is_majority = |hosts: usize| hosts * 2 > group.len();
 
-    // Hosts that had not heard of the upgrade may have served the slot after its first rank.
+    // Hosts that had not heard of the upgrade may have served the slot after its first rank. No rank covers their
+    // writes, so only a merge keeps them.
     let terms = answers.iter().filter_map(|(_, rank)| match rank.state {
         RankState::Whole | RankState::Partial => Some(rank.term),
         _ => None,
@@ -177,6 +189,7 @@ pub fn choose<H: Copy + PartialEq>(answers: &[(H, Rank)], group: &[H], me: Optio
 
     let whole = answers.iter().filter(|(_, rank)| rank.is_whole());
     let best = whole.max_by_key(|(host, rank)| (rank.order(), Some(*host) == me));
+    // The votes that rank no higher than the best whole copy. A partial copy can vote, but cannot be chosen.
     let below = best.map_or(0, |(_, best)| {
         votes.iter().filter(|it| it.order() <= best.order()).count()
     });
@@ -210,8 +223,8 @@ pub(crate) fn differing(one: &[Entry], other: &[Entry]) -> Vec<Key> {
     keys
 }
 
-/// Whether the operator gets the record `own` when `replacement` takes its place. A rolled-back disk
-/// elsewhere looks just like writes that were never acknowledged.
+/// Whether the operator gets the record `own` when `replacement` takes its place. Such a newer value was usually never
+/// acknowledged. But it looks the same if it was, and the disk of another host has been rolled back since.
 pub(crate) fn is_set_aside(own: &Record<'_>, replacement: &Record<'_>, wall_ms: u64) -> bool {
     own.value.is_some() && !is_expired(own.expiry_ms, wall_ms) && own.version > replacement.version
 }
@@ -225,12 +238,14 @@ impl Tip {
         self.compared_at = covered.map(|it| it.position);
     }
 
-    /// The copy may have missed a record.
+    /// The copy may have missed a record, so its writes so far no longer bridge the time since the comparison.
     pub(crate) const fn lapse(&mut self) {
         self.range = None;
     }
 
-    /// Whether the copy lacks a write that a membership with this rank and this state counts on.
+    /// Whether the copy lacks a write that a membership with this rank and this state counts on. If the owner relies on
+    /// the copy already, it has to be at that rank. If the membership only now declares it in sync, the last comparison
+    /// and the stream together have to cover that rank.
     pub(crate) fn has_gap(&self, expected: Rank, copy: CopyState) -> bool {
         !self.is_at(expected)
             && (expected.is_whole() || copy == CopyState::InSync && !self.has_followed(expected))
@@ -250,6 +265,7 @@ impl Tip {
     /// The copy is in sync at this rank once the log has committed `appended`.
     pub(crate) fn make_whole(&mut self, rank: Rank, appended: Lsn) {
         assert!(rank.is_whole(), "a copy in sync is whole");
+        // A further membership for a copy in sync must not make `has_lasted` false for an earlier one.
         if !self.is_at(rank) {
             self.since = appended;
         }

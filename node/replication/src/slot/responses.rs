@@ -1,4 +1,11 @@
 //! Passes the answer of another host to the machine that waits for it.
+//!
+//! An answer can arrive after this host has changed its role or begun another session. It is *current* if its exchange
+//! id is that of the present session with its sender, or of the present offer. Only a current answer continues these.
+//! Other answers still count if they show another owner, a later term, or a copy that the claim has missed.
+//!
+//! A *learner* is a host that catches up from this one before it claims. A *deputy* serves in place of a host without
+//! room. A *detour* is the next host on the way to an owner (`node/replication/src/fallback.rs`).
 
 use proto::message::group::Progress;
 use proto::peer::NodeName;
@@ -22,7 +29,9 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         let is_current = exchange.is_some_and(|it| self.is_awaited(from, it));
+        // A replica has no sessions. It waits only for the verdict on its offer, and for the source of its catch-up.
         if self.leadership.is_replica() {
+            // The ring names this host, but a nearer one serves. The requests that arrive here have to go there.
             if is_current
                 && self.leadership.is_named
                 && matches!(
@@ -50,18 +59,19 @@ impl SlotState {
             Response::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
                 self.abort_session(from, false, cx);
             }
-            // The other replicas may still store the writes in progress, as if this answer came later.
+            // `Follows` says that the sender has another owner. The next three arms are an owner's, and the last two a
+            // claimant's. The other replicas may still store the writes in progress, so these get time to end first.
             Response::Follows { .. } if !cx.stream.is_empty() => {
                 self.gate.drain(cx);
             }
-            // The learner was told to claim, and a claim of this host would cross its claim.
+            // The learner was told to claim. This host pauses, because an immediate claim would cross the learner's.
             Response::Follows { .. } if !is_claiming && self.learners.contains(from) => {
                 self.back_off(cx);
             }
-            // The host has followed another one since it answered the claim, or before.
+            // If this host is still meant to serve, it tries again without a pause.
             Response::Follows { .. } if !is_claiming => self.stop(cx),
-            // The host without room has to turn to that other one. At first the answer may be out
-            // of date.
+            // A claimant that the ring does not name leaves the slot to `host`, unless that is its own learner. A
+            // deputy retries a few times first, because the answer may be out of date.
             Response::Follows { host }
                 if is_current
                     && !self.leadership.is_named
@@ -71,18 +81,21 @@ impl SlotState {
                 self.resign(cx);
             }
             Response::Follows { .. } if is_current => {
+                // The sender keeps following a host that this one may be unable to reach, so it carries the requests.
                 if self.leadership.is_rejected() {
                     cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
                 }
                 self.back_off(cx);
             }
             Response::Elsewhere { host } if host == *cx.host.name() => {}
+            // The owner has reminded the wrong host to claim the slot, and reminds this one at once.
             Response::Elsewhere { host } if !is_claiming => {
                 self.follower.nearest = Some(host);
                 self.leadership.due = Some(cx.now.mono);
             }
             Response::Elsewhere { host } => {
-                // A host that has logged the term takes no records of earlier ones.
+                // `host` may have records that the claim needs. If it has answered, it has logged the term and takes no
+                // records of earlier ones, so its answer still holds.
                 let has_answered = cx.protocol().checks_terms()
                     && self
                         .leadership
@@ -129,7 +142,7 @@ impl SlotState {
     }
 
     /// Whether a host may have given a later term its majority before it lost its disk. Together
-    /// with it, this host would then be a second majority.
+    /// with it, this host would then be a second majority. A claim that has seen the lost copy has not counted it.
     fn may_have_voted(&self, host: &NodeName) -> bool {
         let mut groups = self.leadership.group().into_iter().flat_map(Group::groups);
         groups.any(|it| it.contains(host))
@@ -137,6 +150,7 @@ impl SlotState {
             && !planted::takes(Shortcut::MirrorsLostDiskAtOnce)
     }
 
+    /// Takes the answer to `CatchUp`. The claim begins when the closure below returns false.
     fn take_progress(
         &mut self,
         from: &NodeName,
@@ -144,6 +158,7 @@ impl SlotState {
         response: &Response,
         cx: &mut Context<'_>,
     ) {
+        // The claim has to exceed this term, or it would be refused.
         if let Response::Progress(term, _) | Response::Outdated(term) = response {
             self.leadership.note_term(*term);
         }
@@ -169,6 +184,7 @@ impl SlotState {
             });
     }
 
+    /// Takes a host's answer to a claim, which may have ended or given up on that host by now.
     fn take_held(
         &mut self,
         from: &NodeName,
@@ -179,6 +195,7 @@ impl SlotState {
     ) {
         cx.host.reach.detours.0.end(cx.slot, from);
         let holding = &copy.holding;
+        // Even a late answer in this term spares the further claim that `may_have_voted` asks for.
         let is_lost = copy.rank.is_some_and(|it| it.state == RankState::Lost);
         if is_lost && holding.standing.term == self.leadership.term {
             self.repair.note_lost(from);
@@ -194,6 +211,7 @@ impl SlotState {
             self.repair.note_digest(from, holding.digest);
             return self.leadership.handle_held(from, copy, clock);
         }
+        // The host has logged the term with its first answer, so a second one shows no records of another owner.
         if has_answered && cx.protocol().checks_terms() {
             return;
         }
@@ -203,10 +221,12 @@ impl SlotState {
             if !self.leadership.protocol.mirrors() {
                 self.repair.take_newer(from, cx);
             }
+            // A live host believes that it gets all writes, so it has to learn the present group.
             if let Some(group) = self.leadership.group_mut().filter(|_| holding.is_live) {
                 group.inform(from, false);
             }
         } else if self.leadership.is_leading() {
+            // The slot is in doubt, and this copy may end that.
             self.leadership.add_witness(from);
             self.reclaim(cx);
         } else if self.repair.session(from).is_none() {
@@ -255,7 +275,8 @@ impl SlotState {
     }
 
     fn continue_session(&mut self, from: &NodeName, response: &Response, cx: &mut Context<'_>) {
-        // A host of the group lacks few records, so it takes them even above its memory cap.
+        // A host of the group lacks few records, so it takes them even above its memory cap. So does a deputy, because
+        // the slot would have no owner otherwise.
         let is_beyond_cap = match self.leadership.evidence() {
             Some(evidence) => evidence.is_keeper(cx.host.name()) || self.learners.has_full(),
             None => cx.protocol().repairs_beyond_cap(),
@@ -281,6 +302,7 @@ impl SlotState {
     /// This host has no room for the records of `source`. It asks the nearest host of the group to
     /// serve in its place.
     fn delegate(&mut self, source: &NodeName, cx: &mut Context<'_>) {
+        // The deputy is chosen first, because `back_off` discards the answers to the claim.
         let deputy = self
             .leadership
             .evidence()
