@@ -1,4 +1,14 @@
-//! The records of a shard, as replication reads and writes them.
+//! The records of a shard, as replication reads and writes them. The trait lets the simulator put a model of the log in
+//! place of a [`Shard`].
+//!
+//! A record is *appended* to the log first, and *committed* when the disk has it. Walks and digests see only committed
+//! records, so a caller that needs all of them has to wait until [`Copies::is_storing`] is false.
+//!
+//! A *standing* is the hard state of a slot. A change of it shows at once, but reaches the disk later. So the change
+//! returns a *ticket*, and is durable when [`Copies::standings_synced`] has reached that number.
+//!
+//! A record has *ended* when its `end_ms` has passed. Each host removes such records at its own time, so comparisons
+//! leave them out.
 
 use proto::key::Key;
 use proto::membership::HardState;
@@ -13,12 +23,12 @@ use storage::store::{KeyRange, Probe, digest_of};
 use storage::wal::log::AppendError;
 use storage::wal::names::Lsn;
 
-/// The records of a core, as the copies see them. The provided methods walk the whole slot, and
-/// keep no hard states.
+/// The records and hard states of a core. The provided methods suit a simple store: they walk the whole slot, and keep
+/// no hard states.
 pub trait Copies {
     /// Applies a record that has a version.
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError>;
-    /// Applies a record with the probe of its key, if that is known.
+    /// Like [`Copies::apply`]. The probe has the hash of the key, if the caller has computed that already.
     #[doc(hidden)]
     fn apply_probed(
         &mut self,
@@ -39,11 +49,11 @@ pub trait Copies {
     ) -> Result<(), WriteError> {
         records.iter().try_for_each(|it| self.apply(it, slot, now))
     }
-    /// No tombstone of the slot with a greater stamp was dropped before its end.
+    /// The greatest stamp among the slot's tombstones that were dropped before their end, or a bound above it.
     fn dropped_stamp(&self, _: Slot) -> u64 {
         0
     }
-    /// Whether a flush has deleted this record, or is on its way to the disk.
+    /// Whether a `FLUSHDB` has deleted this record, even one that is still on its way to the disk.
     fn is_flushed(&self, _: &Record<'_>) -> bool {
         false
     }
@@ -74,7 +84,8 @@ pub trait Copies {
     /// Notes a version stamp, so that the next write gets a greater one.
     fn observe(&mut self, stamp: u64);
 
-    /// Like [`Copies::apply`], also far above the memory cap.
+    /// Like [`Copies::apply`], but also takes the record if the memory is above its cap. A shard goes up to about twice
+    /// the cap.
     fn apply_beyond_cap(
         &mut self,
         record: &Record<'_>,
@@ -84,8 +95,8 @@ pub trait Copies {
         self.apply(record, slot, now)
     }
 
-    /// Visits the next records after a key, in any order. Returns the key up to which these are all,
-    /// or `None` at the end of the slot.
+    /// Visits one page of the records whose keys follow `after`, in any order. Returns the last key that the page
+    /// covers, or `None` if it reaches the end of the slot.
     fn walk_from(
         &self,
         slot: Slot,
@@ -100,7 +111,7 @@ pub trait Copies {
         None
     }
 
-    /// The key that so many calls of [`Copies::walk_from`] would reach.
+    /// The key that `steps` calls of [`Copies::walk_from`] would reach, or `None` at the end of the slot.
     fn bound(&self, _slot: Slot, _after: Option<Key>, _steps: usize) -> Option<Key> {
         None
     }
@@ -127,7 +138,8 @@ pub trait Copies {
         });
     }
 
-    /// Visits and removes some thousand records of a slot, if the log allows it now.
+    /// Visits and removes records of a slot, if the log allows it now. One call takes at most a few thousand, so that
+    /// the turn stays short.
     fn take(&mut self, _slot: Slot, _visit: &mut dyn FnMut(&Record<'_>)) {}
 
     /// Whether one call of [`Copies::take`] removes all records of a slot.

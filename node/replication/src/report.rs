@@ -1,4 +1,5 @@
-//! The reports on the copies of a core, for operators.
+//! The reports on the copies of a core, for operators, tests and the broker. `node/replication/src/replica/queries.rs`
+//! fills them in.
 
 use proto::membership::Term;
 use std::collections::BTreeSet;
@@ -8,17 +9,18 @@ use proto::peer::NodeName;
 /// The state of the copies, for reports. All fields are numbers of slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CopiesReport {
-    /// This host answers clients about them.
+    /// Slots for which this host answers clients, including those in doubt.
     pub served: u64,
-    /// The ring names this host for them, and it does not serve them yet.
+    /// Slots that the ring names this host for, and that it does not serve yet, unless they count as `lacking`.
     pub unserved: u64,
-    /// This host serves them, and some host that should have a copy may lack records.
+    /// Slots that this host serves while some host that should have a copy may lack records. A slot also counts while
+    /// its doubt waits for another claim, or while a deputy serves it in place of this host.
     pub lacking: u64,
-    /// This host serves them, although the ring names another one.
+    /// Slots that this host serves, although the ring names another one.
     pub misplaced: u64,
-    /// This host has records of them, and no host has asked for these yet.
+    /// Slots of which this host has records that no owner is known to have seen.
     pub loose: u64,
-    /// This host leaves, and others do not have all records yet.
+    /// Slots whose records this host still has to hand over, because it leaves the ring.
     pub leaving: u64,
 }
 
@@ -39,9 +41,9 @@ pub struct DoubtReport {
     pub awaited: BTreeSet<NodeName>,
     /// Slots that another host serves, because this one has no room for them.
     pub without_room: u64,
-    /// Slots that became known after `doubt_wait` since the start. They may have old values.
+    /// Slots that this process has taken for known after `doubt_wait`. They may have old values.
     pub presumed: u64,
-    /// Slots whose loss was accepted since the start, by an operator or by `give_up_after`.
+    /// Slots whose loss this process has accepted, at an operator's command or after `give_up_after`.
     pub given_up: u64,
 }
 
@@ -63,6 +65,7 @@ pub struct WorkCounts {
 #[doc(hidden)]
 pub struct Tenure {
     pub term: Term,
-    /// No host has served the slot between that term and this one. `None` if the claim could not tell.
+    /// The term of the last owner before this one: no host has served the slot between the two. It is `None` if the
+    /// claim could not tell.
     pub previous: Option<Term>,
 }

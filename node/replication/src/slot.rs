@@ -1,5 +1,18 @@
-//! The machines of one slot, and the order in which they take their steps. Each machine owns its
+//! The machines of one slot, and the order in which they take their steps (`SlotState::advance`). Each machine owns its
 //! state. `requests` and `responses` pass the messages of other hosts to them.
+//!
+//! This file keeps the machines consistent when the host changes its role: a claimant follows no other host, a replica
+//! has no sessions, and no request of a client outlives the term in which it began.
+//!
+//! - `leadership` has the role. A host *leads* once its claim has ended, even in doubt, and is *complete* if it leads
+//!   with all records.
+//! - `repair` has the *sessions*, each of which takes or compares the copy of one other host.
+//! - `gate` holds new requests back: it *drains* before this host stops serving, and *yields* during a hand-over.
+//! - `follower` stores the records of another owner.
+//! - `learners` are the hosts that catch up from this one before they claim.
+//!
+//! A host is *named* if the ring makes it the owner, and *meant* to serve if it is named or the *deputy* of a learner
+//! that cannot serve. A *substitute* is a replica only because another host is missing for now.
 
 pub(crate) mod follower;
 mod gate;
@@ -41,12 +54,13 @@ pub struct SlotState {
     pub(crate) leadership: Leadership,
     pub(crate) repair: Repair,
     pub(crate) gate: Gate,
+    /// The keys whose whole values were sent to replicas that are not in sync, so that deltas may follow.
     pub(crate) priming: Unhashed<Option<Box<Priming>>>,
     pub(crate) follower: Follower,
     pub(crate) learners: Learners,
     /// When an owner compares the copies again.
     pub(crate) compare_at: Option<Duration>,
-    /// The turn of this slot in the repair after a loss. New replicas get no older records before.
+    /// The turn of this slot in the repair after a loss. New replicas get no older records before that time.
     pub(crate) repair_at: Option<Duration>,
 }
 
@@ -133,6 +147,7 @@ impl SlotState {
 
     /// Whether all replicas are in sync and in the group, and no other host may have newer records.
     pub(crate) fn is_in_sync(&self, replicas: &[NodeName], committed: Lsn) -> bool {
+        // A session that does not push only fetches, from a host that may have newer records.
         let is_asking = self.repair.sessions.iter().any(|it| !it.pushes)
             || !self.repair.has_committed(committed);
         let has_membership = self
@@ -175,7 +190,7 @@ impl SlotState {
             && self.owed().next().is_none()
     }
 
-    /// Whether clients may wait for the sessions.
+    /// Whether clients may wait for the slot's sessions, which then bypass the pace and `repair_rate`.
     pub(crate) fn is_urgent(&self, stream: &Stream) -> bool {
         !self.leadership.is_known()
             || !stream.is_empty()
@@ -183,7 +198,8 @@ impl SlotState {
             || self.learners.lack_records()
     }
 
-    /// Whether a change of the ring may give this slot work.
+    /// Whether a change of the ring may give this slot work. A replica without any timer counts too, because it plans
+    /// its first offer only once the ring has other hosts.
     pub(crate) fn is_of_interest(&self) -> bool {
         self.leadership.has_duty() || self.follower.next_due().is_none()
     }
@@ -337,6 +353,8 @@ impl SlotState {
     /// and takes no more until the claim has had its time.
     fn hand_over(&mut self, cx: &mut Context<'_>) {
         let (is_complete, repair) = (self.leadership.is_complete(), &self.repair);
+        // A host without a complete copy has nothing to send, so a learner need not wait for it. A full one does wait,
+        // because it has asked this host to get the records and to serve.
         let has_records = |host: &NodeName, is_full: bool| match is_complete {
             true => repair.is_in_sync(host),
             false => !is_full,
@@ -344,14 +362,16 @@ impl SlotState {
         let is_over = cx.is_due(self.gate.yields_until);
         if !self.learners.has_ready(has_records) {
             if is_over {
-                // The late claim of a successor that still claims other slots would leave the outcomes of
-                // new writes unknown.
+                // The gate opens again, unless a released learner is still busy claiming other slots. Its late claim
+                // would leave the outcomes of new writes unknown.
                 let is_busy = |it| cx.host.reach.is_claiming(it, cx.now.mono);
                 let is_coming = self.learners.released().any(is_busy);
                 self.gate.yields_until = is_coming.then(|| cx.now.mono + HAND_OVER_PAUSE);
             }
             return;
         }
+        // The gate yields twice for `reach_timeout`: first for the requests in progress, and from the release on for
+        // the learner's claim. Requests that outlast the first wait do not hold the learner up.
         let may_release = cx.stream.is_empty() || is_over;
         if self.leadership.is_leading() && (may_release || self.gate.yields_until.is_none()) {
             let until = cx.now.mono + cx.host.config.reach_timeout;
@@ -370,7 +390,8 @@ impl SlotState {
         let Some(deputy) = self.choose_deputy(cx) else {
             return;
         };
-        // The writes in progress would wait for a hanging disk, so their outcomes stay unknown.
+        // A full disk lets the requests in progress end first. With a hanging disk they would not end, so this host
+        // stops at once, and the outcomes of the writes stay unknown.
         if (cx.stream.is_empty() || cx.host.hang.is_aside()) && cx.admit(Work::Urgent, [&deputy]) {
             self.stop(cx);
             self.learners.refer(&deputy, cx.host);
@@ -382,6 +403,8 @@ impl SlotState {
         }
     }
 
+    /// The next host of the group that can write and is still in the ring. It is `None` if too few hosts can write to
+    /// serve the slot without this one.
     fn choose_deputy(&self, cx: &Context<'_>) -> Option<NodeName> {
         let host = &*cx.host;
         let group = match self.leadership.group() {
@@ -405,11 +428,12 @@ impl SlotState {
             .then(|| deputy.clone())
     }
 
-    /// Whether the ring names this host, or a host without room has asked it to serve.
+    /// Whether the ring names this host, or a learner has asked it to be its deputy.
     fn is_meant(&self) -> bool {
         self.leadership.is_named || self.learners.has_full()
     }
 
+    /// Whether this host leads a group whose majority it needs and cannot reach.
     pub(crate) fn lacks_majority(&self, host: &Host) -> bool {
         let group = self
             .leadership
@@ -423,6 +447,8 @@ impl SlotState {
         if !self.is_meant() {
             return self.leadership.resign();
         }
+        // The claim waits for the pause after a refusal, for the followed host's answer whether it still serves, and
+        // for the rings to merge after a partition.
         if self.leadership.due.is_some() || self.follower.is_checking() || cx.host.is_merging {
             return;
         }
@@ -432,10 +458,12 @@ impl SlotState {
                 .nearer_than(cx.host.placement.own_distance(cx.slot))
                 .is_some()
         {
-            // The ring does not list that nearer host yet, or no longer.
+            // The followed host is nearer to the slot, although the ring does not list it yet, or no longer. The other
+            // replicas would refuse a claim while it serves, so this host asks it first.
             return self.follower.check(cx);
         }
-        // Even a host with all records lets the serving one finish its writes.
+        // Another host may serve the slot. Then even a host with all records catches up, so that the other one can
+        // finish its writes. A deputy does not, because the named host has left the slot to it.
         let has_rival = !self.is_live() || self.followed().is_some() || self.leadership.has_rival;
         let may_lag = cx.protocol().catches_up_first() && has_rival && !self.learners.has_full();
         let is_behind = may_lag || self.leadership.catch_up().is_some();
@@ -457,7 +485,8 @@ impl SlotState {
             self.follower.unfollow();
             self.follower.has_led = cx.protocol().logs_memberships();
             cx.tip.lose();
-            // A host without room is nearer to the slot, and may have its only membership.
+            // A learner is nearer to the slot, so the claim does not ask it as a successor. But a full one may have the
+            // slot's only membership.
             for host in self.learners.hosts() {
                 if self.repair.session(host).is_none() {
                     self.leadership.ask(host, &mut self.repair, cx);
@@ -469,8 +498,8 @@ impl SlotState {
         }
     }
 
-    /// Claims the slot anew. A host that the ring does not name does so too, unless it is new:
-    /// no other host may know where the records are.
+    /// Claims the slot anew. A host that the ring does not name does so too, because no other host may know where the
+    /// records are.
     pub(crate) fn reclaim(&mut self, cx: &mut Context<'_>) {
         self.stop(cx);
         self.claim(cx);
@@ -499,7 +528,8 @@ impl SlotState {
             return;
         }
         let (targets, group) = (self.targets(cx.slot, cx.host), self.leadership.group());
-        // A substitute's copy of an empty slot is equal too. In sync, it would replace a host that is about to return.
+        // Hosts whose copies were equal in the claim are in sync without a comparison. A substitute's copy of an empty
+        // slot is equal too, but in sync it would replace a host that is about to return.
         let may_count = |other: &NodeName| {
             group.is_some()
                 && targets.contains(other)
@@ -553,22 +583,27 @@ impl SlotState {
         let (slot, learners) = (cx.slot, &self.learners);
         let sending = self.sending(cx.stream, cx.host);
         let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
-        // A comparison may set a stale copy aside, so this host has to remember its own one first.
+        // A comparison may make the other host set its stale copy aside, so the disk has to have this host's first
+        // membership before one begins.
         if group.is_some_and(|it| it.ticket().is_some() && !it.is_open) {
             return;
         }
-        // The founder of a ring would build the groups of all slots, only to hand them over.
+        // The founder of a ring would build the groups of all empty slots, only to hand them over to the hosts that are
+        // about to claim them.
         let is_passing = !self.leadership.is_named
             && group.is_some_and(|it| it.membership.group.len() == 1)
             && cx.host.reach.expects_claims(cx.now.mono)
             && !cx.copies.has_records(slot);
         let may_wait = |other: &NodeName, cx: &Context<'_>| {
-            // A write that began before the host was a replica waits for it.
+            // A write that has missed the host may need it for its quorum, and can reach it only through a repair.
             let is_needed = cx
                 .stream
                 .queue()
                 .is_some_and(|it| it.has_missed(cx.host.outbox.senders.find(other)))
                 || has_part(other, group, learners);
+            // A comparison waits for a change of the host's membership. A learner with an equal copy needs none,
+            // because this step releases it. A host that is not needed waits for the slot's turn, and a substitute
+            // until the missing host is given up.
             group.is_some_and(|it| it.is_busy_with(other))
                 || learners.lack_of(other) == Some(Lack::Nothing) && cx.stream.is_empty()
                 || !is_needed
@@ -589,7 +624,8 @@ impl SlotState {
         }
     }
 
-    /// Returns whether any session has ended.
+    /// Removes the sessions that have ended, and returns whether there were any. A session that has pushed records also
+    /// confirms the writes in flight that it covers.
     fn end_sessions(&mut self, cx: &mut Context<'_>) -> bool {
         let mut has_ended = false;
         while let Some(session) = self.repair.poll_done(cx) {
@@ -607,6 +643,7 @@ impl SlotState {
         has_ended
     }
 
+    /// The values that the requests of sessions take from the other machines.
     pub(crate) fn sending(&self, stream: &Stream, host: &Host) -> Sending {
         Sending {
             owner_term: self.leadership.owner_term(stream.bound(), host),
@@ -624,9 +661,11 @@ impl SlotState {
         self.leadership.stop();
         self.repair.reset();
         stream.close(&mut host.outbox);
+        // The held reads have values of this term, which a round of a later term must not confirm. So they are refused.
         if !planted::takes(Shortcut::ValueOutlivesTerm) && std::mem::take(&mut stream.reads) > 0 {
             host.rounds.move_reads(slot, None);
         }
+        // A late refusal of one of this term's writes must not count against a replica in the next term.
         self.gate = Gate::after(host.outbox.number);
         self.priming.0 = None;
         self.compare_at = None;
@@ -648,12 +687,13 @@ impl SlotState {
         self.step_down(cx.host, cx.now.mono);
     }
 
+    /// Gives up the wish to serve, and releases the learners, which would otherwise wait for records that never come.
     fn step_down(&mut self, host: &mut Host, now: Duration) {
         self.leadership.resign();
         std::mem::take(&mut self.learners).release(|_, _| true, self.leadership.term, host, now);
     }
 
-    /// This host leaves the ring.
+    /// This host leaves the ring. It stops serving, and notes which hand-overs it has to finish before it may end.
     pub(crate) fn leave(
         &mut self,
         slot: Slot,
@@ -668,6 +708,8 @@ impl SlotState {
         self.leadership.set_named(false, now);
         self.follower.unfollow();
         let is_member = host.protocol().logs_memberships() && copies.standing(slot).is_member();
+        // A record on its way to the disk may belong to this slot, and the next owner may need a membership even
+        // without records.
         let is_needed =
             copies.committed() < copies.appended() || copies.has_records(slot) || is_member;
         let debt = Debt {
@@ -693,7 +735,7 @@ impl SlotState {
         }
     }
 
-    /// Goes on without a host.
+    /// Goes on without a host. If the host has only refused records, it keeps its other parts in the slot.
     pub(crate) fn lose(&mut self, host: &NodeName, loss: Loss, cx: &mut Context<'_>) {
         self.repair.distrust(host);
         let peer = cx.host.outbox.senders.find(host);
@@ -704,11 +746,12 @@ impl SlotState {
             // The other hosts get their full time to answer again.
             queue.extend_waits(Duration::MAX, cx.now.mono);
         }
+        // The host may miss writes from now on, so it needs the base of each delta again.
         self.priming
             .0
             .take_if(|it| !it.retain(|other| Some(*other) != peer));
         if loss == Loss::Refusal {
-            // The host still hands over its records.
+            // The host still hands over its records, so only a session that sends it some has to end.
             if self.leadership.is_leading() && self.repair.session(host).is_some_and(|it| it.pushes)
             {
                 self.repair.abort(host);
@@ -728,11 +771,14 @@ impl SlotState {
         self.learners.remove(host);
         self.leadership.hear_source(host, |it| it.move_on(None, cx));
         self.abort_session(host, loss == Loss::Link, cx);
+        // The claim has counted on this host, which is lost before it has confirmed the first membership.
         if self.leadership.group_mut().is_some_and(|it| !it.lose(host)) {
             self.reclaim(cx);
         }
     }
 
+    /// Ends the session with a host, whose answer to a claim then no longer counts. If it `may_repeat`, the claim asks
+    /// that host once more.
     fn abort_session(&mut self, host: &NodeName, may_repeat: bool, cx: &mut Context<'_>) {
         if let Some(session) = self.repair.abort(host) {
             self.leadership.discard_answer(host);
@@ -751,7 +797,7 @@ impl SlotState {
             && self.leadership.protocol.ranks_copies()
             && !planted::takes(Shortcut::GoesOnAfterDrop);
         if self.repair.handle_dropped(kept, has_lost_writes) || has_forked {
-            // This host lacks the records of others again, so it has to ask for them again.
+            // A new claim begins a new term, and fetches the dropped records of other hosts again.
             self.back_off(cx);
         }
     }
@@ -766,7 +812,8 @@ impl SlotState {
         self.follower.lapse(cx.tip);
     }
 
-    /// Other hosts have taken this one for down. If they were wrong, the writes in progress still end.
+    /// Other hosts have taken this one for down. The requests in progress get time to end, in case no claim has
+    /// followed.
     pub(crate) fn handle_given_up(&mut self, cx: &mut Context<'_>) {
         if cx.host.is_unreliable() && self.leadership.has_duty() {
             // An interrupted claim would begin again at once. The catch-up asks another host to serve instead.
@@ -778,14 +825,14 @@ impl SlotState {
         self.give_way(cx);
     }
 
-    /// Stops, because another host has probably served the slot meanwhile.
+    /// Stops once the requests in progress are answered, because another host has probably served the slot meanwhile.
     pub(crate) fn give_way(&mut self, cx: &mut Context<'_>) {
         self.leadership.expect_rival();
         self.gate.drain(cx);
     }
 
-    /// The ring begins to keep memberships. An owner logs one for each slot that it serves, and a founder
-    /// for all slots.
+    /// The ring begins to keep memberships. An owner logs one for each slot that it serves, and a founder for all
+    /// slots. `founding` is the origin of the new ring, if this host founds it.
     pub(crate) fn begin_memberships(
         &mut self,
         founding: Option<u64>,
@@ -797,6 +844,7 @@ impl SlotState {
             self.repair.reset();
             open_stream(start_stamp, cx);
         }
+        // The claim has begun without a term, so it has to begin again.
         if self.leadership.is_claiming() {
             self.stop(cx);
         }
@@ -829,10 +877,13 @@ impl SlotState {
                 !host.reach.is_away(cx.slot, it)
                     && queue.is_silent(senders.find(it), since, senders)
             });
+            // No host in reach is to blame for the late writes. They begin a new wait, or they would be due at every
+            // run of the timers.
             if stalled.is_empty() {
                 queue.extend_waits(since, now);
             }
         }
+        // A late host that has answered nothing lately has stalled at once. A busy one gets a further `timeout`.
         let lately = now.saturating_sub(host.urgent_timeout());
         let late = self
             .overdue(host, now)
@@ -858,12 +909,16 @@ impl SlotState {
         others.chain(source).chain(self.follower.silent(at))
     }
 
+    /// Handles the timers that are due: it reminds the named host to claim, offers the copy, or compares the copies.
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
-        // If the named host has begun with other slots, a reminder might cross its claim: it would
-        // start over. Other hosts need not wait for it, or many joiners would come one by one.
+        // A reminder tells the named host to claim a slot that this one still serves. If it crosses that host's claim,
+        // the host starts over. So none is sent while a learner catches up, or while the claims after the forming of
+        // the ring are coming.
         let may_remind = self.learners.is_empty()
             && !cx.host.reach.expects_claims(cx.now.mono)
             && !planted::is(Bug::NoReminder);
+        // A host that is claiming other slots gets no reminder either. The claims of other hosts do not count, or many
+        // joiners would come one by one.
         let is_claiming = |cx: &Context<'_>| {
             self.follower
                 .peek_nearest(cx)
@@ -883,6 +938,7 @@ impl SlotState {
         if self.compare_at.take_if(|at| *at <= cx.now.mono).is_none() {
             return;
         }
+        // A slot in doubt must not send its copy to other hosts, so it uses the interval for another claim.
         if !self.leadership.is_complete() {
             return self.reclaim(cx);
         }
@@ -901,6 +957,7 @@ fn has_part(host: &NodeName, group: Option<&Group>, learners: &Learners) -> bool
     learners.contains(host) || group.is_some_and(|it| it.involves(host))
 }
 
+/// Begins the stamps of a new term above `start_stamp`, and lets this host's own log have their first bound.
 fn open_stream(start_stamp: u64, cx: &mut Context<'_>) {
     if cx.protocol().bounds_stamps() {
         cx.stream.open(start_stamp);

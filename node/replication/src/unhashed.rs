@@ -1,10 +1,16 @@
 //! State that the explorer's fingerprints leave out.
+//!
+//! The *explorer* is a test that visits all states which a few hosts can reach (`tests/sim/src/copies/explore.rs`). It
+//! recognises a visited state by its hash, the *fingerprint*. A counter in that hash would make states with the same
+//! future differ, and multiply their number.
 
 use std::hash::{Hash, Hasher};
 
-/// A part of the state that depends on all earlier steps and not on their outcome, such as the
-/// number of a request. Hashes leave it out. The explorer hashes whether an answer is awaited
-/// instead.
+/// A field that `Hash` skips, although `Eq` compares it. It suits caches, statistics, and numbers that depend on all
+/// earlier steps, such as that of a request. In place of such a number, the explorer hashes whether its answer is still
+/// awaited.
+///
+/// The explorer takes states that differ only in such fields for the same one, and follows just one of them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Unhashed<T>(pub(crate) T);
 

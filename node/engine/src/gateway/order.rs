@@ -1,9 +1,13 @@
-//! The requests of one connection on one slot have the same *ordering key*, and form a *sequence*.
-//! This module keeps each sequence in order, although some of its requests are
-//! repeated.
+//! The requests of one connection on one slot have the same *ordering key*, and form a *sequence*. This module keeps
+//! each sequence in order, although some of its requests are repeated.
 //!
-//! An owner may refuse a request and accept the next one. So the requests of a sequence are under way
-//! together only if they travel in one request batch. The others wait.
+//! An owner may refuse a request and accept the next one. Only within a request batch does it refuse the rest of the
+//! sequence too. So the requests of a sequence are under way together only if they travel in one request batch. The
+//! others wait. An operation is *under way* from when it may begin until it ends or waits again, even while it pauses
+//! or looks up its owner. A *follower* is one that joins the request batch of the earlier ones.
+//!
+//! This module only keeps the queues. If a method returns an operation that may begin, that operation already counts as
+//! under way, so the caller has to begin it.
 
 use std::collections::VecDeque;
 
@@ -31,6 +35,7 @@ pub(super) struct Order {
 #[derive(Default)]
 struct Queue {
     places: VecDeque<Place>,
+    /// The number of places that are under way. These are the first ones, unless a request of a batch waits again.
     under_way: usize,
 }
 
@@ -76,7 +81,7 @@ impl Order {
         Self { sequences, seed }
     }
 
-    /// The ordering key of a client's request. The node that relays a request has kept the order already.
+    /// The ordering key of a client's request. The request of another node has none, because that node keeps the order.
     #[inline]
     pub(super) fn ordering_key_of(
         &self,
@@ -91,6 +96,7 @@ impl Order {
         }))
     }
 
+    /// Whether a sequence has operations, behind which its next request has to queue.
     #[inline]
     pub(super) fn holds(&self, ordering_key: OrderingKey) -> bool {
         !self.sequences.is_empty() && self.queue(ordering_key).is_some()
@@ -118,7 +124,8 @@ impl Order {
         may_begin
     }
 
-    /// Puts an operation before all others, and lets it begin. Returns the one that has to wait for it now.
+    /// Puts an operation before all others, and lets it begin. Returns the former first one, which the caller has to
+    /// requeue. This is for a read that returns from the owner, and is older than the rest of its sequence.
     pub(super) fn lead(
         &mut self,
         ordering_key: OrderingKey,
@@ -136,7 +143,7 @@ impl Order {
         former
     }
 
-    /// An operation is under way in a request batch.
+    /// Notes that an operation was sent in a request batch. If it was waiting, it is under way from now on.
     pub(super) fn note_batch(
         &mut self,
         ordering_key: OrderingKey,
@@ -159,6 +166,8 @@ impl Order {
         let State::InBatch(request_batch) = first.state else {
             return None;
         };
+        // All earlier operations have to be in that batch, so one that waits again stops the followers. A write does
+        // not follow a plain read, whose repetition would see that write.
         let may_lead = |it: &Place| {
             it.state == first.state && (it.access, next.access) != (Access::Get, Access::Write)
         };

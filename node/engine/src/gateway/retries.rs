@@ -9,8 +9,13 @@
 //! | got no answer, and is repeatable | It is sent again. The old attempt of a write is a [straggler](super::stragglers). |
 //! | got no answer, and is not repeatable | The gateway gives up, and may ask for [its outcome](super::outcome). |
 //!
-//! The stage names the peer of an attempt, and a pause replaces the stage. So each path notes the peer's
-//! silence before it pauses. A request in a chain does not pause, but returns to [its queue](super::pipeline).
+//! The stage of an operation names the peer of its attempt, and a pause replaces the stage. So each path notes the
+//! peer's silence before it pauses. A *chain* is the requests of one sequence in one request batch. Its requests do not
+//! pause, but return to [their queue](super::pipeline).
+//!
+//! A request is *taken back* if a shard of this node was to serve it, and does not serve its slot yet. The gateway then
+//! *passes it on* to the host that still does, or pauses. If the request comes from another gateway, it is *held* in
+//! that pause. That gateway retries by itself, so this one soon *sends it back* with a refusal.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,7 +41,7 @@ impl Gateway {
     /// wait for their time limits. Otherwise it could apply one after the client's next write.
     pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, cx: &mut Context<'_>) {
         self.close_batches(host);
-        // An earlier release passes writes on without permission.
+        // An earlier release passes writes on without permission, so they may outlive that peer.
         let is_old = self.slot_map.kind(host) != Some(kind::REQUEST_BATCH);
         for index in self.operations_at(host, cx.router) {
             let operation = self.operations.at(index);
@@ -47,6 +52,7 @@ impl Gateway {
             }
             operation.attempt.is_stranded |= was_up && operation.is_write();
             operation.history.may_be_passed_on |= was_up && is_old;
+            // A read changes nothing, and a write on a path that was never up has not left. So these are sent again.
             if !operation.attempt.is_stranded {
                 operation.route.timeouts = operation.route.timeouts.saturating_add(1);
                 operation.history.silent = Some(host.clone());
@@ -72,7 +78,8 @@ impl Gateway {
         if is_dead {
             self.stragglers.forget_host(host);
         }
-        // A held write may have come through that peer, and an old gateway now waits no longer.
+        // A held write may have come through that peer. Its gateway, if of an earlier release, now waits no longer, so
+        // the write could be applied after the client's next one.
         for index in self.operations.select(|it| it.is_held() && it.is_write()) {
             self.send_back(index, cx);
         }
@@ -100,7 +107,7 @@ impl Gateway {
     /// These peers are on probation from now on, so the first attempt of a request goes to their deputies.
     pub(crate) fn bypass(&mut self, hosts: &BTreeSet<NodeName>, now: Now) {
         hosts.iter().for_each(|host| self.close_batches(host));
-        // The own slots change, so new requests have to look for earlier ones here.
+        // This node may be a deputy, so the slots that it serves change as they do with a new view.
         self.handle_view(now);
     }
 
@@ -122,15 +129,16 @@ impl Gateway {
         let is_paused = |it: &Operation| it.stage == Stage::Pause && is_meant(it);
         for index in self.operations.select(is_paused) {
             let operation = self.operations.at(index);
+            // The next pauses begin short again. One failure stays counted, so that the request still tries alone.
             (operation.stage, operation.history.failures) =
                 (Stage::Woken, operation.history.failures.min(1));
             self.plan(Step::Wake, index);
         }
     }
 
-    /// Takes back a request that this node does not serve, and asks the host that has served the
-    /// key so far, if that is known. If the node owns the key, it serves it soon: tries again after
-    /// a pause, which grows with the time that the request has waited.
+    /// Takes back a request that this node does not serve, and passes it on to `former_host`, which has served the key
+    /// so far. Without such a host, a node that owns the key serves it soon. So the request tries again after a pause,
+    /// which grows with the time that it has waited.
     pub(crate) fn take_back(
         &mut self,
         mut terms: Terms,
@@ -142,6 +150,7 @@ impl Gateway {
             let (own, _) = self.terms(terms.asker, request.write_id(), cx.now);
             terms.deadline = terms.deadline.min(own.deadline);
         }
+        // Until then, later requests that this node could serve at once have to check whether they are behind this one.
         self.own_until = self.own_until.max(terms.deadline);
         let Some(index) = self.admit_request(terms, request, Duration::MAX, cx) else {
             return;
@@ -162,6 +171,7 @@ impl Gateway {
     /// Asks the host that still serves a key of this node.
     fn pass_on(&mut self, index: u16, host: NodeName, cx: &mut Context<'_>) {
         let operation = self.operations.at(index);
+        // Too many hosts have passed the request on. Their views may send it in a circle.
         if !operation.terms.asker.is_client() && operation.passed_tag().is_none() {
             return self.send_back(index, cx);
         }
@@ -170,8 +180,8 @@ impl Gateway {
         self.ask_owner(index, host, cx);
     }
 
-    /// Returns the terms of a request, if it may take its `way` on this node. Otherwise asks
-    /// the host that still serves the key, or tries again after a pause.
+    /// Applies the owner's new verdict on a request that has waited here. Returns its terms if it may take that `way`
+    /// on this node. Otherwise it is passed on, pauses, or is sent back.
     pub(crate) fn hand_over(
         &mut self,
         index: u16,
@@ -188,6 +198,7 @@ impl Gateway {
             }
             Way::Hold(Some(host)) => self.pass_on(index, host.clone(), cx),
             Way::Hold(None) => self.pause(index, cx),
+            // This read asks for the outcome of a write, so the client must not get its answer.
             _ if operation.lost_write.is_some() => return Some(self.ask_shard(index, cx)),
             _ => return Some(operation.terms),
         }
@@ -212,7 +223,8 @@ impl Gateway {
         self.end(index, Answer::Failed(failure(FailureCode::NotMember)), cx);
     }
 
-    /// The peer does not own the key: looks again, from the second time on after a pause.
+    /// The peer has answered that it does not own the key. The first time, the cached owner is probably just old, so
+    /// the gateway looks again at once. After any earlier failure it pauses first.
     pub(super) fn disowned(&mut self, index: u16, cx: &mut Context<'_>) {
         let operation = self.operations.at(index);
         self.counters.disowned += 1;
@@ -266,8 +278,8 @@ impl Gateway {
         self.sweep.expect(until);
     }
 
-    /// A peer has not answered in time. Tries again, unless the request must not be applied twice,
-    /// or is a write that the gateway of another node repeats by itself.
+    /// A peer has not answered in time. The gateway tries again, unless the request must not be applied twice, or is a
+    /// write that the gateway of another node repeats by itself.
     pub(super) fn missed(&mut self, index: u16, given_up: GivenUp, cx: &mut Context<'_>) {
         assert!(
             self.operations.at(index).peer().is_some(),
@@ -310,8 +322,9 @@ impl Gateway {
     }
 }
 
-/// Walks the arc cache from the `presumed` owner of `target` past the members of these hosts. Returns the point
-/// at which the walk has ended, and its owner if the cache knows that.
+/// Finds the deputy of hosts on probation: walks the arc cache from the `presumed` owner of `target` past their virtual
+/// nodes. Returns the point at which the walk has ended, and its owner if the cache knows that. The walk never enters
+/// an arc of this node.
 pub(super) fn skip_hosts<'a>(
     hosts: &BTreeSet<NodeName>,
     mut target: Id,
@@ -332,4 +345,5 @@ pub(super) fn skip_hosts<'a>(
 /// The first pause before the next attempt. It doubles up to [`PAUSE_DOUBLINGS`] times.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_DOUBLINGS: u16 = 5;
+/// The pause after an attempt grows by this time for each MiB of the request that was sent.
 const PAUSE_PER_MIB: Duration = Duration::from_millis(10);

@@ -1,8 +1,13 @@
-//! A host that the ring names copies a slot before it claims it. Meanwhile the old host keeps
-//! serving, sends the records, and gets the requests. That also lasts while the named host has no
-//! room, its disk hangs, or it is on probation.
-//! The old host finishes its writes before it tells the named one to claim, so
-//! none ends as unknown.
+//! A host that the ring names copies a slot before it claims it, so that the slot stays served during the transfer.
+//!
+//! The named host is the *learner*, and asks a *source*, the host that may serve the slot now. The source answers
+//! `Wait`, keeps serving, sends the records, and gets the learner's requests. When the learner has all records, the
+//! source finishes its writes, so that none ends as unknown. It then *releases* the learner with `Ready`, the call to
+//! claim (`hand_over` in `node/replication/src/slot.rs`).
+//!
+//! A learner *stays away* while it has no room, its disk hangs, or it is on probation. In this file all three count as
+//! being *full*. Its request then has no digest, which *declines* the slot, and the source serves as its *deputy* until
+//! a request has a digest again.
 
 use std::time::Duration;
 
@@ -28,10 +33,12 @@ pub(crate) struct CatchUp {
     pub(crate) due: Duration,
     /// Whether the source has said that it serves.
     pub(crate) is_served: bool,
-    /// Whether this host could not store the records, and whether a hanging disk or a probation was the reason.
+    /// Whether this host could not store the records, and so asks the source to serve even if that does not yet. This
+    /// remains true when there is room again.
     pub(crate) is_full: bool,
+    /// Whether a hanging disk or a probation was the reason, which the report must not show as a lack of room.
     has_hung: bool,
-    /// Whether the last request has said that this host has no room.
+    /// Whether the last request has declined the slot.
     has_declined: bool,
 }
 
@@ -77,19 +84,20 @@ impl CatchUp {
         self.is_asked.then_some(&self.source)
     }
 
+    /// The source, if its answer was due by `now`.
     pub(crate) fn silent(&self, now: Duration) -> Option<&NodeName> {
         (self.is_asked && self.due <= now).then_some(&self.source)
     }
 
-    /// The source serves the slot.
+    /// Takes the answer `Wait`: the source serves the slot. The request is repeated, or the source would forget it.
     pub(crate) fn wait(&mut self, cx: &Context<'_>) {
         self.is_asked = false;
         self.is_served = true;
         self.due = cx.now.mono + REPEAT_PAUSE;
     }
 
-    /// Whether a call to claim has crossed a request without room. The source takes that request for a
-    /// decline, so it serves again.
+    /// Whether a call to claim answers an earlier request, and has crossed one that declines the slot. The source
+    /// serves again when it reads that request, so this host has to ignore the call.
     pub(crate) fn is_overtaken(&self, exchange: ExchangeId) -> bool {
         self.has_declined && exchange != Some(DECLINE_EXCHANGE)
     }
@@ -97,7 +105,8 @@ impl CatchUp {
     /// The source has told this host to claim. Returns whether it declines, because it has begun to stay away
     /// since it asked: a host hears of its probation only some time after its stall.
     pub(crate) fn decline(&mut self, cx: &mut Context<'_>) -> bool {
-        // A source that was asked to serve and has never done so is not able to.
+        // A source that was asked to be the deputy, and answers `Ready` without ever having served, cannot be one. If
+        // this host declined too, the slot would have no owner.
         let may_serve = self.is_served || !self.is_full;
         let declines = may_serve && cx.host.stays_away();
         if declines {
@@ -124,10 +133,13 @@ impl CatchUp {
         true
     }
 
+    /// Sends the request to the source, if it is due. An overdue answer is left to the deadlines of progress.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         if self.is_asked || self.due > cx.now.mono {
             return;
         }
+        // While the source serves, no client waits for its answer. A host that has just joined waits as long as for its
+        // claims, because its own copy may be old.
         let has_long_timeout = cx.host.is_new || self.is_served;
         let timeout = if has_long_timeout {
             cx.host.timeout()
@@ -153,7 +165,8 @@ impl CatchUp {
     }
 }
 
-/// The host to ask next, apart from those that were `tried`.
+/// The host to ask next, apart from those that were `tried`. The `hint` comes first, then the founder of a new ring,
+/// which has all slots, and then the hosts after this one.
 pub(crate) fn next_source(
     hint: Option<&NodeName>,
     tried: &[NodeName],
@@ -176,8 +189,9 @@ pub(crate) struct Learners(Vec<Learner>);
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Learner {
     host: NodeName,
-    /// The learner's request, until it is told to claim.
+    /// The address for the answer to the learner's request. It is `None` once the learner is released.
     to: Option<Unhashed<ReplyTo>>,
+    /// Whether the learner has asked this host to be its deputy.
     is_full: bool,
     lacks: Lack,
     /// The learner is forgotten then, unless it asks again.
@@ -189,11 +203,12 @@ struct Learner {
 pub(crate) enum Lack {
     Nothing,
     Records,
-    /// Room on its disk. It asks again when it has some.
+    /// Room for the records: it has declined the slot. A later request says when that has changed.
     Room,
 }
 
 impl Learners {
+    /// Adds a learner, or replaces its earlier request. It is kept for two pauses, so that the next request is in time.
     pub(crate) fn add(
         &mut self,
         (host, to): (&NodeName, ReplyTo),
@@ -246,7 +261,7 @@ impl Learners {
         self.0.iter().any(|it| it.is_ready(&has_records))
     }
 
-    /// Whether this host has to serve in place of one without room.
+    /// Whether a learner has asked this host to be its deputy.
     pub(crate) fn has_full(&self) -> bool {
         self.0.iter().any(|it| it.is_full)
     }
@@ -271,8 +286,8 @@ impl Learners {
         }
     }
 
-    /// Tells the learners to claim that lack nothing, or for which `has_records` returns true. Its
-    /// second argument says whether the learner is full.
+    /// Tells those learners to claim that lack nothing, or lack only records for which `has_records` returns true. Its
+    /// second argument says whether the learner is full. They stay learners while their claims are expected.
     pub(crate) fn release(
         &mut self,
         has_records: impl Fn(&NodeName, bool) -> bool,
@@ -283,6 +298,7 @@ impl Learners {
         for learner in self.0.iter_mut().filter(|it| it.is_ready(&has_records)) {
             if let Some(Unhashed(to)) = learner.to.take() {
                 learner.until = now + CLAIM_WAIT_MAX;
+                // This host is the deputy no longer, so it must not claim the slot for the learner again.
                 learner.is_full = false;
                 host.outbox
                     .reply(to, Response::Progress(term, Progress::Ready));
@@ -304,6 +320,7 @@ impl Learner {
 
 /// The exchange id of a request without room. No offer and no session has it.
 const DECLINE_EXCHANGE: u32 = 1 << 31;
+/// The time after a `Wait` at which a learner repeats its request.
 const REPEAT_PAUSE: Duration = Duration::from_secs(2);
 /// How long an owner expects the claim of a learner that it has released. Requests may wait for so long.
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(2);

@@ -1,4 +1,12 @@
 //! The context in which one slot takes a step: its host, its records and the time.
+//!
+//! The machines change the slot's hard state and rank through this context. It keeps terms from going back, notes a new
+//! term in the promises to the former owner (docs/design/reads.md#leases), and leaves the *ticket* of each change in
+//! `Host::ticket`. An answer that relies on the change has to wait until `Context::is_logged` is true for that ticket.
+//!
+//! The hard state's `mark` is this host's newest membership. That membership is *void* once the host drops the records.
+//! The copy is *stale* if the host was off for longer than `tombstone_age`, so that it may have values whose deletes
+//! the other hosts have forgotten.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +64,8 @@ impl Context<'_> {
         self.host.placement.vnode_number(self.slot)
     }
 
-    /// Whether the slot may send requests to these hosts. If not, it takes another step when it may.
+    /// Whether the scheduler lets the slot send requests to these hosts now. If not, it gives the slot another step
+    /// later.
     pub(crate) fn admit<'a>(
         &mut self,
         work: Work,
@@ -66,14 +75,14 @@ impl Context<'_> {
         scheduler.admit(self.slot, work, hosts, self.now.mono)
     }
 
-    /// Notes the bytes of records that were sent or taken to make copies equal.
+    /// Counts the bytes of records that a repair has sent or taken against `repair_rate`.
     pub(crate) fn throttle(&mut self, bytes: usize) {
         let rate = self.host.config.repair_rate;
         self.host.scheduler.throttle(bytes, rate, self.now.mono);
     }
 
-    /// The time of the slot's comparison, so many intervals from now. Each slot has its own time within
-    /// the interval, and only a few times differ, so that the work comes in small portions.
+    /// The time of the slot's comparison in the interval that is `cycles` after the present one. The slots are spread
+    /// over `PORTIONS` times within an interval, so that they are not all compared at once.
     pub(crate) fn next_comparison(&self, cycles: u32) -> Duration {
         let interval = self.host.config.compare_interval;
         let cycle = self.now.mono.as_nanos() / interval.as_nanos().max(1);
@@ -99,6 +108,8 @@ impl Context<'_> {
         self.copies.digest(self.slot, (None, None), at_ms)
     }
 
+    /// The slot's hard state. It is blank while the ring keeps no memberships, whatever the log has from an earlier
+    /// ring.
     pub(crate) fn hard_state(&self) -> &HardState {
         let hard_state = self.copies.standing(self.slot);
         if self.protocol().logs_memberships() {
@@ -114,12 +125,14 @@ impl Context<'_> {
         change(&mut hard_state);
         if self.protocol().logs_memberships() && hard_state != *self.hard_state() {
             assert!(hard_state.term >= self.hard_state().term, "terms ascend");
+            // This comes first, because it needs the term that is being replaced.
             self.contest(hard_state.term);
             self.host.ticket = self.copies.set_standing(self.slot, hard_state);
         }
     }
 
-    /// This term is about to replace the slot's present one, whose owner may have a promise.
+    /// Notes that `term` is about to replace the slot's present one. If that term's owner has a promise of this host,
+    /// `Context::may_vote` is false until the promise is over. The tie of a term identifies the owner's core.
     pub(crate) fn contest(&mut self, term: Term) {
         let tie = self.hard_state().term.tie;
         if tie != term.tie {
@@ -127,7 +140,8 @@ impl Context<'_> {
         }
     }
 
-    /// Whether the promises let this host count for a new term. If not, the slot takes a step when they do.
+    /// Whether this host may answer a claim or complete its own, because no former owner can still read from a lease
+    /// that it has promised. If not, the slot takes a step when the promises are over.
     pub(crate) fn may_vote(&mut self) -> bool {
         self.host.promises.admit(self.slot, self.now.mono)
     }
@@ -138,8 +152,9 @@ impl Context<'_> {
         }
     }
 
-    /// Logs a membership. `is_complete` says that this host has all records.
+    /// Logs a membership. `is_complete` says that this host has all records, so that it is neither void nor stale.
     pub(crate) fn log_membership(&mut self, membership: &mut Membership, is_complete: bool) {
+        // Most slots have the same group as many others, so they share one list.
         membership.group = intern(&mut self.host.groups.0, &membership.group);
         let name = self.host.name().clone();
         self.log(|hard_state| {
@@ -168,7 +183,8 @@ impl Context<'_> {
         })
     }
 
-    /// Logs a rank, unless the copy has it already. A foreign copy stays without one until it is merged.
+    /// Logs a rank, unless the copy has it already. A foreign copy, whose records stem from no membership, stays
+    /// without a rank until it is merged.
     pub(crate) fn log_rank(&mut self, rank: Option<Rank>) {
         if rank != self.copies.rank(self.slot)
             && rank.is_none_or(|it| it.state != RankState::Foreign)
@@ -177,7 +193,8 @@ impl Context<'_> {
         }
     }
 
-    /// Whether a hard state is on the disk. A host whose log is stuck must still hand over its records.
+    /// Whether the hard state with this ticket is on the disk. In a ring that needs no majorities, a stuck log counts
+    /// too, because its host must still hand over its records.
     pub(crate) fn is_logged(&self, ticket: u64) -> bool {
         ticket <= self.copies.standings_synced()
             || self.protocol().trusts_unlogged_memberships() && self.copies.is_stuck()
@@ -200,12 +217,14 @@ impl Context<'_> {
         }
     }
 
-    /// Removes a stale copy before it can bring back deleted values. Returns false if the log does
-    /// not allow that now, or if it takes further steps.
+    /// Removes a stale copy before it can bring back deleted values, and outputs its records for the operator. Returns
+    /// whether the copy is gone. It is not if the log does not allow the removal now, or if the slot is too large for
+    /// one step. The timers then go on with a large slot.
     pub(crate) fn set_aside(&mut self) -> bool {
         if self.copies.is_stuck() || self.copies.is_storing(self.slot) {
             return false;
         }
+        // The membership turns void first, so that no claimant takes the remaining records for a complete copy.
         self.log(|hard_state| (hard_state.is_void, hard_state.floor) = (true, 0));
         self.host.floors.0.exact.remove(&self.slot);
         let mut records = Vec::new();
@@ -223,7 +242,8 @@ impl Context<'_> {
         is_done
     }
 
-    /// A large slot loses records without an entry in the log, so its void membership has to be logged first.
+    /// Whether records of the slot may be removed now. A large slot loses them in several steps, so its void membership
+    /// has to be on the disk first. Otherwise a crash could leave a part of the copy that counts as complete.
     pub(crate) fn may_drop(&self) -> bool {
         self.is_logged(self.host.ticket) || self.copies.is_small(self.slot)
     }

@@ -1,5 +1,12 @@
-//! Stores the records that the owners of slots stream to this host. While nothing else happens to a slot,
-//! its machines take no step for that.
+//! Stores the records that the owners of slots stream to this host, and acknowledges them.
+//!
+//! A copy must take records only from the owner that it follows, and must notice a gap between them. A step of the slot
+//! checks both, but is too slow for every record. So after such a step the slot's *inlet* in the table remembers the
+//! *admitted* sender and term. Their further records need no step while each names the copy's *tip*, its place in the
+//! stream, as its predecessor. Any other step ends the admission.
+//!
+//! A *span* is a range of a stream's records, and a *receipt* is an acknowledgement that waits for the disk
+//! (`node/replication/src/stream/receipts.rs`).
 
 use std::ops::Range;
 
@@ -20,11 +27,12 @@ use crate::slot::follower::Requester;
 use crate::stream::route::PeerId;
 use crate::wire::{self, unstreamed};
 
-/// A record of a stream, the rank that its sender expects before it, and the probe of its key.
+/// A record of a stream, the rank that its sender expects before it, and the hash by which the store finds its key. The
+/// rank is `None` in a ring without ranks.
 type Incoming<'a> = (Streamed<'a>, Option<Rank>, Option<Probe>);
 
 impl Replica {
-    /// Stores the records of a span. `read` returns the one with an index, which counts from 0.
+    /// Stores the records of a span. `read` returns the record with an index, which counts from 0.
     #[doc(hidden)]
     pub fn handle_stream<'a, C: Copies>(
         &mut self,
@@ -46,6 +54,7 @@ impl Replica {
         while at < count {
             let first = read(at, copies);
             let slot = first.0.slot;
+            // A transaction is stored as a whole, so `store_group` has to collect its records first.
             let stored = if first.0.is_continued {
                 None
             } else {
@@ -55,6 +64,7 @@ impl Replica {
                 Some(true) => (true, 1),
                 _ => self.store_group((from, to), (at..count, &mut read), stored, copies, now),
             };
+            // An `Ack` has one outcome for its whole span, so another outcome begins the next one.
             if is_stored != ack.is_stored {
                 self.receipts.push(to, ack, copies.appended());
                 ack = Ack {
@@ -71,6 +81,7 @@ impl Replica {
             at += len;
         }
         self.receipts.push(to, ack, copies.appended());
+        // An admitted record has passed no check of the disk. Its receipt would wait for a disk that hangs.
         if self.host.hang.is_aside() {
             self.refuse_receipts(copies.committed(), copies);
         }
@@ -81,7 +92,7 @@ impl Replica {
         }
     }
 
-    /// Refuses records of a stream that this core has not got. `slots` has the slot of each.
+    /// Refuses records of a stream for which this core's mailbox had no room. `slots` has the slot of each.
     #[doc(hidden)]
     pub fn handle_missed(
         &mut self,
@@ -114,7 +125,8 @@ impl Replica {
             .flush(copies.committed(), &mut self.host.outbox.outputs);
     }
 
-    /// Notes that the copy of a slot lacks a record, so that no answer calls it live.
+    /// Notes that the copy of a slot lacks a record. This host then no longer tells a claimant that it has got every
+    /// write, and the owner's next write does not fit the tip.
     pub(super) fn lapse(&mut self, slot: Slot) {
         if self.slots.get(slot).is_some() {
             let (state, _, tip) = self.slots.parts(slot);
@@ -123,8 +135,8 @@ impl Replica {
         }
     }
 
-    /// Applies a record with the `others` of its transaction, and returns whether they are stored. Returns
-    /// `None` unless the slot has admitted their sender, and expects them next.
+    /// Applies a record with the `others` of its transaction without a step, and returns whether they are stored.
+    /// Returns `None` and changes nothing unless the slot has admitted their sender, and expects them next.
     #[inline(always)]
     fn store_admitted(
         &mut self,
@@ -148,8 +160,8 @@ impl Replica {
         Some(position.is_some())
     }
 
-    /// Stores the first record or transaction among `rest`, and asks the slot's machines if need be. `stored` is
-    /// the result of an earlier attempt. Returns whether the records are stored, and their number.
+    /// Stores the first record or transaction among `rest`, with a step of the slot if need be. `stored` is the result
+    /// of `store_admitted`, if the caller has one. Returns whether the records are stored, and their number.
     #[inline(never)]
     fn store_group<'a, C: Copies>(
         &mut self,
@@ -179,10 +191,11 @@ impl Replica {
         let peer = self.host.outbox.senders.id(from);
         let stored = stored.or_else(|| self.store_admitted(peer, first, &others, copies, now));
         let (mut is_stored, len) = (stored == Some(true), 1 + others.len());
+        // A slot of another core can take no step here, so its records are refused.
         if is_stored || self.slots.get(slot).is_none() {
             return (is_stored, len);
         }
-        // The reason for a refusal goes to the sender's slot.
+        // An `Ack` has no reason for a refusal, so the step sends one to the sender's slot in a separate answer.
         let requester = (from, wire::about_slot(to, slot));
         let records = [&[unstreamed(&first.0)], &others[..]].concat();
         self.step(slot, copies, now, |state, cx| {
@@ -196,6 +209,7 @@ impl Replica {
                 &records,
                 cx,
             ) {
+                // If the store has refused the records already, the step only has to report that.
                 let position = stored
                     .is_none()
                     .then(|| apply(cx.copies, first, &others, now))
@@ -207,6 +221,7 @@ impl Replica {
                 }
             }
         });
+        // The admission comes after the step, because the end of each step clears it.
         if is_stored
             && self.slots.get_mut(slot).follower.is_settled(from)
             && let Some(inlet) = self.slots.inlet(slot)
@@ -241,6 +256,8 @@ fn apply(
         ..
     } = streamed;
     let (mut first, stamp) = (unstreamed(&streamed), streamed.entry.version.stamp);
+    // The owner takes the acknowledgement as proof that this host has logged `clock`, the bound of its stamps. So the
+    // shard has to see the bound before it appends the record.
     copies.observe(stamp.max(owner_term.map_or(0, |it| it.clock)));
     if others.is_empty() {
         // A ring without memberships may have hosts that know no names.

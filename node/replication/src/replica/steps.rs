@@ -3,6 +3,11 @@
 //! A *step* applies an input to one slot, and then calls [`SlotState::advance`]. It may return credit or room for
 //! which other slots wait, but steps do not nest. So each input of the replica has to end with
 //! [`Replica::resume`], which gives those slots their steps.
+//!
+//! News of a host or of the ring concerns thousands of slots, and clients would wait behind their steps. So slots at
+//! rest join the *backlog*, which is worked off in *portions* at the scheduler's *pace*
+//! (`node/replication/src/host/scheduler.rs`). An *exchange* is a slot's wait for answers of other hosts. It uses their
+//! *credit*, and its records use *room* in their windows.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +23,8 @@ use crate::host::reach::{RECHECK_PAUSE, TIMER_PAUSE};
 use crate::host::scheduler::Priority;
 use crate::slot::SlotState;
 
-/// After a change of the ring, each followed host is asked about one slot, and so is each host of a group
-/// that is not a replica any more. Nothing else would tell that such a host is gone.
+/// After a change of the ring, each *partner* is asked about one slot. Partners are the hosts that this one follows,
+/// and those that are in sync but no replicas any more. Nothing else would tell that such a host is gone.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct PartnerCheck {
     /// The slots that are left to look at, the next one last.
@@ -48,7 +53,7 @@ impl Replica {
         self.resume(copies, now);
     }
 
-    /// The input takes effect in this turn, but the exchanges that follow from it keep the pace.
+    /// Gives each of these slots a step with the input in this turn. The exchanges that follow from it keep the pace.
     pub(super) fn step_each(
         &mut self,
         slots: Vec<Slot>,
@@ -62,8 +67,9 @@ impl Replica {
         self.resume(copies, now);
     }
 
-    /// Lets all slots take a step that may have something to do after news of a host or of the ring. The busy
-    /// ones take it now, which also cancels their entries in the backlog. So the backlog is filled first.
+    /// Lets all slots take a step that may have something to do after news of a host or of the ring. Those with
+    /// requests in progress take it now, which also cancels their entries in the backlog. So the backlog is filled
+    /// first.
     pub(super) fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
         self.host.void_routes();
         if self.has_view() {
@@ -81,7 +87,7 @@ impl Replica {
         );
     }
 
-    /// Lets those slots take their steps in this turn.
+    /// Like `Replica::advance_all`, but all those slots take their steps in this turn.
     pub(super) fn advance_all_now(&mut self, copies: &mut dyn Copies, now: Now) {
         self.step_each(
             self.slots.of_interest.iter().collect(),
@@ -91,7 +97,8 @@ impl Replica {
         );
     }
 
-    /// Passes an input to these slots. Those at rest take their next steps from the backlog.
+    /// Passes an input to these slots now. Unlike in `Replica::step_each`, those that stay at rest take the rest of
+    /// their step from the backlog.
     pub(super) fn tell_each(
         &mut self,
         slots: Vec<Slot>,
@@ -124,8 +131,8 @@ impl Replica {
         self.resume(copies, now);
     }
 
-    /// Begins the check anew, so that a burst of views costs one pass. The caller has to call [`Replica::resume`]
-    /// afterwards.
+    /// Begins the `PartnerCheck` anew, so that a burst of views costs one pass. The caller has to call
+    /// `Replica::resume` afterwards.
     pub(super) fn check_partners(&mut self, copies: &mut dyn Copies, now: Now) {
         self.partner_check = PartnerCheck::default();
         self.partner_check.slots.extend(self.slots.active.iter());
@@ -136,7 +143,8 @@ impl Replica {
     /// Works off as much of the backlog as the pace allows, and plans the next portion. Any step can change
     /// what is most urgent, so the choice starts from the top after each.
     pub(super) fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
-        // After a standstill, requests of clients may wait unseen. The pace has to know that before it sizes this portion.
+        // If this call is late, the core has stood still, and requests of clients may wait unseen. The pace has to know
+        // that before it sizes this portion.
         if let Some(due) = self.host.scheduler.due {
             self.host.scheduler.pace.0.note_delay(due, now.mono);
         }
@@ -224,7 +232,8 @@ impl Replica {
         let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
         input(state, &mut cx);
         state.advance(&mut cx);
-        // A host that is alone asks only hosts that are away, which costs the ring nothing.
+        // The pace limits take-overs for the sake of the other hosts. A host that is alone asks only hosts that are
+        // away, so its claims do not count as such.
         let is_takeover = state.leadership.is_taking_over() && cx.host.placement.has_others();
         self.host.scheduler.end_step();
         // The checks below read the indexes.
@@ -247,6 +256,7 @@ impl Replica {
         }
     }
 
+    /// Looks at the next slots of the `PartnerCheck`, and asks those of their partners that were not asked yet.
     fn check_next_partners(&mut self, copies: &mut dyn Copies, now: Now) {
         for _ in 0..LOOKS_PER_STEP {
             let Some(slot) = self.partner_check.slots.pop() else {
@@ -286,5 +296,5 @@ impl Replica {
     }
 }
 
-/// To look at so many slots takes about as long as a step.
+/// The check of so many slots takes about as long as a step, so the pace counts it as one.
 const LOOKS_PER_STEP: usize = 32;

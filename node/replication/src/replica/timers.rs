@@ -1,5 +1,11 @@
-//! The work of the copies that is due by time: deadlines of progress, new attempts, and the repair
-//! after a loss.
+//! The work of the copies that is due by time: deadlines of progress, new attempts, and the repair after a loss.
+//!
+//! A host can answer pings while its disk or one of its cores hangs. So each answer has a *deadline of progress*, and a
+//! host that misses one has *stalled* (docs/design/replication.md#the-life-of-a-copy). These deadlines are checked as
+//! soon as they are due. The timers of all other slots pass through the scheduler's backlog, because thousands may be
+//! due at once.
+//!
+//! A slot's *plan* is the time at which the table wakes it. A host is *away* if it is out of reach or refuses records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +27,8 @@ impl Replica {
     #[doc(hidden)]
     #[must_use]
     pub fn run_timers(&mut self, copies: &mut impl Copies, now: Now) -> BTreeSet<NodeName> {
+        // The backlog, staggered frames and reads have their own times, which `TIMER_PAUSE` must not delay. So they
+        // precede the check of `timer_at`.
         if self.host.scheduler.due.is_some_and(|at| at <= now.mono) {
             self.resume(copies, now);
         }
@@ -37,14 +45,15 @@ impl Replica {
         if self.timer_at.take_if(|at| *at <= now.mono).is_none() {
             return stalled;
         }
-        // The catch-ups repeat their requests, and so notice the end by themselves.
+        // The end of a probation needs no steps: the catch-ups repeat their requests, and so notice it by themselves.
         self.host.probation.expire(now.mono);
         self.retry_away(copies, now);
         self.recheck_hosts(copies, now);
         self.replace_lost(copies, now);
+        // Each run removes one slice of one large stale copy, so that the turn stays short.
         if let Some(slot) = self.host.setting_aside.pop_first() {
             self.step(slot, copies, now, |state, cx| {
-                // A claim may need the copy after all, and merge other records into it.
+                // Since the last slice, a claim may have needed the copy after all, and merged other records into it.
                 if cx.hard_state().is_stale && state.leadership.is_replica() {
                     cx.set_aside();
                 }
@@ -55,7 +64,8 @@ impl Replica {
         // Only a slot with work in progress has deadlines, and those must not wait in the backlog.
         let at_rest = due.extract_if(.., |slot| !self.slots.is_in_progress(*slot));
         for slot in Vec::from_iter(at_rest) {
-            // A plan is never postponed, so after an exchange it still has the deadline of the answer.
+            // A plan is never postponed, so it may be the deadline of an answer that has come. Then the slot only needs
+            // a new plan, and no step.
             match self
                 .share(slot)
                 .and_then(|it| it.next_due(&self.host, now.mono))
@@ -68,12 +78,14 @@ impl Replica {
             }
         }
         stalled.extend(self.check_streams(copies, now));
+        // The deadlines are judged before the steps, which may repeat a request and so renew its deadline.
         for &slot in &due {
             let (state, mut cx) = self.slots.open(slot, &mut self.host, copies, now);
             stalled.extend(state.stalled(&mut cx));
         }
         self.step_each(due, copies, now, SlotState::handle_timeout);
         self.after_answers(copies, now);
+        // This replaces all times that the steps above have given to `wake_by`, so it has to list every source of them.
         let next = [
             self.slots.next_due(timeout),
             self.host
@@ -106,8 +118,8 @@ impl Replica {
         self.after_answers(copies, now);
     }
 
-    /// Tries to reach the hosts that are away, each with the comparison of one slot. Forgets those
-    /// that should have no copy.
+    /// Tries the hosts that are away again. The slots whose refusals have run out take a step. Each lost host gets the
+    /// comparison of one slot, because any answer brings it back for all. It is forgotten if no slot needs it.
     fn retry_away(&mut self, copies: &mut dyn Copies, now: Now) {
         let (hosts, refused) = self.host.reach.take_retries(now.mono);
         self.step_each(refused, copies, now, |_, _| {});
@@ -129,11 +141,12 @@ impl Replica {
         }
     }
 
-    /// Tries to reach the hosts that the claims of slots in doubt have missed, and looks at the disks.
+    /// Pings the hosts that the claims of slots in doubt have missed, and looks at the disks.
     pub(super) fn recheck_hosts(&mut self, copies: &dyn Copies, now: Now) {
         if self.recheck_at.take_if(|at| *at <= now.mono).is_none() {
             return;
         }
+        // One ping for each host is enough, because its answer makes all slots claim again that have missed it.
         let mut missing = BTreeMap::new();
         for (slot, state) in self.slots.iter_in(&self.slots.doubtful) {
             let hosts = state
@@ -161,6 +174,7 @@ impl Replica {
         self.host.void_routes();
         let slots = self.slots.of_interest.iter().collect();
         self.tell_each(slots, copies, now, |state, cx| {
+            // A slot for whose repair clients may wait gets no turn, and so is repaired without the delay.
             if !state.is_urgent(cx.stream)
                 && !cx.replicas().iter().all(|it| state.repair.is_in_sync(it))
             {
@@ -172,8 +186,9 @@ impl Replica {
     }
 }
 
-/// The copies of a lost host are replaced within this share of `repair_delay`, but within no more
-/// than this time, in so many portions.
+/// The repairs after a loss begin within `repair_delay` divided by this number.
 const REPAIR_SHARE: u32 = 4;
+/// The limit of that time, however long `repair_delay` is.
 const REPAIR_TIME_MAX: Duration = Duration::from_secs(4);
+/// The number of turns into which that time is divided.
 const REPAIR_PORTIONS: u32 = 64;

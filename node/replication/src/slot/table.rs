@@ -1,5 +1,12 @@
-//! The table of a core's slots, and the indexes by which the replica finds those that have
-//! something to do. A request touches only the rows of its slot, and never the machines.
+//! The table of a core's slots, and the indexes by which the replica finds those that have something to do.
+//!
+//! The *machines* of a slot, its [`SlotState`], are too large for the processor's cache. So a request touches only the
+//! slot's small *rows*: its `Stream` on the owner, and its `Inlet` on a replica. The slot's *place* is its index in
+//! each of these vectors.
+//!
+//! The rows and indexes repeat decisions of the machines, and a stale entry would let a former owner answer a client or
+//! store a record. So a step begins with `Slots::open` and ends with `Slots::reindex`. A change of the machines outside
+//! a step needs `Slots::classify`, and `Slots::withdraw` if it concerns the route.
 
 mod writes;
 
@@ -29,10 +36,11 @@ pub(crate) struct Slots {
     pub(crate) places: Places,
     streams: Vec<Stream>,
     queues: SharedQueues,
-    /// The slots that may have a queue of their own.
+    /// The slots whose writes in flight may be in a queue of their own, and not in one of the shared `queues`.
     separated: Unhashed<BTreeSet<Slot>>,
     inlets: Vec<Inlet>,
     states: Vec<SlotState>,
+    /// The hosts whose answers each slot waits for, and whose credit it therefore holds.
     awaited: Unhashed<Vec<Awaited>>,
     /// The time of each slot in `plans`.
     planned: Vec<Option<Duration>>,
@@ -43,29 +51,37 @@ pub(crate) struct Slots {
     pub(crate) writing: Tally,
     /// The slots in which a step waits for this host's disk.
     pub(crate) waiting: BTreeMap<Slot, DiskWait>,
-    /// Each request reads these two sets, because the states do not fit into the processor's cache.
+    /// The slots that this host serves. Each request reads this set and the next, in place of the machines.
     pub(crate) known: Tally,
+    /// The slots whose doubt has lasted so long that clients hear of it.
     pub(crate) in_doubt: Tally,
-    /// The slots in doubt, also those whose requests still wait.
+    /// The slots whose last claim has ended in doubt, including those whose requests still wait for a quick end of it.
     pub(crate) doubtful: Tally,
-    /// The slots that the ring names this host for, and that it does not serve.
+    /// The slots that the ring names this host for, and that are in neither `known` nor `in_doubt`.
     pub(crate) unserved: Tally,
-    /// The slots whose writes go to other hosts even if there are no replicas.
+    /// The slots that have a learner or a group of several hosts, so that their writes go to other hosts even if the
+    /// ring names no replicas.
     pub(crate) shared: Tally,
     /// The slots that were served, named and in sync after their last steps. A report need not read
     /// their states.
     pub(crate) in_sync: Tally,
-    /// The slots by the properties of their states that passes over all slots look for. See [`Slots::classify`].
+    /// The slots that the ring names this host for. This set and the next four spare a pass over all slots from reading
+    /// their machines, and `Slots::classify` updates them.
     pub(crate) named: Tally,
+    /// The slots that this host leads with all their records.
     pub(crate) complete: Tally,
+    /// The slots to which a change of the ring may give work.
     pub(crate) of_interest: Tally,
+    /// The slots of which this host at most keeps a copy.
     pub(crate) passive: Tally,
+    /// The slots whose copy, if there is one, no owner is known to have seen.
     pub(crate) loose: Tally,
     /// The slots that were not idle after their last steps. In a large ring these are few.
     pub(crate) active: SlotSet,
-    /// The slots that take no requests, and whose last requests were just answered.
+    /// The slots that take no requests, and whose last requests were just answered. Each needs a step, because a
+    /// hand-over or a stop may wait for that.
     pub(crate) drained: Vec<Slot>,
-    /// Whether a slot has become known since the owner last asked.
+    /// Whether a slot has entered `known` since the engine last asked. The engine then wakes the requests that wait.
     pub(crate) has_opened: Unhashed<bool>,
 }
 
@@ -73,15 +89,17 @@ pub(crate) struct Slots {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Places {
     pub(crate) slots: Vec<Slot>,
-    /// The slots that are at the place which follows from their numbers, as those of a core are.
+    /// The slots whose place `even_place` computes rightly. That holds if the slots are evenly spread, as those of a
+    /// core are. Any other slot needs a search.
     evenly_placed: SlotSet,
 }
 
 /// The row of a slot for the records that its owner sends.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Inlet {
-    /// The host and the term whose records the slot has admitted since its last step.
+    /// The sender and the term whose records need no step, because the slot's last step has admitted them.
     pub(crate) admitted: Unhashed<Option<(PeerId, Term)>>,
+    /// The place of this host's copy in the owner's stream.
     pub(crate) tip: Tip,
 }
 
@@ -165,16 +183,20 @@ impl Slots {
         let place = self.places.of(slot)?;
         self.classify(slot);
         let (state, stream) = (&self.states[place], &self.streams[place]);
+        // The step may have changed the followed host or the term, so the next record has to be checked again.
         self.inlets[place].admitted.0 = None;
         let leadership = &state.leadership;
+        // The founder of a larger ring waits for a second copy, so it serves no slot whose majority it is alone.
         let is_held = host.lacks_second_host
             && (leadership.group()).is_none_or(|it| it.is_majority(host.name(), |_| false));
         let (is_known, is_in_doubt) = (
             leadership.is_known() && !state.gate.is_closed() && !is_held,
             leadership.is_in_doubt(),
         );
+        // These two checks look for a change, so they precede the update of `known`.
         self.has_opened.0 |= is_known && !self.known.contains(slot);
         if !is_known && self.known.contains(slot) {
+            // The replicas' promises to this host would hold up the claim of the slot's next owner.
             host.rounds.release_leases(now);
         }
         self.known.set(slot, is_known);
@@ -191,10 +213,12 @@ impl Slots {
         self.active.set(slot, !state.is_idle());
         let (due, wait) = (state.next_due(host, now), state.disk_wait(committed));
         if let Some(wait) = wait {
+            // A step that comes too early does no harm, so the slot keeps the wait that ends first.
             let noted = self.waiting.entry(slot).or_insert(wait);
             *noted = noted.or(wait);
         }
-        // A slot keeps its credit while it waits for the disk, because its next requests need none.
+        // A slot that waits only for the disk keeps its credit, because its next requests will ask for none. With a
+        // hanging disk it has to return the credit, or the other slots would wait too.
         if wait.is_none() || host.hang.is_aside() || state.asked().next().is_some() {
             host.scheduler
                 .credit
@@ -215,6 +239,7 @@ impl Slots {
         copies: &'a mut dyn Copies,
         now: Now,
     ) -> (&'a mut SlotState, Context<'a>) {
+        // A step may change the outcomes of this slot's writes alone, which a shared queue cannot express.
         self.separate(slot);
         let (state, stream, tip) = self.parts(slot);
         (
@@ -261,14 +286,14 @@ impl Slots {
         place
     }
 
-    /// Makes the next request or record of a slot ask its machines.
+    /// Drops the cached route and the admission of a slot, so that its next request or record asks the machines.
     pub(crate) fn withdraw(&mut self, slot: Slot) {
         self.separate(slot);
         let place = self.places.of(slot).expect("the core has the slot");
         (self.streams[place].route.0, self.inlets[place].admitted.0) = (None, None);
     }
 
-    /// A read of a slot is confirmed.
+    /// Notes that a read of a slot no longer waits for a round.
     #[inline]
     pub(crate) fn end_read(&mut self, slot: Slot) {
         let stream = self.stream_mut(slot);
@@ -305,7 +330,7 @@ impl Slots {
         }
     }
 
-    /// Notes that a slot has something to do at this time.
+    /// Notes that a slot has something to do at this time. An earlier plan stays, so a slot may be woken without need.
     pub(crate) fn plan(&mut self, slot: Slot, at: Duration) {
         let place = self.places.of(slot).expect("the core has the slot");
         if self.planned[place].is_none_or(|before| at < before) {
@@ -316,7 +341,8 @@ impl Slots {
         }
     }
 
-    /// The slots that may have something to do by now. Their next steps plan them again.
+    /// Removes the plans that are due, and returns their slots with those whose writes have waited for `timeout`. The
+    /// caller has to plan each of them again, or give it a step.
     pub(crate) fn take_due(&mut self, timeout: Duration, now: Duration) -> Vec<Slot> {
         let timeouts = self.write_timeouts(timeout);
         let late: Vec<_> = timeouts.filter(|(at, _)| *at <= now).collect();
@@ -371,7 +397,7 @@ impl Slots {
         set.iter().filter_map(|slot| Some((slot, self.get(slot)?)))
     }
 
-    /// Chooses among the slots that are not idle.
+    /// The slots that are not idle, and for which `is_meant` returns true.
     pub(crate) fn select(&self, is_meant: impl Fn(&SlotState) -> bool) -> Vec<Slot> {
         let meant = self.iter_active().filter(|(_, state)| is_meant(state));
         meant.map(|(slot, _)| slot).collect()
@@ -394,7 +420,7 @@ impl Places {
     }
 }
 
-/// The place of a slot among so many that are evenly spread.
+/// The place of a slot in a table of `slots` rows, if their slots are evenly spread.
 #[inline]
 fn even_place(slot: Slot, slots: usize) -> usize {
     usize::from(slot.number()) * slots / usize::from(SLOTS)
