@@ -1,10 +1,12 @@
-//! Detours: the way to an owner that the named host cannot reach. They are a fallback for open rings
-//! and old peers, which have no tunnels.
+//! Keeps a slot available while a broken link makes two hosts claim it. A *detour* names the next host on the way to
+//! the slot's owner. It is the fallback for open rings and old peers, which have no tunnels.
 //!
-//! A host takes over the arcs of another one that it cannot reach, if these lie between two of its
-//! own. Replicas that still reach the owner refuse its claims. So the claimant passes its
-//! requests to such a replica, which passes them to the owner. The same arcs may hide a third
-//! host, which the claimant reaches itself.
+//! Say that B cannot reach the owner A. B drops A from its ring, so it gets requests for A's slots, and claims them.
+//! The replica C still reaches A, and refuses these claims. After repeated refusals B notes a detour to C, and C has
+//! noted one to A. So B passes its requests to C, which passes them to A.
+//!
+//! The arcs that B has taken over may also hide a third host, which serves a slot and which B reaches. If that host
+//! answers B's offer of its copy, B's detour leads straight to it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,17 +28,18 @@ impl Detours {
         self.0.insert(slot, (host.clone(), now + LIFETIME));
     }
 
-    /// The way of a slot does not lead through this host any more.
+    /// Ends the detour of a slot if it leads through this host, which has now accepted a claim.
     pub(crate) fn end(&mut self, slot: Slot, host: &NodeName) {
         if self.0.get(&slot).is_some_and(|(it, _)| it == host) {
             self.0.remove(&slot);
         }
     }
 
+    /// Ends all detours through a host that is out of reach.
     pub(crate) fn lose(&mut self, host: &NodeName) {
         self.0.retain(|_, (it, _)| it != host);
     }
 }
 
-/// Longer than the pause between two claims.
+/// Each refused claim renews a detour, so this is longer than the longest pause between two claims.
 const LIFETIME: Duration = Duration::from_secs(2);

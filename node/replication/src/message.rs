@@ -1,4 +1,19 @@
 //! The messages that hosts send each other about one slot. The module `wire` translates them.
+//!
+//! A host *follows* the host whose claim it has accepted, and stores records only for that one. A *digest* is the
+//! checksum of a copy's records. `node/replication/src/slot/requests.rs` checks and answers the requests.
+//!
+//! | purpose | request | answer |
+//! |---|---|---|
+//! | to take over a slot | `CatchUp`, `Claim` | `Progress`, `Held` |
+//! | to hand a slot over | `Remind` | none, or `Elsewhere` |
+//! | to compare copies | `Compare` or `CompareRange`, `List` | `Compared`, `Listed` |
+//! | to move records | `Fetch`, `Store` | `Fetched`, `Stored` |
+//! | to change the group | `Membership`, `Dismiss` | `MembershipLogged`, `Dismissed` |
+//! | to drop a copy | `Offer` | `Release` or `Keep` |
+//!
+//! `Follows`, `Outdated` and `Failed` are refusals. The writes of clients usually travel in streams instead
+//! (`proto/src/message/stream.rs`).
 
 use proto::key::Key;
 use proto::membership::{Membership, Term};
@@ -8,13 +23,19 @@ use proto::peer::NodeName;
 use proto::rank::Rank;
 use storage::store::KeyRange;
 
-/// A request. `vnode` is the sender's virtual node that is nearest to the slot. `at_ms` is its wall
-/// clock: records that have ended by then do not count. A claimant that mirrors the receiver's copy
-/// names its rank in `source`, and the request fails if the copy has changed since.
+/// A request.
+///
+/// - `vnode` is the sender's virtual node that is nearest to the slot. The receiver computes the sender's distance to
+///   the slot from it, because the nearer of two claimants wins.
+/// - `at_ms` is the sender's wall clock. Records that have ended by then do not count.
+/// - `clock` is a version stamp, not a time. The receiver's later stamps have to exceed it.
+/// - `source` is the rank of the receiver's copy, if the sender is a claimant that mirrors it. The request fails if the
+///   copy has changed since.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "the enum explains the fields")]
 pub enum Request {
-    /// Follow the sender, which has seen stamps up to `clock`. Answered by `Held`.
+    /// Follow the sender, which has seen stamps up to `clock`. Answered by `Held`. The sender `wants_rank` if its
+    /// protocol has ranks, and a receiver that differs in this refuses the claim.
     Claim {
         vnode: u16,
         owner_term: Option<OwnerTerm>,
@@ -22,7 +43,8 @@ pub enum Request {
         at_ms: u64,
         wants_rank: bool,
     },
-    /// Store the client's write with this number, or else the records of a repair.
+    /// Store the client's write with the number `write`. Without a number, the records belong to a repair or are the
+    /// base of a delta.
     Store {
         authority: Authority,
         write: Option<u64>,
@@ -67,9 +89,10 @@ pub enum Request {
         copy: CopyState,
         expected: Option<Rank>,
     },
-    /// Expect no more writes of this term.
+    /// Expect no more writes of this term, and so stop counting this copy as complete.
     Dismiss(Term),
-    /// Serve until the sender has the records. It has no digest while its disk has no room.
+    /// Serve until the sender has the records. It sends no `digest` while it cannot take records. If it `is_full`, it
+    /// asks the receiver to serve in its place.
     CatchUp {
         vnode: u16,
         digest: Option<u64>,
@@ -99,17 +122,20 @@ pub enum Response {
     Outdated(Term),
     /// The host cannot carry out the request.
     Failed,
-    /// The records of a `Store` are on the disk.
+    /// The records of a `Store` are on the disk. A claimant that shares its records also gets this answer if they were
+    /// refused, because its claim must not fail for that.
     Stored { write: Option<u64> },
-    /// The result of a comparison, with the rank of the whole copy.
+    /// The result of a comparison. Only the answer to `Compare` has a rank, and its position is the greatest stamp that
+    /// the copy has had.
     Compared { is_same: bool, rank: Option<Rank> },
     /// A page of records, in the order of their keys.
     Listed { entries: Vec<Entry>, is_last: bool },
-    /// Those of the requested records that still exist.
+    /// Those of the requested records that still exist, as far as they fit into one message.
     Fetched { records: Vec<Copied> },
     /// The offered copy is no longer needed.
     Release,
-    /// The offered copy is still needed. The host may have all its records, and so may all replicas.
+    /// The offered copy is still needed. The host `is_serving` if it serves the slot or tries to, and `has_all` if it
+    /// has all records of the offered copy. `are_in_sync` says that its replicas have them too.
     Keep {
         is_serving: bool,
         has_all: bool,
@@ -117,7 +143,7 @@ pub enum Response {
     },
     /// The membership with this term and step is on the disk.
     MembershipLogged(Term, u32, CopyState),
-    /// The host is no longer live.
+    /// The answer to `Dismiss`: the host no longer counts its copy as complete.
     Dismissed(Term),
     /// The answer to `CatchUp`, with the highest term that the host knows.
     Progress(Term, Progress),
@@ -133,22 +159,26 @@ pub enum Response {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Authority {
     pub(crate) vnode: u16,
+    /// `None` if the sender's protocol checks no terms.
     pub(crate) owner_term: Option<OwnerTerm>,
-    /// The rank that the copy should have, if the slot has ranks.
+    /// The rank that the copy should have, if the slot has ranks. It is whole if the sender counts the copy as in sync.
     pub(crate) expected: Option<Rank>,
 }
 
 /// A host's account of its copy.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct CopyInfo {
+    /// The digest of the copy, its hard state, and whether it is complete.
     pub(crate) holding: Box<Holding>,
     /// Whether `holding` has more than the digest. A host without memberships tells nothing else.
     pub(crate) has_hard_state: bool,
     pub(crate) rank: Option<Rank>,
 }
 
-/// The number of the session or offer that a request belongs to, which its answer repeats. Other
-/// requests have none, because their answers explain themselves.
+/// The number of the session or offer that a request belongs to. The answer repeats it, so that the sender can ignore
+/// a late answer to an earlier one.
+///
+/// A `CatchUp` without a digest has a fixed number. Other requests have none, because their answers explain themselves.
 pub type ExchangeId = Option<u32>;
 
 impl Request {
@@ -177,6 +207,7 @@ impl Request {
         }
     }
 
+    /// Makes this a request without a term, for a receiver whose protocol checks none.
     pub(crate) const fn remove_term(&mut self) {
         match self {
             Self::Claim { owner_term, .. } => *owner_term = None,
@@ -189,6 +220,7 @@ impl Request {
 }
 
 impl CopyInfo {
+    /// The account of a host without memberships.
     pub(crate) fn of_digest(digest: u64) -> Self {
         let holding = Box::new(Holding {
             digest,

@@ -1,8 +1,19 @@
-//! Operations: requests that wait for another node. Each lies in a slot, and its request
-//! id names that slot, so that an answer finds its operation without a map.
+//! Operations: the requests for which the gateway keeps state, because they wait for another node or for their turn.
+//! This file keeps a late attempt of a write from replacing the client's next write, in two ways:
 //!
-//! Within one input the gateway names an operation by the *index* of its slot. Answers, lookups and
-//! planned steps may outlast the operation, so they have its *number*, which [`Operations::find`] checks.
+//! - Each attempt carries a *time limit* in its write id, after which the owner refuses it. The limit ends no later
+//!   than the gateway's wait for the answer. The module `stragglers` covers an owner whose clock is behind.
+//! - Each retry of a write gets a new number, so only the answer to the last attempt ends the operation.
+//!
+//! An operation lies in a *slot* of `Operations`, which is a place in a table and no slot of keys. Its request id
+//! names that slot, so an answer finds it without a map. Within one input the gateway names an operation by the *index*
+//! of its slot. Answers, lookups and planned steps may outlast the operation, so they have its *number*, which adds the
+//! slot's generation and which [`Operations::find`] checks.
+//!
+//! A *chain* consists of the requests of one sequence that travel in one request batch (`pipeline.rs`). A gateway
+//! *relays* a request through a third node if it cannot reach the owner (`fallback.rs`). A node *passes on* a
+//! request that was sent to it as the owner, if another host still serves the key. A *sweep* is the gateway's pass over
+//! all operations when its timer is due.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,7 +56,7 @@ impl Task {
 pub(super) enum Stage {
     /// An earlier request of its sequence has to end first.
     Queue,
-    /// The shell has to grant room for the answer.
+    /// The runtime has to reserve memory for a long answer: see the module `demands`.
     Room,
     /// The router looks for the owner.
     Lookup,
@@ -55,7 +66,7 @@ pub(super) enum Stage {
     Relay(NodeName),
     /// An attempt has failed, and the next one has not begun.
     Pause,
-    /// An event has ended the pause. A sweep leaves the next attempt to the step that is planned.
+    /// An event has ended the pause, and a planned step begins the next attempt. A sweep must not begin it as well.
     Woken,
 }
 
@@ -65,7 +76,7 @@ pub(super) enum Length {
     Unknown,
     /// The owner has found no room for so many bytes.
     Long(usize),
-    /// The shell has reserved them.
+    /// The runtime has reserved them.
     Granted,
 }
 
@@ -73,6 +84,7 @@ pub(super) enum Length {
 pub(super) struct Operation {
     pub(super) terms: Terms,
     pub(super) task: Task,
+    /// The point on the ring whose owner has to answer.
     pub(super) position: Id,
     /// The requests that this one has to stay in order with, if there may be any.
     pub(super) ordering_key: Option<OrderingKey>,
@@ -82,9 +94,9 @@ pub(super) struct Operation {
     pub(super) former_id: Option<RequestId>,
     /// Whether it came back from a shard of this node, which did not serve its slot.
     pub(super) is_taken_back: bool,
-    /// Whether it is a write that is sent again only after a refusal, whatever it does.
+    /// Whether it is a write that is sent again only after a refusal, even if its command could be repeated.
     pub(super) is_sent_once: bool,
-    /// The write whose outcome this read asks for.
+    /// The write whose answer was lost, if the operation now reads the key to learn that write's outcome.
     pub(super) lost_write: Option<LostWrite>,
 
     pub(super) stage: Stage,
@@ -119,11 +131,11 @@ pub(super) struct Attempt {
 pub(super) struct History {
     /// Whether a peer was asked.
     pub(super) was_sent: bool,
-    /// The failed attempts. With any, the pauses grow, and the operation is sent without followers.
+    /// The failed attempts. With any, the pauses grow, and no later request of its sequence joins its request batch.
     pub(super) failures: u16,
     /// The last peer that was asked and did not answer.
     pub(super) silent: Option<NodeName>,
-    /// Whether a peer has read an attempt after its time limit.
+    /// Whether a peer has read an attempt after its time limit. The next attempts may then get a longer limit.
     pub(super) was_late: bool,
     /// Whether it was sent to a host that the ring does not name for the key.
     pub(super) is_diverted: bool,
@@ -172,8 +184,8 @@ impl Operation {
         self.ordering_key.and(self.task.request()?.slot)
     }
 
-    /// Whether earlier reads of its sequence wait in the owner of this core. They may return to the front of the sequence,
-    /// so it must neither leave the node nor take its client's only grant.
+    /// Whether earlier reads of its sequence wait in the `Owner` of this core. They may have to be repeated ahead of
+    /// this operation, so it must neither leave the node nor take its client's only grant of room for a long answer.
     pub(super) fn is_behind_reads(&self, owner: &Owner) -> bool {
         let slot = self.slot_of_client();
         slot.is_some_and(|slot| owner.is_reading(&self.terms.asker, || slot))
@@ -195,8 +207,8 @@ impl Operation {
         }
     }
 
-    /// How the owner of a key is looked up. A node that relays a request cannot reach the owner, so
-    /// it must not pass the lookup on: this node then asks each hop itself.
+    /// How the owner of a key is looked up. A gateway that has relayed a request to this node cannot reach the owner,
+    /// so the lookup must not travel through that gateway. This node then asks each hop itself.
     pub(super) const fn lookup_mode(&self) -> LookupMode {
         if self.terms.asker.is_client() {
             LookupMode::Cached
@@ -205,7 +217,7 @@ impl Operation {
         }
     }
 
-    /// Whether the gateway of another node sent the request to this one as the owner. That gateway
+    /// Whether the gateway of another node sent the request to this one as the owner, and not as a relay. That gateway
     /// repeats it if this node fails.
     pub(super) fn is_passed_on(&self, router: &Router) -> bool {
         !self.terms.asker.is_client() && (self.history.is_diverted || router.owns(&self.position))
@@ -239,7 +251,9 @@ impl Operation {
             .is_none_or(has_time)
     }
 
-    /// The gateway that has sent this write in a request batch, if its time limit has passed on a clock that reads `at_ms`.
+    /// The gateway that has sent this write in a request batch, if the time limit that it gave has passed on a clock
+    /// that reads `at_ms`. The caller then refuses the write as late. That refusal promises that nothing was changed,
+    /// so this is `None` for a write that may have been applied.
     pub(super) fn outlived_gateway(&self, at_ms: u64) -> Option<ReplyTo> {
         let Terms {
             asker: asker @ Asker::Gateway(reply),
@@ -252,7 +266,8 @@ impl Operation {
         (asker.is_batched() && self.given_id?.left_ms(at_ms)? == 0).then_some(reply)
     }
 
-    /// Whether it may still wait here. The other gateway cannot tell when this node begins to serve.
+    /// Whether the request of another gateway may still wait until this node serves its slot. A short wait here is
+    /// better than a refusal, because that gateway cannot tell when to try again.
     pub(super) fn may_wait_here(&self, router: &Router, now: Now) -> bool {
         now.mono < self.held_until() && self.is_valid(now) && router.owns(&self.position)
     }
@@ -279,7 +294,8 @@ impl Operation {
         {
             let left = until.min(self.terms.deadline).saturating_sub(now.mono);
             let limit_ms = match self.given_id.and_then(|it| it.left_ms(now.wall_ms)) {
-                // The other gateway relies on its own limit, so only a clock beyond the promise extends that.
+                // The other gateway lets its client's next write go after its own limit, plus the allowed skew of
+                // clocks. So this node extends that limit only for a peer whose clock is further ahead than allowed.
                 Some(given_ms) if ahead_ms <= SKEW_MS_MAX => {
                     limit_ms(left.min(Duration::from_millis(given_ms)), 0, now)
                 }
@@ -289,11 +305,12 @@ impl Operation {
         }
     }
 
-    /// The owner is asked now. It has the retransmission timeout `rto`, and a clock that is `ahead_ms`
-    /// ahead.
+    /// The owner is asked now. Sets the end of the wait for its answer, and the time limit of a write. The owner has
+    /// the retransmission timeout `rto`, and a clock that is `ahead_ms` ahead.
     #[inline]
     pub(super) fn expect_owner(&mut self, name: NodeName, rto: Duration, ahead_ms: u64, now: Now) {
-        // The owner refuses a write that arrives after this time, so a long value needs more of it.
+        // The owner refuses a write that arrives after its time limit, so a long value gets time for its transfer. The
+        // relay is put off first, because the limit below may end at it.
         let transfer = TRANSFER_TIME_PER_MIB * (self.held_bytes() >> 20).saturating_sub(1) as u32;
         self.relay_at = self.relay_at.saturating_add(transfer);
         let timeout_min = if self.is_write() {
@@ -301,10 +318,13 @@ impl Operation {
         } else {
             READ_TIMEOUT_MIN
         };
+        // A write that cannot be repeated makes its client wait out the limit if the owner is silent. So its limit
+        // grows with the round trip only after a peer has found an attempt late.
         let until = match self.is_repeatable() || self.history.was_late {
             true => now.mono + timeout_min.max(rto * OWNER_TIMEOUT_RTOS),
             false => now.mono + timeout_min,
         };
+        // A relay gives up a repeatable attempt early, so the limit must not outlast the time of the relay.
         let given_up = if self.relay_at > now.mono && self.is_repeatable() {
             until.min(self.relay_at)
         } else {
@@ -316,7 +336,8 @@ impl Operation {
         self.until = until;
     }
 
-    /// The last part of the wait for the owner, in which only the answer is still expected.
+    /// The last part of the wait for the owner, after the write's time limit. The owner may no longer apply the write
+    /// then, but an answer that is on its way still tells the outcome.
     pub(super) fn answer_time(&self) -> Duration {
         match self.is_repeatable() || self.history.was_late {
             true => Duration::ZERO,
@@ -324,8 +345,8 @@ impl Operation {
         }
     }
 
-    /// The present attempt is part of a chain, in which a read waits as long as a write. Returns
-    /// whether that is new.
+    /// Makes the present attempt a part of a chain, in which a read waits as long as a write. Returns false if it
+    /// already was one.
     pub(super) fn chain(&mut self) -> bool {
         if matches!(self.stage, Stage::Owner(_)) {
             self.until = self.until.max(self.attempt.sent_at + WRITE_TIMEOUT_MIN);
@@ -349,9 +370,11 @@ impl Operation {
         }
     }
 
-    /// Gives a live peer more time for a write that cannot be repeated, because its answer still
-    /// tells the outcome, for a request that the rest of its chain could overtake, and for a long answer.
-    /// Returns whether it does.
+    /// Gives a live peer more time to answer where a retry would do harm, and returns whether it does:
+    ///
+    /// - A long answer would travel twice.
+    /// - The rest of a chain could overtake the request.
+    /// - Only the answer tells the outcome of a write that cannot be repeated.
     pub(super) fn wait_longer(&mut self, now: Now) -> bool {
         let is_long = self.length == Length::Granted;
         let may_wait = (is_long || self.sequencing.is_chained || !self.is_repeatable())
@@ -430,12 +453,14 @@ pub(super) struct Operations {
     free: Vec<u16>,
     /// The generation of a new slot.
     first_generation: u32,
+    /// The bytes of the requests and early answers. A request in `Stage::Room` counts for its client instead.
     pub(super) held_bytes: usize,
     /// The number of operations whose answers are known to be long.
     pub(super) long: usize,
     /// The first number of each operation that began as the member of a request batch.
     by_former_id: BTreeMap<RequestId, RequestId>,
-    /// The early answers of reads, with the lengths of their values.
+    /// The answers of reads that have come before an earlier read of their chain has ended, with the lengths of their
+    /// values. They wait here, because they are too old if that read is repeated.
     early: BTreeMap<u16, (Answer<Vec<u8>>, usize)>,
 }
 
@@ -489,7 +514,7 @@ impl Operations {
         RequestId::of(self.core, TAG_OPERATION, index, generation)
     }
 
-    /// The request id of an attempt with this tag. It also tells whether the peer may pass the attempt on.
+    /// The request id of an attempt with this tag. The bit `DIRECT` forbids the peer to pass a write on.
     pub(super) fn id_of(&mut self, index: u16, tag: u8) -> RequestId {
         match self.at(index).history.may_be_passed_on {
             true => ids::with_tag(self.number_of(index), tag),
@@ -560,6 +585,7 @@ impl Operations {
     /// Replaces a write with a read of its key. The operation gets a new number, so that a
     /// late answer to the write finds none.
     pub(super) fn turn_into_read(&mut self, index: u16, write: LostWrite) {
+        // The bytes are subtracted while the request still has its value.
         self.held_bytes -= self.at(index).held_bytes();
         let operation = self.next_attempt(index);
         if let Task::Request(request) = &mut operation.task {
@@ -626,7 +652,7 @@ const OWNER_TIMEOUT_RTOS: u32 = 4;
 const TRANSFER_TIME_PER_MIB: Duration = Duration::from_millis(250);
 /// The shortest time that an owner has to answer a read.
 pub(super) const READ_TIMEOUT_MIN: Duration = Duration::from_millis(250);
-/// The same for a write. It is longer, because asking twice is worse than waiting.
+/// The shortest time that an owner has to answer a write. It is longer, because asking twice is worse than waiting.
 const WRITE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The time in which an owner may apply a write that is not repeated. The client has to wait so long
 /// for a silent owner, so it is no longer than the failure detector takes by default.

@@ -1,5 +1,10 @@
-//! The *credit* of each peer: the number of slots that may wait for its answers. An answer returns the
-//! credit, and the next slots in that peer's queue go on. So a slow peer holds up only its own slots.
+//! Keeps the background work of a core from flooding a peer. A peer's *credit* is the number of slots that may wait for
+//! its answers. An answer returns credit, and the next slots in that peer's queue go on. So a slow peer holds up only
+//! its own slots.
+//!
+//! Each peer has an *account* with its open requests and its queue. Nothing counts single answers: after each step, a
+//! slot names all hosts that it still waits for (`Credit::set_awaited`). So a request that is given up returns its
+//! credit like one that is answered.
 
 use std::collections::VecDeque;
 
@@ -9,26 +14,30 @@ use smallvec::SmallVec;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Credit {
+    /// Each `Awaited` has indices into this list, so an account is never removed, only reused.
     accounts: Vec<Account>,
     /// The founder of a new ring, and its credit, which is less than that of the others.
     founder: Option<(NodeName, usize)>,
 }
 
-/// The accounts of the hosts whose answers one slot waits for. It lies in the slot's row.
+/// The indices of the accounts of the hosts whose answers one slot waits for. The table of slots has one for each slot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Awaited(SmallVec<[u32; 4]>);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Account {
     host: NodeName,
+    /// The requests that wait for the host's answers. It may exceed the limit, because a slot for which a client waits
+    /// needs no credit.
     open: usize,
-    /// Whether the credit has run out, and less than half of it has returned since. So the next slots
-    /// go on together, and share frames.
+    /// Whether the credit has run out, and less than half of it has returned since. The queue waits for that half, so
+    /// that its slots go on together and share frames.
     is_spent: bool,
     queue: Queue,
 }
 
-/// The slots that wait for the same thing: those that then go on at once, and those that follow the pace.
+/// The slots that wait for one peer's credit, or for `repair_rate`. After that wait the `urgent` ones go on at once,
+/// while the `paced` ones also need room in a portion of background work.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Queue {
     pub(crate) urgent: VecDeque<Slot>,
@@ -36,8 +45,8 @@ pub(crate) struct Queue {
 }
 
 impl Credit {
-    /// So many hosts claim all their slots from the founder at the same time. With full credit each, their
-    /// requests would keep it from answering pings.
+    /// Lowers the credit of the founder, from which so many `claimants` claim all their slots at the same time. With
+    /// full credit each, their requests would keep it from answering pings.
     pub(crate) fn share(&mut self, founder: &NodeName, claimants: usize) {
         let limit = CREDIT * CLAIMANTS_WITH_FULL_CREDIT / claimants.max(CLAIMANTS_WITH_FULL_CREDIT);
         self.founder = Some((founder.clone(), limit.max(1)));
@@ -47,7 +56,7 @@ impl Credit {
         self.founder.as_ref().map(|(host, _)| host)
     }
 
-    /// The claims of this host need the founder no longer, or cannot have it.
+    /// This host serves all its slots by now, or has lost the founder.
     pub(crate) fn forget_founder(&mut self) {
         self.founder = None;
     }
@@ -66,7 +75,7 @@ impl Credit {
         Some(&mut self.accounts[place].queue)
     }
 
-    /// Whether a paced slot has got credit.
+    /// Whether a paced slot waits in the queue of a host that has credit again.
     pub(crate) fn has_returned(&self) -> bool {
         self.accounts
             .iter()
@@ -103,6 +112,7 @@ impl Credit {
                 .expect("the request was counted");
             account.is_spent &= account.open > account.limit(self.founder.as_ref()) / 2;
         }
+        // The limit is checked last, because a request that stays open has counted twice until here.
         for place in &awaited.0 {
             let account = &mut self.accounts[*place as usize];
             account.is_spent |= account.open >= account.limit(self.founder.as_ref());
@@ -116,7 +126,7 @@ impl Credit {
             .map(|it| &it.host)
     }
 
-    /// Finds or opens the account of a host. No row refers to an account without open requests.
+    /// Finds or opens the account of a host. It may reuse an idle account, because no `Awaited` refers to one.
     fn place(&mut self, host: &NodeName) -> usize {
         if let Some(place) = self.accounts.iter().position(|it| it.host == *host) {
             return place;
@@ -155,4 +165,5 @@ impl Awaited {
 
 /// The most slots of a core that wait for one peer. Distant peers and slow disks need so many.
 pub(super) const CREDIT: usize = 128;
+/// All claimants together get so many times `CREDIT` from the founder.
 const CLAIMANTS_WITH_FULL_CREDIT: usize = 4;

@@ -1,8 +1,11 @@
-//! The pace of background work. The work comes in *portions*, and each portion is followed by a pause
-//! that grows with its cost.
+//! Paces background work, so that the requests of clients do not queue behind the steps of thousands of slots.
 //!
-//! A step that begins an *exchange* with other hosts causes many more steps there, and requests queue
-//! behind those. So while the core has clients, a portion begins only a few exchanges.
+//! The work comes in *portions*. Each step of a portion adds to its *pause*, which counts from the portion's first
+//! step. Once a portion is full, the next one has to wait for the end of that pause.
+//!
+//! An *exchange* is a slot's dialogue with other hosts, such as a claim, a comparison or an offer. A step that begins
+//! one causes many more steps on those hosts, and requests queue behind them too. So while the core has clients, a
+//! portion begins only a few exchanges, and each one lengthens the pause.
 
 use std::time::Duration;
 
@@ -21,7 +24,7 @@ pub(crate) struct Pace {
 struct Portion {
     steps: usize,
     exchanges: usize,
-    /// The end of its pause.
+    /// The end of its pause. The counts above hold only until then.
     ends_at: Duration,
 }
 
@@ -48,22 +51,24 @@ impl Pace {
         self.busy_until = self.busy_until.max(now + BUSY_TIME);
     }
 
-    /// The clients of this host use other hosts until then, for which each of its exchanges is work.
+    /// This core has stood still until this time. If it has ever had clients, it keeps the slow pace although no
+    /// request arrives: its clients now use the other hosts, and each of its exchanges loads those hosts.
     pub(crate) fn note_absence(&mut self, until: Duration) {
         if self.busy_until > Duration::ZERO {
             self.note_clients(until + RETURN_TIME);
         }
     }
 
-    /// A portion that was `due` begins. If it is very late, the core has stood still, and has yet to look for
-    /// requests.
+    /// A portion that was `due` begins. If it is very late, the core has stood still. Its timers run before it reads
+    /// the waiting requests, so it would otherwise count as idle.
     pub(crate) fn note_delay(&mut self, due: Duration, now: Duration) {
         if self.has_clients(due) && now > due + BUSY_TIME {
             self.note_absence(now);
         }
     }
 
-    /// This host leaves for good. Its clients go to the others, for which each of its offers is work.
+    /// This host leaves for good. If it has clients, it keeps the slow pace to the end: they move to the other hosts,
+    /// and each of its offers loads those hosts.
     pub(crate) fn note_leaving(&mut self, now: Duration) {
         if self.has_clients(now) {
             self.busy_until = Duration::MAX;
@@ -107,7 +112,7 @@ impl Pace {
         }
     }
 
-    /// No work is left. Only clients have a use for the rest of the pause.
+    /// No work is left. The pause only protects clients, so it ends here if the core has none.
     pub(crate) fn note_done(&mut self, now: Duration) {
         if !self.has_clients(now) {
             self.portion = Portion::default();
@@ -123,6 +128,7 @@ impl Pace {
         now < self.busy_until
     }
 
+    /// Adds to the pause of the present portion. If that pause is over, a new portion begins first.
     fn prolong(&mut self, pause: Duration, now: Duration) -> &mut Portion {
         if self.portion.ends_at <= now {
             self.portion = Portion {
@@ -135,6 +141,7 @@ impl Pace {
     }
 }
 
+/// The most exchanges that a portion begins while the core has clients.
 const EXCHANGES_MAX: usize = 16;
 /// The range of the most steps in a portion, which takes a fraction of a millisecond.
 const STEPS_MIN: usize = 8;

@@ -1,5 +1,9 @@
-//! Bounds the bytes of records that repairs have on their way to or from each peer. The length of an
-//! answer is not known in advance, so fetches begin one at a time, and go by the last answers.
+//! Bounds the bytes of records that repairs have in flight to or from each peer. That budget is the peer's *window*.
+//! A peer's credit counts only slots, and the message of one slot may have a value of many megabytes.
+//!
+//! A slot asks `Windows::admit`, and then reserves the bytes of its message until the answer comes. The length of a
+//! fetch's answer is not known in advance, so a fetch reserves an estimate. The first estimate fills the window, so
+//! fetches overlap only after short answers.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +16,7 @@ pub(crate) struct Windows(BTreeMap<NodeName, Window>);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Window {
-    /// The bytes that each slot has on their way, and their sum.
+    /// The bytes that each slot has reserved, and their sum. A slot has one message in flight to a peer at a time.
     used: BTreeMap<Slot, usize>,
     bytes: usize,
     /// The slots that wait for room. The peer's credit bounds their number.
@@ -22,11 +26,13 @@ struct Window {
 }
 
 impl Windows {
-    /// Whether a slot may send or fetch records. If not, it waits for [`Windows::next`].
+    /// Whether a slot may send or fetch records. If not, it waits for [`Windows::next`]. A slot that `is_first` waits
+    /// at the front of the queue, because a client waits for it.
     pub(crate) fn admit(&mut self, host: &NodeName, slot: Slot, is_first: bool) -> bool {
         let Some(window) = self.0.get_mut(host) else {
             return true;
         };
+        // The slot gives up an earlier place in the queue if it goes on now, or moves to the front.
         if window.has_room() || is_first {
             window.queue.retain(|it| *it != slot);
         }
@@ -48,12 +54,15 @@ impl Windows {
         window.take(slot, window.fetch_bytes);
     }
 
+    /// Adapts the estimate to an answer. A long answer raises it at once, and a short one lowers it by a quarter. It
+    /// stays at least a full message, which any fetch may bring.
     pub(crate) fn note_fetched(&mut self, host: &NodeName, bytes: usize) {
         let window = self.open(host);
         window.fetch_bytes = bytes.max(window.fetch_bytes / 4 * 3).max(FETCH_BYTES_MAX);
     }
 
-    /// Frees the room of a slot after its step, except with the peers that still owe their answers.
+    /// Frees the room of a slot after its step, except with the peers that still owe their answers. An idle window is
+    /// dropped together with its estimate.
     pub(crate) fn release(&mut self, slot: Slot, is_awaited: impl Fn(&NodeName) -> bool) {
         self.0.retain(|host, window| {
             if !is_awaited(host) {
@@ -96,7 +105,7 @@ impl Window {
 
 /// The most bytes of records in a message, unless a single one is longer.
 pub(crate) const FETCH_BYTES_MAX: usize = 120 * 1024;
-/// One message may exceed it.
+/// A window admits a message of any length while it has fewer bytes than this, so that every value can pass.
 const WINDOW_BYTES: usize = 2 << 20;
 
 #[cfg(test)]

@@ -1,7 +1,13 @@
-//! Mirrors a slot with ranks: makes one copy equal to another, and takes nothing back.
+//! Changes this host's copy outside the order of the slot's writes, and keeps its rank true meanwhile.
 //!
-//! A merge would keep writes that the chosen copy lacks, and with them parts of transactions. A
-//! mirror forgets them, although their versions are higher. The copy is *partial* meanwhile.
+//! To *mirror* is to make one copy equal to another, with records that travel only one way. A merge would keep writes
+//! that the chosen copy lacks, and with them parts of transactions. A mirror forgets them, although their versions are
+//! higher.
+//!
+//! A claimant trusts that a *whole* copy has exactly the records of its rank. So the log has to say that the copy is
+//! *partial* before it gets the first changed record (`begin_change`). But no claimant can choose a partial copy, and
+//! a slot without a whole one is in doubt. So a `FirstChange` remembers the former rank, and the copy gets it back if
+//! all changes are refused ([`end_refused_change`]) or dropped by the log (`undo_change`).
 
 use proto::key::Key;
 use proto::message::copies::Copied;
@@ -19,8 +25,9 @@ use crate::output::Output;
 use crate::rules::ranked;
 use crate::unhashed::Unhashed;
 
-/// Call this before any change other than the slot's next write, and [`end_refused_change`] if the `records` are
-/// refused then. The copy has acknowledged no write above `position`, which may still be on its way to the disk.
+/// Logs that the copy is partial. Call this before any change other than the slot's next write, and call
+/// [`end_refused_change`] if the `records` are refused then. `position` is that of the last write that the copy may
+/// have acknowledged. It exceeds the position in the rank while that write is on its way to the disk.
 pub(crate) fn begin_change(
     position: u64,
     (records, intake): (&[Record<'_>], Intake),
@@ -29,16 +36,18 @@ pub(crate) fn begin_change(
     let Some(rank) = cx.rank() else {
         return Ok(());
     };
-    // A whole copy begins no change that it cannot complete, because a claim may need it if the sender fails. To try and
-    // then undo would log two hard states at each refusal, and use up the reserve of a full log.
+    // A whole copy begins no change that it cannot complete, because a claim may need it if the sender fails. To try
+    // and then undo would log two hard states at each refusal, and use up the reserve of a full log.
     if rank.is_whole()
         && let Some(error) = cx.copies.refusal_for(cx.slot, records, intake)
     {
         return Err(error);
     }
     cx.log_rank(Some(ranked::partial(rank, position)));
-    // A write that is still on its way would leave it open which position the records have.
+    // The change can be undone only if `rank` describes all records. The log may keep or drop a write that is still on
+    // its way to the disk, so the position after an undo would be unknown.
     if rank.is_whole() && position <= rank.position && !cx.copies.is_storing(cx.slot) {
+        // This precedes the push, or it could forget the new entry, whose slot has no record on its way yet.
         cx.host.forget_stored_changes(cx.copies);
         cx.host.first_changes.push_back(FirstChange {
             slot: cx.slot,
@@ -46,6 +55,8 @@ pub(crate) fn begin_change(
             after: Unhashed(cx.copies.appended()),
         });
     }
+    // The log takes hard states at the end of the turn, behind the records. Without this flush, a crash could leave
+    // changed records under a whole rank.
     if !cx.copies.flush_standings() {
         end_refused_change(cx);
         return Err(AppendError::Busy.into());
@@ -56,6 +67,7 @@ pub(crate) fn begin_change(
 /// Records were refused. If the copy has taken none since it was whole, it is whole again.
 pub(crate) fn end_refused_change(cx: &mut Context<'_>) {
     let appended = cx.copies.appended();
+    // Only the newest entry can belong to this change. Nothing was taken if the log has not grown since.
     let is_unused = |it: &FirstChange| it.slot == cx.slot && it.after.0 == appended;
     if !planted::takes(Shortcut::RefusalLeavesPartial)
         && cx.host.first_changes.back().is_some_and(is_unused)
@@ -67,12 +79,13 @@ pub(crate) fn end_refused_change(cx: &mut Context<'_>) {
 
 /// The log has dropped the records after `kept`. If that covers all changes, the copy is whole again.
 pub(crate) fn undo_change(change: &FirstChange, kept: Lsn, cx: &mut Context<'_>) {
+    // A copy that has got another rank in the meantime keeps that one.
     if kept <= change.after.0 && cx.rank() == Some(ranked::partial(change.rank, 0)) {
         cx.log_rank(Some(change.rank));
     }
 }
 
-/// The order to forget the record of a key.
+/// A record that makes its receiver drop the record of this key. Unlike a tombstone, it hides no other version.
 pub(crate) fn forget(key: Key) -> Copied {
     copy_of(&Record::forget(key, 0))
 }
@@ -89,17 +102,19 @@ pub(crate) fn changes_value(record: &Record<'_>, cx: &Context<'_>) -> bool {
     own != shown(record)
 }
 
-/// Makes these the records of their keys, and sets diverged values aside for the operator. It goes on after a
-/// refusal, because the later records may make room for the next attempt.
+/// Makes these the records of their keys, whatever their versions. A value that is newer than its replacement has
+/// *diverged*, and is set aside for the operator. The loop goes on after a refusal, because the later records may make
+/// room for the next attempt. With `is_beyond_cap`, the records may exceed the memory cap.
 pub(crate) fn replace(
     records: &[Record<'_>],
     is_beyond_cap: bool,
     cx: &mut Context<'_>,
 ) -> Result<(), WriteError> {
     let (mut result, mut removed) = (Ok(()), Vec::new());
-    // A cache forgets values all the time.
+    // A cache sets nothing aside, because it may lose any value anyway.
     let is_cache = cx.host.floors.0.eviction != Eviction::None;
     for record in records {
+        // The old value is copied before it is replaced, but set aside only if the replacement succeeds.
         let mut diverged = None;
         cx.copies.find(cx.slot, &record.key, &mut |own| {
             let is_diverged =

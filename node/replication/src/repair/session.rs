@@ -1,8 +1,17 @@
 //! A session that makes two copies of a slot equal, one page at a time.
 //!
-//! The hosts compare digests first. If these differ, the asking host lists a page of the other
-//! one's records, fetches the newer ones, and sends those that the other one lacks. In a large slot
-//! it skips the ranges of keys whose digests are equal. With ranks, the records go only one way.
+//! The owner or claimant runs the session, and the other host only answers. A *digest* is the checksum of the records
+//! in a range of keys. A *page* lists the keys and versions of some consecutive records, without their values. The
+//! session has one request in flight at a time, which bounds its memory and the work of a step.
+//!
+//! 1. The hosts compare the digests of the whole slot. If these are equal, the session ends.
+//! 2. In a large slot, the session skips the ranges of keys whose digests are equal.
+//! 3. It lists the other host's page at the first difference, and compares it with the own records.
+//! 4. It fetches the records that this host needs, and then sends those that the other host needs. With ranks, the
+//!    records go only one `Way`. Then it returns to step 2 for the keys after the page.
+//!
+//! The session of a claim begins with the claim itself, whose answer has the digest and so replaces step 1. A session
+//! stores no records: `node/replication/src/repair.rs` does that before and after each answer that it passes in.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,20 +38,22 @@ pub(crate) struct SyncSession {
     /// The number of the session, which all its requests and answers have.
     pub(crate) exchange: Unhashed<u32>,
     pub(crate) stage: Stage,
-    /// The time of the last message.
+    /// When the last request was sent.
     pub(crate) since: Duration,
-    /// The wall clock of this host when the digests were taken.
+    /// The wall clock of this host at the first digest. Both hosts leave out the records that have ended by then, so
+    /// their clocks need not agree.
     pub(crate) at_ms: u64,
     /// Whether the claim was sent a second time.
     pub(crate) is_repeated: bool,
     /// The last lsn when the session began. At its end the other host has all records up to there.
     pub(crate) covers: Lsn,
-    /// The slot's position at that time. The other host has to get all later writes from the stream.
+    /// The slot's position at that time. The other host has to get all later writes from the stream, and checks that
+    /// before its copy becomes whole.
     pub(crate) position: Option<u64>,
-    /// Whether the other host gets the records that it lacks. Otherwise it only hands over.
+    /// Whether the other host gets the records that it lacks. Otherwise this host only takes records from it.
     pub(crate) pushes: bool,
     pub(crate) way: Way,
-    /// Whether the other host was told that its copy is in sync.
+    /// Whether the other host was told that its copy is in sync. It then refuses records that would change a value.
     pub(crate) is_relied_on: bool,
     /// The digest of the other host's copy, if that host has told it.
     pub(crate) held: Option<u64>,
@@ -51,15 +62,18 @@ pub(crate) struct SyncSession {
     pub(crate) is_outdated: bool,
     /// The keys of the present page or range: after the first bound, up to the second.
     range: (Option<Key>, Option<Key>),
-    /// The pages in the next range. It grows after an equal range, and shrinks after another one.
+    /// The length of the next range, in steps of the store's walk. It grows after an equal range, so that a long equal
+    /// stretch takes few round trips. After a difference it shrinks down to one step, which is then listed.
     span: usize,
     /// The keys of the present page whose records this host lacks, and those that the other one lacks.
     wanted: Vec<Key>,
     owed: Vec<Key>,
-    /// The floor of the other host's copy.
+    /// The floor of the other host's copy, or 0: see the module `floors`.
     pub(crate) floor: u64,
-    /// Tombstones for the other host's values that this one has forgotten, and the other way round.
+    /// Tombstones for the other host, which still has values whose tombstones this host has dropped.
     pub(crate) to_send: Vec<Copied>,
+    /// Records that remove own ones: tombstones that follow from the other host's floor, or a `mirror::forget` for
+    /// each key that the mirrored copy lacks. The caller stores them after each answer.
     pub(crate) to_store: Vec<Copied>,
 }
 
@@ -71,7 +85,8 @@ pub(crate) enum Stage {
         at: Duration,
         has_long_timeout: bool,
     },
-    /// The own disk does not have all records yet, or the claimant takes another copy first.
+    /// The session waits until this host's log has committed `covers`, because a digest has only committed records.
+    /// In a claim, the other host has answered, and the session waits until the claimant turns to its copy.
     Syncing,
     /// The session goes on when the other host has credit.
     Queued,
@@ -82,7 +97,7 @@ pub(crate) enum Stage {
     Listing,
     Fetching,
     Pushing,
-    /// Records wait until the rate limit allows more.
+    /// Records wait until `repair_rate` allows more.
     Resting,
     /// Records wait for room in the other host's window. The session keeps its credit.
     Blocked,
@@ -160,7 +175,8 @@ impl SyncSession {
         self.is_moving() || matches!(self.stage, Stage::Claimed { .. } | Stage::Blocked)
     }
 
-    /// Leaves the queue. The digest of a claimed copy is known to differ.
+    /// Sends the first request after the wait for credit. A claim compares no digest of the whole slot, because the
+    /// answer to the claim has already shown a difference.
     pub(crate) fn start(&mut self, is_claim: bool, sending: Sending, cx: &mut Context<'_>) {
         assert_eq!(self.stage, Stage::Queued);
         if is_claim {
@@ -184,7 +200,7 @@ impl SyncSession {
         cx: &mut Context<'_>,
     ) {
         match (self.stage, response) {
-            // A mirror takes nothing back, so the session has no work.
+            // The other host gets no records, and an owner with ranks takes none from it. So no work is left.
             _ if self.way == Way::Push && !self.pushes => self.stage = Stage::Done,
             (Stage::Comparing, Response::Compared { is_same: true, .. }) => {
                 self.stage = Stage::Done;
@@ -214,6 +230,7 @@ impl SyncSession {
 
     /// Fetches or sends the next records of the page, or goes to the next page.
     pub(crate) fn transfer(&mut self, sending: Sending, cx: &mut Context<'_>) {
+        // This is checked at each call, because the other host may stop being a replica in the middle of a page.
         if !self.pushes {
             self.owed.clear();
             self.to_send.clear();
@@ -223,6 +240,7 @@ impl SyncSession {
             self.stage = Stage::Blocked;
             return;
         }
+        // Fetching comes first, because a fetched value may add a tombstone to `to_send`, which leaves with this page.
         if !self.wanted.is_empty() {
             cx.host.scheduler.windows.0.begin_fetch(&self.host, cx.slot);
             let keys = self.wanted.iter().take(FETCH_KEYS_MAX).copied().collect();
@@ -237,7 +255,8 @@ impl SyncSession {
             return;
         }
         let (records, used) = if self.way == Way::Push {
-            // The stream has brought a later record of such a key than the one that is committed here.
+            // A key with a write in progress is left to the stream. The committed record here is older than that write,
+            // and would replace it on the replica, because a mirror ignores versions.
             self.owed.retain(|key| {
                 !cx.copies.is_writing(key) || planted::takes(Shortcut::ForgetsNewWrites)
             });
@@ -252,6 +271,7 @@ impl SyncSession {
         } else {
             (std::mem::take(&mut self.to_send), 0)
         };
+        // One message may not hold all owed records. The answer to it calls this function again for the rest.
         self.owed.drain(..used);
         if records.is_empty() {
             return self.turn_page(cx);
@@ -273,7 +293,8 @@ impl SyncSession {
         self.ask(Stage::Pushing, request, cx);
     }
 
-    /// Sends those of the tombstones whose keys are being fetched: the other host may have their values.
+    /// This host has taken these tombstones from a third one. The other host may still have the deleted values of the
+    /// keys that this session is fetching, so it gets the tombstones of those keys.
     pub(crate) fn pass_on(&mut self, tombstones: &[&Copied]) {
         let wanted = tombstones
             .iter()
@@ -289,7 +310,8 @@ impl SyncSession {
         }
     }
 
-    /// Compares the next range, or lists the next page if that is all that this host has left.
+    /// Compares the digests of the next range. It lists a page at once if the protocol has no such comparison, or if
+    /// the rest of this host's copy fits into one step.
     fn skip(&mut self, cx: &mut Context<'_>) {
         self.range.1 = cx.copies.bound(cx.slot, self.range.0, self.span);
         if !cx.protocol().skips_equal_ranges() || self.range.1.is_none() && self.span == 1 {
@@ -313,13 +335,16 @@ impl SyncSession {
         self.ask(Stage::Listing, request, cx);
     }
 
-    /// Compares the other host's page with the own records, as far as both reach.
+    /// Compares the other host's page with the own records, and plans which records move.
     fn take_page(&mut self, listed: &[Entry], is_last: bool, cx: &Context<'_>) {
         let last = listed.last().map(|entry| entry.key).filter(|_| !is_last);
+        // A last entry that has ended is no record. It only marks the end of the page (`records::list`).
         let listed = match listed {
             [rest @ .., bound] if is_expired(bound.end_ms, self.at_ms) => rest,
             all => all,
         };
+        // The keys that only this host has matter if it sends them or may have to remove them. Otherwise a lookup of
+        // the listed keys is enough.
         let (own, last) = match self.pushes || self.floor > 0 || self.way != Way::Merge {
             true => records::page(cx.slot, (self.range.0, last), self.at_ms, cx.copies),
             false => (
@@ -327,6 +352,7 @@ impl SyncSession {
                 last,
             ),
         };
+        // The own page may end first. Both lists have to cover the same keys, so the rest is left to the next page.
         let listed = &listed[..listed.partition_point(|it| last.is_none_or(|last| it.key <= last))];
         self.range.1 = last;
         match self.way {
@@ -347,6 +373,7 @@ impl SyncSession {
         self.wanted = records::newer(listed, own);
         self.owed = records::newer(own, listed);
         self.to_store = floors::forgotten_by(self.floor, listed, own, cx);
+        // The other host's floor shows that it has deleted these values, so they must not be sent back to it.
         self.owed.retain(|key| {
             self.to_store
                 .binary_search_by_key(key, |it| it.entry.key)
@@ -356,7 +383,8 @@ impl SyncSession {
 
     fn note_fetched(&mut self, records: &[Copied]) {
         if records.is_empty() {
-            // All that were asked for are gone.
+            // An answer may be cut at its size limit, so only an empty one shows that the requested keys have no
+            // records any more. A mirror then has to forget its own records of these keys.
             let gone = self.wanted.drain(..self.wanted.len().min(FETCH_KEYS_MAX));
             self.to_store
                 .extend(gone.filter(|_| self.way != Way::Merge).map(mirror::forget));
@@ -394,4 +422,5 @@ impl SyncSession {
     }
 }
 
+/// The most keys in one `Fetch`.
 const FETCH_KEYS_MAX: usize = 1_024;

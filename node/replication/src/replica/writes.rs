@@ -1,5 +1,11 @@
-//! The way of a write from the owner to the replicas, and of its answer back. While
-//! nothing else happens to a slot, its machines take no step for that.
+//! Sends the owner's writes to the replicas, and lets a write be acknowledged only when its quorum has stored it.
+//!
+//! This is the fast path, so it uses the slot's cached route, and the slot's machines take no step unless a replica
+//! misses a write. The *targets* of a slot are the hosts that get its writes. Each write gets the next *number* of this
+//! core, across all slots. A write is *released* when it moves to [`Replica::pop_stored`].
+//!
+//! A stream's watermark also passes the writes that a replica has refused. So each such write has to be marked as
+//! missed before the next release, or it would count as stored.
 
 use proto::key::Key;
 use proto::message::stream::Ack;
@@ -19,8 +25,9 @@ use crate::stream::queue::Delivery;
 use crate::stream::route::Peers;
 
 impl Replica {
-    /// Whether a host that gets the writes of a slot has too many bytes left to acknowledge. A stuck
-    /// host holds up no write: its link ends, or its log refuses further records.
+    /// Whether a host that gets the writes of a slot has too many bytes left to acknowledge. A host that has made no
+    /// progress for twice `reach_timeout` is stuck, and holds up no write: its link ends, or its log refuses further
+    /// records.
     #[doc(hidden)]
     pub fn is_backlogged(&mut self, slot: Slot, now: Now) -> bool {
         let since = now.mono.saturating_sub(self.host.config.reach_timeout * 2);
@@ -57,12 +64,14 @@ impl Replica {
                 .0
                 .get_or_insert_default()
                 .note_base(peer, base.key);
+            // The base takes a number like a write, so that it counts towards the peer's backlog and can time out.
             let outbox = &mut self.host.outbox;
             outbox.number += 1;
             outbox
                 .senders
                 .begin_base(peer, (outbox.number, slot), base.content_bytes(), now.mono);
             let host = outbox.senders.name(peer).clone();
+            // This ends the open frames first, so the base arrives between the earlier writes and its delta.
             self.host.ask(&host, slot, None, request);
         }
         self.wake_by(Some(now.mono + self.host.timeout()));
@@ -75,7 +84,7 @@ impl Replica {
             return peers;
         }
         let (state, stream, _) = self.slots.parts(slot);
-        // A host that was told that its copy is in sync refuses a repair.
+        // A copy in sync has every base. A host that was told so would also refuse one, like any other repair.
         let relied_on = stream.route().relied_on.as_ref();
         peers.retain(|peer| {
             !relied_on.is_some_and(|it| it.contains(peer))
@@ -83,6 +92,8 @@ impl Replica {
                     .repair
                     .is_in_sync(self.host.outbox.senders.name(*peer))
         });
+        // Forget the bases of the hosts that need none any more. This precedes the filter below, which also removes the
+        // hosts whose bases have to be remembered.
         let priming = &mut state.priming.0;
         priming.take_if(|it| !it.retain(|peer| peers.contains(peer)));
         peers.retain(|peer| !priming.as_ref().is_some_and(|it| it.has_base(*peer, key)));
@@ -92,7 +103,7 @@ impl Replica {
     /// The number of other hosts that have all writes of a slot up to [`Replica::last_sent`] `upto`.
     #[doc(hidden)]
     pub fn count_caught_up(&mut self, slot: Slot, upto: u64) -> usize {
-        // The caller may be waiting for all of them.
+        // The caller may be waiting for all replicas, so no staggered frame may wait for a later write.
         self.host.outbox.flush();
         let targets = self.targets(slot);
         let hosts = targets.iter().map(|it| self.host.outbox.senders.name(*it));
@@ -114,15 +125,15 @@ impl Replica {
         Peers::from_slice(&self.slots.routed(slot, &mut self.host).route().targets)
     }
 
-    /// This core's path to a host is up. The host takes a stream for each of so many cores, and may
-    /// know rounds.
+    /// This core's path to a host is up. The host takes one stream for each of its `cores`. With 0, it gets each write
+    /// as a `Store`. It `has_rounds` if its release confirms reads by rounds.
     #[doc(hidden)]
     pub fn handle_link(&mut self, host: &NodeName, cores: u8, has_rounds: bool) {
         let outbox = &mut self.host.outbox;
         let peer = outbox.senders.id(host);
         let former = outbox.senders.cores(peer);
         outbox.senders.open(peer, cores, outbox.number);
-        // The routes name the cores.
+        // A route names the core of each target that gets the slot's writes, so a new count voids all routes.
         self.host.reach.epoch.0 += u64::from(outbox.senders.cores(peer) != former);
         self.host.rounds.handle_new_link(peer);
         self.set_link(peer, Link { cores, has_rounds });
@@ -148,10 +159,12 @@ impl Replica {
         copies: &impl Copies,
         now: Now,
     ) {
+        // Only the first write of a queue sets the timer, because the later ones time out after it.
         if self.slots.write(slot, record, lsn, &mut self.host, now) {
             self.wake_by(Some(now.mono + self.host.urgent_timeout()));
         }
-        // Without a log, a write that needs no other host has nothing to wait for.
+        // Without a log, a write is committed at once. If its quorum also needs no other host, no later event would
+        // release it.
         if lsn <= copies.committed()
             && self
                 .slots
@@ -182,6 +195,7 @@ impl Replica {
         now: Now,
     ) {
         for (record, lsn) in records.iter().zip(lsns) {
+            // This keeps the records in one frame, so that a replica takes or refuses them together.
             self.host.outbox.senders.is_continued = Some(lsn) != lsns.last();
             self.write(slot, record, *lsn, copies, now);
         }
@@ -194,11 +208,14 @@ impl Replica {
             self.host.outbox.senders.id(from),
             self.host.reach.hear(from),
         );
+        // The watermark stops after each missed write, so that the write is marked before anything is released.
         while let Some(missed) = self.host.outbox.senders.advance(peer, ack, now.mono) {
             self.fail(from, missed, copies, now);
         }
         self.release_writes(copies.committed());
+        // A hand-over may have waited for the writes that were just released.
         self.after_answers(copies, now);
+        // The host counted as out of reach until now, so any slot may have work with it.
         if is_back {
             self.advance_all(copies, now);
         }
@@ -215,6 +232,7 @@ impl Replica {
         self.host.floors.0.eviction = eviction;
     }
 
+    /// Logs the floors of a cache that have risen since the last call.
     #[doc(hidden)]
     pub fn log_floors(&mut self, copies: &mut impl Copies) {
         let live = self.slots.iter().filter(|(_, it)| it.is_live());
@@ -265,7 +283,7 @@ impl Replica {
         silent
     }
 
-    /// A host has not stored a write.
+    /// A host has not stored a write. Its copy then lacks a record, so the slot goes on without it until a repair.
     fn fail(
         &mut self,
         host: &NodeName,
@@ -273,12 +291,15 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
+        // This comes first, because the step below may release writes, and the watermark has passed this one.
         self.slots.set_delivery(
             slot,
             self.host.outbox.senders.id(host),
             number,
             Delivery::Missed,
         );
+        // A write from before this host last stopped serving says nothing about the copy now. Of several refusals in a
+        // row, only the first needs a step.
         if number > self.slots.get_mut(slot).gate.closed_at.0
             && !self.host.reach.is_refusing(slot, host)
         {

@@ -1,5 +1,9 @@
-//! Remembers which copies have got the base of a delta. A copy that is not in sync may lack it, so
-//! the first delta of each value follows a message with that value.
+//! Keeps deltas from ending the repair of a copy. A delta patches one version of a value, its *base*, and a replica
+//! without that version refuses the write. So the owner *primes* a copy that is not in sync: it sends the whole value
+//! before the first delta of each key.
+//!
+//! This file remembers the primed keys of one slot, so that each base travels once. The owner has to forget a peer as
+//! soon as that peer may miss a write, because its values may then be older than the next base.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +11,7 @@ use proto::key::Key;
 
 use super::route::PeerId;
 
-/// For each peer, the keys of which it has got a whole value, and every write since.
+/// For each peer, the keys of which it was sent a whole value, and every write since.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Priming(BTreeMap<PeerId, BTreeSet<Key>>);
 
@@ -20,7 +24,7 @@ impl Priming {
         self.0.entry(peer).or_default().insert(key);
     }
 
-    /// Forgets the other peers. Returns whether any is left.
+    /// Forgets the peers that are not kept. Returns whether any peer is left, so that the slot can free an empty table.
     #[cold]
     pub(crate) fn retain(&mut self, is_kept: impl Fn(&PeerId) -> bool) -> bool {
         self.0.retain(|peer, _| is_kept(peer));
