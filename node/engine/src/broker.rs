@@ -42,7 +42,7 @@ use replication::Tenure;
 #[doc(hidden)]
 pub use self::feed::Feed;
 use self::granted::{Granted, Holder, SHORT_BYTES_MAX};
-use self::handover::Handover;
+use self::handover::Succession;
 use self::lease::LEASE_TIME;
 pub use self::lease::{Lease, RENEWAL};
 use self::matcher::Matcher;
@@ -71,13 +71,7 @@ pub(crate) fn needs_confirmation(key: Key, call: &[u8]) -> bool {
 pub(crate) struct Broker {
     /// By the key at which they were taken.
     leases: BTreeMap<Key, BTreeMap<Holder, Granted>>,
-    /// The term in which this core serves the hub.
-    tenure: Option<Tenure>,
-    /// Whether the leases of the term before would still be whole: they have not been taken, and no
-    /// message has been published since.
-    may_adopt: bool,
-    /// The leases of an ended term, of this host or another one.
-    handover: Option<Handover>,
+    succession: Succession,
     /// The first and the last of the calls at the hub that have followed each other closely.
     calls: Option<(Duration, Duration)>,
     swept_at: Duration,
@@ -105,12 +99,13 @@ impl Broker {
         if key == HUB {
             self.calls = Some((first, now));
         }
-        let is_new = may_be_new && now < first + RENEWAL * 3 / 2 || self.lacks_part(now);
+        let is_new = may_be_new && now < first + RENEWAL * 3 / 2 || self.succession.lacks_part(now);
         let mut words = Bulks(call);
         let answer = match words.next().unwrap_or_default() {
             b"lease" => {
                 // A refusal would close the subscribers, although their lease may be on its way.
-                let may_come = is_new && self.may_adopt && key == HUB && has_report(&words);
+                let may_come =
+                    is_new && self.succession.may_adopt() && key == HUB && has_report(&words);
                 match self.grant(key, words, now) {
                     None if may_come => return Err(failure(FailureCode::Overloaded)),
                     receipt => receipt.unwrap_or_else(|| vec![0]),
@@ -142,16 +137,11 @@ impl Broker {
         Ok(answer)
     }
 
-    /// Whether a change of the hub's term can wait until the next call.
-    #[inline]
-    pub(crate) fn is_idle(&self) -> bool {
-        self.leases.is_empty() && self.handover.is_none()
-    }
-
-    /// Whether there may be pushes, now or after a change of the hub's term.
+    /// Whether there may be pushes, now or after a change of the hub's term. Otherwise such a change can wait until
+    /// the next call.
     #[inline]
     pub(crate) fn has_work(&self) -> bool {
-        !self.is_idle() || !self.pushes.is_empty()
+        !self.leases.is_empty() || self.succession.has_handover() || !self.pushes.is_empty()
     }
 
     /// Notes the term in which this core serves the hub now. If one has ended, its leases go to the
@@ -162,38 +152,26 @@ impl Broker {
         successors: impl FnOnce() -> Vec<NodeName>,
         now: Duration,
     ) {
-        self.handover.take_if(|it| now >= it.at + LEASE_TIME);
-        if tenure == self.tenure {
+        self.succession.expire(now);
+        if self.succession.is_in(tenure) {
             return;
         }
         let leases = self.leases.remove(&HUB).unwrap_or_default();
-        if let Some(ended) = self.tenure.filter(|_| !leases.is_empty()) {
-            let handover = Handover {
-                term: ended.term,
-                leases,
-                awaited: None,
-                at: now,
-            };
-            if tenure.is_none() {
-                let parts = handover.parts();
-                for host in successors() {
-                    // The first core of every host has the hub's slot.
-                    self.pushes
-                        .extend(parts.iter().map(|it| (host.clone(), 0, it.clone())));
-                }
+        let parts = self.succession.change_term(tenure, leases, now);
+        if !parts.is_empty() {
+            for host in successors() {
+                // The first core of every host has the hub's slot.
+                self.pushes
+                    .extend(parts.iter().map(|it| (host.clone(), 0, it.clone())));
             }
-            self.handover = Some(handover);
         }
-        self.tenure = tenure;
-        self.may_adopt = tenure.is_some();
         self.adopt(now);
     }
 
     /// Takes a push if it is a part of a handover, and not for subscribers. Returns whether it has.
     pub(crate) fn handle_push(&mut self, push: &[u8], now: Duration) -> bool {
-        let is_part = Handover::is_part(push);
+        let is_part = self.succession.take_part(push, now);
         if is_part {
-            self.handover = Handover::with_part(self.handover.take(), push, now);
             self.adopt(now);
         }
         is_part
@@ -222,28 +200,16 @@ impl Broker {
         self.pushes.pop_front()
     }
 
-    /// The handover that this term can continue.
-    fn inheritance(&self) -> Option<&Handover> {
-        let previous = self.tenure?.previous.filter(|_| self.may_adopt)?;
-        self.handover.as_ref().filter(|it| it.term == previous)
-    }
-
-    fn lacks_part(&self, now: Duration) -> bool {
-        self.inheritance().is_some_and(|it| now < it.at + PART_WAIT)
-    }
-
     fn adopt(&mut self, now: Duration) {
-        if self.inheritance().is_none_or(|it| it.awaited.is_some()) {
+        let Some(inherited) = self.succession.take_inheritance() else {
             return;
-        }
-        let handover = self.handover.take().expect("it is the inheritance");
+        };
         let leases = self.leases.entry(HUB).or_default();
-        for (holder, lease) in handover.leases {
+        for (holder, lease) in inherited {
             let until = now + LEASE_TIME;
             // A holder that has begun anew has closed the subscribers of its old lease.
             leases.entry(holder).or_insert(Granted { until, ..lease });
         }
-        self.may_adopt = false;
     }
 
     #[inline(never)]
@@ -321,7 +287,7 @@ impl Broker {
         if must_wait {
             return Err(failure(FailureCode::Overloaded));
         }
-        self.may_adopt = false;
+        self.succession.note_message();
         for (holder, is_held) in wanting {
             let leases = self.leases.get_mut(key).expect("the holder has a lease");
             match leases.get_mut(&holder).filter(|it| !it.is_cut) {
@@ -368,9 +334,6 @@ impl Broker {
 fn has_report(words: &Bulks<'_>) -> bool {
     words.clone().count() % 2 == 1
 }
-
-/// Calls wait so long for the next part of a handover.
-const PART_WAIT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests;

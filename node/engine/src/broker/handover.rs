@@ -16,27 +16,112 @@ use std::time::Duration;
 use proto::membership::Term;
 use proto::peer::NodeName;
 use redis_commands::bulks::{self, Bulks};
+use replication::Tenure;
 
 use super::granted::{Flow, Granted, Holder};
+use super::lease::LEASE_TIME;
+
+/// The term in which this core serves the hub, and the leases that it may continue from the term before.
+#[derive(Debug, Default)]
+pub(super) struct Succession {
+    tenure: Option<Tenure>,
+    /// Whether the leases of the term before would still have got every message: they have not been taken, and no
+    /// message has been published since.
+    may_adopt: bool,
+    /// The leases of an ended term, of this host or another one.
+    handover: Option<Handover>,
+}
+
+impl Succession {
+    pub(super) fn is_in(&self, tenure: Option<Tenure>) -> bool {
+        self.tenure == tenure
+    }
+
+    pub(super) const fn may_adopt(&self) -> bool {
+        self.may_adopt
+    }
+
+    #[inline]
+    pub(super) const fn has_handover(&self) -> bool {
+        self.handover.is_some()
+    }
+
+    /// Whether the leases of the term before have begun to arrive, and the rest may still come.
+    pub(super) fn lacks_part(&self, now: Duration) -> bool {
+        self.inheritance().is_some_and(|it| now < it.at + PART_WAIT)
+    }
+
+    /// The broker has published a message, which the leases of the term before have missed.
+    pub(super) const fn note_message(&mut self) {
+        self.may_adopt = false;
+    }
+
+    pub(super) fn expire(&mut self, now: Duration) {
+        self.handover.take_if(|it| now >= it.at + LEASE_TIME);
+    }
+
+    /// Ends the present term, whose `leases` this core keeps in case it serves the next one too. Returns the pushes
+    /// for the other hosts, if it does not serve now.
+    pub(super) fn change_term(
+        &mut self,
+        tenure: Option<Tenure>,
+        leases: BTreeMap<Holder, Granted>,
+        now: Duration,
+    ) -> Vec<Vec<u8>> {
+        let ended = std::mem::replace(&mut self.tenure, tenure);
+        self.may_adopt = tenure.is_some();
+        let Some(ended) = ended.filter(|_| !leases.is_empty()) else {
+            return Vec::new();
+        };
+        let handover = self.handover.insert(Handover {
+            term: ended.term,
+            leases,
+            awaited: None,
+            at: now,
+        });
+        match tenure {
+            Some(_) => Vec::new(),
+            None => handover.parts(),
+        }
+    }
+
+    /// Takes a push if it is a part of a handover. Returns whether it has.
+    pub(super) fn take_part(&mut self, push: &[u8], now: Duration) -> bool {
+        let is_part = Bulks(push).next() == Some(SIGN);
+        if is_part {
+            self.handover = Handover::with_part(self.handover.take(), push, now);
+        }
+        is_part
+    }
+
+    /// The leases that this term continues, once all parts have come.
+    pub(super) fn take_inheritance(&mut self) -> Option<BTreeMap<Holder, Granted>> {
+        self.inheritance().filter(|it| it.awaited.is_none())?;
+        self.may_adopt = false;
+        self.handover.take().map(|it| it.leases)
+    }
+
+    /// The handover that this term can continue.
+    fn inheritance(&self) -> Option<&Handover> {
+        let previous = self.tenure?.previous.filter(|_| self.may_adopt)?;
+        self.handover.as_ref().filter(|it| it.term == previous)
+    }
+}
 
 #[derive(Debug)]
-pub(super) struct Handover {
+struct Handover {
     /// The term in which the leases were granted.
-    pub(super) term: Term,
-    pub(super) leases: BTreeMap<Holder, Granted>,
+    term: Term,
+    leases: BTreeMap<Holder, Granted>,
     /// The index of the part that comes next; `None` after the last one.
-    pub(super) awaited: Option<u64>,
+    awaited: Option<u64>,
     /// When the latest part came.
-    pub(super) at: Duration,
+    at: Duration,
 }
 
 impl Handover {
-    pub(super) fn is_part(push: &[u8]) -> bool {
-        Bulks(push).next() == Some(SIGN)
-    }
-
     /// The pushes for the next broker. Holders that count no pushes begin anew there instead.
-    pub(super) fn parts(&self) -> Vec<Vec<u8>> {
+    fn parts(&self) -> Vec<Vec<u8>> {
         let mut bodies = Vec::<Vec<u8>>::new();
         for ((host, core), lease) in &self.leases {
             let Some(flow) = lease.flow.as_ref() else {
@@ -70,7 +155,7 @@ impl Handover {
     }
 
     /// Adds a part to the `earlier` ones. Returns `None` if one is missing or malformed.
-    pub(super) fn with_part(earlier: Option<Self>, part: &[u8], now: Duration) -> Option<Self> {
+    fn with_part(earlier: Option<Self>, part: &[u8], now: Duration) -> Option<Self> {
         let mut words = Bulks(part);
         let [_, term, index, is_last] = words.array();
         let (counter, tie) = term.split_at_checked(8)?;
@@ -127,5 +212,7 @@ fn lists(lease: &Granted) -> Vec<Vec<u8>> {
 }
 
 const SIGN: &[u8] = b"h";
+/// Calls wait so long for the next part of a handover.
+pub(super) const PART_WAIT: Duration = Duration::from_secs(1);
 /// A part ends with the entry that reaches this length, and so stays well below that of a frame.
 const PART_BYTES: usize = 128 << 10;

@@ -4,6 +4,7 @@ use proto::membership::Term;
 use proto::message::{Action, Answer};
 use redis_commands::program::Outcome;
 
+use super::handover::PART_WAIT;
 use super::*;
 
 struct Rig {

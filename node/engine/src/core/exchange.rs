@@ -121,9 +121,7 @@ impl Core {
 
     #[cold]
     fn drain_broker(&mut self) {
-        if !self.owner.broker.is_idle() {
-            self.owner.note_tenure(self.now);
-        }
+        self.owner.note_tenure(self.now);
         while let Some((host, core, push)) = self.owner.broker.poll_push() {
             if host != self.config.name {
                 self.outbox.send(
