@@ -41,7 +41,7 @@ use replication::Tenure;
 
 #[doc(hidden)]
 pub use self::feed::Feed;
-use self::granted::{Granted, Holder, SHORT_BYTES_MAX};
+use self::granted::{Granted, Holder, LeaseRequest, SHORT_BYTES_MAX};
 use self::handover::Succession;
 use self::lease::LEASE_TIME;
 pub use self::lease::{Lease, RENEWAL};
@@ -102,15 +102,21 @@ impl Broker {
         let is_new = may_be_new && now < first + RENEWAL * 3 / 2 || self.succession.lacks_part(now);
         let mut words = Bulks(call);
         let answer = match words.next().unwrap_or_default() {
-            b"lease" => {
-                // A refusal would close the subscribers, although their lease may be on its way.
-                let may_come =
-                    is_new && self.succession.may_adopt() && key == HUB && has_report(&words);
-                match self.grant(key, words, now) {
-                    None if may_come => return Err(failure(FailureCode::Overloaded)),
-                    receipt => receipt.unwrap_or_else(|| vec![0]),
+            b"lease" => match LeaseRequest::parse(words) {
+                Some(request) => {
+                    // A refusal would close the subscribers, although their lease may be on its way. Only the leases of
+                    // holders that send reports are handed over.
+                    let may_come = is_new
+                        && self.succession.may_adopt()
+                        && key == HUB
+                        && request.report.is_some();
+                    match self.grant(key, &request, now) {
+                        None if may_come => return Err(failure(FailureCode::Overloaded)),
+                        receipt => receipt.unwrap_or_else(|| vec![0]),
+                    }
                 }
-            }
+                None => vec![0],
+            },
             _ if is_new => return Err(failure(FailureCode::Overloaded)),
             b"publish" => self.publish(&key, words.0, now)?.to_le_bytes().to_vec(),
             b"count" => {
@@ -244,15 +250,10 @@ impl Broker {
     }
 
     /// Returns the receipt, or `None` if the holder has to begin anew.
-    fn grant(&mut self, key: Key, mut words: Bulks<'_>, now: Duration) -> Option<Vec<u8>> {
-        let [host, core, old, new] = words.array();
-        let [old, new] = [old, new].map(bulks::number);
-        let holder = (
-            NodeName::parse(str::from_utf8(host).ok()?).ok()?,
-            *core.first()?,
-        );
+    fn grant(&mut self, key: Key, request: &LeaseRequest<'_>, now: Duration) -> Option<Vec<u8>> {
+        let (holder, old, new) = (&request.holder, request.old_token, request.token);
         let leases = self.leases.entry(key).or_default();
-        match leases.get(&holder) {
+        match leases.get(holder) {
             // A request that comes after its successor must not undo that one's changes.
             Some(lease) if lease.has_seen(new) => return Some(lease.receipt()),
             Some(lease) if lease.follows(new) => return None,
@@ -261,8 +262,8 @@ impl Broker {
             Some(lease) if lease.has_seen(old) => {}
             _ => return None,
         }
-        let lease = leases.get_mut(&holder)?;
-        lease.renew(new, words, now).map(|()| lease.receipt())
+        let lease = leases.get_mut(holder)?;
+        lease.renew(request, now).map(|()| lease.receipt())
     }
 
     /// Sends a message to all of its subscribers, or to none.
@@ -328,11 +329,6 @@ impl Broker {
             });
         }
     }
-}
-
-/// The other words of a lease's request come in pairs.
-fn has_report(words: &Bulks<'_>) -> bool {
-    words.clone().count() % 2 == 1
 }
 
 #[cfg(test)]

@@ -38,6 +38,18 @@ pub(super) struct Flow {
     held_bytes: u64,
 }
 
+/// A holder's request to begin or renew its lease.
+pub(super) struct LeaseRequest<'a> {
+    pub(super) holder: Holder,
+    /// The token of the holder's last request that was answered, or 0 if it begins a lease.
+    pub(super) old_token: u64,
+    pub(super) token: u64,
+    /// Pairs of a topic and its number of subscribers.
+    changes: Bulks<'a>,
+    /// `None` from the watchers of a key, and from a core of an older release.
+    pub(super) report: Option<&'a [u8]>,
+}
+
 impl Granted {
     pub(super) fn new(token: u64) -> Self {
         Self {
@@ -59,15 +71,15 @@ impl Granted {
     }
 
     /// Applies the changes of a request, and its report. Returns `None` if there are too many topics.
-    pub(super) fn renew(&mut self, token: u64, mut words: Bulks<'_>, now: Duration) -> Option<()> {
-        self.token = token;
+    pub(super) fn renew(&mut self, request: &LeaseRequest<'_>, now: Duration) -> Option<()> {
+        self.token = request.token;
         self.until = now + LEASE_TIME;
         self.is_cut = false;
-        while let Some(word) = words.next() {
-            match words.next().map(bulks::number) {
-                Some(count) => self.set(word, count)?,
-                None => self.flow.get_or_insert_default().take_report(word),
-            }
+        for [topic, count] in request.changes.clone().groups() {
+            self.set(topic, bulks::number(count))?;
+        }
+        if let Some(report) = request.report {
+            self.flow.get_or_insert_default().take_report(report);
         }
         Some(())
     }
@@ -116,6 +128,23 @@ impl Granted {
     pub(super) fn receipt(&self) -> Vec<u8> {
         let pushes = self.flow.iter().flat_map(|it| it.pushes.to_le_bytes());
         [1].into_iter().chain(pushes).collect()
+    }
+}
+
+impl<'a> LeaseRequest<'a> {
+    /// Parses the words after the name of the call.
+    pub(super) fn parse(mut words: Bulks<'a>) -> Option<Self> {
+        let [host, core, old_token, token] = words.array();
+        let host = NodeName::parse(str::from_utf8(host).ok()?).ok()?;
+        // The report is the word that is left after the last pair.
+        let last = words.clone().enumerate().last();
+        Some(Self {
+            holder: (host, *core.first()?),
+            old_token: bulks::number(old_token),
+            token: bulks::number(token),
+            changes: words,
+            report: last.and_then(|(index, word)| (index % 2 == 0).then_some(word)),
+        })
     }
 }
 
