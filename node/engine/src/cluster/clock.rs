@@ -43,7 +43,7 @@ pub struct RingClock {
     /// The last moment at which the wall clock showed the time in use, or a peer answered.
     backed_at: Duration,
     has_met_peers: bool,
-    next_round: Option<Duration>,
+    next_poll: Option<Duration>,
 }
 
 /// The time of a node, as core 0 has decided it.
@@ -91,7 +91,7 @@ impl RingClock {
                     state: ClockState::Comparing,
                     offset,
                 };
-                self.next_round = self.is_deciding.then_some(host.mono + ROUND);
+                self.next_poll = self.is_deciding.then_some(host.mono + POLL_INTERVAL);
             }
             Some(last) if !agree(last, offset) => {
                 // The uptime may be the wrong one of the two: it stops in a paused virtual machine.
@@ -109,7 +109,7 @@ impl RingClock {
         hosts: impl Iterator<Item = &'a NodeName>,
         now: Duration,
     ) {
-        if self.next_round.is_some() {
+        if self.next_poll.is_some() {
             self.joined_at.get_or_insert(now);
             self.votes.set_peers(hosts);
             self.has_met_peers |= !self.votes.is_empty();
@@ -165,16 +165,16 @@ impl RingClock {
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Duration) {
-        if self.next_round.is_some_and(|due| due <= now) {
-            self.next_round = Some(now + ROUND);
+        if self.next_poll.is_some_and(|due| due <= now) {
+            self.next_poll = Some(now + POLL_INTERVAL);
             self.drop_outsiders();
-            self.votes.begin_round(now);
+            self.votes.begin_poll(now);
             self.decide(now);
         }
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Duration> {
-        self.next_round
+        self.next_poll
     }
 
     /// The next peer to ask, and the number of the question: the low bits of the uptime.
@@ -186,7 +186,7 @@ impl RingClock {
     pub(crate) fn poll_verdict(&mut self) -> Option<Verdict> {
         let Verdict { state, offset } = self.verdict;
         let is_known = |it: Verdict| it.state == state && it.offset.abs_diff(offset) < DRIFT_MS;
-        if self.next_round.is_none()
+        if self.next_poll.is_none()
             || state == ClockState::Comparing
             || self.mailed.is_some_and(is_known)
         {
@@ -247,7 +247,7 @@ impl RingClock {
                     Some(time) if votes.any_uses_another(time) => DISPUTE_WAIT,
                     Some(_) if votes.are_complete() => Duration::ZERO,
                     None if votes.contradict(host) => DISPUTE_WAIT,
-                    _ => ROUND,
+                    _ => POLL_INTERVAL,
                 };
                 (now >= self.joined_at? + wait)
                     .then(|| majority.unwrap_or_else(|| votes.median(own)))
@@ -314,7 +314,7 @@ const TOLERANCE_MS: u64 = 2_000;
 /// The other cores get a new verdict when the time has moved by so much.
 const DRIFT_MS: u64 = 50;
 /// The time between two questions to a peer.
-const ROUND: Duration = Duration::from_millis(1_500);
+const POLL_INTERVAL: Duration = Duration::from_millis(1_500);
 /// The time that a starting node waits for more hosts if its peers disagree with it.
 const DISPUTE_WAIT: Duration = Duration::from_secs(10);
 /// The time after which a node that has never had a peer follows a jump.

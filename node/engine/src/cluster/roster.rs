@@ -3,9 +3,9 @@
 //! copies which hosts are gone for good, so that their repair does not wait for these.
 //!
 //! A neighbour in the ring is remembered once it has answered as a member. While the ring does not
-//! list it, or it cannot be dialled, it gets a probe in each round. It stays until it leaves for
+//! list it, or it cannot be dialled, it gets a probe every second. It stays until it leaves for
 //! good, an operator forgets it, or it does not run and the ring has all copies without it. A
-//! bootstrapper that has not joined gets probes while it answers them. A quiet ring has no rounds.
+//! bootstrapper that has not joined gets probes while it answers them. A quiet ring has no probes.
 //!
 //! After any call that takes `&mut self`, call `Roster::poll_output` until it returns `None`.
 
@@ -28,7 +28,7 @@ use storage::pool::Replicas;
 
 use self::membership::is_in_ring;
 pub use self::missing::Fault;
-use self::missing::{Missing, PROBES_MAX, ROUND};
+use self::missing::{Missing, PROBE_INTERVAL, PROBES_MAX};
 
 /// The roster of a node. Core 0 has it.
 #[derive(Debug)]
@@ -51,8 +51,8 @@ pub struct Roster {
     unreached_by: Option<(NodeName, Duration)>,
     vitals: Vitals,
     is_in_doubt: bool,
-    round_at: Option<Duration>,
-    rounds: usize,
+    probe_at: Option<Duration>,
+    intervals: usize,
     outputs: VecDeque<RosterOutput>,
 }
 
@@ -83,8 +83,8 @@ impl Roster {
             unreached_by: None,
             vitals: Vitals::default(),
             is_in_doubt: false,
-            round_at: None,
-            rounds: 0,
+            probe_at: None,
+            intervals: 0,
             outputs: VecDeque::new(),
         };
         if !roster.remembered.gone.is_empty() {
@@ -165,7 +165,7 @@ impl Roster {
         let unreached = || {
             let (host, since) = self.unreached_by.as_ref()?;
             let why = "the name does not lead here, or the port is closed";
-            (now >= *since + ROUND * PROBES_MAX)
+            (now >= *since + PROBE_INTERVAL * PROBES_MAX)
                 .then(|| format!("{host} runs, but cannot dial {}: {why}", self.name))
         };
         // That a host is outside this ring may only be the effect of another reason.
@@ -312,8 +312,8 @@ impl Roster {
                 self.remembered.members.contains_key(host),
                 is_in_ring(answer, ring),
             ) {
-                (true, is_here) => missing.handle_probed(is_here, STRAY_ROUNDS),
-                (false, false) => missing.handle_probed(false, JOIN_ROUNDS),
+                (true, is_here) => missing.handle_probed(is_here, STRAY_INTERVALS),
+                (false, false) => missing.handle_probed(false, JOIN_INTERVALS),
                 (false, true) => drop(self.missing.remove(host)),
             }
         }
@@ -332,7 +332,7 @@ impl Roster {
         }
     }
 
-    /// A host has asked for this one's neighbours, as it does in each round while it misses this one.
+    /// A host has asked for this one's neighbours, as it does every second while it misses this one.
     pub(crate) fn handle_heard(&mut self, from: &NodeName, now: Now) {
         if let Some(missing) = self.missing.get_mut(from) {
             missing.handle_heard(now.mono);
@@ -372,21 +372,21 @@ impl Roster {
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Now) {
-        if self.round_at.take_if(|at| *at <= now.mono).is_none() || self.listed.is_none() {
+        if self.probe_at.take_if(|at| *at <= now.mono).is_none() || self.listed.is_none() {
             return;
         }
         self.missing.retain(|host, it| {
-            it.begin_round(now.mono);
+            it.begin_interval(now.mono);
             self.remembered.members.contains_key(host) || it.fault() != Some(&Fault::Unreachable)
         });
         let probed = Vec::from_iter(self.probed().cloned());
         self.outputs
             .extend(probed.into_iter().map(RosterOutput::Probe));
         // A peer may know that a missing host has left, or that this one cannot be dialled.
-        self.rounds += 1;
+        self.intervals += 1;
         let is_member = |it: &&NodeName| self.remembered.members.contains_key(*it);
         let peers = Vec::from_iter(self.reports.keys().filter(is_member));
-        if let Some(turn) = self.rounds.checked_rem(peers.len()) {
+        if let Some(turn) = self.intervals.checked_rem(peers.len()) {
             self.outputs
                 .push_back(RosterOutput::Report(peers[turn].clone()));
         }
@@ -394,7 +394,7 @@ impl Roster {
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Duration> {
-        self.round_at
+        self.probe_at
     }
 
     pub(crate) fn has_output(&self) -> bool {
@@ -435,7 +435,7 @@ impl Roster {
 
     fn plan(&mut self, now: Now) {
         if self.is_in_doubt || self.unreached_by.is_some() || self.probed().next().is_some() {
-            self.round_at.get_or_insert(now.mono + ROUND);
+            self.probe_at.get_or_insert(now.mono + PROBE_INTERVAL);
         }
     }
 
@@ -492,8 +492,8 @@ const GONE_MAX: usize = 64;
 
 /// A host is down after so many answers from outside the ring: successor lists need a moment to follow
 /// a change, and a new host needs longer to join.
-const STRAY_ROUNDS: u32 = 3;
-const JOIN_ROUNDS: u32 = 10;
+const STRAY_INTERVALS: u32 = 3;
+const JOIN_INTERVALS: u32 = 10;
 
 #[cfg(test)]
 mod tests {

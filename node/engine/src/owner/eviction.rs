@@ -41,7 +41,7 @@ pub(crate) struct Evictor {
     /// Writes wait until then, because a replica is full.
     held_until: Duration,
     /// The position of the last eviction for each shard of each host, in the log and in the streams.
-    rounds: BTreeMap<(NodeName, u8), (Lsn, u64)>,
+    last_evictions: BTreeMap<(NodeName, u8), (Lsn, u64)>,
     /// The demands to send to other hosts. The slot selects the shard that receives one.
     pub(crate) demands: Vec<(NodeName, Slot, Evict)>,
 }
@@ -97,7 +97,7 @@ impl Owner {
             }
             if evictor.demand_at + STUCK_TIMEOUT < now.mono {
                 evictor.stuck = None;
-                evictor.rounds.clear();
+                evictor.last_evictions.clear();
             }
         }
         let store = shard.store();
@@ -165,7 +165,7 @@ impl Owner {
         let requester = (host.clone(), core);
         let is_early = self
             .evictor
-            .rounds
+            .last_evictions
             .get(&requester)
             .is_some_and(|(lsn, sent)| {
                 self.shard.committed() < self.shard.appended().min(*lsn)
@@ -185,7 +185,7 @@ impl Owner {
         let has_evicted = self.counters.evicted > evicted;
         if has_evicted {
             self.evictor
-                .rounds
+                .last_evictions
                 .insert(requester, (self.shard.appended(), self.replica.last_sent()));
         }
         if evict.is_urgent && (is_early || has_evicted) {

@@ -264,7 +264,7 @@ fn starting_hosts_wait_until_an_outvoted_one_has_taken_their_time() {
 }
 
 #[test]
-fn a_silent_host_and_a_wrong_clock_delay_a_start_by_only_one_round() {
+fn a_silent_host_and_a_wrong_clock_delay_a_start_by_only_one_poll() {
     each_seed(0, |net, error_ms| {
         net.start(&[0, 0, 0, error_ms, 0]);
         net.hosts[4].is_cut_off = true;

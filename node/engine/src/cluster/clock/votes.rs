@@ -78,7 +78,7 @@ impl Votes {
     }
 
     /// Drops the old answers, and asks all peers.
-    pub(super) fn begin_round(&mut self, now: Duration) {
+    pub(super) fn begin_poll(&mut self, now: Duration) {
         for (peer, heard) in &mut self.peers {
             if matches!(heard, Heard::Vote(_, at) if *at + VOTE_AGE_MAX <= now) {
                 *heard = Heard::Nothing;
@@ -90,7 +90,7 @@ impl Votes {
     /// Drops all answers, also those on their way, and asks all peers.
     pub(super) fn forget(&mut self, uptime_ms: i64) {
         self.valid_from_ms = uptime_ms;
-        self.begin_round(Duration::MAX);
+        self.begin_poll(Duration::MAX);
     }
 
     pub(super) fn poll_ask(&mut self) -> Option<NodeName> {

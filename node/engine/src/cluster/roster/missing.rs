@@ -54,7 +54,7 @@ impl Missing {
         now >= self.since + delay && !may_be_outside
     }
 
-    pub(super) fn begin_round(&mut self, now: Duration) {
+    pub(super) fn begin_interval(&mut self, now: Duration) {
         if self.unanswered >= PROBES_MAX && !matches!(self.fault, Some(Fault::Refused(_))) {
             self.fault = Some(match self.is_heard(now) {
                 true => Fault::OneWay,
@@ -93,11 +93,12 @@ impl Missing {
     }
 
     fn is_heard(&self, now: Duration) -> bool {
-        let rounds = match self.fault {
-            Some(Fault::OneWay) => SILENT_ROUNDS,
+        let intervals = match self.fault {
+            Some(Fault::OneWay) => SILENT_INTERVALS,
             _ => PROBES_MAX,
         };
-        self.heard_at.is_some_and(|at| now < at + ROUND * rounds)
+        self.heard_at
+            .is_some_and(|at| now < at + PROBE_INTERVAL * intervals)
     }
 }
 
@@ -124,12 +125,12 @@ impl fmt::Display for Fault {
     }
 }
 
-pub(super) const ROUND: Duration = Duration::from_secs(1);
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// A host is down after so many probes without an answer.
 pub(super) const PROBES_MAX: u32 = 2;
-/// A host that is known to run counts as dead only after so many rounds without a request. It may be busy with
+/// A host that is known to run counts as dead only after so many intervals without a request. It may be busy with
 /// this node's slots, and the advice for a dead host is to give up its data.
-const SILENT_ROUNDS: u32 = 5;
+const SILENT_INTERVALS: u32 = 5;
 
 #[cfg(test)]
 mod tests {
@@ -138,15 +139,16 @@ mod tests {
     #[test]
     fn a_host_that_cannot_be_dialled_still_runs_when_its_requests_are_late() {
         let mut missing = Missing::new(Duration::ZERO);
-        let mut fault_in = |round, is_heard| {
+        let mut fault_in = |interval, is_heard| {
             if is_heard {
-                missing.handle_heard(ROUND * round);
+                missing.handle_heard(PROBE_INTERVAL * interval);
             }
-            missing.begin_round(ROUND * round);
+            missing.begin_interval(PROBE_INTERVAL * interval);
             missing.handle_dial_failed(None);
             missing.fault().cloned()
         };
-        let faults = Vec::from_iter((0..8).map(|round| fault_in(round, round <= 2).unwrap()));
+        let faults =
+            Vec::from_iter((0..8).map(|interval| fault_in(interval, interval <= 2).unwrap()));
         assert_eq!(faults[2..7], vec![Fault::OneWay; 5]);
         assert_eq!(faults[7], Fault::Unreachable);
     }
