@@ -34,7 +34,7 @@ pub struct Manifest {
     pub shards: u8,
     /// The generation in use.
     pub generation: u64,
-    /// The level of the ring. Versions without format 3 neither write nor read it.
+    /// The format level. Versions without format 3 neither write nor read it.
     #[serde(with = "LevelName", default = "compatible")]
     pub level: FormatLevel,
     /// Whether the node has stored [`FormatLevel::Founding`], whichever level it has now.

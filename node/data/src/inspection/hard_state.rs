@@ -72,16 +72,16 @@ impl HardStateReport {
             [slot] => format!("slot {slot}"),
             slots => format!("{} slots", slots.len()),
         };
-        let membership = self
-            .membership
-            .as_ref()
-            .map_or("no mark".to_owned(), |membership| {
-                let group = membership.group.join(" ");
-                format!(
-                    "mark {} step {} for {group}",
-                    membership.term, membership.step
-                )
-            });
+        let membership =
+            self.membership
+                .as_ref()
+                .map_or("no membership".to_owned(), |membership| {
+                    let group = membership.group.join(" ");
+                    format!(
+                        "membership {} step {} for {group}",
+                        membership.term, membership.step
+                    )
+                });
         let void = if self.is_void { ", dropped" } else { "" };
         let stale = if self.is_stale { ", stale" } else { "" };
         let rank = self.rank.as_ref().map_or(String::new(), RankReport::words);
@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(report.slots, [7, 9]);
         assert_eq!(
             report.line(),
-            "2 slots, term 2.0000000000000003, mark 2.0000000000000003 step 4 for a:1 b:2, dropped"
+            "2 slots, term 2.0000000000000003, membership 2.0000000000000003 step 4 for a:1 b:2, dropped"
         );
     }
 

@@ -97,7 +97,7 @@ pub enum Mail {
     Ward(NodeName),
     /// A host is about to leave the ring.
     Leaving(NodeName),
-    /// The level of the ring has risen.
+    /// The format level has risen.
     Level(FormatLevel),
     /// The time of the node, as core 0 has decided it.
     Clock(Verdict),

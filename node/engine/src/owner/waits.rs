@@ -139,7 +139,7 @@ impl Owner {
             self.replies.stop_waiting(place);
             let terms = self.replies.end(place).0.terms;
             self.displaced
-                .push_back((terms, request.expect("a line has only reads")));
+                .push_back((terms, request.expect("a sequence has only reads")));
         }
     }
 

@@ -24,7 +24,7 @@ pub(super) async fn post(State(node): State<Arc<Node>>) -> Result<&'static str, 
     let is_blank = node.report().await?.level == FormatLevel::Joining;
     if !is_blank || !set_rule(&node, FoundingRule::Now).await? {
         return Err(refusal(
-            "this node has met its ring already; see `chordite ready --level`",
+            "this node has met its ring already; see `chordite ready --in-sync`",
         ));
     }
     // The order must not outlast this request, even if the client goes away.

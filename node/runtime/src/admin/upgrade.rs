@@ -119,7 +119,7 @@ fn not_in_sync(members: &[RingMember]) -> Vec<String> {
     {
         None => Some(format!("{node} does not answer")),
         Some(0) => None,
-        Some(slots) => Some(format!("{slots} slots of {node} are not level yet")),
+        Some(slots) => Some(format!("{slots} slots of {node} are not in sync yet")),
     };
     first.filter_map(reason).collect()
 }

@@ -63,7 +63,7 @@ impl Shell {
         };
         let store = move || match manifest::raise_levels(&dir, level, later) {
             Ok(()) => Ok(None),
-            Err(error) => Err(format!("cannot store the level of the ring in {error}")),
+            Err(error) => Err(format!("cannot store the format level in {error}")),
         };
         // The three levels become final in any order.
         let is_final = [Some(level), ranks, deltas].contains(&Some(FormatLevel::Upgraded));

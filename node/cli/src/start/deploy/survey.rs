@@ -303,7 +303,7 @@ impl<'a> Site<'a> {
             if old != new {
                 return Err(Failure::usage(format!(
                     "{host} runs with {key} = {old}, and the bundles have {new}: all hosts must change this \
-                     setting together. When `chordite ready --level` succeeds, run `systemctl stop chordite` \
+                     setting together. When `chordite ready --in-sync` succeeds, run `systemctl stop chordite` \
                      on every host, and then deploy again; see docs/INSTALLING.md#change-a-setting"
                 )));
             }

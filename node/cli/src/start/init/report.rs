@@ -97,7 +97,7 @@ impl Report<'_> {
         let mut said = String::new();
         if self.needs_stop {
             said += "\nNodes with the new settings refuse those with the old ones. Stop the whole ring when its copies are in sync:\n\n";
-            said += &on_all("chordite ready --level --wait 10m");
+            said += &on_all("chordite ready --in-sync --wait 10m");
             said += &on_all("systemctl stop chordite");
         }
         said += "\nThese bundles have changed. Unless you use `chordite deploy`, install them again:\n\n";

@@ -108,7 +108,7 @@ impl Site {
     /// Waits until the copies are in sync, and the client has got all counters.
     pub(in crate::hosts) fn settle(&mut self) {
         self.direct_client();
-        self.run("for host in $hosts; do ssh $host chordite ready --level --wait 10m; done");
+        self.run("for host in $hosts; do ssh $host chordite ready --in-sync --wait 10m; done");
         self.direct_client();
         self.counter.wait_served();
     }

@@ -47,7 +47,7 @@ fn all_hosts_serve_all_keys_while_a_disk_is_full_and_after_its_host_restarts() {
 
 /// A new host rewrites its manifest some seconds after it has joined, and needs room for that.
 fn wait_manifest(data: &Path) {
-    deadline::until("the manifest has the level of the ring", secs(60), || {
+    deadline::until("the manifest has the format level", secs(60), || {
         let manifest = fs::read_to_string(data.join("manifest.json")).ok()?;
         manifest.contains("upgraded").then_some(())
     });
