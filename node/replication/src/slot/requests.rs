@@ -158,6 +158,7 @@ impl SlotState {
         at_ms: u64,
         cx: &mut Context<'_>,
     ) {
+        // This may precede the refusal below, because the owner then compares again before it counts on the copy.
         cx.tip.note_comparison(expected);
         if cx.hard_state().is_stale && digest == cx.digest(at_ms) {
             cx.log(|hard_state| hard_state.is_stale = false);
@@ -404,6 +405,7 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) -> Option<Response> {
         cx.host.reach.left.remove(from);
+        // A learner does not serve the slot, whatever it did before.
         if self.followed() == Some(from) {
             self.follower.unfollow();
         }
@@ -414,21 +416,15 @@ impl SlotState {
         {
             return Some(Response::Elsewhere { host });
         }
-        let lacks = match self.leadership.is_complete() {
-            true if digest.is_none() => Some(Lack::Room),
-            true if digest != Some(cx.digest(at_ms)) => Some(Lack::Records),
-            true => Some(Lack::Nothing),
-            false
-                if !is_full
-                    || cx.host.departure.is_leaving
-                    || cx.copies.is_full() && !has_better_copy(from, cx)
-                    || cx.host.hang.is_aside() =>
-            {
-                None
-            }
-            false if digest.is_none() => Some(Lack::Room),
-            false => Some(Lack::Records),
-        };
+        // A host that does not serve the slot begins to do so only as the deputy of a learner that cannot write.
+        let is_complete = self.leadership.is_complete();
+        let will_serve = is_complete || is_full && may_deputise(from, cx);
+        let lacks = will_serve.then(|| match digest {
+            None => Lack::Room,
+            // A deputy's copy can still change in its claim, so an equal digest proves nothing yet.
+            Some(digest) if is_complete && digest == cx.digest(at_ms) => Lack::Nothing,
+            Some(_) => Lack::Records,
+        });
         let placement = &cx.host.placement;
         let is_nearer =
             || placement.distance(cx.slot, from, vnode) < placement.own_distance(cx.slot);
@@ -457,7 +453,7 @@ impl SlotState {
     fn take_offer(
         &mut self,
         from: &NodeName,
-        CopyInfo { holding, rank, .. }: &CopyInfo,
+        copy: &CopyInfo,
         at_ms: u64,
         is_gone: bool,
         cx: &mut Context<'_>,
@@ -465,9 +461,14 @@ impl SlotState {
         if let Some(host) = self.redirect(from, cx) {
             return Response::Elsewhere { host };
         }
+        let holding = &copy.holding;
         let (term, own) = (holding.standing.term, self.leadership.term);
+        // Within one term a copy gets records only from this host, so a merged one stays merged whatever its digest.
+        let digest = (!cx.protocol().checks_terms() || term != own).then_some(holding.digest);
         self.leadership.note_term(term);
         self.leadership.add_witness(from);
+        // The offer may end a doubt, or show that this term is over. A new claim changes the role, so it comes before
+        // the steps that depend on the role.
         let is_unheard = self
             .leadership
             .doubtful()
@@ -475,30 +476,20 @@ impl SlotState {
         if is_unheard || self.leadership.is_leading() && term > own {
             self.claim_again(cx);
         }
-        // Within one term a copy gets records only from this host.
-        let digest = (!cx.protocol().checks_terms() || term != own).then_some(holding.digest);
+        // A copy is *merged* if it has no record that this host still needs.
         let mut is_merged =
             self.repair.has_merged(from, digest) || holding.digest == cx.digest(at_ms);
-        if let Some(group) = self
-            .leadership
-            .group()
-            .filter(|_| self.leadership.protocol.mirrors())
-        {
-            // Any other copy of this origin has only writes that this one has, or that never counted.
-            let is_foreign = rank.is_some_and(|it| it.state == RankState::Foreign)
-                || holding
-                    .standing
-                    .mark
-                    .iter()
-                    .any(|it| it.origin != group.membership.origin);
-            is_merged |= !is_foreign || self.repair.has_merged(from, None);
-            if !is_merged {
+        if !is_merged && self.leadership.protocol.mirrors() {
+            is_merged = self.is_superseded(from, copy);
+            if !is_merged && self.leadership.group().is_some() {
                 self.claim_with(from, cx);
             }
         }
+        // A claim in progress, perhaps one that has just begun, asks for the copy unless it has done so.
         if let Some(evidence) = self.leadership.evidence() {
             let has_answered = evidence.has_answered(from);
             let is_news = holding.standing.mark.is_some() && !has_answered;
+            // With ranks, the claim weighs the answer itself, and takes the records only if it chooses that copy.
             is_merged |= has_answered && self.leadership.protocol.mirrors();
             if (is_news || !is_merged) && self.repair.session(from).is_none() {
                 // The other host was out of reach when this one asked for its copy.
@@ -519,6 +510,18 @@ impl SlotState {
         }
     }
 
+    /// Whether this owner with ranks needs nothing from another copy. A copy of the same origin has only writes that
+    /// this one has, or that never counted. A copy of another origin has to be merged in a claim.
+    fn is_superseded(&self, from: &NodeName, copy: &CopyInfo) -> bool {
+        self.leadership.group().is_some_and(|group| {
+            let membership = copy.holding.standing.mark.as_ref();
+            let is_foreign = copy.rank.is_some_and(|it| it.state == RankState::Foreign)
+                || membership.is_some_and(|it| it.origin != group.membership.origin);
+            !is_foreign || self.repair.has_merged(from, None)
+        })
+    }
+
+    /// Releases a copy only if no group needs it, and all replicas have its records on their disks.
     fn judge_offer(
         &mut self,
         from: &NodeName,
@@ -675,6 +678,13 @@ fn clear_stale(from: &NodeName, owner_term: Option<OwnerTerm>, cx: &mut Context<
     // The sender's copy does not stem from this one, which may be the only one of its values.
     cx.log(|hard_state| hard_state.is_stale = false);
     true
+}
+
+/// Whether this host can serve the slot in place of a learner whose disk is full or hangs.
+fn may_deputise(learner: &NodeName, cx: &Context<'_>) -> bool {
+    !cx.host.departure.is_leaving
+        && !cx.host.hang.is_aside()
+        && (!cx.copies.is_full() || has_better_copy(learner, cx))
 }
 
 /// Whether this host is in the slot's group, and the other one is not. If both are full, only this one can serve
