@@ -1,7 +1,8 @@
 //! The gateway's side of a request: finds the node that owns the key, and asks it.
 //!
-//! The owner comes from the arc cache or from a lookup. If it does not own the key any more, or
-//! does not answer, the gateway looks again. Every request is answered by its deadline, unless it
+//! The owner comes from a lookup, or from the *arc cache*, in which the router keeps the results of earlier lookups. If
+//! it does not own the key any more, or does not answer, the gateway looks again.
+//! Every request is answered by its deadline, unless it
 //! waits for room: see [`demands`].
 //! Requests travel in batches, and keep the order of their connection: see [`pipeline`] and [`stragglers`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].

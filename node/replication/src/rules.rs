@@ -73,7 +73,8 @@ decisions! {
 
     /// Each copy has a rank, by which a claim chooses one copy.
     ranks_copies: Ranked;
-    /// A distrusted copy keeps that state until it is merged, because an upgrade may still rank it.
+    /// A host with a salvaged or restored data folder does not log its copies as lost yet, because they have no ranks.
+    /// It does so if an upgrade brings ranks before the copies are merged with those of the other hosts.
     defers_distrust: MajorityMerging;
     /// A host whose log is stuck goes on with the memberships in its memory. A majority cannot rest on those.
     trusts_unlogged_memberships: NoMemberships | Merging;

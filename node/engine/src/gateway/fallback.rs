@@ -26,13 +26,12 @@ impl Gateway {
         write: Option<WriteId>,
         now: Now,
     ) -> (Terms, Duration) {
-        let deadline = self.request_deadline;
         let (deadline, relay_at) = if asker.is_client() {
-            (now.mono + deadline, now.mono + self.relay_delay())
+            (now.mono + self.request_deadline, now.mono + self.relay_delay())
         } else {
             let left_ms = write.and_then(|id| id.left_ms(now.wall_ms));
             let left = left_ms.map_or(Duration::MAX, Duration::from_millis);
-            (now.mono + left.min(deadline * 2 / 5), Duration::MAX)
+            (now.mono + left.min(self.relayed_deadline()), Duration::MAX)
         };
         (Terms::new(asker, now.mono, deadline), relay_at)
     }
@@ -42,11 +41,24 @@ impl Gateway {
         (self.request_deadline / 5).min(DELAY_MAX)
     }
 
+    /// How long this node waits for a third node. Together with [`Gateway::relay_delay`], this leaves part of the
+    /// request's deadline for another attempt.
+    fn relay_timeout(&self) -> Duration {
+        self.request_deadline / 2
+    }
+
+    /// How long this node works on a relayed request. This is shorter than [`Gateway::relay_timeout`], so that the
+    /// asking node gets a reason and not a bare timeout.
+    fn relayed_deadline(&self) -> Duration {
+        self.request_deadline * 2 / 5
+    }
+
     /// Relays an operation to a third node, if the router knows one that may reach the owner.
     pub(super) fn relay(&mut self, index: u16, cx: &mut Context<'_>) {
         let (delay, is_held_back) = (self.relay_delay(), self.hold_for_fence(index, cx));
         let operation = self.operations.at(index);
         if is_held_back {
+            // An earlier request of the connection may still be in progress. It usually ends soon.
             operation.relay_at = cx.now.mono + delay / 10;
             return;
         }
@@ -67,11 +79,11 @@ impl Gateway {
         };
         // This records the peer and the attempt that are given up, so it precedes the new attempt and its stage.
         self.note_silence(index, GivenUp::Here, cx.now);
+        let until = cx.now.mono + self.relay_timeout();
         let operation = self.operations.next_attempt(index);
         // The silent owner may be dead: the next request has to look it up again.
         cx.router.forget(&operation.position);
         self.counters.relayed_requests += 1;
-        let until = cx.now.mono + self.request_deadline / 2;
         // The write expires when this node gives the third one up, or it could replace the client's next write.
         operation.limit_write(until, self.clocks.ahead_ms(&name, cx.now), cx.now);
         operation.history.may_be_passed_on = true;

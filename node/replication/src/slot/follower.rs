@@ -418,6 +418,7 @@ impl Follower {
     fn refuse(&mut self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
         self.lapse(cx.tip);
         cx.reply(to, Response::Failed);
+        // `Failed` does not end the owner's wait for the membership. This answer does, and denies that the copy is in sync.
         if let Answer::MembershipLogged(term, step, copy) = answer {
             let copy = copy.min(CopyState::Merged);
             self.send(to, Answer::MembershipLogged(term, step, copy), cx);
@@ -603,7 +604,8 @@ impl Follower {
             // No host has asked for this copy, which may have what the others lack.
             cx.now.mono + RETRY
         } else {
-            cx.next_comparison(3)
+            // Each comparison of the owner puts this off, so a copy is offered only if the owner has forgotten it.
+            cx.next_comparison(SILENT_INTERVALS)
         });
     }
 
@@ -751,6 +753,8 @@ fn log_whole(rank: Rank, cx: &mut Context<'_>) {
     }
 }
 
+/// A replica offers its copy after so many times `compare_interval` without a request of the owner.
+const SILENT_INTERVALS: u32 = 3;
 /// The pause before the next offer of a copy doubles up to this many times.
 const OFFER_DOUBLINGS: u32 = 7;
 /// The exchange ids of offers stay below those that `wire` reserves.

@@ -14,7 +14,8 @@ use crate::stream::Stream;
 use crate::stream::route::{Peers, Route, WriteQuorum};
 
 impl SlotState {
-    /// Gives the slot's row its present route.
+    /// Computes the route anew and caches it in the stream. Hosts that are no targets any more stop counting as in
+    /// sync first, because the route must not rely on them.
     #[cold]
     pub(super) fn renew_route<'a>(
         &mut self,

@@ -80,7 +80,7 @@ pub fn trial(seed: u64) -> Result<(), Found> {
     )
 }
 
-/// The same in a ring that keeps memberships. One walk in three has `minority = refuse`.
+/// Takes the random walk of a seed in a ring that keeps memberships. One walk in three has `minority = refuse`.
 #[doc(hidden)]
 pub fn trial_with_memberships(seed: u64) -> Result<(), Found> {
     let plans = [&PLANS[..], &OUTAGES].concat();

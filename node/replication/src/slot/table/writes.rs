@@ -90,7 +90,7 @@ impl Slots {
                 if matches!(stream.writes, Writes::Shared(_, last) if last == place) {
                     stream.writes = Writes::None;
                     self.writing.set(write.slot, false);
-                    // A hand-over may have waited for this last write.
+                    // A hand-over may have waited for this last write. The slot's step tells whether reads are left.
                     if stream.route().is_closed {
                         self.drained.push(write.slot);
                     }
