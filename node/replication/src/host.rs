@@ -205,7 +205,7 @@ impl Host {
 
     /// The routes of all slots have to be computed again.
     pub(crate) fn void_routes(&mut self) {
-        self.reach.epoch.0 += 1;
+        self.reach.route_version.0 += 1;
         // Routes name their read quorums by number, so these numbers may be reused only now.
         self.rounds.forget_quorums();
     }

@@ -125,11 +125,11 @@ impl Stream {
         self.route.0.as_deref().expect("a request has a route")
     }
 
-    /// The route, unless it is withdrawn or belongs to an earlier epoch.
+    /// The route, unless it is withdrawn or belongs to an earlier version.
     #[inline]
-    pub(crate) fn route_in(&self, epoch: u64) -> Option<&Route> {
+    pub(crate) fn route_in(&self, route_version: u64) -> Option<&Route> {
         let route = self.route.0.as_deref();
-        route.filter(|it| it.write_quorum.epoch == epoch)
+        route.filter(|it| it.write_quorum.route_version == route_version)
     }
 
     /// Sends a write to the targets of the route, with the next number of the outbox.

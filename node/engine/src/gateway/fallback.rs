@@ -27,7 +27,10 @@ impl Gateway {
         now: Now,
     ) -> (Terms, Duration) {
         let (deadline, relay_at) = if asker.is_client() {
-            (now.mono + self.request_deadline, now.mono + self.relay_delay())
+            (
+                now.mono + self.request_deadline,
+                now.mono + self.relay_delay(),
+            )
         } else {
             let left_ms = write.and_then(|id| id.left_ms(now.wall_ms));
             let left = left_ms.map_or(Duration::MAX, Duration::from_millis);

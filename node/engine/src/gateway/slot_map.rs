@@ -10,11 +10,11 @@ use storage::store::prefetch;
 
 #[derive(Default)]
 pub(crate) struct SlotMap {
-    /// For each slot the *place* of its host, which is an index into `hosts`. It holds only in this `epoch` of the
+    /// For each slot the *place* of its host, which is an index into `hosts`. It holds only in this epoch of the
     /// router, which changes with the router's arcs.
     places: Vec<u16>,
     pub(super) hosts: Vec<Host>,
-    epoch: u64,
+    router_epoch: u64,
 }
 
 pub(super) struct Host {
@@ -69,7 +69,9 @@ impl SlotMap {
     /// The place of the other host that has a slot according to the arc cache.
     pub(super) fn owner(&mut self, slot: Slot, router: &Router) -> Option<usize> {
         match self.places.get(usize::from(slot.number())) {
-            Some(&place) if router.epoch() == self.epoch && place != NONE => Some(place.into()),
+            Some(&place) if router.epoch() == self.router_epoch && place != NONE => {
+                Some(place.into())
+            }
             _ => self.find(slot, router),
         }
     }
@@ -80,8 +82,8 @@ impl SlotMap {
         // The arc cache may be older than this node's own arcs.
         let owner = router.cached(&position).filter(|_| !router.owns(&position));
         let place = self.place(owner?.name())?;
-        if self.places.is_empty() || epoch != self.epoch {
-            (self.places, self.epoch) = (vec![NONE; SLOTS.into()], epoch);
+        if self.places.is_empty() || epoch != self.router_epoch {
+            (self.places, self.router_epoch) = (vec![NONE; SLOTS.into()], epoch);
         }
         self.places[usize::from(slot.number())] = place.try_into().ok()?;
         Some(place)

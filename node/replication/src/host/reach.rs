@@ -22,7 +22,7 @@ pub(crate) struct Reach {
     askers: Unhashed<BTreeMap<NodeName, BTreeSet<Slot>>>,
     /// Grows with each change of `lost`.
     /// A new value voids the cached routes of all slots, so `Host::void_routes` raises it too.
-    pub(crate) epoch: Unhashed<u64>,
+    pub(crate) route_version: Unhashed<u64>,
     /// Hosts that have refused records of a slot. They keep their other slots.
     refusing: BTreeMap<NodeName, Refusals>,
     pub(crate) retry_at: Option<Duration>,
@@ -57,7 +57,7 @@ impl Reach {
 
     /// A host cannot be reached. Returns when to try again.
     pub(crate) fn lose(&mut self, host: &NodeName, now: Duration) -> Duration {
-        self.epoch.0 += u64::from(self.lost.insert(host.clone()));
+        self.route_version.0 += u64::from(self.lost.insert(host.clone()));
         self.heard_at.0.remove(host);
 
         *self.retry_at.get_or_insert(now + RETRY)
@@ -103,7 +103,7 @@ impl Reach {
             self.askers.0.remove(host);
         }
         let was_lost = self.lost.remove(host);
-        self.epoch.0 += u64::from(was_lost);
+        self.route_version.0 += u64::from(was_lost);
         was_lost
     }
 

@@ -287,7 +287,7 @@ impl Replica {
         match self
             .slots
             .stream(slot)
-            .and_then(|it| it.route_in(self.host.reach.epoch.0))
+            .and_then(|it| it.route_in(self.host.reach.route_version.0))
         {
             Some(route) => {
                 debug_assert_eq!(route.has_hosts, self.count_hosts(slot));
@@ -319,7 +319,7 @@ impl Replica {
         let Some(stream) = self.slots.stream(slot).filter(|it| it.has_writes()) else {
             return false;
         };
-        let may_pipeline = match stream.route_in(self.host.reach.epoch.0) {
+        let may_pipeline = match stream.route_in(self.host.reach.route_version.0) {
             Some(route) => route.may_pipeline,
             None => self
                 .slots

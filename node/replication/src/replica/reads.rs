@@ -58,7 +58,7 @@ impl Replica {
     #[doc(hidden)]
     pub fn has_fresh_lease(&self, slot: Slot, now: Now) -> bool {
         let (rounds, row) = (&self.host.rounds, self.slots.stream(slot));
-        let route = row.and_then(|it| it.route_in(self.host.reach.epoch.0));
+        let route = row.and_then(|it| it.route_in(self.host.reach.route_version.0));
         self.uses_leases()
             && self.is_serving(slot)
             && !rounds.has_moves()
@@ -149,6 +149,7 @@ impl Replica {
         self.resume_claims(copies, now);
         // The epoch is the version of the set of slots, and the owner keeps its old set while the epoch is the same. So
         // no epoch of an earlier process or of another core may recur, and the epochs begin at a random number.
+        // The simulator's ties differ only in their low bytes, so the swap moves them far apart.
         let first = match planted::takes(Shortcut::EpochRestartsAtZero) {
             true => Some(0),
             false => self.host.rules.term(0).map(|it| it.tie.swap_bytes()),

@@ -134,7 +134,7 @@ impl Replica {
         let former = outbox.senders.cores(peer);
         outbox.senders.open(peer, cores, outbox.number);
         // A route names the core of each target that gets the slot's writes, so a new count voids all routes.
-        self.host.reach.epoch.0 += u64::from(outbox.senders.cores(peer) != former);
+        self.host.reach.route_version.0 += u64::from(outbox.senders.cores(peer) != former);
         self.host.rounds.handle_new_link(peer);
         self.set_link(peer, Link { cores, has_rounds });
     }

@@ -99,7 +99,7 @@ impl SlotState {
         let has_hosts = has_majority && 1 + reached.len() >= config.write_quorum_min;
         let read_quorum = rounds.quorum(slot, &majorities);
         let write_quorum = Arc::new(WriteQuorum {
-            epoch: reach.epoch.0,
+            route_version: reach.route_version.0,
             targets: streams,
             needed: config.write_quorum.min(1 + reached.len()),
             replicas: reached,

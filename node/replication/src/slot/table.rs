@@ -275,7 +275,10 @@ impl Slots {
     #[inline(always)]
     fn place_routed(&mut self, slot: Slot, host: &mut Host) -> usize {
         let place = self.places.of(slot).expect("the core has the slot");
-        if self.streams[place].route_in(host.reach.epoch.0).is_none() {
+        if self.streams[place]
+            .route_in(host.reach.route_version.0)
+            .is_none()
+        {
             self.separate(slot);
             self.states[place].renew_route(slot, &mut self.streams[place], host);
         }

@@ -44,8 +44,8 @@ pub(crate) struct Route {
 /// A write waits until it has both `needed` hosts, for the setting `write_quorum`, and all `majorities`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct WriteQuorum {
-    /// The quorum and its routes are void once `Reach::epoch` has changed.
-    pub(crate) epoch: u64,
+    /// The quorum and its routes are void once `Reach::route_version` has changed.
+    pub(crate) route_version: u64,
     /// The hosts that get the writes, each with the core whose stream carries them. Slots with the same quorum thus
     /// have the same streams, and one watermark for each host covers their shared queue.
     pub(crate) targets: Vec<(PeerId, u8)>,

@@ -79,7 +79,7 @@ impl Slots {
             let queue = &mut self.queues.0[at];
             // The routes have changed, so this quorum may be outdated. The slots get queues of their own, which the end
             // of this function judges by their present routes.
-            if queue.quorum.epoch != host.reach.epoch.0 {
+            if queue.quorum.route_version != host.reach.route_version.0 {
                 self.split(at);
                 continue;
             }
