@@ -338,7 +338,7 @@ impl Replica {
         if is_refusal {
             self.host.reach.refuse(slot, from, now.mono);
             self.wake_by(self.host.reach.retry_at);
-            self.suspect(from, slot, now);
+            self.note_refusal(from, slot, now);
         }
         let is_back = self.host.reach.hear(from);
         match response {

@@ -1,6 +1,6 @@
 //! Whether this host's disk is full, which other hosts could serve in its place, and which of them are full.
 //!
-//! `writable` keeps a host with a full or hung disk from giving up its slots while too few others can write. `suspects`
+//! `writable` keeps a host with a full or hung disk from giving up its slots while too few others can write. `refusers`
 //! keeps an owner from taking a value that no majority can store, which would block the slot's reads and deletes.
 //! `node/replication/src/replica/disk.rs` asks the other hosts, and acts on their answers.
 
@@ -19,11 +19,11 @@ pub(crate) struct Room {
     /// The hosts that have said that their disks work and have room, and when they last did.
     writable: BTreeMap<NodeName, Unhashed<Duration>>,
     /// The hosts that have refused records, until they say that they have room.
-    suspects: BTreeMap<NodeName, Suspect>,
+    refusers: BTreeMap<NodeName, Refuser>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Suspect {
+struct Refuser {
     /// A slot that it has refused. The core of that slot is the one to ask.
     slot: Slot,
     /// Whether it has said that it has no room. A refusal can have other reasons.
@@ -57,41 +57,41 @@ impl Room {
     }
 
     /// A host has refused records of a slot. Returns whether that is news.
-    pub(crate) fn suspect(&mut self, host: &NodeName, slot: Slot) -> bool {
-        let is_new = !self.suspects.contains_key(host);
+    pub(crate) fn note_refusal(&mut self, host: &NodeName, slot: Slot) -> bool {
+        let is_new = !self.refusers.contains_key(host);
         if is_new {
             let is_full = false;
-            self.suspects
-                .insert(host.clone(), Suspect { slot, is_full });
+            self.refusers
+                .insert(host.clone(), Refuser { slot, is_full });
         }
         is_new
     }
 
-    /// Takes the answer of a host about its room. A host with room is a suspect no longer. A full one stays a suspect,
+    /// Takes the answer of a host about its room. A host with room is a refuser no longer. A full one stays a refuser,
     /// so that it is asked again until it has room.
     pub(crate) fn judge(&mut self, host: &NodeName, is_full: bool) {
-        match self.suspects.get_mut(host) {
-            Some(suspect) if is_full => suspect.is_full = true,
-            _ => drop(self.suspects.remove(host)),
+        match self.refusers.get_mut(host) {
+            Some(refuser) if is_full => refuser.is_full = true,
+            _ => drop(self.refusers.remove(host)),
         }
     }
 
     #[inline]
-    pub(crate) fn has_suspects(&self) -> bool {
-        !self.suspects.is_empty()
+    pub(crate) fn has_refusers(&self) -> bool {
+        !self.refusers.is_empty()
     }
 
     /// The hosts to ask for room, each with the slot of the question.
-    pub(crate) fn suspects(&self) -> Vec<(NodeName, Slot)> {
+    pub(crate) fn refusers(&self) -> Vec<(NodeName, Slot)> {
         Vec::from_iter(
-            self.suspects
+            self.refusers
                 .iter()
                 .map(|(host, it)| (host.clone(), it.slot)),
         )
     }
 
     pub(crate) fn is_full(&self, host: &NodeName) -> bool {
-        self.suspects.get(host).is_some_and(|it| it.is_full)
+        self.refusers.get(host).is_some_and(|it| it.is_full)
     }
 
     /// Forgets the hosts that have stopped answering. Their disks may have blocked them.

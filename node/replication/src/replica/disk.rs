@@ -5,7 +5,7 @@
 //! hand them to other hosts. The host asks first, because a hand-over to hosts that cannot write helps no client
 //! (docs/design/failover.md#a-disk-that-hangs).
 //!
-//! A *suspect* is a host that has refused records. A refusal can have other reasons than a full disk, so the suspect
+//! A *refuser* is a host that has refused records. A refusal can have other reasons than a full disk, so the refuser
 //! counts as full only when it says so. `Request::HasRoom` serves both questions.
 
 use std::collections::BTreeSet;
@@ -48,7 +48,7 @@ impl Replica {
     /// keep it alone, and could then confirm neither reads nor deletes of the slot.
     #[inline]
     pub fn lacks_room(&self, slot: impl FnOnce() -> Slot) -> bool {
-        self.host.room.has_suspects() && self.is_group_full(slot())
+        self.host.room.has_refusers() && self.is_group_full(slot())
     }
 
     /// Call this when the progress of the disk changes.
@@ -80,8 +80,8 @@ impl Replica {
 
     /// Asks a host that has refused records whether it is full. Only its first refusal does so, and `recheck_disk`
     /// repeats the question.
-    pub(super) fn suspect(&mut self, host: &NodeName, slot: Slot, now: Now) {
-        if self.protocol().writes_need_majority() && self.host.room.suspect(host, slot) {
+    pub(super) fn note_refusal(&mut self, host: &NodeName, slot: Slot, now: Now) {
+        if self.protocol().writes_need_majority() && self.host.room.note_refusal(host, slot) {
             self.host.ask(host, slot, None, Request::HasRoom);
             self.recheck_at.get_or_insert(now.mono + RECHECK_PAUSE);
             self.wake_by(self.recheck_at);
@@ -96,7 +96,7 @@ impl Replica {
     }
 
     /// Notices that the disk has recovered. Until then, asks the neighbours about their disks. It also asks the
-    /// suspects again.
+    /// refusers again.
     pub(super) fn recheck_disk(&mut self, copies: &dyn Copies, now: Now) {
         let host = &mut self.host;
         // A recovery takes time without trouble, and no event marks its end. So the own disk is noted again first, and
@@ -105,11 +105,11 @@ impl Replica {
             host.room.note_own(copies.is_full(), now.mono);
         }
         host.hang.note(host.hang.disk(), now.mono);
-        if host.room.is_lacking() || host.hang.has_incident() || host.room.has_suspects() {
+        if host.room.is_lacking() || host.hang.has_incident() || host.room.has_refusers() {
             self.recheck_at = Some(now.mono + RECHECK_PAUSE);
         }
-        for (suspect, slot) in host.room.suspects() {
-            host.ask(&suspect, slot, None, Request::HasRoom);
+        for (refuser, slot) in host.room.refusers() {
+            host.ask(&refuser, slot, None, Request::HasRoom);
         }
         // The question is not about a slot, but every request names one. Any slot of this core will do.
         match self.slots.iter().next().filter(|_| host.seeks_deputies()) {

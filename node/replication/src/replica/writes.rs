@@ -305,7 +305,7 @@ impl Replica {
         {
             self.host.reach.refuse(slot, host, now.mono);
             self.wake_by(self.host.reach.retry_at);
-            self.suspect(host, slot, now);
+            self.note_refusal(host, slot, now);
             self.step(slot, copies, now, |state, cx| {
                 state.lose(host, Loss::Refusal, cx);
             });
