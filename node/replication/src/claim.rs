@@ -98,7 +98,7 @@ struct Doubt {
     /// The hosts of the group that the last claim has missed.
     awaited: Vec<NodeName>,
     /// Further hosts to ask, because they have shown a copy.
-    witnesses: BTreeSet<NodeName>,
+    extra_hosts: BTreeSet<NodeName>,
 }
 
 impl Leadership {
@@ -302,11 +302,11 @@ impl Leadership {
         let is_over = |doubt: &Doubt| doubt.accepts_loss || cx.is_due(doubt.ends_at(cx.host));
         self.doubtful().is_some()
             && (self.doubt.as_deref().is_some_and(is_over)
-                || self.has_new_witness(cx.slot, cx.host))
+                || self.has_new_respondent(cx.slot, cx.host))
     }
 
     /// Whether a slot in doubt could get an answer that its last claim has lacked.
-    pub(crate) fn has_new_witness(&self, slot: Slot, host: &Host) -> bool {
+    pub(crate) fn has_new_respondent(&self, slot: Slot, host: &Host) -> bool {
         self.doubtful()
             .zip(self.doubt.as_ref())
             .is_some_and(|(evidence, doubt)| {
@@ -318,16 +318,16 @@ impl Leadership {
             })
     }
 
-    pub(crate) fn add_witness(&mut self, host: &NodeName) {
+    pub(crate) fn add_respondent(&mut self, host: &NodeName) {
         if let Some(doubt) = &mut self.doubt {
-            doubt.witnesses.insert(host.clone());
+            doubt.extra_hosts.insert(host.clone());
         }
     }
 
     /// Lets the next step claim a slot in doubt again, and ask this host too.
     pub(crate) fn retry_with(&mut self, host: &NodeName) {
         let doubt = self.doubt.as_mut().expect("the slot is in doubt");
-        doubt.witnesses.insert(host.clone());
+        doubt.extra_hosts.insert(host.clone());
         doubt.has_news = true;
     }
 
@@ -406,14 +406,14 @@ impl Leadership {
             .left
             .iter()
             .filter(|_| !planted::is(Bug::LeaverNotAsked));
-        let witnesses = self.doubt.iter().flat_map(|it| &it.witnesses);
+        let extra_hosts = self.doubt.iter().flat_map(|it| &it.extra_hosts);
         hosts.extend(
             host.reach
                 .reminding
                 .iter()
                 .chain(host.founder())
                 .chain(left)
-                .chain(witnesses)
+                .chain(extra_hosts)
                 .cloned(),
         );
         // Only a named host waits for credit, because any other may resign at its next step. A successor does not wait

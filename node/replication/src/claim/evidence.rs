@@ -2,7 +2,7 @@
 //! (docs/design/replication.md#known-slots). An answer counts for the verdict only if the claimant can still have its
 //! records.
 //!
-//! - A *witness* is a host that the claim has asked. It has nothing to do with the witnesses of the failure detector.
+//! - A *respondent* is a host that the claim has asked.
 //! - A *holding* is its answer. The `standing` in it is the host's hard state, and the `mark` its newest membership.
 //! - The *group* is that of the newest membership in any answer, so it can change with each answer.
 //! - A *keeper* is a host of the group whose membership has the group's origin, and which has not dropped its records.
@@ -23,13 +23,13 @@ use crate::rules::ranked::{self, Choice};
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Evidence {
     /// The hosts that were asked, in the order of their names.
-    witnesses: Vec<Witness>,
+    respondents: Vec<Respondent>,
     /// The newest membership in any answer, also in one that was removed.
     newest: Option<Membership>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Witness {
+struct Respondent {
     host: NodeName,
     /// The answer is removed if the host is lost before its last page is taken.
     answer: Option<Holding>,
@@ -45,14 +45,14 @@ impl Evidence {
         if self.has_asked(host) {
             return self.remove(host);
         }
-        let witness = Witness {
+        let respondent = Respondent {
             host: host.clone(),
             answer: None,
             rank: None,
             is_skipped: false,
         };
-        let place = self.witnesses.partition_point(|it| it.host < *host);
-        self.witnesses.insert(place, witness);
+        let place = self.respondents.partition_point(|it| it.host < *host);
+        self.respondents.insert(place, respondent);
     }
 
     pub(crate) fn add(&mut self, host: &NodeName, holding: Holding) {
@@ -74,9 +74,9 @@ impl Evidence {
 
     /// Takes back the answer of a host. The host still counts as asked, and as missing.
     pub(crate) fn remove(&mut self, host: &NodeName) {
-        if let Some(witness) = self.witnesses.iter_mut().find(|it| it.host == *host) {
-            witness.answer = None;
-            witness.is_skipped = false;
+        if let Some(respondent) = self.respondents.iter_mut().find(|it| it.host == *host) {
+            respondent.answer = None;
+            respondent.is_skipped = false;
         }
     }
 
@@ -93,11 +93,11 @@ impl Evidence {
     }
 
     pub(crate) fn has_ranks(&self) -> bool {
-        self.witnesses.iter().any(|it| it.rank.is_some())
+        self.respondents.iter().any(|it| it.rank.is_some())
     }
 
     pub(crate) fn answers(&self) -> impl Iterator<Item = (&NodeName, &Holding)> {
-        self.witnesses
+        self.respondents
             .iter()
             .filter_map(|it| Some((&it.host, it.answer.as_ref()?)))
     }
@@ -133,8 +133,8 @@ impl Evidence {
             .then(|| ranked::choose(&Vec::from_iter(ranks), &Vec::from_iter(self.group()), me))
     }
 
-    fn find(&self, host: &NodeName) -> Option<&Witness> {
-        self.witnesses.iter().find(|it| it.host == *host)
+    fn find(&self, host: &NodeName) -> Option<&Respondent> {
+        self.respondents.iter().find(|it| it.host == *host)
     }
 
     fn answer(&self, host: &NodeName) -> Option<&Holding> {
@@ -145,14 +145,14 @@ impl Evidence {
         self.find(host)?.rank
     }
 
-    fn asked(&mut self, host: &NodeName) -> &mut Witness {
-        let witness = self.witnesses.iter_mut().find(|it| it.host == *host);
-        witness.expect("a claim takes answers only in the sessions that it has begun")
+    fn asked(&mut self, host: &NodeName) -> &mut Respondent {
+        let respondent = self.respondents.iter_mut().find(|it| it.host == *host);
+        respondent.expect("a claim takes answers only in the sessions that it has begun")
     }
 
     /// The hosts that were asked and have not answered.
     pub(crate) fn missing(&self) -> impl Iterator<Item = &NodeName> {
-        let silent = self.witnesses.iter().filter(|it| it.answer.is_none());
+        let silent = self.respondents.iter().filter(|it| it.answer.is_none());
         silent.map(|it| &it.host)
     }
 

@@ -88,7 +88,7 @@ impl Replica {
             && self
                 .slots
                 .get(slot)
-                .is_some_and(|it| it.leadership.has_new_witness(slot, &self.host))
+                .is_some_and(|it| it.leadership.has_new_respondent(slot, &self.host))
     }
 
     /// Until when this host leaves its slots to deputies, because it has stalled repeatedly.

@@ -466,7 +466,7 @@ impl SlotState {
         // Within one term a copy gets records only from this host, so a merged one stays merged whatever its digest.
         let digest = (!cx.protocol().checks_terms() || term != own).then_some(holding.digest);
         self.leadership.note_term(term);
-        self.leadership.add_witness(from);
+        self.leadership.add_respondent(from);
         // The offer may end a doubt, or show that this term is over. A new claim changes the role, so it comes before
         // the steps that depend on the role.
         let is_unheard = self

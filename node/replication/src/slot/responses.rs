@@ -227,7 +227,7 @@ impl SlotState {
             }
         } else if self.leadership.is_leading() {
             // The slot is in doubt, and this copy may end that.
-            self.leadership.add_witness(from);
+            self.leadership.add_respondent(from);
             self.reclaim(cx);
         } else if self.repair.session(from).is_none() {
             self.leadership.ask_again(from, &mut self.repair, cx);
