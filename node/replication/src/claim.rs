@@ -497,7 +497,7 @@ impl Leadership {
     /// A host is lost before the claim has taken its copy.
     pub(crate) fn discard_answer(&mut self, host: &NodeName) {
         if let Role::Claiming(evidence) = &mut self.role {
-            evidence.remove(host);
+            evidence.discard_answer(host);
         }
     }
 

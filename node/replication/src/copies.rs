@@ -205,7 +205,7 @@ pub trait Copies {
         &mut self,
         _record: &Record<'_>,
         _slot: Slot,
-        _is_bound: bool,
+        _is_beyond_cap: bool,
         _now: Now,
     ) -> Result<(), WriteError> {
         Err(WriteError::NotOpen)

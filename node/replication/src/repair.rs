@@ -109,13 +109,13 @@ impl Repair {
 
     /// Whether a session waits for this host's disk.
     pub(crate) fn is_waiting(&self, committed: Lsn) -> bool {
-        let is_waiting = |it: &SyncSession| it.stage == Stage::Syncing && it.covers > committed;
+        let is_waiting = |it: &SyncSession| it.stage == Stage::Waiting && it.covers > committed;
         !self.has_committed(committed) || self.sessions.iter().any(is_waiting)
     }
 
     pub(crate) fn next_due(&self, host: &Host, now: Duration) -> Option<Duration> {
         let sessions = self.sessions.iter().filter_map(|it| match it.stage {
-            Stage::Resting => host.scheduler.rests_until(now).or(Some(now)),
+            Stage::AwaitingRate => host.scheduler.rests_until(now).or(Some(now)),
             _ => it.until(host),
         });
         sessions.chain(self.rest_until).min()
@@ -169,10 +169,10 @@ impl Repair {
     pub(crate) fn note_digest(&mut self, host: &NodeName, digest: u64) {
         for session in self.sessions.iter_mut().filter(|it| it.host == *host) {
             if matches!(session.stage, Stage::Claimed { .. }) {
-                session.stage = Stage::Syncing;
+                session.stage = Stage::Waiting;
             }
-            if matches!(session.stage, Stage::Syncing | Stage::Queued) {
-                session.held = Some(digest);
+            if matches!(session.stage, Stage::Waiting | Stage::Queued) {
+                session.peer_digest = Some(digest);
             }
         }
     }
@@ -190,7 +190,7 @@ impl Repair {
 
     /// Whether all hosts have answered the claim, and no copy is being taken.
     pub(crate) fn is_between_sources(&self) -> bool {
-        self.sessions.iter().all(|it| it.stage == Stage::Syncing)
+        self.sessions.iter().all(|it| it.stage == Stage::Waiting)
     }
 
     /// Chooses the next host from which a claimant takes records. It takes them from one host after
@@ -209,8 +209,8 @@ impl Repair {
             // An empty copy still needs its session if its floor may delete values here, or if it may have to get
             // records.
             let is_empty =
-                session.held == Some(0) && session.floor == 0 && !is_keeper(&session.host);
-            if is_empty || session.held == Some(cx.digest(session.at_ms)) {
+                session.peer_digest == Some(0) && session.floor == 0 && !is_keeper(&session.host);
+            if is_empty || session.peer_digest == Some(cx.digest(session.at_ms)) {
                 session.stage = Stage::Done;
             }
         }
@@ -241,7 +241,7 @@ impl Repair {
         let Some(session) = self.sessions.iter_mut().find(|it| it.host == *source) else {
             return (source == cx.host.name()).then_some(true);
         };
-        let is_equal = session.held == Some(cx.digest(session.at_ms));
+        let is_equal = session.peer_digest == Some(cx.digest(session.at_ms));
         session.way = Way::Pull(rank);
         session.stage = if is_equal { Stage::Done } else { Stage::Queued };
         while self.poll_done(cx).is_some() {}
@@ -335,10 +335,10 @@ impl Repair {
         for session in &mut self.sessions {
             match session.stage {
                 // This host's disk must have all records that the digest covers.
-                Stage::Syncing if session.covers <= cx.copies.committed() => {
+                Stage::Waiting if session.covers <= cx.copies.committed() => {
                     session.stage = Stage::Queued;
                 }
-                Stage::Resting => session.transfer(sending, cx),
+                Stage::AwaitingRate => session.transfer(sending, cx),
                 _ => {}
             }
         }
@@ -355,7 +355,7 @@ impl Repair {
         for session in self
             .sessions
             .iter_mut()
-            .filter(|it| it.stage == Stage::Blocked)
+            .filter(|it| it.stage == Stage::AwaitingWindow)
         {
             session.transfer(sending, cx);
         }
@@ -461,7 +461,7 @@ impl Repair {
             return replaced;
         }
         // This looks at the own values, so it precedes the records that may replace them.
-        let is_repeated = self.were_dropped(from, records, cx);
+        let were_dropped = self.were_dropped(from, records, cx);
         for record in &change {
             cx.copies.observe(record.version.stamp);
             let applied = match is_beyond_cap {
@@ -473,7 +473,7 @@ impl Repair {
         }
         if !self.is_claim {
             let others = self.sessions.iter_mut().filter(|it| it.host != *from);
-            if is_repeated {
+            if were_dropped {
                 others.for_each(|it| it.pass_on(records));
             } else {
                 // The other replicas may lack these records.
@@ -526,7 +526,7 @@ impl Repair {
             place,
             Merged {
                 host: host.clone(),
-                digest: session.held,
+                digest: session.peer_digest,
                 at_ms,
             },
         );

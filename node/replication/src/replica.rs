@@ -67,7 +67,7 @@ pub struct Replica {
     /// The hosts that were told that this one leaves.
     told: BTreeSet<NodeName>,
     /// Those of `told` that are in reach and have not confirmed it.
-    untold: BTreeSet<NodeName>,
+    unconfirmed: BTreeSet<NodeName>,
     /// When to ping the hosts that slots in doubt wait for, and to look at a full or late disk.
     recheck_at: Option<Duration>,
     /// No slot has anything to do before this time.
@@ -94,7 +94,7 @@ impl Replica {
             was_empty: false,
             leaves_by: None,
             told: BTreeSet::new(),
-            untold: BTreeSet::new(),
+            unconfirmed: BTreeSet::new(),
             recheck_at: None,
             timer_at: None,
             partner_check: PartnerCheck::default(),
@@ -512,7 +512,7 @@ impl Replica {
         if !self.host.departure.is_leaving {
             self.host.reach.left.remove(host);
         }
-        self.untold.remove(host);
+        self.unconfirmed.remove(host);
         // The host can no longer be a deputy, and is no longer asked whether it is full.
         self.host.room.note_other(host, false, now.mono);
         self.host.room.judge(host, false);
@@ -660,7 +660,7 @@ impl Replica {
 
     /// A host has confirmed that it knows that this one leaves.
     pub fn handle_told(&mut self, host: &NodeName) {
-        self.untold.remove(host);
+        self.unconfirmed.remove(host);
     }
 
     /// Whether [`Replica::pop_output`] may return anything.

@@ -127,7 +127,11 @@ impl SlotState {
     /// The other hosts that get the writes: the replicas, the rest of the group, and the learners.
     pub(crate) fn targets(&self, slot: Slot, host: &Host) -> Arc<[NodeName]> {
         let mut targets = host.placement.replicas(slot);
-        let keepers = self.leadership.group().into_iter().flat_map(Group::keepers);
+        let keepers = self
+            .leadership
+            .group()
+            .into_iter()
+            .flat_map(Group::write_targets);
         for other in keepers.chain(self.learners.hosts()) {
             if other != host.name() && !targets.contains(other) {
                 targets = targets.iter().chain([other]).cloned().collect();

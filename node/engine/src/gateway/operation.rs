@@ -7,7 +7,7 @@
 //!
 //! An operation lies in a *slot* of `Operations`, which is a place in a table and no slot of keys. Its request id
 //! names that slot, so an answer finds it without a map. Within one input the gateway names an operation by the *index*
-//! of its slot. Answers, lookups and planned steps may outlast the operation, so they have its *number*, which adds the
+//! of its place. Answers, lookups and planned steps may outlast the operation, so they have its *number*, which adds the
 //! slot's generation and which [`Operations::find`] checks.
 //!
 //! A *chain* consists of the requests of one sequence that travel in one request batch (`pipeline.rs`). A gateway
@@ -92,7 +92,7 @@ pub(super) struct Operation {
     pub(super) given_id: Option<WriteId>,
     /// The id with which it was sent, if it began as the member of a request batch.
     pub(super) former_id: Option<RequestId>,
-    /// Whether it came back from a shard of this node, which did not serve its slot.
+    /// Whether it came back from a shard of this node, which did not serve its place.
     pub(super) is_taken_back: bool,
     /// Whether it is a write that is sent again only after a refusal, even if its command could be repeated.
     pub(super) is_sent_once: bool,
@@ -187,14 +187,14 @@ impl Operation {
     /// Whether earlier reads of its sequence wait in the `Owner` of this core. They may have to be repeated ahead of
     /// this operation, so it must neither leave the node nor take its client's only grant of room for a long answer.
     pub(super) fn is_behind_reads(&self, owner: &Owner) -> bool {
-        let slot = self.slot_of_client();
-        slot.is_some_and(|slot| owner.is_reading(&self.terms.asker, || slot))
+        let place = self.slot_of_client();
+        place.is_some_and(|place| owner.is_reading(&self.terms.asker, || slot))
     }
 
     /// The ordering key and the request of an operation that is in a sequence.
     pub(super) fn in_sequence(&self) -> (OrderingKey, &Request<Vec<u8>>) {
         let both = self.ordering_key.zip(self.task.request());
-        both.expect("a line has requests of a client")
+        both.expect("a sequence has requests of a client")
     }
 
     pub(super) fn message(&self) -> Message<'_> {
@@ -236,14 +236,14 @@ impl Operation {
         PASSED_TAGS.contains(&tag).then_some(tag)
     }
 
-    /// Whether it is the request of another gateway, and waits until this node serves its slot.
+    /// Whether it is the request of another gateway, and waits until this node serves its place.
     pub(super) const fn is_held(&self) -> bool {
         self.is_taken_back && !self.terms.asker.is_client() && self.peer().is_none()
     }
 
     /// Whether the request of another gateway may still be served. Without a time limit, a write
     /// could replace the client's next one.
-    pub(super) fn is_valid(&self, now: Now) -> bool {
+    pub(super) fn is_within_limit(&self, now: Now) -> bool {
         let has_time = |id: WriteId| id.left_ms(now.wall_ms).is_some_and(|left| left > 0);
         self.task
             .request()
@@ -266,10 +266,10 @@ impl Operation {
         (asker.is_batched() && self.given_id?.left_ms(at_ms)? == 0).then_some(reply)
     }
 
-    /// Whether the request of another gateway may still wait until this node serves its slot. A short wait here is
+    /// Whether the request of another gateway may still wait until this node serves its place. A short wait here is
     /// better than a refusal, because that gateway cannot tell when to try again.
     pub(super) fn may_wait_here(&self, router: &Router, now: Now) -> bool {
-        now.mono < self.held_until() && self.is_valid(now) && router.owns(&self.position)
+        now.mono < self.held_until() && self.is_within_limit(now) && router.owns(&self.position)
     }
 
     pub(super) fn held_until(&self) -> Duration {
@@ -449,9 +449,9 @@ pub(super) fn limit_ms(left: Duration, ahead_ms: u64, now: Now) -> u64 {
 #[derive(Debug, Default)]
 pub(super) struct Operations {
     core: u8,
-    slots: Vec<Slot>,
+    places: Vec<Place>,
     free: Vec<u16>,
-    /// The generation of a new slot.
+    /// The generation of a new place.
     first_generation: u32,
     /// The bytes of the requests and early answers. A request in `Stage::Room` counts for its client instead.
     pub(super) held_bytes: usize,
@@ -465,7 +465,7 @@ pub(super) struct Operations {
 }
 
 #[derive(Debug)]
-struct Slot {
+struct Place {
     generation: u32,
     operation: Option<Operation>,
 }
@@ -480,29 +480,29 @@ impl Operations {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.slots.len() - self.free.len()
+        self.places.len() - self.free.len()
     }
 
     /// The number of places that a pass over all operations looks at.
     pub(super) const fn capacity(&self) -> usize {
-        self.slots.len()
+        self.places.len()
     }
 
     /// Adds an operation and returns its index. The caller makes sure that there are never more
     /// than [`OPERATIONS_MAX`].
     pub(super) fn insert(&mut self, operation: Operation) -> u16 {
         let index = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot {
+            self.places.push(Place {
                 generation: self.first_generation,
                 operation: None,
             });
-            u16::try_from(self.slots.len() - 1).expect("operations are bounded by 2^16")
+            u16::try_from(self.places.len() - 1).expect("operations are bounded by 2^16")
         });
         let number = self.number_of(index);
         self.held_bytes += operation.held_bytes();
         self.by_former_id
             .extend(operation.former_id.map(|id| (id, number)));
-        self.slots[usize::from(index)].operation = Some(operation);
+        self.places[usize::from(index)].operation = Some(operation);
         index
     }
 
@@ -510,7 +510,7 @@ impl Operations {
     /// slot's generation. It repeats only after 2^32 operations in the same slot, so a late
     /// answer finds no operation.
     pub(super) fn number_of(&self, index: u16) -> RequestId {
-        let generation = self.slots[usize::from(index)].generation;
+        let generation = self.places[usize::from(index)].generation;
         RequestId::of(self.core, TAG_OPERATION, index, generation)
     }
 
@@ -524,7 +524,7 @@ impl Operations {
 
     /// The operation with this index, which must be in progress.
     pub(super) fn at(&mut self, index: u16) -> &mut Operation {
-        let operation = self.slots[usize::from(index)].operation.as_mut();
+        let operation = self.places[usize::from(index)].operation.as_mut();
         operation.expect("the operation is in progress")
     }
 
@@ -538,7 +538,7 @@ impl Operations {
 
     /// The operation with this number, unless it has ended.
     pub(super) fn find(&self, number: RequestId) -> Option<u16> {
-        let it = self.slots.get(usize::from(number.instance()))?;
+        let it = self.places.get(usize::from(number.instance()))?;
         (it.operation.is_some() && it.generation == number.sequence()).then_some(number.instance())
     }
 
@@ -547,10 +547,10 @@ impl Operations {
     /// it. Otherwise the client could send its next write of the key, and the last attempt would
     /// replace that one.
     pub(super) fn next_attempt(&mut self, index: u16) -> &mut Operation {
-        let slot = &mut self.slots[usize::from(index)];
-        let operation = slot.operation.as_mut().expect("it is in progress");
+        let place = &mut self.places[usize::from(index)];
+        let operation = place.operation.as_mut().expect("it is in progress");
         if operation.began_as_write() && operation.history.was_sent {
-            slot.generation = slot.generation.wrapping_add(1);
+            place.generation = place.generation.wrapping_add(1);
         }
         operation.history.was_sent = true;
         // A retry forgets the fate of the last attempt's link and peer.
@@ -560,8 +560,8 @@ impl Operations {
 
     /// Gives an operation a new number, so that nothing with its old number finds it.
     pub(super) fn renumber(&mut self, index: u16) {
-        let slot = &mut self.slots[usize::from(index)];
-        slot.generation = slot.generation.wrapping_add(1);
+        let place = &mut self.places[usize::from(index)];
+        place.generation = place.generation.wrapping_add(1);
     }
 
     pub(super) fn keep_early(&mut self, index: u16, answer: Answer<&[u8]>) {
@@ -599,37 +599,39 @@ impl Operations {
     /// Removes an operation. Returns its ordering key.
     pub(super) fn remove(&mut self, index: u16) -> Option<OrderingKey> {
         self.take_early(index);
-        let slot = &mut self.slots[usize::from(index)];
-        let operation = slot.operation.as_ref().expect("it is in progress");
+        let place = &mut self.places[usize::from(index)];
+        let operation = place.operation.as_ref().expect("it is in progress");
         self.held_bytes -= operation.held_bytes();
         self.long -= usize::from(operation.length != Length::Unknown);
         let ordering_key = operation.ordering_key;
         if let Some(id) = operation.former_id {
             self.by_former_id.remove(&id);
         }
-        slot.operation = None;
+        place.operation = None;
         if !planted::is(Bug::NumberReused) {
-            slot.generation = slot.generation.wrapping_add(1);
+            place.generation = place.generation.wrapping_add(1);
         }
 
         self.free.push(index);
-        if self.len() == 0 && self.slots.len() > SLOTS_KEPT {
+        if self.len() == 0 && self.places.len() > PLACES_KEPT {
             self.shrink();
         }
         ordering_key
     }
 
-    /// Frees the slots after a flood of operations, because every sweep looks at all slots. New
-    /// slots begin with the highest generation so far, so that no number is used twice.
+    /// Frees the places after a flood of operations, because every sweep looks at all places. New
+    /// places begin with the highest generation so far, so that no number is used twice.
     fn shrink(&mut self) {
-        let generations = self.slots.iter().map(|slot| slot.generation);
+        let generations = self.places.iter().map(|place| place.generation);
         self.first_generation = generations.max().unwrap_or(0);
-        self.slots = Vec::new();
+        self.places = Vec::new();
         self.free = Vec::new();
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Operation> {
-        self.slots.iter().filter_map(|slot| slot.operation.as_ref())
+        self.places
+            .iter()
+            .filter_map(|place| place.operation.as_ref())
     }
 
     pub(super) fn next_due(&self) -> Option<Duration> {
@@ -638,9 +640,9 @@ impl Operations {
 
     /// The indices of all operations for which `wanted` returns true, in ascending order.
     pub(super) fn select(&self, wanted: impl Fn(&Operation) -> bool) -> Vec<u16> {
-        let numbered = self.slots.iter().zip(0u16..=u16::MAX);
+        let numbered = self.places.iter().zip(0u16..=u16::MAX);
         numbered
-            .filter(|(slot, _)| slot.operation.as_ref().is_some_and(&wanted))
+            .filter(|(slot, _)| place.operation.as_ref().is_some_and(&wanted))
             .map(|(_, index)| index)
             .collect()
     }
@@ -660,10 +662,10 @@ pub(super) const WRITE_LIMIT: Duration = Duration::from_millis(750);
 /// The longest time for which a node holds the request of another gateway, well within its timeout.
 const HOLD_MAX: Duration = Duration::from_millis(100);
 
-/// The most slots that are kept when no operation is in progress.
-const SLOTS_KEPT: usize = 4096;
+/// The most places that are kept when no operation is in progress.
+const PLACES_KEPT: usize = 4096;
 
-/// The most operations in progress on a core: a request id has 16 bits for the slot.
+/// The most operations in progress on a core: a request id has 16 bits for the place.
 pub const OPERATIONS_MAX: usize = 1 << 16;
 
 #[cfg(test)]
@@ -727,11 +729,11 @@ mod tests {
     #[test]
     fn slots_of_a_flood_go_and_no_number_comes_again() {
         let mut operations = Operations::new(0);
-        let flood: Vec<_> = (0..=SLOTS_KEPT).map(|_| insert(&mut operations)).collect();
+        let flood: Vec<_> = (0..=PLACES_KEPT).map(|_| insert(&mut operations)).collect();
         for number in &flood {
             operations.remove(number.instance());
         }
-        assert!(operations.slots.is_empty());
+        assert!(operations.places.is_empty());
         let next = insert(&mut operations);
         assert!(!flood.contains(&next) && operations.find(flood[0]).is_none());
     }

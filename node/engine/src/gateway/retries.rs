@@ -192,7 +192,7 @@ impl Gateway {
         let is_foreign = !operation.terms.asker.is_client();
         match way {
             // This comes first: a write beyond its time limit must not be served, even if the slot is open by now.
-            _ if is_foreign && !operation.is_valid(cx.now) => self.send_back(index, cx),
+            _ if is_foreign && !operation.is_within_limit(cx.now) => self.send_back(index, cx),
             Way::Hold(_) if is_foreign && !operation.may_wait_here(cx.router, cx.now) => {
                 self.send_back(index, cx);
             }

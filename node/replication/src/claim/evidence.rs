@@ -43,7 +43,7 @@ impl Evidence {
     /// Notes that a host is asked. If it was asked before, its earlier answer no longer counts.
     pub(crate) fn note_asked(&mut self, host: &NodeName) {
         if self.has_asked(host) {
-            return self.remove(host);
+            return self.discard_answer(host);
         }
         let respondent = Respondent {
             host: host.clone(),
@@ -73,7 +73,7 @@ impl Evidence {
     }
 
     /// Takes back the answer of a host. The host still counts as asked, and as missing.
-    pub(crate) fn remove(&mut self, host: &NodeName) {
+    pub(crate) fn discard_answer(&mut self, host: &NodeName) {
         if let Some(respondent) = self.respondents.iter_mut().find(|it| it.host == *host) {
             respondent.answer = None;
             respondent.is_skipped = false;

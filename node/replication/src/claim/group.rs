@@ -168,7 +168,7 @@ impl Group {
     }
 
     /// The hosts that have to get each write. This host may be among them, and some come twice.
-    pub(crate) fn keepers(&self) -> impl Iterator<Item = &NodeName> {
+    pub(crate) fn write_targets(&self) -> impl Iterator<Item = &NodeName> {
         let hosts = self.groups().flatten();
         hosts.filter(|host| !self.find(host).is_some_and(Member::is_out))
     }
@@ -440,7 +440,7 @@ impl Group {
         self.members
             .iter()
             .any(Member::is_out)
-            .then(|| self.keepers().cloned().collect())
+            .then(|| self.write_targets().cloned().collect())
     }
 
     /// The group with one host more or less, so that its majorities overlap with the present ones. The group grows

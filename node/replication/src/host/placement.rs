@@ -48,14 +48,14 @@ pub struct Placement {
     /// Hosts that are not expected back, so that their places are not kept. They stay in `lost`,
     /// because such a host may only be cut off, and then has to learn that it was replaced.
     forgotten: BTreeSet<NodeName>,
-    found: Found,
+    stretches: StretchCache,
 }
 
 /// A cache of the hosts for each *stretch*: the known virtual nodes divide the ring into stretches, and all slots of
 /// one have the same hosts. Each change of the neighbours, the kept places, the zones or the number of copies has to
 /// reset it. It follows from the rest of the state, so comparisons and hashes ignore it.
 #[derive(Clone, Default, Debug)]
-struct Found(OnceCell<Vec<Stretch>>);
+struct StretchCache(OnceCell<Vec<Stretch>>);
 
 #[derive(Clone, Default, Debug)]
 struct Stretch {
@@ -65,15 +65,15 @@ struct Stretch {
     regulars: OnceCell<Option<Vec<NodeName>>>,
 }
 
-impl PartialEq for Found {
+impl PartialEq for StretchCache {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Found {}
+impl Eq for StretchCache {}
 
-impl Hash for Found {
+impl Hash for StretchCache {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
@@ -90,7 +90,7 @@ impl Placement {
             lost: Vec::new(),
             gone: BTreeMap::new(),
             forgotten: BTreeSet::new(),
-            found: Found::default(),
+            stretches: StretchCache::default(),
         }
     }
 
@@ -114,7 +114,7 @@ impl Placement {
         if has_changed {
             let own = view.own.iter();
             self.after = own.map(|own| self.distinct_hosts(own)).collect();
-            self.found = Found::default();
+            self.stretches = StretchCache::default();
         }
         has_changed
     }
@@ -191,7 +191,7 @@ impl Placement {
             self.zones.insert(host.clone(), zone) != Some(zone)
         };
         if has_changed {
-            self.found = Found::default();
+            self.stretches = StretchCache::default();
         }
         has_changed
     }
@@ -210,7 +210,7 @@ impl Placement {
         let largest = self.wanted.values().copied().fold(1, usize::max);
         let has_changed = std::mem::replace(&mut self.copies, largest) != largest;
         if has_changed {
-            self.found = Found::default();
+            self.stretches = StretchCache::default();
         }
         has_changed
     }
@@ -225,7 +225,7 @@ impl Placement {
     }
 
     fn stretch(&self, slot: Slot) -> &Stretch {
-        let stretches = self.found.0.get_or_init(|| {
+        let stretches = self.stretches.0.get_or_init(|| {
             let own = self
                 .view
                 .own
@@ -321,7 +321,7 @@ impl Placement {
         self.forgotten = hosts;
         let has_changed = changed.iter().any(|host| self.has_lost(host));
         if has_changed {
-            self.found = Found::default();
+            self.stretches = StretchCache::default();
         }
         has_changed
     }
@@ -336,7 +336,7 @@ impl Placement {
         }
         let has_any = !lost.is_empty();
         if has_any {
-            self.found = Found::default();
+            self.stretches = StretchCache::default();
         }
         has_any
     }

@@ -26,18 +26,18 @@ struct Window {
 }
 
 impl Windows {
-    /// Whether a slot may send or fetch records. If not, it waits for [`Windows::next`]. A slot that `is_first` waits
+    /// Whether a slot may send or fetch records. If not, it waits for [`Windows::next`]. A slot that `is_hurried` waits
     /// at the front of the queue, because a client waits for it.
-    pub(crate) fn admit(&mut self, host: &NodeName, slot: Slot, is_first: bool) -> bool {
+    pub(crate) fn admit(&mut self, host: &NodeName, slot: Slot, is_hurried: bool) -> bool {
         let Some(window) = self.0.get_mut(host) else {
             return true;
         };
         // The slot gives up an earlier place in the queue if it goes on now, or moves to the front.
-        if window.has_room() || is_first {
+        if window.has_room() || is_hurried {
             window.queue.retain(|it| *it != slot);
         }
         if !window.has_room() && !window.queue.contains(&slot) {
-            match is_first {
+            match is_hurried {
                 true => window.queue.push_front(slot),
                 false => window.queue.push_back(slot),
             }
@@ -58,7 +58,9 @@ impl Windows {
     /// stays at least a full message, which any fetch may bring.
     pub(crate) fn note_fetched(&mut self, host: &NodeName, bytes: usize) {
         let window = self.open(host);
-        window.fetch_bytes = bytes.max(window.fetch_bytes / 4 * 3).max(FETCH_BYTES_MAX);
+        window.fetch_bytes = bytes
+            .max(window.fetch_bytes / 4 * 3)
+            .max(MESSAGE_RECORD_BYTES_MAX);
     }
 
     /// Frees the room of a slot after its step, except with the peers that still owe their answers. An idle window is
@@ -104,7 +106,7 @@ impl Window {
 }
 
 /// The most bytes of records in a message, unless a single one is longer.
-pub(crate) const FETCH_BYTES_MAX: usize = 120 * 1024;
+pub(crate) const MESSAGE_RECORD_BYTES_MAX: usize = 120 * 1024;
 /// A window admits a message of any length while it has fewer bytes than this, so that every value can pass.
 const WINDOW_BYTES: usize = 2 << 20;
 

@@ -16,7 +16,7 @@ use storage::store::record::{Record, is_expired};
 use storage::store::{KeyRange, Newest};
 
 use crate::copies::Copies;
-use crate::host::window::FETCH_BYTES_MAX;
+use crate::host::window::MESSAGE_RECORD_BYTES_MAX;
 use crate::message::Response;
 use crate::wire;
 
@@ -98,7 +98,7 @@ pub(crate) fn fetch(
             continue;
         };
         bytes += wire::size(&record_of(&copied));
-        if bytes > FETCH_BYTES_MAX && !records.is_empty() {
+        if bytes > MESSAGE_RECORD_BYTES_MAX && !records.is_empty() {
             return (records, used);
         }
         records.push(copied);

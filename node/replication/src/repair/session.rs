@@ -56,7 +56,7 @@ pub(crate) struct SyncSession {
     /// Whether the other host was told that its copy is in sync. It then refuses records that would change a value.
     pub(crate) is_relied_on: bool,
     /// The digest of the other host's copy, if that host has told it.
-    pub(crate) held: Option<u64>,
+    pub(crate) peer_digest: Option<u64>,
     /// Whether this host has learnt records from a third one since the session began. Then the
     /// copies have to be compared again.
     pub(crate) is_outdated: bool,
@@ -87,7 +87,7 @@ pub(crate) enum Stage {
     },
     /// The session waits until this host's log has committed `covers`, because a digest has only committed records.
     /// In a claim, the other host has answered, and the session waits until the claimant turns to its copy.
-    Syncing,
+    Waiting,
     /// The session goes on when the other host has credit.
     Queued,
     /// The digest of the slot was sent.
@@ -98,9 +98,9 @@ pub(crate) enum Stage {
     Fetching,
     Pushing,
     /// Records wait until `repair_rate` allows more.
-    Resting,
+    AwaitingRate,
     /// Records wait for room in the other host's window. The session keeps its credit.
-    Blocked,
+    AwaitingWindow,
     Done,
 }
 
@@ -129,7 +129,7 @@ impl SyncSession {
         Self {
             host: host.clone(),
             exchange: Unhashed(exchange),
-            stage: Stage::Syncing,
+            stage: Stage::Waiting,
             since: Duration::ZERO,
             at_ms: 0,
             is_repeated: false,
@@ -138,7 +138,7 @@ impl SyncSession {
             pushes,
             way,
             is_relied_on: false,
-            held: None,
+            peer_digest: None,
             is_outdated: false,
             range: (None, None),
             span: 1,
@@ -172,7 +172,7 @@ impl SyncSession {
 
     /// Whether the other host owes an answer, to this session or to one that blocks it.
     pub(crate) const fn is_asking(&self) -> bool {
-        self.is_moving() || matches!(self.stage, Stage::Claimed { .. } | Stage::Blocked)
+        self.is_moving() || matches!(self.stage, Stage::Claimed { .. } | Stage::AwaitingWindow)
     }
 
     /// Sends the first request after the wait for credit. A claim compares no digest of the whole slot, because the
@@ -237,7 +237,7 @@ impl SyncSession {
         }
         let has_records = !self.wanted.is_empty() || !self.owed.is_empty();
         if has_records && !cx.host.scheduler.admit_records(cx.slot, &self.host) {
-            self.stage = Stage::Blocked;
+            self.stage = Stage::AwaitingWindow;
             return;
         }
         // Fetching comes first, because a fetched value may add a tombstone to `to_send`, which leaves with this page.
@@ -251,7 +251,7 @@ impl SyncSession {
             && !sending.is_urgent
             && cx.host.scheduler.rests_until(cx.now.mono).is_some()
         {
-            self.stage = Stage::Resting;
+            self.stage = Stage::AwaitingRate;
             return;
         }
         let (records, used) = if self.way == Way::Push {

@@ -54,7 +54,7 @@ impl Replica {
         while at < count {
             let first = read(at, copies);
             let slot = first.0.slot;
-            // A transaction is stored as a whole, so `store_group` has to collect its records first.
+            // A transaction is stored as a whole, so `store_transaction` has to collect its records first.
             let stored = if first.0.is_continued {
                 None
             } else {
@@ -62,7 +62,9 @@ impl Replica {
             };
             let (is_stored, len) = match stored {
                 Some(true) => (true, 1),
-                _ => self.store_group((from, to), (at..count, &mut read), stored, copies, now),
+                _ => {
+                    self.store_transaction((from, to), (at..count, &mut read), stored, copies, now)
+                }
             };
             // An `Ack` has one outcome for its whole span, so another outcome begins the next one.
             if is_stored != ack.is_stored {
@@ -163,7 +165,7 @@ impl Replica {
     /// Stores the first record or transaction among `rest`, with a step of the slot if need be. `stored` is the result
     /// of `store_admitted`, if the caller has one. Returns whether the records are stored, and their number.
     #[inline(never)]
-    fn store_group<'a, C: Copies>(
+    fn store_transaction<'a, C: Copies>(
         &mut self,
         (from, to): Requester<'_>,
         (rest, read): (Range<usize>, &mut impl FnMut(usize, &C) -> Incoming<'a>),

@@ -58,12 +58,12 @@ impl Replica {
         self.tell_leaving();
     }
 
-    /// Tells each neighbour once, also those that a later view brings. A neighbour stays in `untold` until it confirms
+    /// Tells each neighbour once, also those that a later view brings. A neighbour stays in `unconfirmed` until it confirms
     /// or cannot be reached.
     pub(super) fn tell_leaving(&mut self) {
         for to in self.host.placement.neighbours() {
             if self.told.insert(to.clone()) {
-                self.untold.insert(to.clone());
+                self.unconfirmed.insert(to.clone());
                 self.host.outbox.send(Output::Leaving { to: to.clone() });
             }
         }

@@ -30,7 +30,7 @@ impl Replica {
     #[inline]
     #[must_use]
     pub fn is_serving(&self, slot: Slot) -> bool {
-        self.slots.known.contains(slot)
+        self.slots.serving.contains(slot)
     }
 
     /// The term in which this host serves a slot, if it does.
@@ -189,7 +189,7 @@ impl Replica {
     pub fn lacks_hosts(&self) -> bool {
         // A host also counts as serving if it only holds its slots back: while the ring forms, or while it waits for a
         // second copy.
-        let is_idle = self.slots.known.is_empty() && self.slots.doubtful.is_empty();
+        let is_idle = self.slots.serving.is_empty() && self.slots.doubtful.is_empty();
         let is_held = self.host.scheduler.pace.0.is_held && self.places().is_member();
         (!is_idle || is_held || self.lacks_second_host() && self.places().is_member())
             && !self.has_neighbours()
@@ -409,7 +409,7 @@ impl Replica {
     /// Whether all hosts after this one know that it leaves.
     #[must_use]
     pub fn has_told(&self) -> bool {
-        self.untold.is_empty() && self.leaves_by.is_none()
+        self.unconfirmed.is_empty() && self.leaves_by.is_none()
     }
 
     /// Whether this host, which has left the ring, may end. If it has left for good, all hosts that

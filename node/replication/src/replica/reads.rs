@@ -157,7 +157,7 @@ impl Replica {
         let mut epoch = first
             .zip(copies.epoch(probe.tie))
             .map(|(first, it)| first.wrapping_add(it));
-        if planted::takes(Shortcut::OwnClaimKeepsEpoch) && !self.slots.known.is_empty() {
+        if planted::takes(Shortcut::OwnClaimKeepsEpoch) && !self.slots.serving.is_empty() {
             epoch = probe.epoch;
         }
         let is_news = epoch.is_none() || epoch != probe.epoch;

@@ -384,7 +384,7 @@ fn a_slot_whose_claim_was_refused_passes_requests_on_during_a_merge() {
             // The host is alone and serves another slot. This one has not taken a step since.
             let alone = node.view(Vec::new());
             node.replica.host.placement.set_view(&alone, node.now.mono);
-            node.replica.slots.known.set(Slot::new(0), true);
+            node.replica.slots.serving.set(Slot::new(0), true);
             assert!(node.replica.begin_merge(&mut node.records, node.now));
         } else {
             assert!(node.replica.expect_merge(&mut node.records, node.now));

@@ -66,7 +66,7 @@ impl SlotState {
         };
         // A host that is away gets the write if it is being compared, or may believe to be live.
         let may_be_live = |other: &NodeName| {
-            !needs_majority && group.is_some_and(|it| it.keepers().any(|it| it == other))
+            !needs_majority && group.is_some_and(|it| it.write_targets().any(|it| it == other))
         };
         let is_there = |it: &NodeName| !reach.is_away(slot, it);
         let mut majorities = Vec::new();

@@ -52,12 +52,12 @@ pub(crate) struct Slots {
     /// The slots in which a step waits for this host's disk.
     pub(crate) waiting: BTreeMap<Slot, DiskWait>,
     /// The slots that this host serves. Each request reads this set and the next, in place of the machines.
-    pub(crate) known: Tally,
+    pub(crate) serving: Tally,
     /// The slots whose doubt has lasted so long that clients hear of it.
     pub(crate) in_doubt: Tally,
     /// The slots whose last claim has ended in doubt, including those whose requests still wait for a quick end of it.
     pub(crate) doubtful: Tally,
-    /// The slots that the ring names this host for, and that are in neither `known` nor `in_doubt`.
+    /// The slots that the ring names this host for, and that are in neither `serving` nor `in_doubt`.
     pub(crate) unserved: Tally,
     /// The slots that have a learner or a group of several hosts, so that their writes go to other hosts even if the
     /// ring names no replicas.
@@ -81,7 +81,7 @@ pub(crate) struct Slots {
     /// The slots that take no requests, and whose last requests were just answered. Each needs a step, because a
     /// hand-over or a stop may wait for that.
     pub(crate) drained: Vec<Slot>,
-    /// Whether a slot has entered `known` since the engine last asked. The engine then wakes the requests that wait.
+    /// Whether a slot has entered `serving` since the engine last asked. The engine then wakes the requests that wait.
     pub(crate) has_opened: Unhashed<bool>,
 }
 
@@ -127,7 +127,7 @@ impl Slots {
             passive: none(),
             loose: none(),
             awaited: Unhashed(vec![Awaited::default(); slots.len()]),
-            known: none(),
+            serving: none(),
             in_doubt: none(),
             doubtful: none(),
             unserved: none(),
@@ -193,13 +193,13 @@ impl Slots {
             leadership.is_known() && !state.gate.is_closed() && !is_held,
             leadership.is_in_doubt(),
         );
-        // These two checks look for a change, so they precede the update of `known`.
-        self.has_opened.0 |= is_known && !self.known.contains(slot);
-        if !is_known && self.known.contains(slot) {
+        // These two checks look for a change, so they precede the update of `serving`.
+        self.has_opened.0 |= is_known && !self.serving.contains(slot);
+        if !is_known && self.serving.contains(slot) {
             // The replicas' promises to this host would hold up the claim of the slot's next owner.
             host.rounds.release_leases(now);
         }
-        self.known.set(slot, is_known);
+        self.serving.set(slot, is_known);
         self.in_doubt.set(slot, is_in_doubt);
         self.doubtful.set(slot, leadership.doubtful().is_some());
         self.unserved
@@ -301,7 +301,7 @@ impl Slots {
     pub(crate) fn end_read(&mut self, slot: Slot) {
         let stream = self.stream_mut(slot);
         stream.reads -= 1;
-        if stream.is_empty() && !self.known.contains(slot) {
+        if stream.is_empty() && !self.serving.contains(slot) {
             self.drained.push(slot);
         }
     }
@@ -327,7 +327,7 @@ impl Slots {
     #[inline]
     pub(crate) fn prefetch(&self, slot: Slot) {
         match self.places.of(slot) {
-            Some(place) if self.known.contains(slot) => prefetch_whole(&self.streams[place]),
+            Some(place) if self.serving.contains(slot) => prefetch_whole(&self.streams[place]),
             Some(place) => prefetch_whole(&self.inlets[place]),
             None => {}
         }
