@@ -1,9 +1,9 @@
 //! The gateway's side of a request: finds the node that owns the key, and asks it.
 //!
 //! The owner comes from a lookup, or from the *arc cache*, in which the router keeps the results of earlier lookups. If
-//! it does not own the key any more, or does not answer, the gateway looks again.
-//! Every request is answered by its deadline, unless it
-//! waits for room: see [`demands`].
+//! it does not own the key any more, or does not answer, the gateway looks again. Every request is answered by its
+//! deadline, unless it waits for room: see [`demands`].
+//!
 //! Requests travel in batches, and keep the order of their connection: see [`pipeline`] and [`stragglers`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
@@ -355,7 +355,7 @@ impl Gateway {
             (Some(NoRoute), _) if operation.is_write() && !operation.history.may_be_passed_on => {
                 operation.history.may_be_passed_on = true;
                 operation.stage = Stage::Lookup;
-                operation.history.failures = operation.history.failures.max(1);
+                operation.history.go_alone();
                 match operation.sequencing.is_chained {
                     true => self.requeue(index),
                     false => self.begin(index, cx),

@@ -38,8 +38,8 @@ use crate::host::context::Context;
 use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
 use crate::host::scheduler::Work;
 use crate::message::CopyInfo;
-use crate::repair::Repair;
 use crate::repair::records::take_head_start;
+use crate::repair::{Mirroring, Repair};
 use crate::rules::Protocol;
 use crate::rules::known::{Criteria, Verdict};
 use crate::rules::ranked::Choice;
@@ -112,7 +112,7 @@ impl Leadership {
 
     /// Whether this host claims the slot, or is about to. One that leaves it to a deputy is not.
     pub(crate) fn is_taking_over(&self) -> bool {
-        self.is_claiming() || self.catch_up().is_some_and(|it| !it.is_full)
+        self.is_claiming() || self.catch_up().is_some_and(|it| !it.needs_deputy)
     }
 
     /// Whether the ring names this host, or the host catches up, claims or leads, or has a declared doubt.
@@ -249,11 +249,17 @@ impl Leadership {
         self.doubt = None;
     }
 
-    /// Claims again after a pause. With `at_once`, the first two retries need no pause.
-    pub(crate) fn postpone(&mut self, at_once: bool, now: Duration) {
-        let pause = CLAIM_PAUSE_MIN * (1 << self.refused);
-        self.due = (!at_once || self.refused > 1).then_some(now + pause);
+    /// Claims again after a pause, which doubles with each refusal in a row.
+    pub(crate) fn postpone(&mut self, now: Duration) {
+        self.due = Some(now + CLAIM_PAUSE_MIN * (1 << self.refused));
         self.refused = CLAIM_PAUSE_DOUBLINGS.min(self.refused + 1);
+    }
+
+    /// Claims again at once, but after two refusals in a row only after a pause.
+    pub(crate) fn retry_soon(&mut self, now: Duration) {
+        let needs_pause = self.refused > 1;
+        self.postpone(now);
+        self.due.take_if(|_| !needs_pause);
     }
 
     /// The next claim begins with a catch-up.
@@ -349,15 +355,20 @@ impl Leadership {
         !self.is_caught_up
     }
 
+    /// Asks a host to serve the slot until this one can write again, even if that host does not serve yet.
+    pub(crate) fn ask_deputy(&mut self, host: Option<&NodeName>, cx: &mut Context<'_>) {
+        self.begin_catch_up(host, true, cx);
+    }
+
     /// Asks a host to serve the slot until this one has the records.
-    pub(crate) fn begin_catch_up(
+    fn begin_catch_up(
         &mut self,
         host: Option<&NodeName>,
-        is_full: bool,
+        needs_deputy: bool,
         cx: &mut Context<'_>,
     ) {
         assert!(self.is_replica(), "a host catches up before it claims");
-        let catch_up = CatchUp::begin(host, is_full, cx);
+        let catch_up = CatchUp::begin(host, needs_deputy, cx);
         self.is_caught_up = catch_up.is_none();
         self.role = catch_up
             .map(Box::new)
@@ -655,9 +666,9 @@ fn take_copies(
         Some(Choice::Mirror(source, rank)) => match repair.mirror(source, rank, cx) {
             // The mirror is complete. Only copies of another origin are merged into it, and only now, because a mirror
             // would remove their records again.
-            Some(true) => repair.pass_over(|it| evidence.is_foreign(it), cx),
-            // The mirror is in progress, or the claim has gone too far with other copies and has to begin anew.
-            is_done => return is_done.is_some(),
+            Mirroring::Done => repair.pass_over(|it| evidence.is_foreign(it), cx),
+            Mirroring::InProgress => return true,
+            Mirroring::MustRestart => return false,
         },
         // No copy can be chosen, so the claim takes none and ends in doubt.
         Some(Choice::Wait) if evidence.verdict(criteria) == Verdict::InDoubt => {

@@ -68,6 +68,14 @@ struct Merged {
     at_ms: Option<u64>,
 }
 
+/// How far a claimant has mirrored the chosen copy.
+pub(crate) enum Mirroring {
+    Done,
+    InProgress,
+    /// The claim has gone too far with other copies, or has no session with the source, so it has to begin anew.
+    MustRestart,
+}
+
 impl Repair {
     /// Forgets all other copies. `begun` stays, so that a late answer matches no new session. `taken` stays, because
     /// those records may still be on their way to the disk.
@@ -222,30 +230,35 @@ impl Repair {
         }
     }
 
-    /// Lets a claimant mirror the copy of `source`, which has this rank. Returns whether that is done,
-    /// or `None` if the claim has gone too far with other copies.
+    /// Lets a claimant mirror the copy of `source`, which has this rank.
     pub(crate) fn mirror(
         &mut self,
         source: &NodeName,
         rank: Rank,
         cx: &mut Context<'_>,
-    ) -> Option<bool> {
+    ) -> Mirroring {
         // The caller comes back only between sources, so the session with this one has ended.
         if self.source.as_ref() == Some(source) {
-            return Some(true);
+            return Mirroring::Done;
         }
         if !self.merged.is_empty() {
-            return None;
+            return Mirroring::MustRestart;
         }
         self.source = Some(source.clone());
         let Some(session) = self.sessions.iter_mut().find(|it| it.host == *source) else {
-            return (source == cx.host.name()).then_some(true);
+            return match source == cx.host.name() {
+                true => Mirroring::Done,
+                false => Mirroring::MustRestart,
+            };
         };
         let is_equal = session.peer_digest == Some(cx.digest(session.at_ms));
         session.way = Way::Pull(rank);
         session.stage = if is_equal { Stage::Done } else { Stage::Queued };
         while self.poll_done(cx).is_some() {}
-        Some(is_equal)
+        match is_equal {
+            true => Mirroring::Done,
+            false => Mirroring::InProgress,
+        }
     }
 
     /// Ends the sessions of a claim whose copies are not `wanted`.
@@ -277,6 +290,11 @@ impl Repair {
     /// Ends the claim. Of the hosts for which `is_target` returns true, those that have answered
     /// with an equal copy need no comparison.
     pub(crate) fn end_claim(&mut self, is_target: impl Fn(&NodeName) -> bool, cx: &Context<'_>) {
+        // The loop keeps `in_sync` in order only if that begins empty.
+        assert!(
+            self.is_claim && self.in_sync.is_empty(),
+            "no copy is in sync before the claim ends"
+        );
         self.is_claim = false;
         for merged in &mut self.merged {
             let at_ms = merged.at_ms.take().filter(|_| is_target(&merged.host));

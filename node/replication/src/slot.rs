@@ -359,9 +359,9 @@ impl SlotState {
         let (is_complete, repair) = (self.leadership.is_complete(), &self.repair);
         // A host without a complete copy has nothing to send, so a learner need not wait for it. A full one does wait,
         // because it has asked this host to get the records and to serve.
-        let has_records = |host: &NodeName, is_full: bool| match is_complete {
+        let has_records = |host: &NodeName, needs_deputy: bool| match is_complete {
             true => repair.is_in_sync(host),
-            false => !is_full,
+            false => !needs_deputy,
         };
         let is_over = cx.is_due(self.gate.yields_until);
         if !self.learners.has_ready(has_records) {
@@ -399,7 +399,7 @@ impl SlotState {
         if (cx.stream.is_empty() || cx.host.hang.is_aside()) && cx.admit(Work::Urgent, [&deputy]) {
             self.stop(cx);
             self.learners.refer(&deputy, cx.host);
-            self.leadership.begin_catch_up(Some(&deputy), true, cx);
+            self.leadership.ask_deputy(Some(&deputy), cx);
         } else {
             // Writes wait for the deputy, instead of failing here.
             let until = cx.now.mono + cx.host.config.reach_timeout;
@@ -434,7 +434,7 @@ impl SlotState {
 
     /// Whether the ring names this host, or a learner has asked it to be its deputy.
     fn is_meant(&self) -> bool {
-        self.leadership.is_named || self.learners.has_full()
+        self.leadership.is_named || self.learners.need_deputy()
     }
 
     /// Whether this host leads a group whose majority it needs and cannot reach.
@@ -469,7 +469,7 @@ impl SlotState {
         // Another host may serve the slot. Then even a host with all records catches up, so that the other one can
         // finish its writes. A deputy does not, because the named host has left the slot to it.
         let has_rival = !self.is_live() || self.followed().is_some() || self.leadership.has_rival;
-        let may_lag = cx.protocol().catches_up_first() && has_rival && !self.learners.has_full();
+        let may_lag = cx.protocol().catches_up_first() && has_rival && !self.learners.need_deputy();
         let is_behind = may_lag || self.leadership.catch_up().is_some();
         if !is_behind || !self.leadership.must_catch_up(self.follower.followed(), cx) {
             self.claim(cx);
@@ -678,7 +678,7 @@ impl SlotState {
     /// Stops, and claims again after a pause.
     fn back_off(&mut self, cx: &mut Context<'_>) {
         self.stop(cx);
-        self.leadership.postpone(false, cx.now.mono);
+        self.leadership.postpone(cx.now.mono);
         if cx.host.stays_away() {
             // A claim needs the disk too. The catch-up asks another host to serve instead.
             self.leadership.catch_up_first();

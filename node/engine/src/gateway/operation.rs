@@ -154,6 +154,18 @@ pub(super) struct Sequencing {
     pub(super) is_overtaken: bool,
 }
 
+impl History {
+    /// Whether the next attempt takes no followers.
+    pub(super) const fn goes_alone(&self) -> bool {
+        self.failures > 0
+    }
+
+    /// Treats the next attempt like one after a failure.
+    pub(super) fn go_alone(&mut self) {
+        self.failures = self.failures.max(1);
+    }
+}
+
 impl Operation {
     pub(super) fn new(terms: Terms, task: Task, position: Id, relay_at: Duration) -> Self {
         let write = task.request().and_then(Request::write_id);

@@ -96,7 +96,7 @@ impl Gateway {
         // After a failure the first one tries alone. The answer to an earlier attempt may still end a read,
         // and that attempt could have run after the followers.
         let first = self.order.all(ordering_key).next();
-        if first.is_some_and(|it| self.operations.at(it).history.failures > 0)
+        if first.is_some_and(|it| self.operations.at(it).history.goes_alone())
             || self.stragglers.has(ordering_key)
         {
             return;
@@ -167,16 +167,13 @@ impl Gateway {
         let may_be_applied = operation.terms.is_doubtful;
         operation.stage = Stage::Queue;
         operation.sequencing.is_chained = false;
-        // An operation with a failure takes no followers, and only the first of the sequence gets one. So it tries
-        // alone next, and a refusal is not repeated for all of them.
-        operation.history.failures = self
-            .order
-            .earlier(ordering_key, index)
-            .next()
-            .is_none()
-            .into();
+        // The pauses begin anew. The first of the sequence tries alone next, so that a refusal is not repeated for all.
+        operation.history.failures = 0;
+        if self.order.earlier(ordering_key, index).next().is_none() {
+            operation.history.go_alone();
+        }
         if may_be_applied {
-            self.overtake(index, true);
+            self.overtake(index, Fate::Requeued);
         }
         // No late answer and no planned step may take it out of its place. The step below may be its own, and has to
         // carry the new number.
@@ -221,8 +218,7 @@ impl Gateway {
             .and_then(|ordering_key| self.order.all(ordering_key).nth(1));
         let next = next.map(|it| self.operations.at(it));
         if let Some(next) = next.filter(|it| goes_alone && it.stage == Stage::Queue) {
-            // An operation with a failure takes no followers.
-            next.history.failures = next.history.failures.max(1);
+            next.history.go_alone();
             next.sequencing.is_behind_detour = true;
             if is_relayed && !next.is_write() && next.length == Length::Unknown {
                 // The owner was out of reach just now, so this read does not wait for the relay delay again.
@@ -274,13 +270,12 @@ impl Gateway {
         let is_refused = matches!(answer, Answer::Failed(it)
         if !matches!(it.code, FailureCode::Unknown | FailureCode::Invalid));
         if !is_refused {
-            self.overtake(index, false);
+            self.overtake(index, Fate::Ended);
         }
     }
 
     /// An operation may have taken effect, so the earlier ones of its sequence must not do so from now on.
-    /// `will_wait` says that it returns to the queue instead of ending, so that it may be repeated too.
-    fn overtake(&mut self, index: u16, will_wait: bool) {
+    fn overtake(&mut self, index: u16, fate: Fate) {
         let later = self.operations.at(index);
         let Some(ordering_key) = later
             .ordering_key
@@ -289,7 +284,8 @@ impl Gateway {
             return;
         };
         let is_plain_write = |it: &Operation| it.is_write() && it.is_repeatable();
-        let (is_write, is_repeated) = (later.began_as_write(), will_wait && is_plain_write(later));
+        let is_write = later.began_as_write();
+        let is_repeated = fate == Fate::Requeued && is_plain_write(later);
         for earlier in self.order.earlier(ordering_key, index) {
             let earlier = self.operations.at(earlier);
             // Plain writes that are all repeated in their order end with the right values.
@@ -298,6 +294,14 @@ impl Gateway {
             earlier.sequencing.is_overtaken |= (is_write || earlier.is_write()) && !is_restored;
         }
     }
+}
+
+/// What becomes of an operation that may have taken effect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Ended,
+    /// It returns to the queue, so that it may be repeated too.
+    Requeued,
 }
 
 /// The failure of an overtaken request that no owner has carried out.

@@ -5,8 +5,7 @@
 //! source finishes its writes, so that none ends as unknown. It then *releases* the learner with `Ready`, the call to
 //! claim (`hand_over` in `node/replication/src/slot.rs`).
 //!
-//! A learner *stays away* while it has no room, its disk hangs, or it is on probation. In this file all three count as
-//! being *full*. Its request then has no digest, which *declines* the slot, and the source serves as its *deputy* until
+//! A learner *stays away* while it has no room, its disk hangs, or it is on probation. Its request then has no digest, which *declines* the slot, and the source serves as its *deputy* until
 //! a request has a digest again.
 
 use std::time::Duration;
@@ -35,9 +34,9 @@ pub(crate) struct CatchUp {
     pub(crate) is_served: bool,
     /// Whether this host could not store the records, and so asks the source to serve even if that does not yet. This
     /// remains true when there is room again.
-    pub(crate) is_full: bool,
+    pub(crate) needs_deputy: bool,
     /// Whether a hanging disk or a probation was the reason, which the report must not show as a lack of room.
-    has_hung: bool,
+    is_unreliable: bool,
     /// Whether the last request has declined the slot.
     has_declined: bool,
 }
@@ -46,7 +45,7 @@ impl CatchUp {
     /// Asks the first host that may serve the slot, if there is any.
     pub(crate) fn begin(
         hint: Option<&NodeName>,
-        is_full: bool,
+        needs_deputy: bool,
         cx: &mut Context<'_>,
     ) -> Option<Self> {
         let source = next_source(hint, &[], cx)?;
@@ -56,8 +55,8 @@ impl CatchUp {
             is_asked: false,
             due: cx.now.mono,
             is_served: false,
-            is_full,
-            has_hung: false,
+            needs_deputy,
+            is_unreliable: false,
             has_declined: false,
         };
         catch_up.advance(cx);
@@ -66,17 +65,17 @@ impl CatchUp {
 
     /// Whether the source serves because this host could not store the records.
     pub(crate) const fn is_delegated(&self) -> bool {
-        self.is_served && self.is_full
+        self.is_served && self.needs_deputy
     }
 
     pub(crate) const fn lacks_room(&self) -> bool {
-        self.is_delegated() && !self.has_hung
+        self.is_delegated() && !self.is_unreliable
     }
 
     /// This host cannot store the records.
     pub(crate) fn note_full(&mut self, host: &Host) {
-        self.is_full = true;
-        self.has_hung = host.is_unreliable();
+        self.needs_deputy = true;
+        self.is_unreliable = host.is_unreliable();
     }
 
     /// The source, if it owes an answer.
@@ -107,7 +106,7 @@ impl CatchUp {
     pub(crate) fn decline(&mut self, cx: &mut Context<'_>) -> bool {
         // A source that was asked to be the deputy, and answers `Ready` without ever having served, cannot be one. If
         // this host declined too, the slot would have no owner.
-        let may_serve = self.is_served || !self.is_full;
+        let may_serve = self.is_served || !self.needs_deputy;
         let declines = may_serve && cx.host.stays_away();
         if declines {
             self.is_asked = false;
@@ -128,7 +127,7 @@ impl CatchUp {
         self.due = cx.now.mono;
         self.is_asked = false;
         self.is_served = false;
-        self.is_full &= hint == Some(&self.source);
+        self.needs_deputy &= hint == Some(&self.source);
         self.advance(cx);
         true
     }
@@ -152,12 +151,12 @@ impl CatchUp {
         if !has_room {
             self.note_full(cx.host);
         }
-        let (at_ms, is_full) = (cx.now.wall_ms, self.is_full);
+        let (at_ms, needs_deputy) = (cx.now.wall_ms, self.needs_deputy);
         let request = Request::CatchUp {
             vnode: cx.vnode(),
             digest: has_room.then(|| cx.digest(at_ms)),
             at_ms,
-            is_full,
+            is_full: needs_deputy,
         };
         self.has_declined = !has_room;
         let exchange = self.has_declined.then_some(DECLINE_EXCHANGE);
@@ -192,7 +191,7 @@ struct Learner {
     /// The address for the answer to the learner's request. It is `None` once the learner is released.
     to: Option<Unhashed<ReplyTo>>,
     /// Whether the learner has asked this host to be its deputy.
-    is_full: bool,
+    needs_deputy: bool,
     lacks: Lack,
     /// The learner is forgotten then, unless it asks again.
     until: Duration,
@@ -213,14 +212,14 @@ impl Learners {
         &mut self,
         (host, to): (&NodeName, ReplyTo),
         lacks: Lack,
-        is_full: bool,
+        needs_deputy: bool,
         now: Duration,
     ) {
         self.remove(host);
         self.0.push(Learner {
             host: host.clone(),
             to: Some(Unhashed(to)),
-            is_full,
+            needs_deputy,
             lacks,
             until: now + REPEAT_PAUSE * 2,
         });
@@ -262,8 +261,8 @@ impl Learners {
     }
 
     /// Whether a learner has asked this host to be its deputy.
-    pub(crate) fn has_full(&self) -> bool {
-        self.0.iter().any(|it| it.is_full)
+    pub(crate) fn need_deputy(&self) -> bool {
+        self.0.iter().any(|it| it.needs_deputy)
     }
 
     pub(crate) fn next_due(&self) -> Option<Duration> {
@@ -287,7 +286,7 @@ impl Learners {
     }
 
     /// Tells those learners to claim that lack nothing, or lack only records for which `has_records` returns true. Its
-    /// second argument says whether the learner is full. They stay learners while their claims are expected.
+    /// second argument says whether the learner needs a deputy. They stay learners while their claims are expected.
     pub(crate) fn release(
         &mut self,
         has_records: impl Fn(&NodeName, bool) -> bool,
@@ -299,7 +298,7 @@ impl Learners {
             if let Some(Unhashed(to)) = learner.to.take() {
                 learner.until = now + CLAIM_WAIT_MAX;
                 // This host is the deputy no longer, so it must not claim the slot for the learner again.
-                learner.is_full = false;
+                learner.needs_deputy = false;
                 host.outbox
                     .reply(to, Response::Progress(term, Progress::Ready));
             }
@@ -312,7 +311,7 @@ impl Learner {
         self.to.is_some()
             && match self.lacks {
                 Lack::Nothing => true,
-                Lack::Records => has_records(&self.host, self.is_full),
+                Lack::Records => has_records(&self.host, self.needs_deputy),
                 Lack::Room => false,
             }
     }

@@ -124,10 +124,10 @@ impl SlotState {
                 vnode,
                 digest,
                 at_ms,
-                is_full,
+                is_full: needs_deputy,
             } => {
                 if let Some(response) =
-                    self.take_learner(requester, vnode, (digest, at_ms), is_full, cx)
+                    self.take_learner(requester, vnode, (digest, at_ms), needs_deputy, cx)
                 {
                     cx.reply(to, response);
                 }
@@ -401,7 +401,7 @@ impl SlotState {
         (from, to): Requester<'_>,
         vnode: u16,
         (digest, at_ms): (Option<u64>, u64),
-        is_full: bool,
+        needs_deputy: bool,
         cx: &mut Context<'_>,
     ) -> Option<Response> {
         cx.host.reach.left.remove(from);
@@ -418,7 +418,7 @@ impl SlotState {
         }
         // A host that does not serve the slot begins to do so only as the deputy of a learner that cannot write.
         let is_complete = self.leadership.is_complete();
-        let will_serve = is_complete || is_full && may_deputise(from, cx);
+        let will_serve = is_complete || needs_deputy && may_deputise(from, cx);
         let lacks = will_serve.then(|| match digest {
             None => Lack::Room,
             // A deputy's copy can still change in its claim, so an equal digest proves nothing yet.
@@ -434,7 +434,8 @@ impl SlotState {
             if declines && self.learners.hosts().count() == 1 && !cx.host.departure.is_retired {
                 self.gate.yields_until = self.gate.yields_until.min(Some(cx.now.mono));
             }
-            self.learners.add((from, to), lacks, is_full, cx.now.mono);
+            self.learners
+                .add((from, to), lacks, needs_deputy, cx.now.mono);
             if lacks == Lack::Nothing && cx.stream.is_empty() {
                 // This step already tells the learner to claim.
                 return None;

@@ -76,7 +76,7 @@ impl SlotState {
                 if is_current
                     && !self.leadership.is_named
                     && !self.learners.contains(&host)
-                    && (self.leadership.is_rejected() || !self.learners.has_full()) =>
+                    && (self.leadership.is_rejected() || !self.learners.need_deputy()) =>
             {
                 self.resign(cx);
             }
@@ -268,7 +268,7 @@ impl SlotState {
                     return self.gate.drain(cx);
                 }
                 self.stop(cx);
-                self.leadership.postpone(true, cx.now.mono);
+                self.leadership.retry_soon(cx.now.mono);
             }
             _ => {}
         }
@@ -278,7 +278,7 @@ impl SlotState {
         // A host of the group lacks few records, so it takes them even above its memory cap. So does a deputy, because
         // the slot would have no owner otherwise.
         let is_beyond_cap = match self.leadership.evidence() {
-            Some(evidence) => evidence.is_keeper(cx.host.name()) || self.learners.has_full(),
+            Some(evidence) => evidence.is_keeper(cx.host.name()) || self.learners.need_deputy(),
             None => cx.protocol().repairs_beyond_cap(),
         };
         match self.repair.handle_response(
@@ -316,7 +316,7 @@ impl SlotState {
         self.back_off(cx);
         self.learners.refer(source, cx.host);
         if deputy.is_some() && self.leadership.is_named {
-            self.leadership.begin_catch_up(deputy.as_ref(), true, cx);
+            self.leadership.ask_deputy(deputy.as_ref(), cx);
         }
     }
 }
