@@ -400,33 +400,7 @@ impl Leadership {
         cx: &mut Context<'_>,
     ) -> bool {
         assert!(self.is_replica(), "one claim at a time");
-        let host = &*cx.host;
-        let mut hosts: BTreeSet<_> = cx.replicas().iter().cloned().collect();
-        if !planted::is(Bug::ClaimAsksFew) {
-            let most = if host.protocol().asks_nearest_first() {
-                host.placement.copies.max(ASKED_FIRST_MIN)
-            } else {
-                usize::MAX
-            };
-            hosts.extend(host.placement.hosts_after(cx.slot).take(most).cloned());
-        }
-        // Other hosts may have records too: those that serve slots of this one, the founder of a new ring, those that
-        // have left it, and those that have shown a copy during a doubt.
-        let left = host
-            .reach
-            .left
-            .iter()
-            .filter(|_| !planted::is(Bug::LeaverNotAsked));
-        let extra_hosts = self.doubt.iter().flat_map(|it| &it.extra_hosts);
-        hosts.extend(
-            host.reach
-                .reminding
-                .iter()
-                .chain(host.founder())
-                .chain(left)
-                .chain(extra_hosts)
-                .cloned(),
-        );
+        let (host, hosts) = (&*cx.host, self.hosts_to_ask(cx));
         // Only a named host waits for credit, because any other may resign at its next step. A successor does not wait
         // either, because no host serves the slot meanwhile.
         let may_wait = self.is_named && !std::mem::take(&mut self.is_successor);
@@ -469,6 +443,38 @@ impl Leadership {
         // The requests come last, because `ask` does nothing in another role, and `begin_claim` drops all sessions.
         hosts.iter().for_each(|host| self.ask(host, repair, cx));
         true
+    }
+
+    /// The hosts that a claim asks first.
+    fn hosts_to_ask(&self, cx: &Context<'_>) -> BTreeSet<NodeName> {
+        let host = &*cx.host;
+        let mut hosts: BTreeSet<_> = cx.replicas().iter().cloned().collect();
+        if !planted::is(Bug::ClaimAsksFew) {
+            let most = if host.protocol().asks_nearest_first() {
+                host.placement.copies.max(ASKED_FIRST_MIN)
+            } else {
+                usize::MAX
+            };
+            hosts.extend(host.placement.hosts_after(cx.slot).take(most).cloned());
+        }
+        // Other hosts may have records too: those that serve slots of this one, the founder of a new ring, those that
+        // have left it, and those that have shown a copy during a doubt.
+        let left = host
+            .reach
+            .left
+            .iter()
+            .filter(|_| !planted::is(Bug::LeaverNotAsked));
+        let extra_hosts = self.doubt.iter().flat_map(|it| &it.extra_hosts);
+        hosts.extend(
+            host.reach
+                .reminding
+                .iter()
+                .chain(host.founder())
+                .chain(left)
+                .chain(extra_hosts)
+                .cloned(),
+        );
+        hosts
     }
 
     /// Sends the claim to a host, if this one claims the slot.
@@ -565,31 +571,7 @@ impl Leadership {
         }
         let verdict = evidence.verdict(criteria);
         if verdict == Verdict::InDoubt {
-            // The claimant's own answer is one of the answers. A host that is cut off logs no term if writes need a
-            // majority, or it would depose the owner on its return.
-            if cx.protocol().logs_unanswered_terms() || evidence.answers().count() > 1 {
-                cx.log_term(self.term);
-            }
-            let since = cx.now.mono;
-            let doubt = self.doubt.get_or_insert_with(|| {
-                Box::new(Doubt {
-                    since,
-                    ..Doubt::default()
-                })
-            });
-            doubt.judged_at = cx.now.mono;
-            doubt.has_news = false;
-            // `doubt_wait` runs on through repeated claims, but starts anew after one that has reached less than half.
-            doubt.half_since = evidence
-                .has_half()
-                .then(|| doubt.half_since.unwrap_or(since));
-            doubt.awaited = evidence
-                .missing()
-                .filter(|it| evidence.is_in_group(it))
-                .cloned()
-                .collect();
-            self.role = Role::InDoubt(evidence);
-            return;
+            return self.enter_doubt(evidence, cx);
         }
         take_head_start(cx.copies, cx.now);
         cx.host.presumed += u64::from(verdict == Verdict::Presumed);
@@ -603,6 +585,34 @@ impl Leadership {
         // This host may lose the slot and fall behind, so a later claim may need a catch-up again.
         self.is_caught_up = false;
         self.has_rival = false;
+    }
+
+    /// Ends the claim in doubt. The times of an earlier doubt run on.
+    fn enter_doubt(&mut self, evidence: Box<Evidence>, cx: &mut Context<'_>) {
+        // The claimant's own answer is one of the answers. A host that is cut off logs no term if writes need a
+        // majority, or it would depose the owner on its return.
+        if cx.protocol().logs_unanswered_terms() || evidence.answers().count() > 1 {
+            cx.log_term(self.term);
+        }
+        let since = cx.now.mono;
+        let doubt = self.doubt.get_or_insert_with(|| {
+            Box::new(Doubt {
+                since,
+                ..Doubt::default()
+            })
+        });
+        doubt.judged_at = cx.now.mono;
+        doubt.has_news = false;
+        // `doubt_wait` runs on through repeated claims, but starts anew after one that has reached less than half.
+        doubt.half_since = evidence
+            .has_half()
+            .then(|| doubt.half_since.unwrap_or(since));
+        doubt.awaited = evidence
+            .missing()
+            .filter(|it| evidence.is_in_group(it))
+            .cloned()
+            .collect();
+        self.role = Role::InDoubt(evidence);
     }
 
     /// Makes the first membership of a slot that had none. An owner goes on without a claim.

@@ -50,32 +50,13 @@ impl Replica {
         self.retry_away(copies, now);
         self.recheck_hosts(copies, now);
         self.replace_lost(copies, now);
-        // Each run removes one slice of one large stale copy, so that the turn stays short.
-        if let Some(slot) = self.host.setting_aside.pop_first() {
-            self.step(slot, copies, now, |state, cx| {
-                // Since the last slice, a claim may have needed the copy after all, and merged other records into it.
-                if cx.hard_state().is_stale && state.leadership.is_replica() {
-                    cx.set_aside();
-                }
-            });
-        }
+        self.continue_setting_aside(copies, now);
         let timeout = self.host.urgent_timeout();
         let mut due = self.slots.take_due(timeout, now.mono);
         // Only a slot with work in progress has deadlines, and those must not wait in the backlog.
         let at_rest = due.extract_if(.., |slot| !self.slots.is_in_progress(*slot));
         for slot in Vec::from_iter(at_rest) {
-            // A plan is never postponed, so it may be the deadline of an answer that has come. Then the slot only needs
-            // a new plan, and no step.
-            match self
-                .share(slot)
-                .and_then(|it| it.next_due(&self.host, now.mono))
-            {
-                Some(at) if at > now.mono => self.slots.plan(slot, at),
-                _ => self
-                    .host
-                    .scheduler
-                    .push_overdue(slot, self.slots.unserved.contains(slot)),
-            }
+            self.defer_timers(slot, now);
         }
         stalled.extend(self.check_streams(copies, now));
         // The deadlines are judged before the steps, which may repeat a request and so renew its deadline.
@@ -85,7 +66,49 @@ impl Replica {
         }
         self.step_each(due, copies, now, SlotState::handle_timeout);
         self.after_answers(copies, now);
-        // This replaces all times that the steps above have given to `wake_by`, so it has to list every source of them.
+        self.timer_at = self.next_timer(timeout, now);
+        stalled
+    }
+
+    /// The failure detector has found that a host makes no progress. The copies go on without it until it
+    /// sends anything.
+    #[doc(hidden)]
+    pub fn handle_stalled(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
+        self.lose(host, Loss::Stall, copies, now);
+        self.after_answers(copies, now);
+    }
+
+    /// Removes one slice of one large stale copy, so that the turn stays short.
+    fn continue_setting_aside(&mut self, copies: &mut dyn Copies, now: Now) {
+        if let Some(slot) = self.host.setting_aside.pop_first() {
+            self.step(slot, copies, now, |state, cx| {
+                // Since the last slice, a claim may have needed the copy after all, and merged other records into it.
+                if cx.hard_state().is_stale && state.leadership.is_replica() {
+                    cx.set_aside();
+                }
+            });
+        }
+    }
+
+    /// Puts a slot into the backlog whose plan is due, and that has no work in progress.
+    fn defer_timers(&mut self, slot: Slot, now: Now) {
+        // A plan is never postponed, so it may be the deadline of an answer that has come. Then the slot only needs
+        // a new plan, and no step.
+        match self
+            .share(slot)
+            .and_then(|it| it.next_due(&self.host, now.mono))
+        {
+            Some(at) if at > now.mono => self.slots.plan(slot, at),
+            _ => self
+                .host
+                .scheduler
+                .push_overdue(slot, self.slots.unserved.contains(slot)),
+        }
+    }
+
+    /// This replaces all times that were given to `wake_by`, so it has to list every source of them. `timeout` is that
+    /// of writes.
+    fn next_timer(&mut self, timeout: Duration, now: Now) -> Option<Duration> {
         let next = [
             self.slots.next_due(timeout),
             self.host
@@ -102,20 +125,8 @@ impl Replica {
             self.leaves_by,
             self.host.setting_aside.first().map(|_| now.mono),
         ];
-        self.timer_at = next
-            .into_iter()
-            .flatten()
-            .min()
-            .map(|at| at.max(now.mono + TIMER_PAUSE));
-        stalled
-    }
-
-    /// The failure detector has found that a host makes no progress. The copies go on without it until it
-    /// sends anything.
-    #[doc(hidden)]
-    pub fn handle_stalled(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
-        self.lose(host, Loss::Stall, copies, now);
-        self.after_answers(copies, now);
+        let next = next.into_iter().flatten().min();
+        next.map(|at| at.max(now.mono + TIMER_PAUSE))
     }
 
     /// Tries the hosts that are away again. The slots whose refusals have run out take a step. Each lost host gets the

@@ -28,65 +28,17 @@ impl SlotState {
         response: Response,
         cx: &mut Context<'_>,
     ) {
-        let is_current = exchange.is_some_and(|it| self.is_awaited(from, it));
         // A replica has no sessions. It waits only for the verdict on its offer, and for the source of its catch-up.
         if self.leadership.is_replica() {
-            // The ring names this host, but a nearer one serves. The requests that arrive here have to go there.
-            if is_current
-                && self.leadership.is_named
-                && matches!(
-                    response,
-                    Response::Release
-                        | Response::Keep {
-                            is_serving: true,
-                            ..
-                        }
-                )
-                && self
-                    .follower
-                    .nearer_than(cx.host.placement.own_distance(cx.slot))
-                    .is_some()
-            {
-                cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
-            }
-            return match is_current {
-                true => self.follower.take_verdict(response, cx),
-                false => self.take_progress(from, exchange, &response, cx),
-            };
+            return self.take_as_replica(from, exchange, response, cx);
         }
+        let is_current = exchange.is_some_and(|it| self.is_awaited(from, it));
         let is_claiming = self.leadership.is_claiming();
         match response {
             Response::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
                 self.abort_session(from, false, cx);
             }
-            // `Follows` says that the sender has another owner. The next three arms are an owner's, and the last two a
-            // claimant's. The other replicas may still store the writes in progress, so these get time to end first.
-            Response::Follows { .. } if !cx.stream.is_empty() => {
-                self.gate.drain(cx);
-            }
-            // The learner was told to claim. This host pauses, because an immediate claim would cross the learner's.
-            Response::Follows { .. } if !is_claiming && self.learners.contains(from) => {
-                self.back_off(cx);
-            }
-            // If this host is still meant to serve, it tries again without a pause.
-            Response::Follows { .. } if !is_claiming => self.stop(cx),
-            // A claimant that the ring does not name leaves the slot to `host`, unless that is its own learner. A
-            // deputy retries a few times first, because the answer may be out of date.
-            Response::Follows { host }
-                if is_current
-                    && !self.leadership.is_named
-                    && !self.learners.contains(&host)
-                    && (self.leadership.is_rejected() || !self.learners.need_deputy()) =>
-            {
-                self.resign(cx);
-            }
-            Response::Follows { .. } if is_current => {
-                // The sender keeps following a host that this one may be unable to reach, so it carries the requests.
-                if self.leadership.is_rejected() {
-                    cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
-                }
-                self.back_off(cx);
-            }
+            Response::Follows { host } => self.take_refusal(from, &host, is_current, cx),
             Response::Elsewhere { host } if host == *cx.host.name() => {}
             // The owner has reminded the wrong host to claim the slot, and reminds this one at once.
             Response::Elsewhere { host } if !is_claiming => {
@@ -120,6 +72,77 @@ impl SlotState {
             response if is_current => self.continue_session(from, &response, cx),
             _ => {}
         }
+    }
+
+    fn take_as_replica(
+        &mut self,
+        from: &NodeName,
+        exchange: ExchangeId,
+        response: Response,
+        cx: &mut Context<'_>,
+    ) {
+        let is_current = exchange.is_some_and(|it| self.is_awaited(from, it));
+        // The ring names this host, but a nearer one serves. The requests that arrive here have to go there.
+        if is_current
+            && self.leadership.is_named
+            && matches!(
+                response,
+                Response::Release
+                    | Response::Keep {
+                        is_serving: true,
+                        ..
+                    }
+            )
+            && self
+                .follower
+                .nearer_than(cx.host.placement.own_distance(cx.slot))
+                .is_some()
+        {
+            cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
+        }
+        match is_current {
+            true => self.follower.take_verdict(response, cx),
+            false => self.take_progress(from, exchange, &response, cx),
+        }
+    }
+
+    /// Takes the answer of a host that follows `owner` instead of this one.
+    fn take_refusal(
+        &mut self,
+        from: &NodeName,
+        owner: &NodeName,
+        is_current: bool,
+        cx: &mut Context<'_>,
+    ) {
+        if !cx.stream.is_empty() {
+            // The other replicas may still store the writes in progress, so these get time to end first.
+            return self.gate.drain(cx);
+        }
+        if !self.leadership.is_claiming() {
+            return match self.learners.contains(from) {
+                // The learner was told to claim. This host pauses, because an immediate claim would cross the learner's.
+                true => self.back_off(cx),
+                // If this host is still meant to serve, it tries again without a pause.
+                false => self.stop(cx),
+            };
+        }
+        if !is_current {
+            return;
+        }
+        // A claimant that the ring does not name leaves the slot to `owner`, unless that is its own learner. A deputy
+        // retries a few times first, because the answer may be out of date.
+        let is_rejected = self.leadership.is_rejected();
+        if !self.leadership.is_named
+            && !self.learners.contains(owner)
+            && (is_rejected || !self.learners.need_deputy())
+        {
+            return self.resign(cx);
+        }
+        // The sender keeps following a host that this one may be unable to reach, so it carries the requests.
+        if is_rejected {
+            cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
+        }
+        self.back_off(cx);
     }
 
     /// Whether a copy must not be mirrored before a claim has asked for it: it has records of another
