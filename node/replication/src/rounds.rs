@@ -366,6 +366,10 @@ impl Rounds {
     /// Asks all voters for the reads that are late, at growing intervals. Returns the peers that have
     /// not confirmed a read within `timeout`.
     pub(crate) fn handle_timeout(&mut self, timeout: Duration, now: Duration) -> Vec<PeerId> {
+        assert!(
+            !self.has_moves(),
+            "reads move to their quorums before a voter is blamed"
+        );
         let mut stalled = Vec::new();
         for at in 0..self.busy.len() {
             let quorum = &mut self.quorums[self.busy[at].0];

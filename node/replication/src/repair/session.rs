@@ -303,6 +303,10 @@ impl SyncSession {
     }
 
     fn turn_page(&mut self, cx: &mut Context<'_>) {
+        assert!(
+            self.wanted.is_empty() && self.owed.is_empty(),
+            "a page ends after its records have moved"
+        );
         self.range = (self.range.1, None);
         match self.range.0 {
             Some(_) => self.skip(cx),
