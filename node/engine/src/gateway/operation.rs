@@ -5,10 +5,10 @@
 //!   than the gateway's wait for the answer. The module `stragglers` covers an owner whose clock is behind.
 //! - Each retry of a write gets a new number, so only the answer to the last attempt ends the operation.
 //!
-//! An operation lies in a *slot* of `Operations`, which is a place in a table and no slot of keys. Its request id
-//! names that slot, so an answer finds it without a map. Within one input the gateway names an operation by the *index*
-//! of its place. Answers, lookups and planned steps may outlast the operation, so they have its *number*, which adds the
-//! slot's generation and which [`Operations::find`] checks.
+//! An operation lies in a *place* of the table `Operations`. Its request id names that place, so an answer finds it
+//! without a map. Within one input the gateway names an operation by the *index* of its place. Answers, lookups and
+//! planned steps may outlast the operation, so they have its *number*, which adds the place's generation and which
+//! [`Operations::find`] checks.
 //!
 //! A *chain* consists of the requests of one sequence that travel in one request batch (`pipeline.rs`). A gateway
 //! *relays* a request through a third node if it cannot reach the owner (`fallback.rs`). A node *passes on* a
@@ -92,7 +92,7 @@ pub(super) struct Operation {
     pub(super) given_id: Option<WriteId>,
     /// The id with which it was sent, if it began as the member of a request batch.
     pub(super) former_id: Option<RequestId>,
-    /// Whether it came back from a shard of this node, which did not serve its place.
+    /// Whether it came back from a shard of this node, which did not serve its slot.
     pub(super) is_taken_back: bool,
     /// Whether it is a write that is sent again only after a refusal, even if its command could be repeated.
     pub(super) is_sent_once: bool,
@@ -199,8 +199,8 @@ impl Operation {
     /// Whether earlier reads of its sequence wait in the `Owner` of this core. They may have to be repeated ahead of
     /// this operation, so it must neither leave the node nor take its client's only grant of room for a long answer.
     pub(super) fn is_behind_reads(&self, owner: &Owner) -> bool {
-        let place = self.slot_of_client();
-        place.is_some_and(|place| owner.is_reading(&self.terms.asker, || slot))
+        let slot = self.slot_of_client();
+        slot.is_some_and(|slot| owner.is_reading(&self.terms.asker, || slot))
     }
 
     /// The ordering key and the request of an operation that is in a sequence.
@@ -248,7 +248,7 @@ impl Operation {
         PASSED_TAGS.contains(&tag).then_some(tag)
     }
 
-    /// Whether it is the request of another gateway, and waits until this node serves its place.
+    /// Whether it is the request of another gateway, and waits until this node serves its slot.
     pub(super) const fn is_held(&self) -> bool {
         self.is_taken_back && !self.terms.asker.is_client() && self.peer().is_none()
     }
@@ -278,7 +278,7 @@ impl Operation {
         (asker.is_batched() && self.given_id?.left_ms(at_ms)? == 0).then_some(reply)
     }
 
-    /// Whether the request of another gateway may still wait until this node serves its place. A short wait here is
+    /// Whether the request of another gateway may still wait until this node serves its slot. A short wait here is
     /// better than a refusal, because that gateway cannot tell when to try again.
     pub(super) fn may_wait_here(&self, router: &Router, now: Now) -> bool {
         now.mono < self.held_until() && self.is_within_limit(now) && router.owns(&self.position)
@@ -518,8 +518,8 @@ impl Operations {
         index
     }
 
-    /// The number of an operation: its instance is the slot, and its sequence number is the
-    /// slot's generation. It repeats only after 2^32 operations in the same slot, so a late
+    /// The number of an operation: its instance is the place, and its sequence number is the
+    /// place's generation. It repeats only after 2^32 operations in the same place, so a late
     /// answer finds no operation.
     pub(super) fn number_of(&self, index: u16) -> RequestId {
         let generation = self.places[usize::from(index)].generation;
@@ -654,7 +654,7 @@ impl Operations {
     pub(super) fn select(&self, wanted: impl Fn(&Operation) -> bool) -> Vec<u16> {
         let numbered = self.places.iter().zip(0u16..=u16::MAX);
         numbered
-            .filter(|(slot, _)| place.operation.as_ref().is_some_and(&wanted))
+            .filter(|(place, _)| place.operation.as_ref().is_some_and(&wanted))
             .map(|(_, index)| index)
             .collect()
     }
@@ -727,7 +727,7 @@ mod tests {
 
     /// Regression: with 16 bits of generation a late answer could reach another request.
     #[test]
-    fn numbers_of_one_slot_come_again_only_after_two_to_the_32() {
+    fn numbers_of_one_place_come_again_only_after_two_to_the_32() {
         let mut operations = Operations::new(0);
         let first = insert(&mut operations);
         operations.remove(first.instance());
@@ -739,7 +739,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_of_a_flood_go_and_no_number_comes_again() {
+    fn places_of_a_flood_go_and_no_number_comes_again() {
         let mut operations = Operations::new(0);
         let flood: Vec<_> = (0..=PLACES_KEPT).map(|_| insert(&mut operations)).collect();
         for number in &flood {

@@ -5,8 +5,8 @@
 //! source finishes its writes, so that none ends as unknown. It then *releases* the learner with `Ready`, the call to
 //! claim (`hand_over` in `node/replication/src/slot.rs`).
 //!
-//! A learner *stays away* while it has no room, its disk hangs, or it is on probation. Its request then has no digest, which *declines* the slot, and the source serves as its *deputy* until
-//! a request has a digest again.
+//! A learner *stays away* while it has no room, its disk hangs, or it is on probation. Its request then has no
+//! digest, which *declines* the slot, and the source serves as its *deputy* until a request has a digest again.
 
 use std::time::Duration;
 

@@ -16,6 +16,7 @@ use storage::store::Eviction;
 use storage::store::copied::copy_of;
 use storage::store::record::Record;
 
+use super::records::LONG_AGO_MS;
 use crate::host::context::Context;
 use crate::message::Response;
 
@@ -96,7 +97,7 @@ pub(crate) fn forgotten_by(
 }
 
 /// The tombstone that hides this value and no later one, because it has the very next version. A tombstone needs none.
-/// The end of 1 is a placeholder, which the shard extends when the tombstone replaces the value (`Record::replacing`).
+/// Its end is a placeholder, which the shard extends when the tombstone replaces the value (`Record::replacing`).
 pub(crate) fn tombstone_of(record: &Record<'_>) -> Option<Copied> {
     let version = Version {
         source: record.version.source.saturating_add(1),
@@ -104,5 +105,5 @@ pub(crate) fn tombstone_of(record: &Record<'_>) -> Option<Copied> {
     };
     record
         .value
-        .map(|_| copy_of(&Record::tombstone(record.key, version, 1)))
+        .map(|_| copy_of(&Record::tombstone(record.key, version, LONG_AGO_MS)))
 }

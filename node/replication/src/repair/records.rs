@@ -60,7 +60,9 @@ pub(crate) fn page(
 pub(crate) fn list(slot: Slot, after: Option<Key>, at_ms: u64, copies: &dyn Copies) -> Response {
     let (mut entries, last) = page(slot, (after, None), at_ms, copies);
     let bound = last.filter(|key| entries.last().is_none_or(|it| it.key != *key));
-    entries.extend(bound.map(|key| entry_of(&Record::tombstone(key, Version::default(), 1))));
+    entries.extend(
+        bound.map(|key| entry_of(&Record::tombstone(key, Version::default(), LONG_AGO_MS))),
+    );
     let is_last = last.is_none();
     Response::Listed { entries, is_last }
 }
@@ -145,6 +147,9 @@ pub(crate) fn take_head_start(copies: &mut dyn Copies, now: Now) {
 const HEAD_START_MS: u64 = 500;
 
 const PAGE_ENTRIES_MAX: usize = 2_048;
+
+/// The end of a tombstone that has long ended.
+pub(super) const LONG_AGO_MS: u64 = 1;
 
 #[cfg(test)]
 mod tests {
