@@ -255,7 +255,7 @@ impl Leadership {
         self.refused = CLAIM_PAUSE_DOUBLINGS.min(self.refused + 1);
     }
 
-    /// Claims again at once, but after two refusals in a row only after a pause.
+    /// Like [`Leadership::postpone`], but the first two retries need no pause.
     pub(crate) fn retry_soon(&mut self, now: Duration) {
         let needs_pause = self.refused > 1;
         self.postpone(now);

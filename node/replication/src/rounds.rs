@@ -1,6 +1,6 @@
 //! Confirms reads, so that an owner that has been replaced does not answer with old values (docs/design/reads.md).
 //!
-//! An answer for which the owner has written nothing waits until a majority has answered a *round* that left after
+//! A reply for which the owner has written nothing waits until a majority has answered a *round* that left after
 //! the request arrived. Each *voter*, a core of a peer, answers with the set of slots for which it still has this
 //! core's term, and the read's slot has to be in it. One round serves all reads of a turn. With a *lease* from an
 //! earlier round, a read need not wait.

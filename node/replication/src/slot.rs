@@ -127,12 +127,12 @@ impl SlotState {
     /// The other hosts that get the writes: the replicas, the rest of the group, and the learners.
     pub(crate) fn targets(&self, slot: Slot, host: &Host) -> Arc<[NodeName]> {
         let mut targets = host.placement.replicas(slot);
-        let keepers = self
+        let members = self
             .leadership
             .group()
             .into_iter()
             .flat_map(Group::write_targets);
-        for other in keepers.chain(self.learners.hosts()) {
+        for other in members.chain(self.learners.hosts()) {
             if other != host.name() && !targets.contains(other) {
                 targets = targets.iter().chain([other]).cloned().collect();
             }
@@ -357,8 +357,8 @@ impl SlotState {
     /// and takes no more until the claim has had its time.
     fn hand_over(&mut self, cx: &mut Context<'_>) {
         let (is_complete, repair) = (self.leadership.is_complete(), &self.repair);
-        // A host without a complete copy has nothing to send, so a learner need not wait for it. A full one does wait,
-        // because it has asked this host to get the records and to serve.
+        // A host without a complete copy has nothing to send, so a learner need not wait for it. One that needs a
+        // deputy does wait, because it has asked this host to get the records and to serve.
         let has_records = |host: &NodeName, needs_deputy: bool| match is_complete {
             true => repair.is_in_sync(host),
             false => !needs_deputy,
@@ -489,8 +489,8 @@ impl SlotState {
             self.follower.unfollow();
             self.follower.has_led = cx.protocol().logs_memberships();
             cx.tip.lose();
-            // A learner is nearer to the slot, so the claim does not ask it as a successor. But a full one may have the
-            // slot's only membership.
+            // A learner is nearer to the slot, so the claim does not ask it as a successor. But one that needs a
+            // deputy may have the slot's only membership.
             for host in self.learners.hosts() {
                 if self.repair.session(host).is_none() {
                     self.leadership.ask(host, &mut self.repair, cx);

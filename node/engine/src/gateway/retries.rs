@@ -130,8 +130,8 @@ impl Gateway {
         for index in self.operations.select(is_paused) {
             let operation = self.operations.at(index);
             // The next pauses begin short again. One failure stays counted, so that the request still tries alone.
-            (operation.stage, operation.history.failures) =
-                (Stage::Woken, operation.history.failures.min(1));
+            operation.history.failures = operation.history.failures.min(1);
+            operation.stage = Stage::Woken;
             self.plan(Step::Wake, index);
         }
     }

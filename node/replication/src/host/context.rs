@@ -1,8 +1,9 @@
 //! The context in which one slot takes a step: its host, its records and the time.
 //!
-//! The machines change the slot's hard state and rank through this context. It keeps terms from going back, notes a new
-//! term in the promises to the former owner (docs/design/reads.md#leases), and leaves the *ticket* of each change in
-//! `Host::ticket`. An answer that relies on the change has to wait until `Context::is_logged` is true for that ticket.
+//! The parts of `SlotState` change the slot's hard state and rank through this context. It keeps terms from going back.
+//! With a new term it stops renewing the former owner's lease (docs/design/reads.md#leases). It leaves the *ticket* of
+//! each change in `Host::ticket`. An answer that relies on the change has to wait until `Context::is_logged` is true
+//! for that ticket.
 //!
 //! The hard state's `mark` is this host's newest membership. That membership is *void* once the host drops the records.
 //! The copy is *stale* if the host was off for longer than `tombstone_age`, so that it may have values whose deletes
@@ -243,7 +244,8 @@ impl Context<'_> {
     }
 
     /// Whether records of the slot may be removed now. A large slot loses them in several steps, so its void membership
-    /// has to be on the disk first. Otherwise a crash could leave a part of the copy that counts as complete.
+    /// has to be on the disk first. Otherwise a crash could leave a part of the copy that counts as complete. The
+    /// caller has to rule out a stuck log.
     pub(crate) fn may_drop(&self) -> bool {
         self.is_logged(self.host.ticket) || self.copies.is_small(self.slot)
     }

@@ -51,8 +51,8 @@ impl Pace {
         self.busy_until = self.busy_until.max(now + BUSY_TIME);
     }
 
-    /// This core has stood still until this time. If it has ever had clients, it keeps the slow pace although no
-    /// request arrives: its clients now use the other hosts, and each of its exchanges loads those hosts.
+    /// This core's clients use other hosts until this time, after a standstill or during a probation. If it has ever
+    /// had clients, it keeps the slow pace although no request arrives, because each exchange loads those hosts.
     pub(crate) fn note_absence(&mut self, until: Duration) {
         if self.busy_until > Duration::ZERO {
             self.note_clients(until + RETURN_TIME);

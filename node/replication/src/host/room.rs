@@ -48,7 +48,7 @@ impl Room {
         is_full && self.full_at.replace(now).is_none()
     }
 
-    /// Notes whether another host has room. Returns whether this host can now use it.
+    /// Notes whether another host has room. Returns whether it has just become writable.
     pub(crate) fn note_other(&mut self, host: &NodeName, has_room: bool, now: Duration) -> bool {
         if !has_room {
             self.writable.remove(host);

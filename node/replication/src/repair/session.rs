@@ -62,8 +62,8 @@ pub(crate) struct SyncSession {
     pub(crate) is_outdated: bool,
     /// The keys of the present page or range: after the first bound, up to the second.
     range: (Option<Key>, Option<Key>),
-    /// The length of the next range, in steps of the store's walk. It grows after an equal range, so that a long equal
-    /// stretch takes few round trips. After a difference it shrinks down to one step, which is then listed.
+    /// The length of the next range, in strides of the store's walk. It grows after an equal range, so that a long equal
+    /// stretch takes few round trips. After a difference it shrinks down to one stride, which is then listed.
     span: usize,
     /// The keys of the present page whose records this host lacks, and those that the other one lacks.
     wanted: Vec<Key>,
@@ -119,6 +119,7 @@ pub(crate) enum Way {
 #[derive(Clone, Copy)]
 pub(crate) struct Sending {
     pub(crate) owner_term: Option<OwnerTerm>,
+    /// The position of the slot's last write, which the stream has sent ahead of the session's next request.
     pub(crate) position: u64,
     /// Whether clients may wait for the session, so that the rate limit does not apply.
     pub(crate) is_urgent: bool,
@@ -183,6 +184,8 @@ impl SyncSession {
             return self.skip(cx);
         }
         self.at_ms = cx.now.wall_ms;
+        // The digest covers only the writes up to the session's start. The replica notes that position, and later
+        // checks that the stream has brought every write after it.
         let position = self.position.unwrap_or(sending.position);
         let request = Request::Compare {
             authority: self.authority(sending.owner_term, position, cx),
@@ -235,6 +238,8 @@ impl SyncSession {
             self.owed.clear();
             self.to_send.clear();
         }
+        // The tombstones in `to_send` wait for neither the window nor the rate. They are short, and the page bounds
+        // their number.
         let has_records = !self.wanted.is_empty() || !self.owed.is_empty();
         if has_records && !cx.host.scheduler.admit_records(cx.slot, &self.host) {
             self.stage = Stage::AwaitingWindow;
@@ -285,6 +290,8 @@ impl SyncSession {
         if !sending.is_urgent {
             cx.throttle(bytes);
         }
+        // These records name the present position, unlike the comparison. By it the replica tells whether it has
+        // every write so far, and so stays whole if the records change no value (`follower::take_repair`).
         let request = Request::Store {
             authority: self.authority(sending.owner_term, sending.position, cx),
             write: None,
@@ -315,7 +322,7 @@ impl SyncSession {
     }
 
     /// Compares the digests of the next range. It lists a page at once if the protocol has no such comparison, or if
-    /// the rest of this host's copy fits into one step.
+    /// the rest of this host's copy fits into one stride.
     fn skip(&mut self, cx: &mut Context<'_>) {
         self.range.1 = cx.copies.bound(cx.slot, self.range.0, self.span);
         if !cx.protocol().skips_equal_ranges() || self.range.1.is_none() && self.span == 1 {

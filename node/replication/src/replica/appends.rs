@@ -83,7 +83,8 @@ impl Replica {
             at += len;
         }
         self.receipts.push(to, ack, copies.appended());
-        // An admitted record has passed no check of the disk. Its receipt would wait for a disk that hangs.
+        // An admitted record has skipped the slot's step, which checks the disk. Its receipt would wait for a disk
+        // that hangs.
         if self.host.hang.is_aside() {
             self.refuse_receipts(copies.committed(), copies);
         }
@@ -185,6 +186,7 @@ impl Replica {
             expected,
             _,
         ) = self.checked(rest.next().expect("a record is left"));
+        // The sender ends no frame within a transaction, and a transaction has one slot. So this finds all its records.
         let mut others = Vec::new();
         while is_continued && let Some((next, ..)) = rest.next().filter(|it| it.0.slot == slot) {
             others.push(unstreamed(&next));
@@ -262,7 +264,7 @@ fn apply(
     // shard has to see the bound before it appends the record.
     copies.observe(stamp.max(owner_term.map_or(0, |it| it.clock)));
     if others.is_empty() {
-        // A ring without memberships may have hosts that know no names.
+        // A ring without terms may have hosts of a release that stores no names of keys.
         first.name = owner_term.and(first.name);
         copies.apply_probed(&first, probe, slot, now).ok()?;
     } else {

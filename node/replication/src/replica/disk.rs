@@ -139,7 +139,7 @@ impl Replica {
             // Writes fail here until their slots are handed over, so these steps cannot wait in the backlog.
             self.advance_all_now(copies, now);
         }
-        // The disk may hang already, and this answer may complete the hosts that it takes to step aside.
+        // The disk may hang already, and with this answer enough hosts may be writable for this one to step aside.
         self.judge_hang(copies, now);
     }
 

@@ -58,8 +58,8 @@ impl Replica {
         self.tell_leaving();
     }
 
-    /// Tells each neighbour once, also those that a later view brings. A neighbour stays in `unconfirmed` until it confirms
-    /// or cannot be reached.
+    /// Tells each neighbour once, also those that a later view brings. A neighbour stays in `unconfirmed` until it
+    /// confirms or cannot be reached.
     pub(super) fn tell_leaving(&mut self) {
         for to in self.host.placement.neighbours() {
             if self.told.insert(to.clone()) {

@@ -418,7 +418,7 @@ impl Follower {
     fn refuse(&mut self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
         self.lapse(cx.tip);
         cx.reply(to, Response::Failed);
-        // `Failed` does not end the owner's wait for the membership. This answer does, and denies that the copy is in sync.
+        // `Failed` does not end the owner's wait for the membership. This answer does, but is never `InSync`.
         if let Answer::MembershipLogged(term, step, copy) = answer {
             let copy = copy.min(CopyState::Merged);
             self.send(to, Answer::MembershipLogged(term, step, copy), cx);

@@ -120,7 +120,7 @@ impl SlotState {
         }
         if !self.leadership.is_claiming() {
             return match self.learners.contains(from) {
-                // The learner was told to claim. This host pauses, because an immediate claim would cross the learner's.
+                // The learner was told to claim. This host pauses, or its own claim would cross the learner's.
                 true => self.back_off(cx),
                 // If this host is still meant to serve, it tries again without a pause.
                 false => self.stop(cx),

@@ -189,22 +189,22 @@ impl Slots {
         // The founder of a larger ring waits for a second copy, so it serves no slot whose majority it is alone.
         let is_held = host.lacks_second_host
             && (leadership.group()).is_none_or(|it| it.is_majority(host.name(), |_| false));
-        let (is_known, is_in_doubt) = (
+        let (is_serving, is_in_doubt) = (
             leadership.is_known() && !state.gate.is_closed() && !is_held,
             leadership.is_in_doubt(),
         );
         // These two checks look for a change, so they precede the update of `serving`.
-        self.has_opened.0 |= is_known && !self.serving.contains(slot);
-        if !is_known && self.serving.contains(slot) {
+        self.has_opened.0 |= is_serving && !self.serving.contains(slot);
+        if !is_serving && self.serving.contains(slot) {
             // The replicas' promises to this host would hold up the claim of the slot's next owner.
             host.rounds.release_leases(now);
         }
-        self.serving.set(slot, is_known);
+        self.serving.set(slot, is_serving);
         self.in_doubt.set(slot, is_in_doubt);
         self.doubtful.set(slot, leadership.doubtful().is_some());
         self.unserved
-            .set(slot, leadership.is_named && !is_known && !is_in_doubt);
-        let is_in_sync = is_known
+            .set(slot, leadership.is_named && !is_serving && !is_in_doubt);
+        let is_in_sync = is_serving
             && leadership.is_named
             && state.is_at_rest(stream)
             && state.is_in_sync(&host.placement.replicas(slot), committed);
@@ -293,7 +293,8 @@ impl Slots {
     pub(crate) fn withdraw(&mut self, slot: Slot) {
         self.separate(slot);
         let place = self.places.of(slot).expect("the core has the slot");
-        (self.streams[place].route.0, self.inlets[place].admitted.0) = (None, None);
+        self.streams[place].route.0 = None;
+        self.inlets[place].admitted.0 = None;
     }
 
     /// Notes that a read of a slot no longer waits for a round.

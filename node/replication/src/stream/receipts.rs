@@ -56,7 +56,7 @@ impl Receipts {
         }
     }
 
-    /// Refuses the records that the log has dropped, which are those after `kept`. Returns their slots.
+    /// Refuses the records after `kept`, because the log has dropped them or the disk hangs. Returns their slots.
     pub(crate) fn handle_dropped(&mut self, kept: Lsn) -> BTreeSet<Slot> {
         let mut dropped = 0;
         for (lsn, _, ack) in self.acks.iter_mut().filter(|(lsn, ..)| *lsn > kept) {

@@ -307,6 +307,7 @@ impl ApiConnections {
         let now = self.shell.last_turn();
         let stall = buffers.note_stall(now);
         if is_short {
+            // A busy node reaches this limit again and again, and that is no fault. So one line is enough.
             static TOLD: Once = Once::new();
             TOLD.call_once(|| {
                 tracing::info!("buffers_max is reached, so long requests and replies wait");

@@ -3,9 +3,8 @@
 //! Slots with the same quorum share a queue (`node/replication/src/stream/queue.rs`). Each slot's stream remembers the
 //! place of its last write there, so the slot's writes are found without a search of the whole queue.
 //!
-//! A slot's own queue also keeps the exceptions from the watermarks: a write that a replica has
-//! refused or was never sent, and one that it has got through a repair or a `Store`. Once that queue
-//! is empty, the slot shares one again.
+//! A slot gets its *own* queue when the watermarks cannot tell where its writes are: a replica has refused one or was
+//! never sent it, or has got it through a repair or a `Store`. Once that queue is empty, the slot shares one again.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -140,7 +139,7 @@ impl Slots {
         }
     }
 
-    /// The lsn of the last write in flight of a slot that `is_meant`.
+    /// The lsn of the slot's last write in flight for which `is_meant` returns true.
     pub(crate) fn last_write(&self, slot: Slot, is_meant: impl Fn(&&Write) -> bool) -> Option<Lsn> {
         let found = match &self.stream(slot)?.writes {
             Writes::None => None,
