@@ -144,7 +144,7 @@ pub(super) fn html(chapters: &[Chapter], measured: &[Vec<Measured>]) -> Result<S
     let met = gates.iter().filter(|it| it.is_met()).count();
     page.verdict(
         met == gates.len(),
-        &format!("{met} of {} goals are met.", gates.len()),
+        &format!("{met} of {} bounds are met.", gates.len()),
     );
     for (chapter, ways) in chapters.iter().zip(measured) {
         page.element("h2", &chapter.title);
