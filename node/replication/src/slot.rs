@@ -277,7 +277,8 @@ impl SlotState {
         if self.leadership.is_replica() {
             self.try_claim(cx);
         }
-        // A claim is judged by the copies that it has taken, so sessions end first.
+        // Most sessions end with an answer. One that `unblock` ends gets no further answer, so it has to go before the
+        // claim looks whether sessions are left. Otherwise the claim would wait for a step that nothing causes.
         if !self.repair.sessions.is_empty() {
             self.repair.unblock(self.sending(cx.stream, cx.host), cx);
             self.end_sessions(cx);
@@ -290,7 +291,8 @@ impl SlotState {
         } else if self.leadership.is_replica() {
             self.follower.plan(self.is_meant(), cx);
         }
-        // The phases above only queue their comparisons, so that all of them ask for credit together.
+        // The phases above only queue their comparisons, so that all of them ask for credit together. A comparison that
+        // is queued after this point would wait for another step, and the copies could stay different.
         if !self.repair.sessions.is_empty() {
             self.start_sessions(cx);
         }
@@ -554,6 +556,8 @@ impl SlotState {
         // The copy of a slot in doubt may lack records, so it must not be sent to other hosts.
         if self.leadership.is_complete() {
             self.end_sessions(cx);
+            // The group decides which hosts need a comparison, and whether one may begin yet. In the other order, a
+            // comparison could wait for a step that nothing causes, and the slot would never be served.
             self.advance_group(cx);
             self.advance_repair(cx);
             // A session that ends at once can put a host in sync, and no answer would cause another step.
@@ -561,6 +565,7 @@ impl SlotState {
                 return self.lead(cx);
             }
         }
+        // This caches the route, so it is last. An earlier route would not match the group after the steps above.
         if !cx.stream.is_empty() {
             self.answer_requests(cx);
         }
