@@ -1,8 +1,10 @@
 //! The state that all slots of a core share: the rules, the other hosts, and the pace of work.
 //!
-//! A *deputy* serves a slot in place of the host that the ring names. A host with a full or hung disk turns to deputies
-//! in stages, so that it gives up no slot that the others cannot serve: it asks for them (`seeks_deputies`), hands its
-//! slots over (`gives_up_slots`), and leaves the slots there until it has recovered (`stays_away`).
+//! A *deputy* serves a slot in place of the host that the ring names. A host whose disk hangs turns to deputies in
+//! stages: it asks for them (`seeks_deputies`), hands its slots over (`gives_up_slots`), and leaves the slots there
+//! until it has recovered (`stays_away`). With a full disk, all three hold at once. In both cases a slot moves only
+//! when enough hosts of its group have answered that they can write (`SlotState::choose_deputy`). So the host
+//! gives up no slot that the others cannot serve.
 
 pub(crate) mod context;
 pub(crate) mod credit;

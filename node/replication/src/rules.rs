@@ -63,7 +63,8 @@ decisions! {
     may_doubt: Merging | MajorityMerging | Ranked;
     /// A slot in doubt still shows the values that it has, and stores plain writes.
     serves_in_doubt: NoMemberships | Merging;
-    /// A program can read wherever a plain read can, because a slot in doubt takes neither.
+    /// A program can read wherever a plain read can, because all hosts know programs, and a slot in doubt takes
+    /// neither.
     queries_every_slot: Ranked;
     /// A claimant logs its term even if no other host has answered. With majorities, a partitioned host
     /// would return with a higher term and depose the owner.
@@ -73,8 +74,8 @@ decisions! {
 
     /// Each copy has a rank, by which a claim chooses one copy.
     ranks_copies: Ranked;
-    /// A host with a salvaged or restored data folder does not log its copies as lost yet, because they have no ranks.
-    /// It does so if an upgrade brings ranks before the copies are merged with those of the other hosts.
+    /// A host with a salvaged or restored data folder waits with marking its copies as lost, because only a rank can
+    /// say that. It marks them if an upgrade brings ranks before they are merged with those of the other hosts.
     defers_distrust: MajorityMerging;
     /// A host whose log is stuck goes on with the memberships in its memory. A majority cannot rest on those.
     trusts_unlogged_memberships: NoMemberships | Merging;
@@ -173,7 +174,7 @@ impl Rules {
         self.protocol
     }
 
-    /// This process's term with a counter, if the protocol has terms.
+    /// This core's term with a counter, if the protocol has terms.
     pub(crate) fn term(&self, counter: u64) -> Option<Term> {
         self.tie.map(|tie| Term { counter, tie })
     }
@@ -184,7 +185,7 @@ impl Rules {
         self.update();
     }
 
-    /// Begins the memberships with the tie of this process, or ends them.
+    /// Begins the memberships with the tie of this core, or ends them.
     pub(crate) const fn set_memberships(&mut self, tie: Option<u64>) {
         self.tie = tie;
         self.update();

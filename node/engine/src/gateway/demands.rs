@@ -19,7 +19,7 @@ use crate::outbox::effect::Demand;
 use crate::request::Terms;
 
 impl Gateway {
-    /// Takes a request that the shard of this core has refused for its long answer.
+    /// Takes a request that this core's own store has refused for its long answer.
     pub(crate) fn take_long(
         &mut self,
         terms: &Terms,
@@ -77,9 +77,9 @@ impl Gateway {
         }
     }
 
-    /// The owner serves the slot of an operation, but is busy. A long value has to wait for the others before it, and a
-    /// long message for its subscribers, so their sequences get more time. The extensions are limited, because the
-    /// owner may be stuck.
+    /// The owner serves the slot of an operation, but is busy. A long value waits there until the replicas have taken
+    /// earlier ones, and a long message waits for its subscribers. So their sequences get more time. The extensions are
+    /// limited, because the owner may be stuck.
     pub(crate) fn note_busy(&mut self, index: u16, now: Now) {
         let operation = self.operations.at(index);
         if operation.length == Length::Granted || operation.held_bytes() > batch::BYTES_FULL {

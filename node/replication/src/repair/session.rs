@@ -62,8 +62,8 @@ pub(crate) struct SyncSession {
     pub(crate) is_outdated: bool,
     /// The keys of the present page or range: after the first bound, up to the second.
     range: (Option<Key>, Option<Key>),
-    /// The length of the next range, in strides of the store's walk. It grows after an equal range, so that a long equal
-    /// stretch takes few round trips. After a difference it shrinks down to one stride, which is then listed.
+    /// The length of the next range, in strides of the store's walk. It grows after an equal range, so that a long
+    /// equal stretch takes few round trips. After a difference it shrinks down to one stride, which is then listed.
     span: usize,
     /// The keys of the present page whose records this host lacks, and those that the other one lacks.
     wanted: Vec<Key>,

@@ -119,6 +119,11 @@ impl Replica {
                 self.advance(slot, copies, now);
                 continue;
             }
+            let is_leading = state.leadership.is_leading();
+            assert!(
+                is_leading || !self.is_serving(slot),
+                "only a step ends the service of a slot"
+            );
             // The slot's route may be out of date, so no request may use it before the step.
             self.slots.withdraw(slot);
             self.slots.classify(slot);

@@ -3,9 +3,8 @@
 //! still answers reads from its own copy.
 //!
 //! An *asker* is the core of an owner, and is known by the tie that all its terms have. A term that replaces one of
-//! the asker's *contests* the promise. The core logs the term at once, but answers no claim and ends none
-//! of its own until the promise is over. It makes no new promises meanwhile, so the waits of all slots
-//! overlap.
+//! the asker's *contests* the promise. The core logs the term at once, but answers no claim and completes none of its
+//! own until the promise is over. It makes no new promises meanwhile, so the waits of all slots overlap.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -100,7 +99,7 @@ impl Promises {
         }
     }
 
-    /// Whether this core may answer a claim, or end its own. If not, the slot waits for [`Promises::take_due`].
+    /// Whether this core may answer a claim, or complete its own. If not, the slot waits for [`Promises::take_due`].
     pub(crate) fn admit(&mut self, slot: Slot, now: Duration) -> bool {
         let until = self.binds_until();
         if now < until {

@@ -145,7 +145,8 @@ impl Quorum {
                 }
                 let is_due = match need {
                     Need::All => true,
-                    // Programs that drive a replica through the released calls expect probes for all peers.
+                    // A voter without rounds is always asked, because users of the released interface expect a
+                    // probe for each peer.
                     _ if need == Need::Others || !voter.link.has_rounds => voter.asked.round < last,
                     _ if is_needed && is_renewed(voter) => {
                         renewed_at = renewed_at.min(voter.asked.at);

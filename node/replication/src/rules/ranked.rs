@@ -28,7 +28,8 @@ pub(crate) struct Tip {
     position: u64,
     /// The last lsn when the copy got in sync.
     since: Lsn,
-    /// The position up to which the last comparison covers the slot. A claim covers all of it.
+    /// The position up to which the last comparison covers the slot. A claim covers all of it. Before either, the
+    /// follower accepts no membership that declares the copy in sync, so the default is safe.
     compared_at: Option<u64>,
     /// `None` while the copy is in sync, and after it may have missed a record.
     range: Option<GaplessRange>,
@@ -54,7 +55,8 @@ pub fn rank_of(
         _ if hard_state.is_void => return Rank::default(),
         (Some(rank), _) => return rank,
         (None, Some(membership)) => (membership.term, RankState::Unranked),
-        // No membership ties these records to the slot's history.
+        // No membership ties these records to the slot's history. They are no sign of a lost disk, because an empty
+        // copy logs its rank before it takes a record.
         (None, None) if has_records() => (Term::default(), RankState::Foreign),
         (None, None) => (Term::default(), RankState::Lost),
     };

@@ -1,7 +1,8 @@
 //! Derives the route of a slot from its machines.
 //!
-//! The route names the hosts that get a write (the *targets*), and those whose answers commit it. The slot's stream caches
-//! it, so that a write need not consult the machines. `find_route` has to agree with every cached route that is still valid.
+//! The route names the hosts that get a write (the *targets*), and those whose answers commit it. The slot's stream
+//! caches it, so that a write need not consult the machines. `find_route` has to agree with every cached route that is
+//! still valid. No host may count as having all writes unless it is a target.
 
 use std::sync::Arc;
 
@@ -23,13 +24,14 @@ impl SlotState {
         stream: &'a mut Stream,
         host: &mut Host,
     ) -> &'a Route {
-        // This slot may still be in the backlog, and a former replica misses the next write.
+        // The slot may not have taken a step since the ring changed, and a former replica misses the next write.
         let targets = self.targets(slot, host);
         self.repair.keep_targets(&targets);
         if let Some(group) = self.leadership.group_mut() {
             group.keep_targets(&targets);
         }
         let route = self.find_route(slot, host);
+        // `priming` remembers which peers have got the base of a delta. A peer that misses the next write loses it.
         self.priming
             .0
             .take_if(|it| !it.retain(|peer| route.targets.contains(peer)));
@@ -47,6 +49,8 @@ impl SlotState {
     pub(super) fn find_route(&self, slot: Slot, host: &mut Host) -> Route {
         let (targets, replicas) = (self.targets(slot, host), host.placement.replicas(slot));
         let group = self.leadership.group();
+        // The quorum follows the ring's present protocol at once. Gaps are checked only if the claim had ranks, because
+        // only a claim gives the copies theirs.
         let needs_majority = host.protocol().writes_need_majority();
         let owner_term = self.leadership.owner_term(0, host);
         let Host {
@@ -64,7 +68,6 @@ impl SlotState {
                 .map(|it| outbox.senders.id(it))
                 .collect()
         };
-        // A host that is away gets the write if it is being compared, or may believe to be live.
         let may_be_live = |other: &NodeName| {
             !needs_majority && group.is_some_and(|it| it.write_targets().any(|it| it == other))
         };
@@ -83,6 +86,9 @@ impl SlotState {
         let mut reached = ids(&replicas, &is_there);
         let has_majority =
             !needs_majority || group.is_some_and(|it| it.is_majority(&placement.name, is_there));
+        // A host that is *away*, which means out of reach or refusing records, still gets the write if a gap would
+        // do harm. Its comparison may be in progress, which leaves new writes to the stream. Without majorities, it may
+        // believe that it gets every write, and tell a claimant so. With ranks, it may still count as in sync.
         let targets = ids(&targets, &|it| {
             is_there(it)
                 || self.repair.session(it).is_some()
@@ -104,7 +110,8 @@ impl SlotState {
             needed: config.write_quorum.min(1 + reached.len()),
             replicas: reached,
             majorities,
-            // With a rival, a write needs the whole `write_quorum`, however few hosts are in reach.
+            // The gate drains when another host may own the slot. A write then needs the whole `write_quorum`, however
+            // few hosts are in reach.
             hosts_min: if self.gate.is_draining() {
                 config.write_quorum
             } else {

@@ -5,8 +5,14 @@
 //! each of these vectors.
 //!
 //! The rows and indexes repeat decisions of the machines, and a stale entry would let a former owner answer a client or
-//! store a record. So a step begins with `Slots::open` and ends with `Slots::reindex`. A change of the machines outside
-//! a step needs `Slots::classify`, and `Slots::withdraw` if it concerns the route.
+//! store a record. So a step has three parts:
+//!
+//! 1. `Slots::open` lends out the machines and the rows.
+//! 2. `SlotState::advance` drops the cached route, and the next request computes it anew in `Slots::routed`.
+//! 3. `Slots::reindex` drops the inlet's admission, and updates all indexes.
+//!
+//! A change of the machines outside a step needs `Slots::classify`, and `Slots::withdraw` if it concerns the route.
+//! `classify` leaves `serving` as it is, so a change that ends the service of a slot needs `reindex`.
 
 mod writes;
 

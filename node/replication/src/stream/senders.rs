@@ -3,7 +3,7 @@
 //!
 //! The queue of writes takes a write below a watermark as stored on that peer. But a watermark also passes writes that
 //! were refused or are overdue. So each method that passes one returns it, and the caller has to mark it as missed
-//! before the queue looks again.
+//! before the queue looks again. Only `give_up` returns none: it voids the watermark for all writes so far.
 //!
 //! A write has a *number*, which counts all writes of this core, and a *position* in each stream that carries it, which
 //! counts only the writes of that stream. Acknowledgements name positions, and watermarks are numbers. The position of
