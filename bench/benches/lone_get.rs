@@ -4,11 +4,13 @@
 //! `cargo bench --bench lone_get`, with valgrind installed. The node uses epoll, because a thread that waits for
 //! io_uring stops all others under valgrind.
 
+use std::fs::{self, DirEntry};
 use std::path::Path;
+use std::thread;
 
 use harness::builder::RingBuilder;
 use harness::certs::Authority;
-use harness::deadline::secs;
+use harness::deadline::{Limit, secs};
 use harness::endpoint::{Endpoint, tls_settings};
 use harness::process::Process;
 use harness::resp::{Client, Reply};
@@ -48,6 +50,7 @@ fn main() {
         .expect("the node serves");
     order(&["instrumentation", "on"]);
     for _ in 0..REQUESTS {
+        wait_for_sleep(node.process.pid());
         assert_eq!(
             client.ask(&[&["GET", "key"]]).ok(),
             Some(Reply::Text(value.clone()))
@@ -55,7 +58,7 @@ fn main() {
     }
     order(&["dump"]);
 
-    let dump = std::fs::read_to_string(profile.with_extension("out.1"))
+    let dump = fs::read_to_string(profile.with_extension("out.1"))
         .expect("callgrind has dumped its counts");
     let total = dump
         .lines()
@@ -68,7 +71,21 @@ fn main() {
     );
 }
 
+/// A request that comes before the node sleeps shares a turn of the event loop with the one before it, and costs a
+/// quarter less. Without this wait, the count would depend on how often the client wins that race.
+fn wait_for_sleep(pid: u32) {
+    let sleeps = |thread: DirEntry| {
+        fs::read_to_string(thread.path().join("stat")).is_ok_and(|it| it.contains(") S "))
+    };
+    let limit = Limit::new(secs(60));
+    let threads = || fs::read_dir(format!("/proc/{pid}/task")).expect("the node runs");
+    while !threads().flatten().all(sleeps) {
+        limit.check("the node sleeps");
+        thread::yield_now();
+    }
+}
+
 const REQUESTS: u64 = 10_000;
 
-/// It is about 3 % above the highest count that was measured.
-const BOUND: u64 = 10_520;
+/// It is about 2 % above the highest count that was measured.
+const BOUND: u64 = 11_100;
