@@ -20,6 +20,10 @@ use harness::{endpoint, open_files, ports};
 
 #[test]
 fn pools_and_bursts_are_served() {
+    // A node gives half of its files to clients, and each client needs two.
+    if !open_files::are_available(1_000) {
+        return;
+    }
     let (hosts, https) = start(&["buffers_max = 32MiB"]);
     pools::idle_redis_clients_give_their_buffers_back(&hosts, 200);
     pools::idle_native_clients_give_their_buffers_back(&hosts, 20);

@@ -213,11 +213,13 @@ fn the_reason_is_told_once_where_the_log_goes_to_standard_error() {
     plan.has_log_file = false;
     plan.write(&Authority::create("config"));
     let held = TcpListener::bind(("127.0.0.1", plan.ports[0])).expect("a free port");
-    expect_refusal(
-        &serve(&plan),
-        5,
-        &[&place_of(&plan, "api_address"), "in use"],
-    );
+    let mut ended = serve(&plan);
+    // This warning of the log is due if the user may open few files.
+    let lines = ended.stderr.split_inclusive('\n');
+    ended.stderr = lines
+        .filter(|it| !it.contains("the limit of open files"))
+        .collect();
+    expect_refusal(&ended, 5, &[&place_of(&plan, "api_address"), "in use"]);
     drop(held);
 }
 

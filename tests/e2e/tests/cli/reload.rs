@@ -46,8 +46,9 @@ fn certificates_replaced_under_load_fail_no_request() {
         &identity,
         "--out",
         &out_text,
+        // With 1,024 open files, a shard takes 47 native clients.
         "--connections",
-        "50",
+        "40",
         "--rate",
         "1000",
         "--puts",

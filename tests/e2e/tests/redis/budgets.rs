@@ -11,12 +11,15 @@ use harness::random::Dice;
 use harness::resp::{Client, OK, Pipeline, bulk};
 use harness::serve::Serve;
 use harness::test_slots::Permit;
-use harness::{dht, rounds, usage};
+use harness::{dht, open_files, rounds, usage};
 use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Answer, Message, Request};
 use proto::peer::NodeName;
 use proto::resp::{COMMAND_BYTES_MAX, LONG_WORDS_MAX, WORDS_MAX};
+
+/// An idle shard has 17 open files.
+const FILES_OF_64_SHARDS: u64 = 64 * 17;
 
 #[test]
 fn requests_of_all_sizes_agree_with_a_map_and_leave_nothing_behind() {
@@ -24,6 +27,9 @@ fn requests_of_all_sizes_agree_with_a_map_and_leave_nothing_behind() {
     let mut dice = Dice::new(rounds::seed("budgets"));
     let turns = rounds::count(rounds::sweep(2, 4));
     for shards in [1, 2, 16, 64] {
+        if shards == 64 && !open_files::are_available(FILES_OF_64_SHARDS) {
+            continue;
+        }
         let mut settings = vec!["buffers_max = 64MiB"];
         settings.extend(dice.one_in(2).then_some("requests_max = 64"));
         settings.extend((shards <= 2 && dice.one_in(2)).then_some("data_dir = data"));
@@ -64,6 +70,9 @@ fn a_long_mset_does_not_wait_for_its_own_values() {
 /// The answers are twenty times an equal part of `buffers_max`.
 #[test]
 fn a_pipeline_may_use_the_memory_of_all_shards() {
+    if !open_files::are_available(FILES_OF_64_SHARDS) {
+        return;
+    }
     let _permit = Permit::take(2);
     let (node, value) = (start(64, &["buffers_max = 16MiB"]), "x".repeat(1_000));
     let mut pipeline = Pipeline::default();
