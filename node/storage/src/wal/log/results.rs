@@ -21,6 +21,8 @@ pub(super) struct Cycle {
     freed_bytes: u64,
     moved_before: u64,
     appended_before: u64,
+    /// The bytes of the sealed segments and of the used part of the current one, when the cycle began.
+    used_before: u64,
     /// Bytes of sealed segments and of live records at the end of a cycle that gained nothing.
     futile_at: Option<(u64, u64)>,
 }
@@ -63,6 +65,7 @@ impl Log {
                 segments_left: self.sealed.len(),
                 moved_before: self.compaction.moved_bytes,
                 appended_before: self.figures.callers_bytes,
+                used_before: self.sealed_bytes + self.tail.offset,
                 ..Cycle::default()
             };
         }
@@ -136,15 +139,26 @@ impl Log {
         self.sealed.len() == 1 && !self.tail.is_made
     }
 
-    /// Notes that `segments` were compacted. If a cycle through all segments has freed less than a
-    /// third of their bytes, another cycle would not gain more soon.
+    /// Notes that `segments` were compacted, and at the end of a cycle whether it was futile.
     fn end_pass(&mut self, segments: usize) {
-        let cycle = &mut self.cycle;
-        cycle.segments_left = cycle.segments_left.saturating_sub(segments);
-        let moved = self.compaction.moved_bytes - cycle.moved_before;
-        if cycle.segments_left == 0 && moved > cycle.freed_bytes / 3 * 2 {
-            cycle.futile_at = Some((self.sealed_bytes, self.live_bytes));
+        self.cycle.segments_left = self.cycle.segments_left.saturating_sub(segments);
+        if self.cycle.segments_left == 0 && self.has_gained_little() {
+            self.cycle.futile_at = Some((self.sealed_bytes, self.live_bytes));
         }
+    }
+
+    /// Whether another cycle would not gain more soon: over two thirds of the freed bytes were live records, or these
+    /// take nearly as much room as before. A long record that does not fit leaves the rest of its segment empty, so
+    /// even segments that are half full may be as dense as they can be.
+    fn has_gained_little(&self) -> bool {
+        let cycle = &self.cycle;
+        let moved = self.compaction.moved_bytes - cycle.moved_before;
+        let appended = self.figures.callers_bytes - cycle.appended_before;
+        let used = self.sealed_bytes + self.tail.offset + cycle.freed_bytes;
+        // The moved records and those of callers share the padding and the empty ends by their lengths.
+        let taken = u128::from(used.saturating_sub(cycle.used_before)) * u128::from(moved)
+            / u128::from((moved + appended).max(1));
+        moved > cycle.freed_bytes / 3 * 2 || taken > u128::from(cycle.freed_bytes / 8 * 7)
     }
 
     /// Whether too little has changed since a cycle that gained nothing: the segments have grown,

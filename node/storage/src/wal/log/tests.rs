@@ -542,6 +542,30 @@ fn overwrite_small_store(keys: u64, hot: u64, files_max: usize) -> (f64, usize) 
     )
 }
 
+/// Four, three, two or one of these values fit into a segment. To move them frees nothing, although they leave room.
+#[test]
+fn compaction_comes_to_rest_if_long_values_do_not_fill_their_segments() {
+    for bytes in [60_000, 66_000, 86_100, 132_000] {
+        let mut rig = Rig::with(SyncPolicy::Always, 256 << 10);
+        rig.run();
+        for stamp in 1..100 {
+            rig.put(u8::try_from(stamp % 60).unwrap(), stamp, bytes)
+                .unwrap();
+            rig.run();
+            rig.committed();
+        }
+        let mut moved_after_rest = || {
+            for _ in 0..1_000 {
+                rig.rest(10);
+                rig.committed();
+            }
+            rig.log.report().moved_bytes
+        };
+        assert_eq!(moved_after_rest(), moved_after_rest(), "{bytes} bytes");
+        assert_eq!(rig.kept().len(), 60);
+    }
+}
+
 #[test]
 fn a_small_store_is_compacted_late_but_within_the_bound() {
     for (keys, written_max) in [(80, 1.1), (120, 1.25), (160, 1.1), (320, 1.3), (480, 1.7)] {
