@@ -23,6 +23,8 @@ pub(super) struct Cycle {
     appended_before: u64,
     /// The bytes of the sealed segments and of the used part of the current one, when the cycle began.
     used_before: u64,
+    /// The most live bytes at the start of a pass. The gain of the cycle says nothing about a smaller store.
+    live_bytes_max: u64,
     /// Bytes of sealed segments and of live records at the end of a cycle that gained nothing.
     futile_at: Option<(u64, u64)>,
 }
@@ -69,6 +71,7 @@ impl Log {
                 ..Cycle::default()
             };
         }
+        self.cycle.live_bytes_max = self.cycle.live_bytes_max.max(self.live_bytes);
     }
 
     /// The size of the sealed segments that needs no compaction.
@@ -143,7 +146,8 @@ impl Log {
     fn end_pass(&mut self, segments: usize) {
         self.cycle.segments_left = self.cycle.segments_left.saturating_sub(segments);
         if self.cycle.segments_left == 0 && self.has_gained_little() {
-            self.cycle.futile_at = Some((self.sealed_bytes, self.live_bytes));
+            let live_bytes = self.cycle.live_bytes_max.max(self.live_bytes);
+            self.cycle.futile_at = Some((self.sealed_bytes, live_bytes));
         }
     }
 

@@ -567,6 +567,31 @@ fn compaction_comes_to_rest_if_long_values_do_not_fill_their_segments() {
 }
 
 #[test]
+fn values_that_go_late_in_a_futile_cycle_are_freed() {
+    const KEYS: u8 = 24;
+    for freed in 0..u64::from(KEYS) - 1 {
+        let mut rig = Rig::with(SyncPolicy::Always, 256 << 10);
+        rig.run();
+        // No compaction runs until all values are there, so the first cycle has all their segments.
+        for key in 0..KEYS {
+            rig.put(key, 1, 132_000).unwrap();
+            while let Some(job) = rig.log.poll_job(rig.now()) {
+                rig.carry_out(job);
+            }
+            rig.committed();
+        }
+        while rig.log.report().segments_freed < freed {
+            rig.rest(1);
+        }
+        for key in 0..KEYS {
+            rig.delete(key, 2).unwrap();
+        }
+        (0..200).for_each(|_| rig.rest(10));
+        assert_eq!(rig.log.sealed.len(), 0, "after {freed} segments");
+    }
+}
+
+#[test]
 fn a_small_store_is_compacted_late_but_within_the_bound() {
     for (keys, written_max) in [(80, 1.1), (120, 1.25), (160, 1.1), (320, 1.3), (480, 1.7)] {
         let (written, refused) = overwrite_small_store(keys, keys, usize::MAX);
