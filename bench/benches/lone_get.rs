@@ -50,7 +50,7 @@ fn main() {
         .expect("the node serves");
     order(&["instrumentation", "on"]);
     for _ in 0..REQUESTS {
-        wait_for_sleep(node.process.pid());
+        wait_until_idle(node.process.pid());
         assert_eq!(
             client.ask(&[&["GET", "key"]]).ok(),
             Some(Reply::Text(value.clone()))
@@ -73,7 +73,7 @@ fn main() {
 
 /// A request that comes before the node sleeps shares a turn of the event loop with the one before it, and costs a
 /// quarter less. Without this wait, the count would depend on how often the client wins that race.
-fn wait_for_sleep(pid: u32) {
+fn wait_until_idle(pid: u32) {
     let sleeps = |thread: DirEntry| {
         fs::read_to_string(thread.path().join("stat")).is_ok_and(|it| it.contains(") S "))
     };
