@@ -296,7 +296,7 @@ impl Gateway {
     }
 }
 
-/// What becomes of an operation that may have taken effect.
+/// The gateway ends or requeues an operation that may have taken effect.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Ended,
