@@ -75,6 +75,14 @@ impl ArcCache {
         }
     }
 
+    /// Drops the arc that `member` has split by joining the ring.
+    pub(super) fn forget_split_by(&mut self, member: &Peer) {
+        let id = member.id();
+        if self.find(&id).is_some_and(|owner| owner.id() != id) {
+            self.forget(&id);
+        }
+    }
+
     /// Drops every arc of the members of `node`.
     pub fn forget_node(&mut self, node: &NodeName) {
         self.epoch += 1;

@@ -256,7 +256,16 @@ impl Router {
         let old = &self.view;
         self.suspects
             .retain(|node, _| names(old, node) || !names(&view, node));
-        self.arcs.epoch += u64::from(self.view.own != view.own);
+        if self.view.own != view.own {
+            self.arcs.epoch += 1;
+            // The former owner of a split arc would answer `NotOwner`, but only while it runs. If it has stalled since,
+            // a write to it would end as unknown, although the present owner is healthy.
+            for own in &view.own {
+                for neighbour in own.predecessor.iter().chain(&own.successors) {
+                    self.arcs.forget_split_by(neighbour);
+                }
+            }
+        }
         self.view = view;
     }
 

@@ -329,6 +329,19 @@ mod tests {
         router
     }
 
+    /// Regression: a write went to the former owner, and ended as unknown because that host had stalled.
+    #[test]
+    fn a_new_neighbour_ends_the_cached_arc_that_it_splits() {
+        let peers = sorted_peers(&params(3), 4);
+        let mut router = router(&[0, 2, 3].map(|it| peers[it].clone()));
+        router.arcs.insert(peers[0].id(), peers[2].clone());
+        router.arcs.insert(peers[2].id(), peers[3].clone());
+        assert_eq!(router.cached(&peers[1].id()), Some(&peers[2]));
+        router.set_view(view(&peers));
+        assert_eq!(router.cached(&peers[1].id()), None);
+        assert_eq!(router.cached(&peers[3].id()), Some(&peers[3]));
+    }
+
     /// Regression: an iterative lookup never asks its own node, and ran until its deadline.
     #[test]
     fn a_lookup_ends_when_its_origin_has_become_the_owner() {
