@@ -2,6 +2,7 @@
 //! the memory that they take.
 
 mod bulk;
+mod files;
 mod full_copies;
 mod full_ring;
 mod handshakes;

@@ -2,10 +2,12 @@
 //! have a reserve that clients cannot use. The limit of open files decides how many connections
 //! there may be. The HTTP port borrows the files that the clients of the cores do not use.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use files::config::Config;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::limits::{
@@ -87,9 +89,12 @@ impl ConnectionsMax {
         (self.accepted - 2 * accepts_per_turn(self.accepted)).max(CONNECTIONS_MIN)
     }
 
-    /// Raises the limit of open files as far as possible and divides it between `shards` cores. The
+    /// Raises the limit of open files as far as possible and divides it between the shards. The
     /// usual soft limit of 1,024 exists for programs that use `select`, which this one does not.
-    pub(crate) fn of_process(shards: usize) -> Self {
+    ///
+    /// Fails if the idle shards alone would use up the limit, because the node could then serve no client.
+    pub(crate) fn of_process(config: &Config) -> io::Result<Self> {
+        let shards = usize::from(config.shards.max(1));
         let mut limit = getrlimit(Resource::Nofile);
         let soft = limit.current;
         limit.current = limit.maximum;
@@ -99,6 +104,14 @@ impl ConnectionsMax {
         }
         let files = limit.current.and_then(|files| usize::try_from(files).ok());
         let files = files.unwrap_or(usize::MAX);
+        let needed = FILES_OF_PROCESS_MIN + shards * files_of_idle_shard(config);
+        if files < needed {
+            let at = config.place_of("shards");
+            return Err(io::Error::other(format!(
+                "it can be at most {files}, but shards = {shards} ({at}) needs {needed}: raise the hard limit \
+                 (ulimit -Hn, or LimitNOFILE= of the service), or lower shards"
+            )));
+        }
         let max = Self::of(files, shards);
         if max.api < API_CONNECTIONS_MAX.min(CONNECTIONS_TOLD) {
             let (clients, links) = (max.api * shards, max.accepted * shards);
@@ -110,9 +123,20 @@ impl ConnectionsMax {
                 "the limit of open files (ulimit -n) allows only so many clients and links, and each shard dials only so many peers: raise it, or LimitNOFILE= of the service"
             );
         }
-        max
+        Ok(max)
     }
 }
+
+/// The files that a shard has open without any connection.
+fn files_of_idle_shard(config: &Config) -> usize {
+    // The event loop with its waker, two timers with two handles each, and a pair of sockets.
+    const OF_EVENT_LOOP: usize = 8;
+    let listeners = 3 + usize::from(config.trusts_local_clients);
+    OF_EVENT_LOOP + 2 * listeners + usize::from(config.data_dir.is_some())
+}
+
+/// The files that an idle process has open beside those of its shards, and enough for a few connections.
+const FILES_OF_PROCESS_MIN: usize = 32;
 
 /// The reserves of the two HTTP servers, and standard streams, listeners, the log file, the data
 /// folder's lock and what libraries keep open.

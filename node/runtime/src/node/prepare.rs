@@ -34,7 +34,8 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
     let choice = driver::choose(config.io_driver);
     let choice = choice.map_err(|error| ServeError::driver(config, error))?;
     let shards = usize::from(config.shards.max(1));
-    let connections_max = ConnectionsMax::of_process(shards);
+    let connections_max = ConnectionsMax::of_process(config)
+        .map_err(|error| super::system("raising the limit of open files", error))?;
     let api = bind(config, "api_address", config.api_address, shards)?;
     let p2p = bind(config, "p2p_address", config.p2p_address, shards)?;
     let open_http = |address| open(config, "http_address", address, Service::Http);
