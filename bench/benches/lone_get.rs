@@ -4,15 +4,14 @@
 //! `cargo bench --bench lone_get`, with valgrind installed. The node uses epoll, because a thread that waits for
 //! io_uring stops all others under valgrind.
 
-use std::fs::{self, DirEntry};
 use std::path::Path;
-use std::thread;
+use std::{fs, thread};
 
 use harness::builder::RingBuilder;
 use harness::certs::Authority;
 use harness::deadline::{Limit, secs};
 use harness::endpoint::{Endpoint, tls_settings};
-use harness::process::Process;
+use harness::process::{self, Process};
 use harness::resp::{Client, Reply};
 use harness::workdir;
 
@@ -74,12 +73,8 @@ fn main() {
 /// A request that comes before the node sleeps shares a turn of the event loop with the one before it, and costs a
 /// quarter less. Without this wait, the count would depend on how often the client wins that race.
 fn wait_until_idle(pid: u32) {
-    let sleeps = |thread: DirEntry| {
-        fs::read_to_string(thread.path().join("stat")).is_ok_and(|it| it.contains(") S "))
-    };
     let limit = Limit::new(secs(60));
-    let threads = || fs::read_dir(format!("/proc/{pid}/task")).expect("the node runs");
-    while !threads().flatten().all(sleeps) {
+    while !process::is_idle(pid) {
         limit.check("the node sleeps");
         thread::yield_now();
     }

@@ -205,8 +205,7 @@ pub fn signal(pid: u32, signal: Signal) {
 pub fn pause(pid: u32) {
     signal(pid, Signal::STOP);
     deadline::until("all threads have stopped", secs(5), || {
-        let states = thread_states(pid);
-        (!states.is_empty() && states.iter().all(|state| *state == 'T')).then_some(())
+        are_all_threads_in(pid, 'T').then_some(())
     });
 }
 
@@ -216,6 +215,18 @@ pub fn pause(pid: u32) {
 pub fn runs(pid: u32) -> bool {
     let states = thread_states(pid);
     states.iter().any(|state| !matches!(state, 'Z' | 'X'))
+}
+
+/// Whether `pid` runs, and all its threads wait for an event.
+#[doc(hidden)]
+#[must_use]
+pub fn is_idle(pid: u32) -> bool {
+    are_all_threads_in(pid, 'S')
+}
+
+fn are_all_threads_in(pid: u32, state: char) -> bool {
+    let states = thread_states(pid);
+    !states.is_empty() && states.iter().all(|it| *it == state)
 }
 
 /// The letters with which the kernel describes the threads of a process.
