@@ -106,10 +106,8 @@ impl Broker {
                 Some(request) => {
                     // A refusal would close the subscribers, although their lease may be on its way. Only the leases of
                     // holders that send reports are handed over.
-                    let may_come = is_new
-                        && self.succession.may_adopt()
-                        && key == HUB
-                        && request.report.is_some();
+                    let may_come =
+                        is_new && self.succession.may_adopt() && key == HUB && request.has_report();
                     match self.grant(key, &request, now) {
                         None if may_come => return Err(failure(FailureCode::Overloaded)),
                         receipt => receipt.unwrap_or_else(|| vec![0]),

@@ -44,10 +44,8 @@ pub(super) struct LeaseRequest<'a> {
     /// The token of the holder's last request that was answered, or 0 if it begins a lease.
     pub(super) old_token: u64,
     pub(super) token: u64,
-    /// Pairs of a topic and its number of subscribers.
+    /// Pairs of a topic and its number of subscribers. A word that is left after the last pair is the report.
     changes: Bulks<'a>,
-    /// `None` from the watchers of a key, and from a core of an older release.
-    pub(super) report: Option<&'a [u8]>,
 }
 
 impl Granted {
@@ -75,11 +73,12 @@ impl Granted {
         self.token = request.token;
         self.until = now + LEASE_TIME;
         self.is_cut = false;
-        for [topic, count] in request.changes.clone().groups() {
-            self.set(topic, bulks::number(count))?;
-        }
-        if let Some(report) = request.report {
-            self.flow.get_or_insert_default().take_report(report);
+        let mut words = request.changes.clone();
+        while let Some(word) = words.next() {
+            match words.next() {
+                Some(count) => self.set(word, bulks::number(count))?,
+                None => self.flow.get_or_insert_default().take_report(word),
+            }
         }
         Some(())
     }
@@ -136,15 +135,17 @@ impl<'a> LeaseRequest<'a> {
     pub(super) fn parse(mut words: Bulks<'a>) -> Option<Self> {
         let [host, core, old_token, token] = words.array();
         let host = NodeName::parse(str::from_utf8(host).ok()?).ok()?;
-        // The report is the word that is left after the last pair.
-        let last = words.clone().enumerate().last();
         Some(Self {
             holder: (host, *core.first()?),
             old_token: bulks::number(old_token),
             token: bulks::number(token),
             changes: words,
-            report: last.and_then(|(index, word)| (index % 2 == 0).then_some(word)),
         })
+    }
+
+    /// The watchers of a key, and the cores of an older release, send no report.
+    pub(super) fn has_report(&self) -> bool {
+        self.changes.clone().count() % 2 == 1
     }
 }
 
