@@ -94,7 +94,7 @@ impl Context<'_> {
 
     /// Whether this host's disk and memory allow it to serve in place of another one. A host that has only just
     /// got room still gives up its slots, and two such hosts would pass one back and forth.
-    pub(crate) fn can_deputise(&self) -> bool {
+    pub(crate) fn has_room_to_deputise(&self) -> bool {
         !self.copies.is_full()
             && !self.host.room.is_lacking()
             && !self.copies.lacks_memory()

@@ -142,7 +142,7 @@ impl SlotState {
                 cx.reply(to, Response::Failed);
             }
             Request::Ping => cx.reply(to, Response::Pong),
-            Request::HasRoom => cx.reply(to, Response::Room(cx.can_deputise())),
+            Request::HasRoom => cx.reply(to, Response::Room(cx.has_room_to_deputise())),
         }
     }
 
