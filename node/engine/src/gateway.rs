@@ -592,7 +592,7 @@ impl Gateway {
         // The arc cache may be older than this node's own arcs.
         let mut presumed = cx.router.cached(&target).filter(|_| !is_own);
         let aside = &cx.owner.on_probation;
-        if !aside.is_empty() && operation.history.failures == 0 && operation.ordering_key.is_some()
+        if !aside.is_empty() && !operation.history.has_failed() && operation.ordering_key.is_some()
         {
             match cx.owner.view.deputy_of(&target, aside) {
                 Some(deputy) if *deputy.name() != self.name => presumed = Some(deputy),

@@ -155,8 +155,8 @@ pub(super) struct Sequencing {
 }
 
 impl History {
-    /// Whether the next attempt takes no followers.
-    pub(super) const fn goes_alone(&self) -> bool {
+    /// Whether an attempt counts as failed. The next one then takes no followers, and no short cut.
+    pub(super) const fn has_failed(&self) -> bool {
         self.failures > 0
     }
 

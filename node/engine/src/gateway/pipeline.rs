@@ -96,7 +96,7 @@ impl Gateway {
         // After a failure the first one tries alone. The answer to an earlier attempt may still end a read,
         // and that attempt could have run after the followers.
         let first = self.order.all(ordering_key).next();
-        if first.is_some_and(|it| self.operations.at(it).history.goes_alone())
+        if first.is_some_and(|it| self.operations.at(it).history.has_failed())
             || self.stragglers.has(ordering_key)
         {
             return;

@@ -229,8 +229,8 @@ impl Gateway {
         let operation = self.operations.at(index);
         self.counters.disowned += 1;
         cx.router.forget(&operation.position);
-        if operation.history.failures == 0 && !operation.sequencing.is_chained {
-            operation.history.failures = 1;
+        if !operation.history.has_failed() && !operation.sequencing.is_chained {
+            operation.history.go_alone();
             let is_own = cx.router.owns(&operation.position);
             self.seek(index, is_own, cx);
         } else {
