@@ -79,9 +79,7 @@ impl Core {
                 self.gateway.handle_fence(fence);
             }
             Mail::Fence(core, fence) => {
-                if self.gateway.may_return_fence(core, fence)
-                    && !self.owner.is_reading_for(core, fence.slot)
-                {
+                if self.gateway.may_return_fence(core, fence, &self.owner) {
                     self.outbox.mail(core, Mail::Fence(core, fence));
                 }
             }

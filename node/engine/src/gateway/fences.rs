@@ -14,6 +14,7 @@ use proto::slot::{Slot, SlotSet};
 use super::operation::Operation;
 use super::{Context, Gateway};
 use crate::outbox::mail::{Fence, Mail};
+use crate::owner::Owner;
 
 pub(crate) struct Fences {
     /// The slots on which clients' requests were mailed since the last fence that has returned.
@@ -67,13 +68,15 @@ impl Gateway {
         true
     }
 
-    /// Whether the fence of another core may return.
-    pub(crate) fn may_return_fence(&self, from: u8, fence: Fence) -> bool {
+    /// Whether the fence of another core may return, because this core holds no request of that one on the slot.
+    pub(crate) fn may_return_fence(&self, from: u8, fence: Fence, owner: &Owner) -> bool {
         let is_before = |it: &Operation| {
             it.terms.asker.core() == from && it.slot_of_client() == Some(fence.slot)
         };
         // A straggler has no operation any more, but its write may still arrive after the next one.
-        !self.operations.iter().any(is_before) && !self.stragglers.has_slot(from, fence.slot)
+        !self.operations.iter().any(is_before)
+            && !self.stragglers.has_slot(from, fence.slot)
+            && !owner.is_reading_for(from, fence.slot)
     }
 
     pub(crate) fn handle_fence(&mut self, Fence { slot, number }: Fence) {
