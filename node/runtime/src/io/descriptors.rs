@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use files::config::Config;
 use rustix::process::{Resource, getrlimit, setrlimit};
+use storage::wal::settings::SyncPolicy;
 
 use crate::limits::{
     ACCEPTS_PER_TURN, API_CONNECTIONS_MAX, DISK_FILES_MAX, HTTP_PLACES_RESERVED, LINKS_MAX,
@@ -92,7 +93,7 @@ impl ConnectionsMax {
     /// Raises the limit of open files as far as possible and divides it between the shards. The
     /// usual soft limit of 1,024 exists for programs that use `select`, which this one does not.
     ///
-    /// Fails if the idle shards alone would use up the limit, because the node could then serve no client.
+    /// Fails if the shards alone would use up the limit, because the node could then serve no client.
     pub(crate) fn of_process(config: &Config) -> io::Result<Self> {
         let shards = usize::from(config.shards.max(1));
         let mut limit = getrlimit(Resource::Nofile);
@@ -104,7 +105,7 @@ impl ConnectionsMax {
         }
         let files = limit.current.and_then(|files| usize::try_from(files).ok());
         let files = files.unwrap_or(usize::MAX);
-        let needed = FILES_OF_PROCESS_MIN + shards * files_of_idle_shard(config);
+        let needed = FILES_OF_PROCESS_MIN + shards * files_of_shard_min(config);
         if files < needed {
             let at = config.place_of("shards");
             return Err(io::Error::other(format!(
@@ -127,12 +128,18 @@ impl ConnectionsMax {
     }
 }
 
-/// The files that a shard has open without any connection.
-fn files_of_idle_shard(config: &Config) -> usize {
+/// The files that a shard has open after its first write, without any connection.
+fn files_of_shard_min(config: &Config) -> usize {
     // The event loop with its waker, two timers with two handles each, and a pair of sockets.
     const OF_EVENT_LOOP: usize = 8;
     let listeners = 3 + usize::from(config.trusts_local_clients);
-    OF_EVENT_LOOP + 2 * listeners + usize::from(config.data_dir.is_some())
+    // The log's folder, and the handles of its last segment.
+    let of_log = match (&config.data_dir, config.fsync) {
+        (None, _) => 0,
+        (Some(_), SyncPolicy::Always) => 3,
+        (Some(_), SyncPolicy::Interval(_) | SyncPolicy::Never) => 4,
+    };
+    OF_EVENT_LOOP + 2 * listeners + of_log
 }
 
 /// The files that an idle process has open beside those of its shards, and enough for a few connections.

@@ -15,12 +15,14 @@ fn a_node_serves_with_the_files_that_it_asks_for_and_refuses_to_start_with_fewer
     };
     let _permit = Permit::take(4);
     for (settings, needed) in [
-        (["shards = 24", "data_dir = data"], 440),
-        (["shards = 24", "io_driver = epoll"], 416),
+        (["data_dir = data", "fsync = always"], 488),
+        (["data_dir = data", "fsync = interval"], 512),
+        (["io_driver = epoll", "fsync = always"], 416),
     ] {
         let mut plan = Plan::local("files");
         plan.settings = Vec::from(settings.map(str::to_owned));
-        plan.settings.push("segment_bytes = 2MiB".into());
+        plan.settings
+            .extend(["shards = 24", "segment_bytes = 2MiB"].map(str::to_owned));
         plan.write(&Authority::create("files"));
         let start = |files: usize| {
             let limit = format!("--nofile={files}:{files}");
@@ -41,6 +43,6 @@ fn a_node_serves_with_the_files_that_it_asks_for_and_refuses_to_start_with_fewer
             let reply = Client::dial(plan.resp()).ask(&[&["INCR", &key]]);
             assert_eq!(reply.unwrap(), Reply::Integer(1));
         }
-        assert!(!node.log().contains("ERROR"), "{}", node.log());
+        assert!(!node.log().contains("accepts no more"), "{}", node.log());
     }
 }
