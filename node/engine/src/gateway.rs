@@ -343,7 +343,8 @@ impl Gateway {
             _ => None,
         };
         match (code, message) {
-            // The peer has changed nothing, for a reason that may pass soon.
+            // The peer has changed nothing, for a reason that may pass soon. This case is first, because the retries
+            // below belong to the gateway that has the client. A node in between only waits a little, or refuses.
             (Some(NotMember | NoRoute | Overloaded), _) if operation.is_passed_on(cx.router) => {
                 match operation.may_wait_here(cx.router, cx.now) {
                     true => self.disowned(index, cx),
@@ -546,13 +547,18 @@ impl Gateway {
     /// Begins an operation, or its next attempt. It is the first of its sequence. The cases that end it come first,
     /// and then the waits, so that it asks for room only when no straggler can hold it up any more.
     fn begin(&mut self, index: u16, cx: &mut Context<'_>) {
+        // A read has an *early* answer if that came before an earlier read of its sequence had ended. It needs no
+        // further attempt, so it does not matter whether it was overtaken.
         if let Some(answer) = self.operations.take_early(index) {
             return self.end(index, answer.borrowed(), cx);
         }
         let operation = self.operations.at(index);
+        // An overtaken request must not take effect after its successor. An operation that has lost the answer to its
+        // write only reads the key by now, to learn the outcome, and any order suits that.
         if operation.sequencing.is_overtaken && operation.lost_write.is_none() {
             return self.end(index, Answer::Failed(pipeline::overtaken()), cx);
         }
+        // A repeated read gets a later value, so the early answers of the reads behind it are too old.
         self.drop_early(index);
         if self.waits_for_stragglers(index, cx.now) {
             return;
@@ -703,6 +709,8 @@ impl Gateway {
     fn end(&mut self, index: u16, mut answer: Answer<&[u8]>, cx: &mut Context<'_>) {
         let operation = self.operations.at(index);
         if let Some(write) = operation.lost_write {
+            // This answer belongs to the read for the outcome, but the client expects that of its write. A write that
+            // has proved to be applied cannot arrive late any more.
             answer = write.answer(answer);
             if let Some(ordering_key) = operation.ordering_key.filter(|_| !answer.is_failed()) {
                 self.stragglers.forget_write(ordering_key, write.id);

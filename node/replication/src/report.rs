@@ -14,7 +14,7 @@ pub struct CopiesReport {
     /// Slots that the ring names this host for, and that it does not serve yet, unless they count as `lacking`.
     pub unserved: u64,
     /// Slots that this host serves while some host that should have a copy may lack records. A slot also counts while
-    /// its doubt waits for another claim, or while a deputy serves it in place of this host.
+    /// it is in doubt between two claims, or while a deputy serves it in place of this host.
     pub lacking: u64,
     /// Slots that this host serves, although the ring names another one.
     pub misplaced: u64,

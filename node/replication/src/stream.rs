@@ -4,6 +4,8 @@
 //! With `minority = refuse`, the row assigns stamps only up to a *bound* that a majority has logged. Each write
 //! proposes a higher bound, and its commit confirms that one. The stamp of the last write is the slot's *position*.
 //! With ranks, the next write names it, so that a replica notices a gap.
+//!
+//! [`Stream`] is one slot's part in the streams to the replicas. Those streams themselves are in [`senders`].
 
 pub(crate) mod outbox;
 pub(crate) mod priming;
@@ -46,7 +48,7 @@ pub(crate) struct Stream {
 pub(crate) enum Writes {
     #[default]
     None,
-    /// The number of a shared queue, and the place of the slot's last write in it.
+    /// The number of the queue that all slots with the same quorum share, and the place of the slot's last write in it.
     Shared(u32, u64),
     /// The slot's own queue, which is never empty.
     Own(Box<Queue>),
@@ -166,9 +168,11 @@ impl Stream {
             now.mono,
             &mut outbox.outputs,
         );
-        // The position moves after the send, because a write names the position before it. A stamp can exceed the bound
-        // if it has to beat an older record of its key. The next stamps do not follow such a one, except with ranks,
-        // where the replicas take each stamp as their position.
+        // The position moves after the send, because a write names the position before it.
+        //
+        // A term begins above all records that its claim has seen. So a stamp leaps over the bound only if it has to
+        // beat a record that a merge has brought in later. That concerns one key, and the next stamps do not follow.
+        // With ranks only a claim merges, and the position follows every stamp, as it does on the replicas.
         if record.version.stamp <= self.stamps.confirmed || route.checks_gaps() {
             self.stamps.last = self.stamps.last.max(record.version.stamp);
         }

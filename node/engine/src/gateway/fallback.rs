@@ -107,7 +107,6 @@ impl Gateway {
     ) {
         let delay = self.relay_delay();
         let operation = self.operations.at(index);
-        // Only a node that does not know the flag `RELAYED` sends another message.
         let mut answer = match message {
             Message::Answer(answer) => answer,
             Message::Late { .. } => {
@@ -115,9 +114,10 @@ impl Gateway {
                 operation.relay_at = cx.now.mono;
                 return self.back_off(index, cx.now);
             }
+            // Only a node that does not know the flag `RELAYED` sends another message.
             _ => return self.pause(index, cx),
         };
-        // After a timeout, a write may have succeeded only with a later attempt of the third node.
+        // The third node repeats a repeatable write after a timeout. Its first attempt may then still be on its way.
         let was_repeated =
             operation.is_repeatable() && answer.route_mut().is_some_and(|it| it.timeouts > 0);
         if was_repeated || matches!(&answer, Answer::Failed(it) if it.code == FailureCode::Unknown)
@@ -130,6 +130,7 @@ impl Gateway {
                 FailureCode::Unknown if !operation.is_repeatable() => {
                     return self.give_up(index, cx);
                 }
+                // These may be due to the third node, or may pass. The others are the owner's verdict on the request.
                 FailureCode::Unknown
                 | FailureCode::NoRoute
                 | FailureCode::Overloaded

@@ -107,6 +107,7 @@ impl CatchUp {
         // A source that was asked to be the deputy, and answers `Ready` without ever having served, cannot be one. If
         // this host declined too, the slot would have no owner.
         let may_serve = self.is_served || !self.needs_deputy;
+        // Unlike in `advance`, a log that has only just become full is no reason: the records are here already.
         let declines = may_serve && cx.host.stays_away();
         if declines {
             self.is_asked = false;
@@ -127,6 +128,8 @@ impl CatchUp {
         self.due = cx.now.mono;
         self.is_asked = false;
         self.is_served = false;
+        // A hint names a host that is said to serve the slot, and it stays the deputy. No other host has to begin
+        // serving for a lack of room that is over: `advance` sets the flag again if the lack lasts.
         self.needs_deputy &= hint == Some(&self.source);
         self.advance(cx);
         true

@@ -1,9 +1,9 @@
 //! Keeps and logs the floors of a core's slots. In a cache, a copy's *floor* is the greatest stamp of the tombstones
 //! that it has dropped. `node/replication/src/repair/floors.rs` uses it to keep deleted values from coming back.
 //!
-//! A floor rises only while the copy has all records. Otherwise a value that the copy has yet to receive would look
-//! deleted. Memory has the exact floor of each slot, while the log gets an upper bound, which counts after a restart.
-//! A floor that is too high only evicts values.
+//! A floor rises only for a copy that has all records, or had them at the previous look. Otherwise a value that the
+//! copy has yet to receive would look deleted. Memory has the exact floor of each slot, while the log gets an upper
+//! bound, which counts after a restart. A floor that is too high only evicts values.
 
 use std::collections::BTreeMap;
 

@@ -35,7 +35,7 @@ struct Incident {
     /// When the disk last became late, and the longest time for which it has stayed so.
     late_at: Duration,
     longest: Duration,
-    /// When the disk was last seen late or hung.
+    /// When the disk was last seen late or hung, or has just recovered from that.
     seen_at: Duration,
     stage: Stage,
 }

@@ -3,8 +3,8 @@
 //!
 //! The placement keeps a restart from moving data. When the ring loses a virtual node, its place is *kept* for
 //! `repair_delay`. The *regulars* of a slot are the hosts that would have its copies if the kept ones were back, and
-//! the nearest host served. Any other replica is a *substitute*, which gets new writes, but older records only if they
-//! are needed.
+//! the nearest host served. Any other replica is a *substitute*, which gets new writes, but older records only once
+//! the places are given up, or if a write needs it for a majority.
 //!
 //! A host is *nearer* to a slot than another if its virtual node comes first after the slot's position.
 
@@ -59,7 +59,7 @@ struct StretchCache(OnceCell<Vec<Stretch>>);
 
 #[derive(Clone, Default, Debug)]
 struct Stretch {
-    /// The highest 64 bits of the position at which the arc ends.
+    /// The highest 64 bits of the position at which the stretch ends.
     end: u64,
     replicas: OnceCell<Arc<[NodeName]>>,
     regulars: OnceCell<Option<Vec<NodeName>>>,
@@ -308,8 +308,8 @@ impl Placement {
         Some(self.choose(hosts.into_values()))
     }
 
-    /// Gives up the places of a host that has left for good, and keeps none for it before `until`. Returns whether any
-    /// was kept, or the number of copies has changed.
+    /// Gives up the places of a host that has left for good, and keeps none for it before `until`. Returns whether it
+    /// had any, or the number of copies has changed.
     pub(crate) fn forget_lost(&mut self, host: &NodeName, until: Duration) -> bool {
         self.gone.insert(host.clone(), until);
         self.set_wanted(host, 0) | self.give_up(|(peer, _)| peer.name() == host)
@@ -341,7 +341,7 @@ impl Placement {
         has_any
     }
 
-    /// Gives up the places whose time is over. Returns whether any was kept.
+    /// Gives up the places whose time is over. Returns whether there were any.
     pub(crate) fn give_up_overdue(&mut self, now: Duration) -> bool {
         self.gone.retain(|_, until| *until > now);
         self.give_up(|(_, until)| *until <= now)

@@ -3,6 +3,9 @@
 //!
 //! A host is *lost* for all slots if it is in the field `lost`, and *refusing* only for single slots. [`Reach::is_away`]
 //! covers both. The slots route their writes by it, so that a write does not wait for a host that will not store it.
+//!
+//! The file also keeps the other facts about peers that all slots share: which of them claim slots, have left the
+//! ring, or need a detour.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -90,7 +93,7 @@ impl Reach {
         }
     }
 
-    /// A host has sent something. Returns whether it was away before.
+    /// A host has sent something. Returns whether it was lost before.
     pub(crate) fn hear(&mut self, host: &NodeName) -> bool {
         self.askers.0.remove(host);
         self.forget(host)
@@ -143,7 +146,7 @@ impl Reach {
         self.claimed_at.values().any(|at| now < *at + RETRY)
     }
 
-    /// Whether this host has lately claimed a slot that the local one served.
+    /// Whether another host has lately claimed a slot that this one served.
     pub(crate) fn is_claiming(&self, host: &NodeName, now: Duration) -> bool {
         self.claimed_at
             .get(host)

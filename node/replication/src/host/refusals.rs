@@ -16,7 +16,8 @@ use proto::slot::Slot;
 pub(super) struct Refusals {
     /// The slots that go on without the host until a wave takes them.
     slots: BTreeSet<Slot>,
-    /// The slots that have tried again, and have not been refused since. An answer may take several waves.
+    /// The slots that have tried again, and have not been refused since. An answer may take several waves, and a
+    /// success is not reported. So the next refusal of such a slot counts as a failed attempt, however late it is.
     retried: BTreeSet<Slot>,
     /// The last slot of the last wave.
     cursor: Option<Slot>,

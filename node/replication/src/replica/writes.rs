@@ -163,8 +163,8 @@ impl Replica {
         if self.slots.write(slot, record, lsn, &mut self.host, now) {
             self.wake_by(Some(now.mono + self.host.urgent_timeout()));
         }
-        // Without a log, a write is committed at once. If its quorum also needs no other host, no later event would
-        // release it.
+        // Without a log, this host has stored a write at once. If its quorum also needs no other host, no later event
+        // would release it.
         if lsn <= copies.committed()
             && self
                 .slots

@@ -4,8 +4,9 @@
 //! id is that of the present session with its sender, or of the present offer. Only a current answer continues these.
 //! Other answers still count if they show another owner, a later term, or a copy that the claim has missed.
 //!
-//! A *learner* is a host that catches up from this one before it claims. A *deputy* serves in place of a host without
-//! room. A *detour* is the next host on the way to an owner (`node/replication/src/fallback.rs`).
+//! A *learner* is a host that catches up from this one before it claims. A *deputy* serves in place of a host that is
+//! full, hangs or is on probation. A *detour* is the next host on the way to an owner
+//! (`node/replication/src/fallback.rs`).
 
 use proto::message::group::Progress;
 use proto::peer::NodeName;
@@ -115,7 +116,8 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         if !cx.stream.is_empty() {
-            // The other replicas may still store the writes in progress, so these get time to end first.
+            // The other replicas may still store the writes in progress, so these get time to end first. A later
+            // step finds the gate drained, and stops serving. If this host then claims again, a new refusal comes here.
             return self.gate.drain(cx);
         }
         if !self.leadership.is_claiming() {
@@ -126,6 +128,7 @@ impl SlotState {
                 false => self.stop(cx),
             };
         }
+        // The sender may have answered an earlier claim, and follow this host by now.
         if !is_current {
             return;
         }
@@ -188,7 +191,8 @@ impl SlotState {
         if matches!(response, Response::Progress(_, Progress::Ready))
             && self.followed() == Some(from)
         {
-            // That host serves no longer, so the claim must not wait for the end of a check.
+            // A *check* asks the followed host whether it still serves, and a claim waits for its end. `Ready` is an
+            // answer to that question too. If this host declines below, it begins no claim that could need the check.
             self.follower.end_check();
         }
         self.leadership
@@ -287,6 +291,7 @@ impl SlotState {
                         },
                     );
                 }
+                // As after a refusal, the requests in progress end first, and the drained gate then ends the term.
                 if !cx.stream.is_empty() {
                     return self.gate.drain(cx);
                 }
@@ -337,6 +342,7 @@ impl SlotState {
                 keeper.unwrap_or(source).clone()
             });
         self.back_off(cx);
+        // The learners of this host have to fetch the records from a host that has them.
         self.learners.refer(source, cx.host);
         if deputy.is_some() && self.leadership.is_named {
             self.leadership.ask_deputy(deputy.as_ref(), cx);

@@ -9,7 +9,8 @@ use super::route::PeerId;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Stagger {
-    /// The caller has to run the timers, or the last write would never reach all replicas.
+    /// Whether frames may wait. The caller then has to run the timers, or the last write would never reach all
+    /// replicas.
     pub(crate) is_on: bool,
     /// Whether a write has joined the open frames since the last flush or end of a turn.
     pub(super) has_writes: bool,
