@@ -53,8 +53,8 @@ use crate::stream::receipts::Receipts;
 
 /// The copies of a core's slots.
 ///
-/// After any call that takes `&mut self`, call [`Replica::pop_output`] and [`Replica::pop_stored`] until they
-/// return `None`, and then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
+/// After the calls of a turn that take `&mut self`, call [`Replica::pop_output`] and [`Replica::pop_stored`] until
+/// they return `None`, and then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Replica {
     host: Host,
@@ -240,7 +240,8 @@ impl Replica {
         }
         // Usually the step that serves the last slot clears this, but a view may leave no slot to serve.
         self.host.is_new &= !is_member || !self.serves_all_slots();
-        // The check has to be followed by `resume`, with which `claim_all` ends.
+        // The check asks the hosts that slots rely on whether they are still there, and does only a first portion here.
+        // `claim_all` ends with `resume`, which sets the timer for the rest. In the other order, the rest would hang.
         self.check_partners(copies, now);
         self.claim_all(copies, now);
     }

@@ -355,7 +355,7 @@ impl SlotState {
         );
     }
 
-    /// Tells the learners that have the records to claim. An owner first finishes its writes,
+    /// Tells the learners that have the records to claim. An owner first gives its writes a `reach_timeout` to end,
     /// and takes no more until the claim has had its time.
     fn hand_over(&mut self, cx: &mut Context<'_>) {
         let (is_complete, repair) = (self.leadership.is_complete(), &self.repair);

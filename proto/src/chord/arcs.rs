@@ -1,7 +1,8 @@
 //! The arc cache: arcs and their owners, learned from the answers to lookups.
 //!
 //! Arcs in the cache never overlap. A new arc replaces all that it touches, because the newest
-//! answer is the most reliable. A wrong entry costs one hop: the member asked answers `NotOwner`.
+//! answer is the most reliable. A wrong entry costs one hop while the member asked runs, because it
+//! answers `NotOwner`.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};

@@ -155,7 +155,7 @@ pub(super) struct Sequencing {
 }
 
 impl History {
-    /// Whether an attempt counts as failed. The next one then takes no followers, and no short cut.
+    /// Whether an attempt counts as failed. The next one then takes no followers, and does not guess at a deputy.
     pub(super) const fn has_failed(&self) -> bool {
         self.failures > 0
     }

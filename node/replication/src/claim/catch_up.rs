@@ -129,7 +129,8 @@ impl CatchUp {
         self.is_asked = false;
         self.is_served = false;
         // A hint names a host that is said to serve the slot, and it stays the deputy. No other host has to begin
-        // serving for a lack of room that is over: `advance` sets the flag again if the lack lasts.
+        // serving for a lack of room that is over. If it lasts, `advance` or the next refused record sets the flag
+        // again.
         self.needs_deputy &= hint == Some(&self.source);
         self.advance(cx);
         true

@@ -33,7 +33,7 @@ struct Respondent {
     host: NodeName,
     /// The answer is removed if the host is lost before its last page is taken.
     answer: Option<Holding>,
-    /// The rank in its last answer, if the slot has ranks.
+    /// The last rank that it has reported, if the slot has ranks.
     rank: Option<Rank>,
     /// Whether it has a stale copy whose records the claimant has not taken.
     is_skipped: bool,

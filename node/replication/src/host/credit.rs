@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 pub(crate) struct Credit {
     /// Each `Awaited` has indices into this list, so an account is never removed, only reused.
     accounts: Vec<Account>,
-    /// The founder of a new ring, and its credit, which is less than that of the others.
+    /// The founder of a new ring, and its credit, which is at most that of the others.
     founder: Option<(NodeName, usize)>,
 }
 

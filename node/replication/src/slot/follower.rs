@@ -288,7 +288,8 @@ impl Follower {
         let has_gap = expected.is_some_and(|it| cx.tip.has_gap(it, copy));
         let has_shown = self.shown_in == Some(membership.term) && !has_gap;
         if expected.is_some() {
-            // The term of the next membership says nothing about the records.
+            // A copy without a logged rank takes the term of its membership as one. The new membership would thus raise
+            // the rank of old records, so their present rank is logged first.
             cx.log_rank(cx.rank());
         }
         if planted::takes(Shortcut::RankByMark) && cx.rank().is_some_and(|it| it.is_whole()) {
@@ -469,6 +470,10 @@ impl Follower {
     }
 
     /// The log has dropped the records after `kept`.
+    ///
+    /// Each dropped record of this slot has an acknowledgement waiting, here or in a stream. Its refusal ends the
+    /// copy's time in sync (`Tip::lose`), so `flush` logs no whole rank. `Replica::handle_dropped` has refused those
+    /// of streams already. The other answers have only waited for records of other slots, and need not wait any more.
     pub(crate) fn handle_dropped(&mut self, kept: Lsn, cx: &mut Context<'_>) {
         let mut has_refused = false;
         self.deferred.retain_mut(|it| {

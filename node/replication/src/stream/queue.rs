@@ -28,7 +28,7 @@ use crate::output::Output;
 pub(crate) struct Queue {
     /// The writes were sent to its targets, unless `deliveries` says otherwise.
     pub(crate) quorum: Arc<WriteQuorum>,
-    /// In the order of their numbers and lsns.
+    /// In the order of their numbers. Those of one slot are also in the order of their lsns.
     pub(crate) writes: VecDeque<Write>,
     /// The exceptions from the watermarks, by write and host. A shared queue has none.
     deliveries: BTreeMap<(u64, PeerId), Delivery>,
@@ -118,7 +118,8 @@ impl Queue {
                 && number <= watermark
                 && lsn <= committed
             {
-                // The quorum shrinks with the hosts in reach, so it can be complete with too few of them.
+                // In a ring that needs no majority, the quorum shrinks with the hosts in reach. So it can be complete
+                // with too few of them.
                 match hosts < quorum.hosts_min {
                     true => outbox.push(Output::Unknown { lsn }),
                     false => outbox.stored.push_back((lsn, hosts)),

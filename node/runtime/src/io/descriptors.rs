@@ -128,12 +128,13 @@ impl ConnectionsMax {
     }
 }
 
-/// The files that a shard has open after its first write, without any connection.
+/// The files that a shard needs for its first write, without any connection. Its log keeps more open as it grows, up to
+/// [`DISK_FILES_MAX`]. But a small log works with these, so the node does not insist on the rest.
 fn files_of_shard_min(config: &Config) -> usize {
     // The event loop with its waker, two timers with two handles each, and a pair of sockets.
     const OF_EVENT_LOOP: usize = 8;
     let listeners = 3 + usize::from(config.trusts_local_clients);
-    // The log's folder, and the handles of its last segment.
+    // The log's folder, and the handles of its last segment with io_uring.
     let of_log = match (&config.data_dir, config.fsync) {
         (None, _) => 0,
         (Some(_), SyncPolicy::Always) => 3,

@@ -1,4 +1,4 @@
-//! A node starts only if its limit of open files lets it serve.
+//! A node does not start if its limit of open files is too low even for an empty log.
 
 use harness::certs::Authority;
 use harness::deadline::secs;
