@@ -278,7 +278,7 @@ impl Leadership {
         self.refused > 0
     }
 
-    /// Whether claims were refused for longer than it takes a replica to notice a dead host.
+    /// Whether several claims in a row were refused, so that the refusal is unlikely to be merely out of date.
     pub(crate) const fn is_rejected(&self) -> bool {
         self.refused >= REJECTED_CLAIMS
     }
@@ -415,6 +415,9 @@ impl Leadership {
         if may_wait && !cx.admit(Work::Claim, hosts.iter().chain(group_hosts)) {
             return false;
         }
+        // The *head start* sets the clock for versions ahead, so that this host's writes beat the last ones of the
+        // former owner, which it may not see. `decide` takes it when this host begins to serve. Only a ring without
+        // memberships takes it this early too, because a host that starts alone may have a wrong clock.
         if cx.protocol().advances_clock_early() {
             take_head_start(cx.copies, cx.now);
         }
@@ -573,6 +576,8 @@ impl Leadership {
         if verdict == Verdict::InDoubt {
             return self.enter_doubt(evidence, cx);
         }
+        // The head start counts from now, because the former owner may have written throughout the claim. It does not
+        // change `start_stamp`, and thus not the rank below.
         take_head_start(cx.copies, cx.now);
         cx.host.presumed += u64::from(verdict == Verdict::Presumed);
         cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
@@ -625,6 +630,7 @@ impl Leadership {
             .rules
             .term(counter)
             .expect("the memberships have begun");
+        // This logs the membership in any role. A host that does not serve finds it at its next claim.
         let mut group = Group::found(self.term, origin, cx);
         if self.role == Role::NoMembership {
             group.previous_term.0 = Some(former_term);

@@ -312,6 +312,7 @@ impl Gateway {
         let operation = self.operations.at(index);
         let may_ask = operation.is_sent_once && operation.terms.asker.is_client();
         let Some(write) = LostWrite::of(operation).filter(|_| may_ask) else {
+            // This becomes `Unknown` if a write may have been applied.
             return self.fail(index, FailureCode::NoRoute, cx);
         };
         // If the read fails too, the client has to hear that its write may be applied.

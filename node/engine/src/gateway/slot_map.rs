@@ -1,4 +1,4 @@
-//! The hosts that take request batches, and the host to which the gateway has last sent the requests of each slot.
+//! The hosts that take request batches, and the host that the arc cache names for each slot.
 //! It spares a request the searches in the routing view and the arc cache.
 
 use proto::chord::Router;

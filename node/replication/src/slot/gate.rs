@@ -12,8 +12,8 @@ use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Gate {
-    /// The writes up to this number were sent before this host last stopped serving, or began to drain. Their refusals
-    /// belong to a term that is over or ending, so they do not count against the replica.
+    /// The writes up to this number were sent before this host last stopped serving, or was told to drain. Their
+    /// refusals belong to a term that is over or ending, so they do not count against the replica.
     pub(crate) closed_at: Unhashed<u64>,
     /// The time at which a draining owner stops, even if requests are still in progress.
     drains_until: Option<Duration>,
@@ -48,7 +48,7 @@ impl Gate {
             .is_some_and(|at| at <= cx.now.mono || cx.stream.is_empty())
     }
 
-    /// Whether the slot takes no requests, because another host is about to serve it.
+    /// Whether the slot takes no requests, because its term is ending or another host is about to serve it.
     pub(super) const fn is_closed(&self) -> bool {
         self.is_draining() || self.yields_until.is_some()
     }

@@ -3,6 +3,9 @@
 //!
 //! These checks keep a replaced owner from changing the copy. A request has to suit this host's protocol. A claimant must
 //! then be no farther from the slot than the host that this one follows, and its term must not be older than the logged one.
+//! The sender's `clock` only raises this host's stamps, which is always safe, so it may be taken before these checks.
+//!
+//! The owner also judges *offers* here, and lets another host drop its copy only when that is not needed any more.
 //!
 //! `expected` is the rank that the owner assumes for this copy, and `None` from an owner without ranks. A *learner* is a
 //! host that catches up before it claims. The hard state's `mark` is its newest membership.
@@ -315,6 +318,8 @@ impl SlotState {
         if let Some(owner_term) = owner_term {
             cx.copies.observe(owner_term.clock);
         }
+        // Rivals are refused above, before their terms could be logged. The term comes before `follow`, so that this
+        // host never follows an outdated owner. `follow` itself refuses only a virtual node that cannot exist.
         owner_term.is_none_or(|it| accept_term(it.term, to, cx))
             && (cx.host.departure.is_leaving || self.follower.follow(from, vnode, cx))
     }
@@ -383,12 +388,14 @@ impl SlotState {
         });
     }
 
-    /// Handles the reminder of a host that serves a slot of this one.
+    /// Handles a *reminder*: a host serves a slot for which its ring names this one, and asks this one to claim it.
     fn take_reminder(&mut self, (from, to): Requester<'_>, cx: &mut Context<'_>) {
         cx.host.reach.reminding.insert(from.clone());
+        // The sender wants the claim, so that waits neither for a check of the followed host nor for a pause.
         self.follower.end_check();
         self.leadership.due = None;
         if self.leadership.is_leading() && self.is_meant() {
+            // Two hosts serve. Only a new claim ends the other one's term and takes its records.
             self.gate.drain(cx);
         } else if let Some(host) = self.redirect(from, cx) {
             cx.reply(to, Response::Elsewhere { host });
@@ -550,6 +557,8 @@ impl SlotState {
         let mut is_surplus = !replicas.contains(from) && !self.learners.contains(from);
         if let Some(group) = self.leadership.group_mut() {
             let is_member = group.membership.names(from);
+            // The host has the present membership, but has restarted or missed a write since. It stops counting
+            // before the group is judged below, or a release could rely on it.
             if is_member
                 && !holding.is_live
                 && holding.standing.mark.as_ref() == Some(&group.membership)
@@ -571,7 +580,8 @@ impl SlotState {
                     .senders
                     .is_lagging(it, host.outbox.number_at_change)
         };
-        // A replica that has confirmed the present membership has the writes that were sent before it.
+        // The offered copy must have no write that is still on its way to the replicas. If its host has left the group
+        // by a membership, it has only writes that were sent before that. The replicas of a settled group have these.
         let is_drained = cx.stream.is_empty()
             || host.protocol().logs_memberships() && holding.standing.mark.is_some();
         let are_in_sync = is_surplus && has_all && is_drained && replicas.iter().all(is_in_sync);
@@ -607,7 +617,7 @@ fn is_willing(
     }
 }
 
-/// Logs a term, or tells the sender the higher one that this host has.
+/// Logs a term if it is higher than this host's. If it is lower, tells the sender this host's term.
 /// Returns whether the request may go on. An equal term passes, because all requests of one owner carry it.
 fn accept_term(term: Term, to: ReplyTo, cx: &mut Context<'_>) -> bool {
     let own = cx.hard_state().term;

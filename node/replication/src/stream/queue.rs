@@ -118,8 +118,8 @@ impl Queue {
                 && number <= watermark
                 && lsn <= committed
             {
-                // In a ring that needs no majority, the quorum shrinks with the hosts in reach. So it can be complete
-                // with too few of them.
+                // A majority never shrinks, but `write_quorum` does with the hosts in reach. So a quorum can be
+                // complete with too few hosts.
                 match hosts < quorum.hosts_min {
                     true => outbox.push(Output::Unknown { lsn }),
                     false => outbox.stored.push_back((lsn, hosts)),
