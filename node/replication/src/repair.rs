@@ -480,7 +480,8 @@ impl Repair {
         }
         // This looks at the own values, so it precedes the records that may replace them.
         let were_dropped = self.were_dropped(from, records, cx);
-        for record in &change {
+        let mut stored = 0;
+        let outcome = change.iter().try_for_each(|record| {
             cx.copies.observe(record.version.stamp);
             let applied = match is_beyond_cap {
                 true => cx.copies.apply_beyond_cap(record, cx.slot, cx.now),
@@ -488,18 +489,21 @@ impl Repair {
             };
             applied.inspect_err(|_| mirror::end_refused_change(cx))?;
             self.taken = Some(cx.copies.appended());
-        }
-        if !self.is_claim {
+            stored += 1;
+            Ok(())
+        });
+        // The records before a refused one stay, so these concern the other copies after an error too.
+        if !self.is_claim && stored > 0 {
             let others = self.sessions.iter_mut().filter(|it| it.host != *from);
             if were_dropped {
-                others.for_each(|it| it.pass_on(records));
+                others.for_each(|it| it.pass_on(&records[..stored]));
             } else {
                 // The other replicas may lack these records.
                 self.in_sync.clear();
                 others.for_each(|it| it.is_outdated = true);
             }
         }
-        Ok(())
+        outcome
     }
 
     /// Whether these are tombstones that this host has had before and has dropped, and that hide none of its values.

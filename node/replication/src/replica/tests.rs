@@ -20,6 +20,7 @@ use storage::store::record::Record;
 use super::*;
 use crate::ReplicaOutput;
 use crate::host::reach::TIMER_PAUSE;
+use crate::repair::session::Stage;
 use crate::wire::NO_EXCHANGE;
 
 /// A host with a copy of one slot.
@@ -304,6 +305,35 @@ fn a_claimant_asks_a_host_that_is_back_for_its_copy() {
     node.ask(0, ask);
     let asked = claimed(&mut node.replica);
     assert_eq!(asked.first(), Some(&back));
+}
+
+/// Regression: the replicas counted as in sync, although they lacked the records before the refused one.
+#[test]
+fn replicas_are_out_of_sync_once_a_merge_has_stored_any_record() {
+    let version = Version {
+        stamp: 1,
+        source: 1,
+    };
+    let too_long = vec![0; 1 << 25];
+    let [fits, is_refused] = [("{key}1", &b"value"[..]), ("{key}2", &too_long)]
+        .map(|(name, value)| copy_of(&Record::new(Key::from_name(name), version, 0, value)));
+    for (records, stays_in_sync) in [
+        (vec![is_refused.clone()], true),
+        (vec![fits, is_refused], false),
+    ] {
+        let mut node = TestHost::at(0);
+        node.answer_claims();
+        let Replica { slots, host, .. } = &mut node.replica;
+        let (state, mut cx) = slots.open(node.slot, host, &mut node.records, node.now);
+        let (sending, repair) = (state.sending(cx.stream, cx.host), &mut state.repair);
+        repair.in_sync = vec![node.others[0].clone()];
+        repair.take_newer(&node.others[1], &cx);
+        repair.sessions[0].stage = Stage::Fetching;
+        let fetched = Response::Fetched { records };
+        let outcome = repair.handle_response(&node.others[1], &fetched, sending, false, &mut cx);
+        assert!(outcome.is_err());
+        assert_eq!(repair.is_in_sync(&node.others[0]), stays_in_sync);
+    }
 }
 
 /// Regression: a host was shut out, so the others refused its requests. It claimed its slots again
