@@ -49,7 +49,7 @@ pub(crate) struct Repair {
     source: Option<NodeName>,
     /// Hosts whose copies are equal to this one, apart from the writes in progress, in order.
     pub(crate) in_sync: Vec<NodeName>,
-    /// Copies whose records this host has as well or in a newer version, in the order of the names.
+    /// Copies whose records this host does not need any more, in the order of the names.
     merged: Vec<Merged>,
     /// Hosts that have answered the claim with a lost copy, and are not mirrored yet.
     lost: Vec<NodeName>,
@@ -102,8 +102,8 @@ impl Repair {
         self.in_sync.contains(host)
     }
 
-    /// Whether this host has taken all newer records of another one's copy: of that with this
-    /// digest, or without one of any copy since the claim.
+    /// Whether this host needs no more records of another one's copy: of that with this digest, or
+    /// without a digest, of any copy since the claim.
     pub(crate) fn has_merged(&self, host: &NodeName, digest: Option<u64>) -> bool {
         self.merged
             .iter()

@@ -290,8 +290,9 @@ impl Group {
         loop {
             self.ticket
                 .take_if(|ticket| *ticket <= cx.copies.standings_synced());
-            // No other host gets a membership before this host's disk has it. Without majorities, a host whose log is
-            // stuck may still send its first one and serve, but it begins no change.
+            // No other host gets a membership before this host's disk has it, because this host counts itself among
+            // those that have logged it. Without majorities, a host whose log is stuck may still send its first one and
+            // serve, so that it can hand its records over. But it begins no change, which a restart would forget.
             if self
                 .ticket
                 .is_some_and(|ticket| self.membership.step > 0 || !cx.is_logged(ticket))

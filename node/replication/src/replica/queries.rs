@@ -214,7 +214,7 @@ impl Replica {
     }
 
     /// Whether this host's slots are all known, and their writes go only to the replicas. If the host is also alone in
-    /// the ring, it can serve a request without looking at its slot.
+    /// the ring, it can serve a request without looking at its slot. That is never so if writes need a majority.
     #[must_use]
     pub const fn is_plain(&self) -> bool {
         self.serves_all_slots()
@@ -234,7 +234,7 @@ impl Replica {
                 && !(self.serves_all_slots() && self.slots.shared.is_empty())
     }
 
-    /// Whether a write of a slot concerns no other host now.
+    /// Whether a write of a slot concerns no other host now. That is never so if writes need a majority.
     #[must_use]
     pub fn is_single(&self, slot: Slot) -> bool {
         let is_shared = self.slots.shared.contains(slot) || self.protocol().writes_need_majority();

@@ -1,4 +1,4 @@
-//! Keeps deltas from ending the repair of a copy. A delta patches one version of a value, its *base*, and a replica
+//! Keeps deltas from aborting the repair of a copy. A delta patches one version of a value, its *base*, and a replica
 //! without that version refuses the write. So the owner *primes* a copy that is not in sync: it sends the whole value
 //! before the first delta of each key.
 //!
