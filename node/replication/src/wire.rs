@@ -411,7 +411,7 @@ const ROOM_EXCHANGE: u32 = u32::MAX - 5;
 const HAS_ROOM: Reply = Reply::Compared { is_same: true };
 /// The number of a `Store` with the records of a repair.
 const PUSHED: u64 = 0;
-/// The digest of a host whose disk is full.
+/// The digest of a host that declines a slot, because it is full, hangs or is on probation.
 const NO_ROOM: u64 = u64::MAX;
 /// Bytes of a record in a message besides its value.
 const RECORD_BYTES: usize = KEY_BYTES + 40;

@@ -1,13 +1,16 @@
 //! Attempts that have failed, and the pauses before the next ones.
 //!
-//! A retry must neither apply a write twice nor let it replace the client's next write. So, for a client's
-//! request, it depends on how the attempt has failed:
+//! A retry must not let a write replace the client's next one, and with `minority = refuse` must not apply it twice.
+//! So, for a client's request, it depends on how the attempt has failed:
 //!
 //! | the attempt | the next step |
 //! |---|---|
 //! | was refused for a reason that may pass, or has never left | Nothing has changed, so any request is sent again. |
 //! | got no answer, and is repeatable | It is sent again. The old attempt of a write is a [straggler](super::stragglers). |
 //! | got no answer, and is not repeatable | The gateway gives up, and may ask for [its outcome](super::outcome). |
+//!
+//! Reads are always *repeatable*. With `minority = refuse`, no write is. In a ring that merges, a plain put or delete
+//! is, because its owner recognises it by its write id unless another write has replaced it (docs/MODES.md).
 //!
 //! The stage of an operation names the peer of its attempt, and a pause replaces the stage. So each path notes the
 //! peer's silence before it pauses. A *chain* is the requests of one sequence in one request batch. Its requests do not
@@ -40,8 +43,10 @@ impl Gateway {
     /// The path to a peer has ended. If it `was_up`, the peer may still apply the writes on it, so they
     /// wait for their time limits. Otherwise it could apply one after the client's next write.
     pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, cx: &mut Context<'_>) {
+        // This comes first, or a retry below could join a request batch for the path that has ended.
         self.close_batches(host);
-        // An earlier release passes writes on without permission, so they may outlive that peer.
+        // An earlier release passes writes on without permission, so they may outlive that peer. A peer that is down
+        // already has no features any more, and counts as such a release. That only lengthens the wait.
         let is_old = self.slot_map.kind(host) != Some(kind::REQUEST_BATCH);
         for index in self.operations_at(host, cx.router) {
             let operation = self.operations.at(index);
@@ -64,6 +69,7 @@ impl Gateway {
     /// A peer is down. If it `is_dead`, the writes that it has received need not wait any longer, unless
     /// it may have passed them on.
     pub(crate) fn handle_down(&mut self, host: &NodeName, is_dead: bool, cx: &mut Context<'_>) {
+        // This forgets the peer's open request batches too.
         self.slot_map.set_features(host, 0);
         self.sending.remove(host);
         for index in self.operations_at(host, cx.router) {

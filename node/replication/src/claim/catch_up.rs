@@ -104,8 +104,8 @@ impl CatchUp {
     /// The source has told this host to claim. Returns whether it declines, because it has begun to stay away
     /// since it asked: a host hears of its probation only some time after its stall.
     pub(crate) fn decline(&mut self, cx: &mut Context<'_>) -> bool {
-        // A source that was asked to be the deputy, and answers `Ready` without ever having served, cannot be one. If
-        // this host declined too, the slot would have no owner.
+        // A source that was asked to be the deputy, and answers `Ready` without having served since, cannot be one.
+        // If this host declined too, the slot would have no owner.
         let may_serve = self.is_served || !self.needs_deputy;
         // Unlike in `advance`, a log that has only just become full is no reason: the records are here already.
         let declines = may_serve && cx.host.stays_away();

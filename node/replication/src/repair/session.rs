@@ -45,7 +45,7 @@ pub(crate) struct SyncSession {
     pub(crate) at_ms: u64,
     /// Whether the claim was sent a second time.
     pub(crate) is_repeated: bool,
-    /// The last lsn when the session began. At its end the other host has all records up to there.
+    /// The last lsn when the session began. If it `pushes`, the other host has all records up to there at its end.
     pub(crate) covers: Lsn,
     /// The slot's position at that time. The other host has to get all later writes from the stream, and checks that
     /// before its copy becomes whole.
@@ -238,8 +238,8 @@ impl SyncSession {
             self.owed.clear();
             self.to_send.clear();
         }
-        // The tombstones in `to_send` wait for neither the window nor the rate. They are short, and the page bounds
-        // their number.
+        // The tombstones in `to_send` are no reason to wait for the window or the rate. They are short, and the page
+        // bounds their number.
         let has_records = !self.wanted.is_empty() || !self.owed.is_empty();
         if has_records && !cx.host.scheduler.admit_records(cx.slot, &self.host) {
             self.stage = Stage::AwaitingWindow;

@@ -211,6 +211,9 @@ impl Replica {
 
     /// Answers the probes of an owner, which passes the result to [`Replica::handle_confirmed`]. A
     /// slot that has a later term here is answered with that term.
+    ///
+    /// Unlike a round, this asks for no membership. Only an owner of a release without rounds confirms reads by this
+    /// answer, and it gets the one that its own release would give.
     pub fn handle_probes(
         &mut self,
         to: ReplyTo,
