@@ -182,7 +182,8 @@ pub struct CopyInfo {
 pub type ExchangeId = Option<u32>;
 
 impl Request {
-    /// The sender's wall clock, from the requests by which hosts measure the skew of their clocks.
+    /// The sender's wall clock, from the requests by which hosts measure the skew of their clocks. A `List`
+    /// repeats the time of its `Compare`, which is harmless, because the least skew counts.
     #[must_use]
     pub const fn at_ms(&self) -> Option<u64> {
         match self {

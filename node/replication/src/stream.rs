@@ -170,9 +170,11 @@ impl Stream {
         );
         // The position moves after the send, because a write names the position before it.
         //
-        // A term begins above all records that its claim has seen. So a stamp leaps over the bound only if it has to
-        // beat a record that a merge has brought in later. That concerns one key, and the next stamps do not follow.
-        // With ranks only a claim merges, and the position follows every stamp, as it does on the replicas.
+        // The bound has one exception, in a ring without ranks. There a merge after the claim can bring in a record
+        // above the bound, and the next write of its key has to beat it. The bound cannot protect that key, whose
+        // record has escaped it already. The next stamps do not follow, so that it still protects the other keys.
+        // With ranks, only a claim merges, and its term begins above all that it has seen. The position then follows
+        // every stamp, because it does so on the replicas.
         if record.version.stamp <= self.stamps.confirmed || route.checks_gaps() {
             self.stamps.last = self.stamps.last.max(record.version.stamp);
         }

@@ -220,7 +220,7 @@ impl Context<'_> {
 
     /// Removes a stale copy before it can bring back deleted values, and outputs its records for the operator. Returns
     /// whether the copy is gone. It is not if the log does not allow the removal now, or if the slot is too large for
-    /// one step. The timers then go on with a large slot.
+    /// one step. The timers go on with a large slot while the log allows it, and otherwise the next request does.
     pub(crate) fn set_aside(&mut self) -> bool {
         if self.copies.is_stuck() || self.copies.is_storing(self.slot) {
             return false;

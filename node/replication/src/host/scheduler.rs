@@ -3,7 +3,7 @@
 //!
 //! News about a host or the ring, timers and returned credit only put slots into the *backlog*, which
 //! the replica works off at one [`Pace`]. Received messages never wait here, because their order with the
-//! streams matters. Neither does a slot that has to stop serving, or for which a client or another host waits.
+//! streams matters. Neither does a slot that has to stop serving, or for which a client waits.
 //!
 //! Four limits can hold a slot up. The pace protects this core's clients. A peer's [`Credit`] bounds the slots that wait
 //! for its answers, and [`Windows`] bound the bytes in flight to or from it. `repair_rate` bounds the bytes in a second.
@@ -47,7 +47,7 @@ pub(crate) struct Scheduler {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Work {
-    /// Requests or another host wait for it, so it needs only credit.
+    /// Writes in flight or another host wait for it, so it needs only credit. [`Priority::Hurried`] waives that too.
     Urgent,
     /// The slot is not served meanwhile, so it gets credit before other paced work.
     Claim,

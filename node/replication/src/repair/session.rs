@@ -184,8 +184,8 @@ impl SyncSession {
             return self.skip(cx);
         }
         self.at_ms = cx.now.wall_ms;
-        // The digest covers only the writes up to the session's start. The replica notes that position, and later
-        // checks that the stream has brought every write after it.
+        // The digest is sure to cover only the writes up to the session's start. The replica notes that position, and
+        // later checks that the stream has brought every write after it.
         let position = self.position.unwrap_or(sending.position);
         let request = Request::Compare {
             authority: self.authority(sending.owner_term, position, cx),

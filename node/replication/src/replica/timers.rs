@@ -1,8 +1,8 @@
 //! The work of the copies that is due by time: deadlines of progress, new attempts, and the repair after a loss.
 //!
 //! A host can answer pings while its disk or one of its cores hangs. So each answer has a *deadline of progress*, and a
-//! host that misses one has *stalled* (docs/design/replication.md#the-life-of-a-copy). These deadlines are checked as
-//! soon as they are due. The timers of all other slots pass through the scheduler's backlog, because thousands may be
+//! host that misses one has *stalled* (docs/design/replication.md#the-life-of-a-copy). These deadlines are checked
+//! within `TIMER_PAUSE`. The timers of all other slots pass through the scheduler's backlog, because thousands may be
 //! due at once.
 //!
 //! A slot's *plan* is the time at which the table wakes it. A host is *away* if it is out of reach or refuses records.
@@ -47,6 +47,8 @@ impl Replica {
         }
         // The end of a probation needs no steps: the catch-ups repeat their requests, and so notice it by themselves.
         self.host.probation.expire(now.mono);
+        // These four begin new work, and are independent of each other. They repeat no request that is overdue, so they
+        // renew no deadline. They precede `take_due`, so that it sees the plans of their steps.
         self.retry_away(copies, now);
         self.recheck_hosts(copies, now);
         self.replace_lost(copies, now);
