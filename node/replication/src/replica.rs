@@ -332,6 +332,8 @@ impl Replica {
             return;
         };
         self.host.reach.note_answer(from, now.mono);
+        // A host answers this from memory, even if its disk hangs. So the answer returns before `hear`, and brings no
+        // lost host back.
         if let Response::Room(has_room) = response {
             return self.take_room(from, has_room, copies, now);
         }
@@ -341,6 +343,8 @@ impl Replica {
             self.wake_by(self.host.reach.retry_at);
             self.note_refusal(from, slot, now);
         }
+        // A refusal concerns one slot, and `hear` the whole host, so neither undoes the other. Both precede the step
+        // below, in which the slot gives the refuser up and must see the new reach.
         let is_back = self.host.reach.hear(from);
         match response {
             // A write went as a `Store`, which no watermark covers.
@@ -374,9 +378,9 @@ impl Replica {
                         Response::Failed | Response::Follows { .. } | Response::Outdated(_)
                     );
                 state.handle_response(from, exchange, response, cx);
-                // The answer does not say which `Store` it refuses. After `Failed`, none of the slot is awaited. The
-                // other answers concern a term, so only the writes before its end are given up. That end is read last,
-                // because the answer may just have caused it.
+                // The answer does not say which `Store` it refuses. After `Failed`, an owner awaits none of the slot.
+                // The other answers concern a term, so only the writes before its end are given up. That end is read
+                // last, because the answer may just have caused it.
                 if may_refuse_write {
                     let upto = if is_refusal {
                         u64::MAX

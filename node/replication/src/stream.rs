@@ -75,7 +75,7 @@ struct Stamps {
 }
 
 impl Stream {
-    /// Begins to stamp above `start_stamp`. The first membership confirms the bound.
+    /// Begins to stamp above `start_stamp`. The first membership confirms the bound before the slot is served.
     pub(crate) const fn open(&mut self, start_stamp: u64) {
         let bound = start_stamp.saturating_add(STAMPS_AHEAD);
         self.stamps = Stamps {
@@ -267,5 +267,5 @@ impl Hash for Writes {
     }
 }
 
-/// The most writes of a slot that may wait for a majority. Further ones wait to be applied.
+/// The stamps that a confirmed bound leaves for further writes. Writes beyond them wait for the next bound.
 const STAMPS_AHEAD: u64 = 4_096;

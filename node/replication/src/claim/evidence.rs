@@ -40,7 +40,7 @@ struct Respondent {
 }
 
 impl Evidence {
-    /// Notes that a host is asked. If it was asked before, its earlier answer no longer counts.
+    /// Notes that a host is asked. If it was asked before, it counts as missing until it answers again.
     pub(crate) fn note_asked(&mut self, host: &NodeName) {
         if self.has_asked(host) {
             return self.discard_answer(host);

@@ -87,7 +87,7 @@ impl Replica {
         );
     }
 
-    /// Like `Replica::advance_all`, but all those slots take their steps in this turn.
+    /// Like `Replica::advance_all`, but all those slots take their steps in this turn, which withdraw their routes.
     pub(super) fn advance_all_now(&mut self, copies: &mut dyn Copies, now: Now) {
         self.step_each(
             self.slots.of_interest.iter().collect(),
