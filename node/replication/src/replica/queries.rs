@@ -347,7 +347,7 @@ impl Replica {
         let has_rival = self.share(slot).is_some_and(|it| it.leadership.has_rival);
         let reach = &self.host.reach;
         let is_out = |host: &NodeName| reach.is_lost(host) || reach.left.contains(host);
-        // The condition is the same for all of them, so the result has all lost nodes or none.
+        // This condition is the same for all lost nodes, so it keeps all of them or none.
         let lost = self
             .places()
             .lost()
@@ -396,7 +396,7 @@ impl Replica {
         catch_up.is_served.then_some(&catch_up.source)
     }
 
-    /// Whether a host that the ring names has asked this one to serve a slot.
+    /// Whether a host that the ring names catches up on a slot from this one, or has asked it to serve.
     #[must_use]
     pub fn is_deputy(&self, slot: Slot) -> bool {
         self.slots.shared.contains(slot)

@@ -277,6 +277,10 @@ impl Follower {
     }
 
     /// Logs a membership. A host gets its first one only when it has all records.
+    ///
+    /// `copy` is the owner's view of this copy: it is unseen, `Merged` if the owner needs none of its records, or in
+    /// sync if it also has all of the owner's. The caller has refused older terms. A membership that a later step of
+    /// the same term has overtaken is answered without being logged, and the owner ignores the answer to an old step.
     pub(crate) fn take_membership(
         &mut self,
         requester: Requester<'_>,
@@ -310,6 +314,8 @@ impl Follower {
             .map_or(is_in_sync, |own| *own <= membership)
         {
             cx.log_membership(&mut membership, is_in_sync);
+            // A *stale* copy was off for so long that it may have deleted values. An owner that has merged it has
+            // chosen to keep its records, so there is nothing left to set aside.
             if copy == CopyState::Merged && has_shown && cx.hard_state().is_stale {
                 cx.log(|hard_state| hard_state.is_stale = false);
             }
