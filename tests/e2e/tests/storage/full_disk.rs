@@ -243,9 +243,13 @@ fn is_full(writers: &mut [Writer], node: &Durable) {
     durable::verify(writers, node);
     let identity: PathBuf = node.client_pems().write(&node.plan.dir.join("client"));
     let (identity, name) = (identity.display().to_string(), node.plan.at(1));
-    let args = ["put", "key", "value", "--identity", &identity, "-a", &name];
-    // Compaction frees a segment now and then, so that a single put may succeed.
+    // Compaction frees a segment now and then, so that a put may succeed. It can regain the room of a replaced value
+    // again and again, so only new keys are sure to use the room up.
+    let (value, mut count) = ("v".repeat(32 << 10), 0);
     let refused = deadline::until("a put is refused on the command line", secs(20), || {
+        count += 1;
+        let key = format!("key {count}");
+        let args = ["put", &key, &value, "--identity", &identity, "-a", &name];
         let put = Process::finish(&binaries::chordite(), &args, secs(20));
         (put.code != Some(0)).then_some(put)
     });
