@@ -24,6 +24,10 @@ if role == "store":
             # The writes that a host has received when it stalls end so.
             assert "TIMEOUT" in str(error), error
             app.backend.mark_as_done(name, number)
+            # If the result was stored and only its message lost, that call
+            # has done nothing. This one sends both again.
+            key = app.backend.get_key_for_task(name)
+            app.backend.set(key, app.backend.get(key))
         time.sleep(0.1)
 else:
     results = [app.AsyncResult(name) for name in names]
