@@ -1,8 +1,9 @@
 //! The records of a shard, as replication reads and writes them. The trait lets the simulator put a model of the log in
 //! place of a [`Shard`].
 //!
-//! A record is *appended* to the log first, and *committed* when the disk has it. Walks and digests see only committed
-//! records, so a caller that needs all of them has to wait until [`Copies::is_storing`] is false.
+//! A record is *appended* to the log first, and *committed* when it is as durable as `fsync` asks for. Walks and
+//! digests see only committed records, so a caller that needs all of them has to wait until [`Copies::is_storing`] is
+//! false.
 //!
 //! A *standing* is the hard state of a slot. A change of it shows at once, but reaches the disk later. So the change
 //! returns a *ticket*, and is durable when [`Copies::standings_synced`] has reached that number.

@@ -483,6 +483,7 @@ impl SlotState {
             self.leadership.is_replica(),
             "the last term ends before a claim begins"
         );
+        // The claimant's own answer needs no digest.
         if self
             .leadership
             .claim(self.follower.holding(0, cx), &mut self.repair, cx)
@@ -498,6 +499,8 @@ impl SlotState {
                     self.leadership.ask(host, &mut self.repair, cx);
                 }
             }
+            // The claim's requests leave at once, but it does not end before the disk has this host's own records. Its
+            // rank can grow until then, so the choice of a copy reads it again.
             if cx.protocol().logs_memberships() {
                 self.repair.wait_for_disk(cx);
             }

@@ -179,8 +179,9 @@ impl Group {
             .is_some_and(|it| it.tenure == Tenure::Dismissing)
     }
 
-    /// Whether a comparison with a host has to wait: it is being removed, or does not know yet that
-    /// its copy is merged.
+    /// Whether a comparison with a host has to wait: it is being removed, or does not know yet that its copy is
+    /// *merged*, which means that the claim has taken its records into account. The first membership tells it so.
+    /// Before that, a host that was away for long would set its copy aside at the comparison, although it counts.
     pub(crate) fn is_busy_with(&self, host: &NodeName) -> bool {
         self.is_dismissing(host)
             || !self.is_open && self.find(host).is_some_and(|it| it.sent.is_none())
