@@ -514,11 +514,13 @@ impl SlotState {
         self.claim(cx);
     }
 
-    /// Claims the slot anew once the requests in progress are answered.
-    fn claim_again(&mut self, cx: &mut Context<'_>) {
+    /// Claims the slot anew. With requests in progress, it stops after them, and claims if it is still meant to serve.
+    pub(crate) fn claim_again(&mut self, cx: &mut Context<'_>) {
         match cx.stream.is_empty() {
             true => self.reclaim(cx),
-            false => self.gate.drain(cx),
+            // No other host waits for the slot, so the writes keep their deadline of progress. With less time, a slow
+            // disk would leave their outcomes unknown.
+            false => self.gate.drain_within(cx.host.urgent_timeout(), cx),
         }
     }
 

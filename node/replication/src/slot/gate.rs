@@ -31,11 +31,16 @@ impl Gate {
         }
     }
 
-    /// Lets this host stop serving when the requests in progress are answered. A further call does not extend their
-    /// time.
+    /// Lets this host stop serving when the requests in progress are answered. They get little time, because another
+    /// host may be waiting for the slot.
     pub(super) fn drain(&mut self, cx: &Context<'_>) {
-        self.drains_until
-            .get_or_insert(cx.now.mono + cx.host.config.reach_timeout / 2);
+        self.drain_within(cx.host.config.reach_timeout / 2, cx);
+    }
+
+    /// Like [`Gate::drain`], with another time for the requests. A further call can only shorten their time.
+    pub(super) fn drain_within(&mut self, time: Duration, cx: &Context<'_>) {
+        let until = cx.now.mono + time;
+        self.drains_until = Some(self.drains_until.map_or(until, |it| it.min(until)));
         self.closed_at.0 = cx.host.outbox.number;
     }
 

@@ -170,6 +170,19 @@ fn a_turn_sends_one_frame_and_a_commit_one_acknowledgement() {
     );
 }
 
+/// Regression: a host came back with an empty disk, all owners claimed again, and slow writes ended as unknown.
+#[test]
+fn an_owner_waits_for_a_slow_write_before_it_claims_again() {
+    let mut owner = owner(4);
+    let [frame] = frames(&mut owner);
+    let (slot, now) = (owner.slot, owner.now);
+    owner
+        .replica
+        .step(slot, &mut owner.records, now, SlotState::claim_again);
+    while owner.wait(now.mono + Duration::from_secs(1)) {}
+    assert_eq!(owner.ack(read(&frame).span), [(1, 2)]);
+}
+
 #[test]
 fn a_peer_without_streams_gets_a_store_for_each_write() {
     let mut owner = owner(0);
