@@ -525,7 +525,9 @@ impl Leadership {
     /// conclusive. Returns false if it cannot go on.
     #[must_use]
     pub(crate) fn advance_claim(&mut self, repair: &mut Repair, cx: &mut Context<'_>) -> bool {
-        // The term is logged only at the end, but the wait for a promise should overlap with the claim.
+        // Unlike in Raft, the claimant logs its term only at the end. That is safe, because it serves nothing before
+        // its disk has the first membership, and a restarted process draws another tie. But the wait for a promise
+        // should overlap with the claim.
         cx.contest(self.term);
         let criteria = self.criteria(cx);
         // A request to a further host ends the state between sources. So this comes first, and no copy is chosen while
@@ -581,6 +583,8 @@ impl Leadership {
         take_head_start(cx.copies, cx.now);
         cx.host.presumed += u64::from(verdict == Verdict::Presumed);
         cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
+        // The rank comes before the membership, so that the wait for the membership's ticket covers both. If a crash
+        // keeps only the rank, that is still true of the copy, which has all records of the chosen one.
         if self.protocol.ranks_copies() {
             cx.log_rank(Some(Rank::whole(self.term, self.start_stamp)));
         }

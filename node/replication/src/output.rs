@@ -37,7 +37,8 @@ pub enum Output {
     Ack { to: ReplyTo, ack: Ack },
     /// Tell a host that this one leaves the ring, for `handle_leaving`.
     Leaving { to: NodeName },
-    /// Report the outcome of a write as unknown, because this host has stopped serving its slot.
+    /// Report the outcome of a write as unknown, because this host has stopped serving its slot, or too few hosts
+    /// were in reach.
     Unknown { lsn: Lsn },
     /// Save these records for the operator. The slot has gone on without them.
     SetAside { records: Vec<Copied> },

@@ -779,6 +779,8 @@ impl SlotState {
         if self.followed() == Some(host) {
             self.follower.unfollow();
         }
+        // Perhaps only this host's link to the claimant has broken. The claimant is told to claim again, or it would
+        // serve in the end without this copy. After a stall the links are whole, and the waiting answer still arrives.
         if loss == Loss::Link {
             self.follower.refuse_claims(host, cx.host);
         }
@@ -836,6 +838,7 @@ impl SlotState {
         if cx.stream.is_empty() {
             return self.handle_pause(cx);
         }
+        // Only an owner has requests. It catches up before it serves again, because it expects a rival from now on.
         self.give_way(cx);
     }
 

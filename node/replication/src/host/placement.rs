@@ -40,7 +40,7 @@ pub struct Placement {
     /// The zones of hosts that have one, as far as they are known.
     zones: BTreeMap<NodeName, Zone>,
     /// Virtual nodes of other hosts that the ring has lost, each with the time until which no other host
-    /// gets copies in its place.
+    /// replaces it.
     lost: Vec<(Peer, Duration)>,
     /// Hosts that have left for good, each with the time until which that is remembered. Old
     /// successor lists may still name them.
