@@ -515,20 +515,27 @@ impl SlotState {
     }
 
     /// Claims the slot anew. With requests in progress, it stops after them, and claims if it is still meant to serve.
-    pub(crate) fn claim_again(&mut self, cx: &mut Context<'_>) {
+    fn claim_again(&mut self, cx: &mut Context<'_>) {
         match cx.stream.is_empty() {
             true => self.reclaim(cx),
-            // No other host waits for the slot, so the writes keep their deadline of progress. With less time, a slow
-            // disk would leave their outcomes unknown.
-            false => self.gate.drain_within(cx.host.urgent_timeout(), cx),
+            false => self.gate.drain(cx),
         }
     }
 
     /// Claims the slot anew, and also asks this host. With ranks, only a claim takes records of
     /// other copies.
-    fn claim_with(&mut self, host: &NodeName, cx: &mut Context<'_>) {
+    pub(crate) fn claim_with(&mut self, host: &NodeName, cx: &mut Context<'_>) {
         cx.host.reach.reminding.insert(host.clone());
-        self.claim_again(cx);
+        let peer = cx.host.outbox.senders.find(host);
+        let queue = cx.stream.queue();
+        let others = queue.and_then(|it| it.quorum.count(|other| Some(*other) != peer));
+        if others.is_some_and(|it| it >= cx.host.config.write_quorum) {
+            // The writes in flight can end without that host, and no rival waits for the slot. So they keep their
+            // deadline of progress. With less time, a slow disk would leave their outcomes unknown.
+            self.gate.drain_within(cx.host.urgent_timeout(), cx);
+        } else {
+            self.claim_again(cx);
+        }
     }
 
     fn advance_claim(&mut self, cx: &mut Context<'_>) {

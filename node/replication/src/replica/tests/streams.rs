@@ -172,15 +172,30 @@ fn a_turn_sends_one_frame_and_a_commit_one_acknowledgement() {
 
 /// Regression: a host came back with an empty disk, all owners claimed again, and slow writes ended as unknown.
 #[test]
-fn an_owner_waits_for_a_slow_write_before_it_claims_again() {
-    let mut owner = owner(4);
-    let [frame] = frames(&mut owner);
-    let (slot, now) = (owner.slot, owner.now);
-    owner
-        .replica
-        .step(slot, &mut owner.records, now, SlotState::claim_again);
-    while owner.wait(now.mono + Duration::from_secs(1)) {}
-    assert_eq!(owner.ack(read(&frame).span), [(1, 2)]);
+fn an_owner_waits_for_a_slow_write_before_it_claims_again_unless_that_is_in_vain() {
+    const REPLICA: usize = 0;
+    const OTHER: usize = 1;
+    for (asked, is_refused, delay_ms, is_stored) in [
+        (OTHER, false, 1_000, true),
+        (OTHER, false, 3_000, false),
+        (OTHER, true, 1_000, false),
+        (REPLICA, false, 1_000, false),
+    ] {
+        let mut owner = owner(4);
+        let [frame] = frames(&mut owner);
+        let (slot, now, asked) = (owner.slot, owner.now, owner.others[asked].clone());
+        owner
+            .replica
+            .step(slot, &mut owner.records, now, |state, cx| {
+                state.claim_with(&asked, cx);
+            });
+        if is_refused {
+            owner.hear(NO_EXCHANGE, Reply::Follows { host: asked });
+        }
+        while owner.wait(now.mono + Duration::from_millis(delay_ms)) {}
+        let answered = owner.ack(read(&frame).span);
+        assert_eq!(answered == [(1, 2)], is_stored, "{is_refused} {delay_ms}");
+    }
 }
 
 #[test]
