@@ -416,8 +416,8 @@ impl Leadership {
             return false;
         }
         // The *head start* sets the clock for versions ahead, so that this host's writes beat the last ones of the
-        // former owner, which it may not see. `decide` takes it when this host begins to serve. Only a ring without
-        // memberships takes it this early too, because a host that starts alone may have a wrong clock.
+        // former owner, which it may not see. `decide` takes it when this host begins to serve. A ring without
+        // memberships takes it here too. The others wait, because a host that starts alone may have a wrong clock.
         if cx.protocol().advances_clock_early() {
             take_head_start(cx.copies, cx.now);
         }
@@ -525,9 +525,9 @@ impl Leadership {
     /// conclusive. Returns false if it cannot go on.
     #[must_use]
     pub(crate) fn advance_claim(&mut self, repair: &mut Repair, cx: &mut Context<'_>) -> bool {
-        // Unlike in Raft, the claimant logs its term only at the end. That is safe, because it serves nothing before
-        // its disk has the first membership, and a restarted process draws another tie. But the wait for a promise
-        // should overlap with the claim.
+        // Unlike in Raft, the claimant logs its term only at the end. With majorities that is safe, because it serves
+        // nothing before its disk has the first membership, and a restarted process draws another tie. But the wait
+        // for a promise should overlap with the claim.
         cx.contest(self.term);
         let criteria = self.criteria(cx);
         // A request to a further host ends the state between sources. So this comes first, and no copy is chosen while
@@ -583,8 +583,7 @@ impl Leadership {
         take_head_start(cx.copies, cx.now);
         cx.host.presumed += u64::from(verdict == Verdict::Presumed);
         cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
-        // The rank comes before the membership, so that the wait for the membership's ticket covers both. If a crash
-        // keeps only the rank, that is still true of the copy, which has all records of the chosen one.
+        // The rank comes before the membership, so that the wait for the membership's ticket covers both.
         if self.protocol.ranks_copies() {
             cx.log_rank(Some(Rank::whole(self.term, self.start_stamp)));
         }

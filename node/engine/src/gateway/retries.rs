@@ -9,8 +9,8 @@
 //! | got no answer, and is repeatable | It is sent again. The old attempt of a write is a [straggler](super::stragglers). |
 //! | got no answer, and is not repeatable | The gateway gives up, and may ask for [its outcome](super::outcome). |
 //!
-//! Reads are always *repeatable*. With `minority = refuse`, no write is. In a ring that merges, a plain put or delete
-//! is, because its owner recognises it by its write id unless another write has replaced it (docs/MODES.md).
+//! Reads are always *repeatable*. With `minority = refuse`, no write is. With `minority = serve`, a plain put or
+//! delete is, because its owner recognises it by its write id unless another write has replaced it (docs/MODES.md).
 //!
 //! The stage of an operation names the peer of its attempt, and a pause replaces the stage. So each path notes the
 //! peer's silence before it pauses. A *chain* is the requests of one sequence in one request batch. Its requests do not
@@ -43,7 +43,7 @@ impl Gateway {
     /// The path to a peer has ended. If it `was_up`, the peer may still apply the writes on it, so they
     /// wait for their time limits. Otherwise it could apply one after the client's next write.
     pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, cx: &mut Context<'_>) {
-        // This comes first, or a retry below could join a request batch for the path that has ended.
+        // Later attempts must not join a request batch for the path that has ended.
         self.close_batches(host);
         // An earlier release passes writes on without permission, so they may outlive that peer. A peer that is down
         // already has no features any more, and counts as such a release. That only lengthens the wait.

@@ -47,7 +47,7 @@ pub(crate) struct Scheduler {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Work {
-    /// Writes in flight or another host wait for it, so it needs only credit. [`Priority::Hurried`] waives that too.
+    /// Requests or another host wait for it, so it needs only credit. [`Priority::Hurried`] waives that too.
     Urgent,
     /// The slot is not served meanwhile, so it gets credit before other paced work.
     Claim,

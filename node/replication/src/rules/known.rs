@@ -13,8 +13,8 @@ use super::Rules;
 /// The rule by which a slot is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// The whole group has answered, with at least one membership. Or a majority with memberships has, or one live host
-    /// in a ring with `minority = serve`.
+    /// The whole group has answered, with at least one membership. Otherwise `minority = refuse` needs a majority with
+    /// memberships, and `minority = serve` one live host. The ranks have to allow a choice in any case.
     Known,
     /// Half of the group has answered with memberships, and `doubt_wait` is over. The latest writes may be lost. Only a
     /// ring with `minority = serve` presumes.

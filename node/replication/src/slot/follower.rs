@@ -329,6 +329,8 @@ impl Follower {
                 self.offer_by(cx.now.mono + RETRY);
             }
         }
+        // The rank does not depend on whether the membership was logged: `has_shown` vouches for it in either case,
+        // and `log_whole` lowers no rank.
         let mut rank = expected
             .filter(|_| is_in_sync)
             .map(|it| Rank::whole(it.term, it.position));
@@ -362,6 +364,7 @@ impl Follower {
             Answer::Compared { .. } => (false, 0),
             Answer::MembershipLogged(..) => (false, cx.host.ticket),
         };
+        // This is noted now and not when the answer leaves, so that a `lapse` during the wait withdraws it.
         if matches!(answer, Answer::Held { .. } | Answer::Compared { .. }) {
             self.shown_in = Some(cx.hard_state().term);
         }
@@ -477,9 +480,9 @@ impl Follower {
 
     /// The log has dropped the records after `kept`.
     ///
-    /// Each dropped record of this slot has an acknowledgement waiting, here or in a stream. Its refusal ends the
-    /// copy's time in sync (`Tip::lose`), so `flush` logs no whole rank. `Replica::handle_dropped` has refused those
-    /// of streams already. The other answers have only waited for records of other slots, and need not wait any more.
+    /// Each dropped record that this host took as a replica has an acknowledgement waiting, here or in a stream. Its
+    /// refusal ends the copy's time in sync (`Tip::lose`), so `flush` logs no whole rank. `Replica::handle_dropped` has
+    /// refused those of streams already. The other answers are computed when they are sent, so they wait no longer.
     pub(crate) fn handle_dropped(&mut self, kept: Lsn, cx: &mut Context<'_>) {
         let mut has_refused = false;
         self.deferred.retain_mut(|it| {
@@ -653,6 +656,8 @@ impl Follower {
             }
             // A claimant would still count this host's membership as a complete copy, so the records stay.
             Response::Release if cx.hard_state().is_member() => {}
+            // The copy stops counting first, and loses its records last. Otherwise a crash could leave a part of it
+            // that still counts. For a large slot, `drop_records` therefore waits until the disk has the hard state.
             Response::Release => {
                 self.lapse(cx.tip);
                 cx.tip.lose();
