@@ -1,7 +1,8 @@
 //! The messages that hosts send each other about one slot. The module `wire` translates them.
 //!
-//! A host *follows* the host whose claim it has accepted, and stores records only for that one. A *digest* is the
-//! checksum of a copy's records. `node/replication/src/slot/requests.rs` checks and answers the requests.
+//! A host *follows* the host whose claim or later term it has accepted, and stores records only for that one,
+//! unless it is leaving. A *digest* is the checksum of a copy's records. `node/replication/src/slot/requests.rs` checks
+//! and answers the requests.
 //!
 //! | purpose | request | answer |
 //! |---|---|---|
@@ -116,7 +117,7 @@ pub enum Response {
     Held { copy: CopyInfo, clock: u64 },
     /// The host follows another one, and has done nothing.
     Follows { host: NodeName },
-    /// Ask this host instead.
+    /// Ask this host instead. A claimant asks it as well.
     Elsewhere { host: NodeName },
     /// The host has accepted this higher term, and has done nothing.
     Outdated(Term),
@@ -178,7 +179,7 @@ pub struct CopyInfo {
 /// The number of the session or offer that a request belongs to. The answer repeats it, so that the sender can ignore
 /// a late answer to an earlier one.
 ///
-/// A `CatchUp` without a digest has a fixed number. Other requests have none, because their answers explain themselves.
+/// A `CatchUp` without a digest has a fixed number. Other requests have none, so their answers may be old.
 pub type ExchangeId = Option<u32>;
 
 impl Request {

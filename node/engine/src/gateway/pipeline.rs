@@ -159,7 +159,8 @@ impl Gateway {
         (self.operations.at(index).peer() == Some(peer)).then_some(index)
     }
 
-    /// An attempt has failed. The operation waits for the others of its sequence that are under way.
+    /// Puts an operation back into its queue, mostly after a failed attempt. It waits for the others of its sequence
+    /// that are under way.
     pub(super) fn requeue(&mut self, index: u16) {
         let operation = self.operations.at(index);
         let (ordering_key, request) = operation.in_sequence();

@@ -161,7 +161,8 @@ impl SlotState {
         at_ms: u64,
         cx: &mut Context<'_>,
     ) {
-        // This may precede the refusal below, because the owner then compares again before it counts on the copy.
+        // The copy can get in sync only if the stream has no gap from this position on (rule 5 of the ranks). Noting
+        // it may precede the refusal below, because the owner then compares again before it counts on the copy.
         cx.tip.note_comparison(expected);
         if cx.hard_state().is_stale && digest == cx.digest(at_ms) {
             cx.log(|hard_state| hard_state.is_stale = false);
@@ -227,9 +228,9 @@ impl SlotState {
         {
             cx.reply(to, Response::Elsewhere { host });
         }
-        // A claimant that has skipped its catch-up may have served the slot itself. It then claims its
-        // other slots only after their reminders, which must not wait for it. Only a complete copy
-        // in a ring with catch-ups can tell such a rival from a host that joins.
+        // A host that joins claims all its slots by itself, so `note_claim` holds back the reminders for it. A rival,
+        // which has skipped its catch-up and may have served the slot too, claims its other slots only when reminded.
+        // Only a complete copy in a ring with catch-ups can tell the two apart. This reads the role before `resign`.
         let is_rival = cx.protocol().catches_up_first()
             && self.leadership.is_complete()
             && !self.learners.contains(from);
@@ -240,6 +241,8 @@ impl SlotState {
             // If the claimant does not serve in the end, another host needs the records.
             self.follower.offer_by(cx.now.mono + RETRY);
         }
+        // This host gives up its own attempt to serve. A catch-up from the claimant goes on, because its source only
+        // begins a new term.
         if self
             .leadership
             .catch_up()
@@ -248,6 +251,7 @@ impl SlotState {
             self.resign(cx);
         }
         self.follower.follow_claim(from, distance, cx.now.mono);
+        // A claim compares the whole copy, so the position of an earlier owner's comparison no longer applies.
         cx.tip.note_comparison(None);
         self.follower.defer((from, to), Answer::Held { at_ms }, cx);
     }
@@ -557,8 +561,8 @@ impl SlotState {
         let mut is_surplus = !replicas.contains(from) && !self.learners.contains(from);
         if let Some(group) = self.leadership.group_mut() {
             let is_member = group.membership.names(from);
-            // The host has the present membership, but has restarted or missed a write since. It stops counting
-            // before the group is judged below, or a release could rely on it.
+            // The host has the present membership, but has restarted or missed a write since. It stops counting,
+            // so that no write, and no release of another host's copy, relies on it.
             if is_member
                 && !holding.is_live
                 && holding.standing.mark.as_ref() == Some(&group.membership)

@@ -2,8 +2,8 @@
 //!
 //! An answer can arrive after this host has changed its role or begun another session. It is *current* if its exchange
 //! id is that of the present session with its sender, or of the present offer. Only a current answer continues these.
-//! Other answers still count if they show another owner, a later term, or a copy that the claim has missed. The answers
-//! to memberships name their term instead of an exchange.
+//! Other answers still count if they show a later term, a copy that the claim has missed, or to an owner its rival. The
+//! answers to memberships name their term instead of an exchange.
 //!
 //! A *learner* is a host that catches up from this one before it claims. A *deputy* serves in place of a host that is
 //! full, hangs or is on probation. A *detour* is the next host on the way to an owner
