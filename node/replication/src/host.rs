@@ -184,7 +184,7 @@ impl Host {
             && (!self.protocol().writes_need_majority() || able * 2 > group)
     }
 
-    /// The time that a host has for an answer for which no client waits.
+    /// The time that a host has for an answer, unless [`Host::urgent_timeout`] applies.
     pub(crate) fn timeout(&self) -> Duration {
         let timeout = (self.config.reach_timeout + self.reach.slack.0) * TIMEOUT_FACTOR;
         match self.hang.has_incident() {

@@ -25,7 +25,7 @@ pub(crate) struct Scheduler {
     pub(crate) credit: Unhashed<Credit>,
     pub(crate) windows: Unhashed<Windows>,
     /// The slots that wait for the pace. An entry counts only while its slot is `outdated` or `overdue`.
-    /// Slots that this host has yet to serve go first: clients and deputies depend on their steps.
+    /// Slots that this host has yet to serve go before `backlog`: clients and deputies depend on their steps.
     unserved: VecDeque<Slot>,
     backlog: VecDeque<Slot>,
     /// The slots that have an entry in `unserved`. They may have an older one in `backlog` too.
@@ -64,7 +64,7 @@ pub(crate) enum Priority {
     Background,
     /// The slot has requests or an exchange in progress, so the pace does not apply.
     Unpaced,
-    /// A client waits for the step, so it needs no credit either.
+    /// A client's request has caused this very step, so no limit applies. Later steps of the slot are at most urgent.
     Hurried,
 }
 
@@ -111,6 +111,8 @@ impl Scheduler {
                 // The slot keeps its earlier entry, so that repeated steps do not fill the queue.
                 _ if was_blocked => {}
                 Work::Urgent => queue.urgent.push_back(slot),
+                // The front puts claims before other work. Their order among each other does not matter, because a
+                // request hurries its own slot.
                 Work::Claim => queue.paced.push_front(slot),
                 Work::Background | Work::Repair => queue.paced.push_back(slot),
             }
@@ -174,7 +176,8 @@ impl Scheduler {
         self.windows.0.next()
     }
 
-    /// The next slot of a portion. Those that have got credit were in the backlog before the others.
+    /// The next slot of a portion. Those that have waited for credit or the rate come first, even before `unserved`:
+    /// they have passed the backlog once already, and credit and rate bound their number.
     pub(crate) fn next(&mut self, now: Duration) -> Option<Slot> {
         let may_repair = self.rests_until(now).is_none();
         while let Some(slot) = self

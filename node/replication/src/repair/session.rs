@@ -252,6 +252,7 @@ impl SyncSession {
             let source = self.source();
             return self.ask(Stage::Fetching, Request::Fetch { keys, source }, cx);
         }
+        // Only a push waits for the rate. Fetched records count when they arrive, and so delay the later work.
         if !self.owed.is_empty()
             && !sending.is_urgent
             && cx.host.scheduler.rests_until(cx.now.mono).is_some()
