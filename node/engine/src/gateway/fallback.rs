@@ -3,6 +3,11 @@
 //!
 //! This is the fallback of tunnels. Open rings and old peers have none, and on a busy host the failure
 //! detector may open one only after the request's deadline.
+//!
+//! A relay must not apply a write twice, or let it overtake the client's next one. So it follows the rules of
+//! [retries](super::retries): a request that may have reached the owner is relayed only if it is *repeatable*. Reads
+//! are, and with `minority = serve` plain puts and deletes are too. Other writes are relayed only while no attempt of
+//! theirs can still be applied.
 
 use std::time::Duration;
 
@@ -150,6 +155,7 @@ impl Gateway {
         if let Answer::Owner(owner) = &mut answer {
             owner.elapsed_us = elapsed_us(operation.terms.since, cx.now);
         }
+        // The hops are those of the way that has answered: the third node, and the nodes that it has contacted.
         operation.route.rpcs = 1;
         operation.route.cached = false;
         add_route(&mut answer, operation.route);

@@ -3,7 +3,7 @@
 //! That core may hold such requests in its own gateway, for example until it has claimed the slot. So
 //! if the ring names another node for the slot later, this core first mails a *fence*. The other core
 //! returns the fence if it holds no request of this core on the slot. A fence that does not return
-//! is mailed again.
+//! is mailed again. Mail between two cores keeps its order, so the fence arrives after those requests.
 //!
 //! A read that waits in the owner counts as held, because it may return to the gateway.
 

@@ -6,7 +6,8 @@
 //! claim (`hand_over` in `node/replication/src/slot.rs`).
 //!
 //! A learner *stays away* while it has no room, its disk hangs, or it is on probation. Its request then has no
-//! digest, which *declines* the slot, and the source serves as its *deputy* until a request has a digest again.
+//! digest, which *declines* the slot, and the source serves as its *deputy*. When a request has a digest again, the
+//! deputy sends the records and releases the learner like any other source.
 
 use std::time::Duration;
 
@@ -32,8 +33,8 @@ pub(crate) struct CatchUp {
     pub(crate) due: Duration,
     /// Whether the source has said that it serves.
     pub(crate) is_served: bool,
-    /// Whether this host could not store the records, and so asks the source to serve even if that does not yet. This
-    /// remains true when there is room again.
+    /// Whether this host could not store the records, and so asks the source to serve even if that does not yet. Room
+    /// alone does not clear this, because the deputy has to go on until this host has the records: see `move_on`.
     pub(crate) needs_deputy: bool,
     /// Whether a hanging disk or a probation was the reason, which the report must not show as a lack of room.
     is_unreliable: bool,
@@ -289,8 +290,9 @@ impl Learners {
         }
     }
 
-    /// Tells those learners to claim that lack nothing, or lack only records for which `has_records` returns true. Its
-    /// second argument says whether the learner needs a deputy. They stay learners while their claims are expected.
+    /// Tells those learners to claim that lack nothing, or lack only records for which `has_records` returns true. They
+    /// stay learners while their claims are expected. The second argument of `has_records` says whether the learner
+    /// needs a deputy: such a one waits even for a source that has no complete copy yet, because it is to get one.
     pub(crate) fn release(
         &mut self,
         has_records: impl Fn(&NodeName, bool) -> bool,

@@ -98,7 +98,7 @@ impl Credit {
         hosts: impl Iterator<Item = &'a NodeName>,
     ) {
         let before = std::mem::take(&mut awaited.0);
-        // Count the new requests first, or an account could look unused and pass to another host.
+        // The new requests count first, or a request that stays open would look answered, and could return credit.
         hosts.for_each(|host| {
             let place = self.place(host);
             self.accounts[place].open += 1;
