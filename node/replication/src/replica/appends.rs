@@ -129,7 +129,7 @@ impl Replica {
     }
 
     /// Notes that the copy of a slot lacks a record. This host then no longer tells a claimant that it has got every
-    /// write, and the owner's next write does not fit the tip.
+    /// write, and in a ring with ranks the owner's next write does not fit the tip.
     pub(super) fn lapse(&mut self, slot: Slot) {
         if self.slots.get(slot).is_some() {
             let (state, _, tip) = self.slots.parts(slot);

@@ -3,7 +3,7 @@
 //! An answer can arrive after this host has changed its role or begun another session. It is *current* if its exchange
 //! id is that of the present session with its sender, or of the present offer. Only a current answer continues these.
 //! Other answers still count if they show a later term, a copy that the claim has missed, or to an owner its rival. The
-//! answers to memberships name their term instead of an exchange.
+//! answers to memberships name their term instead of an exchange, and a catch-up knows its answers by their sender.
 //!
 //! A *learner* is a host that catches up from this one before it claims. A *deputy* serves in place of a host that is
 //! full, hangs or is on probation. A *detour* is the next host on the way to an owner
@@ -42,7 +42,7 @@ impl SlotState {
             }
             Response::Follows { host } => self.take_refusal(from, &host, is_current, cx),
             Response::Elsewhere { host } if host == *cx.host.name() => {}
-            // The owner has reminded the wrong host to claim the slot, and reminds this one at once.
+            // The owner has asked the wrong host to claim the slot, and asks `host` at once.
             Response::Elsewhere { host } if !is_claiming => {
                 self.follower.nearest = Some(host);
                 self.leadership.due = Some(cx.now.mono);

@@ -11,8 +11,8 @@
 //! 2. `SlotState::advance` drops the cached route, and the next request computes it anew in `Slots::routed`.
 //! 3. `Slots::reindex` drops the inlet's admission, and updates all indexes.
 //!
-//! A change of the machines outside a step needs `Slots::classify`, and `Slots::withdraw` if it concerns the route.
-//! `classify` leaves `serving` as it is, so a change that ends the service of a slot needs `reindex`.
+//! A change of the machines outside a step needs `Slots::classify` if it concerns an index, and `Slots::withdraw` if it
+//! concerns the route. `classify` leaves `serving` as it is, so a change that ends a slot's service needs `reindex`.
 
 mod writes;
 

@@ -4,7 +4,8 @@
 //! place of its last write there, so the slot's writes are found without a search of the whole queue.
 //!
 //! A slot gets its *own* queue when the watermarks cannot tell where its writes are: a replica has refused one or was
-//! never sent it, or has got it through a repair or a `Store`. Once that queue is empty, the slot shares one again.
+//! never sent it, or has got it through a repair or a `Store`. Any step of the slot may bring that about, so
+//! `Slots::open` separates the writes first. Once that queue is empty, the slot shares one again.
 
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
