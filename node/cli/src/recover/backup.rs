@@ -6,8 +6,10 @@ mod progress;
 mod restore;
 mod ring;
 mod spool;
+mod steady_file;
 
 use std::io::{self, IsTerminal as _, Write};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -22,6 +24,7 @@ pub(crate) use self::import::Import;
 use self::progress::Progress;
 pub(crate) use self::restore::Restore;
 use self::ring::{RingArgs, garbled};
+use self::steady_file::SteadyFile;
 use crate::failure::Failure;
 use crate::print;
 use crate::start::bundle::unwritable;
@@ -67,7 +70,7 @@ impl Backup {
                     "`-` needs a pipe or a file as standard output, and no --json",
                 ));
             }
-            let saved = self.save(io::stdout().lock())?;
+            let saved = self.save(io::stdout().as_fd())?;
             eprintln!("saved {}{}", saved.all.amount(), saved.warning());
             return Ok(Exit::Ok);
         }
@@ -88,7 +91,7 @@ impl Backup {
         let draft =
             whole_file::draft(&self.file, whole_file::PRIVATE).map_err(unwritable(&self.file))?;
         let saved = self
-            .save(draft.as_file())
+            .save(draft.as_fd())
             .map_err(|it| it.and("no backup was written"))?;
         whole_file::finish(draft, &self.file, self.force).map_err(unwritable(&self.file))?;
         print::done(
@@ -98,7 +101,9 @@ impl Backup {
         )
     }
 
-    fn save(&self, mut out: impl Write) -> Result<Contents, Failure> {
+    fn save(&self, out: BorrowedFd<'_>) -> Result<Contents, Failure> {
+        let out = out.try_clone_to_owned().map_err(unwritable(&self.file))?;
+        let mut out = SteadyFile::new(out.into());
         let Some(encryptor) = self.encrypt.encryptor()? else {
             return self.copy(out);
         };

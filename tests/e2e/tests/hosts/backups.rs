@@ -9,6 +9,7 @@ use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::test_slots::Permit;
+use harness::volume::{self, Model, Volume};
 use harness::{binaries, http, namespace, usage, workdir};
 use redis::{Commands as _, Connection};
 
@@ -227,6 +228,44 @@ fn a_backup_from_a_pipe_is_checked_first_also_under_a_read_only_root() {
             5,
         );
     }
+}
+
+/// Nothing syncs a redirected output or the copy of an input at its end, so the device shows only the syncs on the way.
+#[test]
+fn long_files_reach_the_disk_in_portions_while_they_are_written() {
+    const VALUES: u8 = 22;
+    if volume::is_skipped() {
+        return;
+    }
+    let (volume, node) = (Volume::create(Model::CLOUD), RingBuilder::new(1).single());
+    let mut client = connect(node.plan.resp());
+    for key in 0..VALUES {
+        let () = client.set(key, vec![key; 1 << 20]).expect("stored");
+    }
+    let written_mib = |script: &str| {
+        let before = volume.counts();
+        let shell = Process::start_with(Path::new("sh"), &["-c", script], |command| {
+            command
+                .env("PROGRAM", binaries::chordite())
+                .env("ADMIN", node.plan.admin().to_string())
+                .env("TMPDIR", volume.path());
+        });
+        let done = shell.wait(secs(60));
+        assert!(
+            done.code == Some(0) && format!("{done:?}").contains(&format!("{VALUES} keys")),
+            "{done:?}"
+        );
+        volume.counts().since(before).bytes >> 20
+    };
+    // A portion has 4 MiB, and a restore keeps as much again in memory.
+    let saved = written_mib(r#""$PROGRAM" backup - -a $ADMIN > "$TMPDIR/file""#);
+    assert!(saved >= 20, "{saved} MiB");
+    let () = client.del(Vec::from_iter(0..VALUES)).expect("deleted");
+    let copied = written_mib(r#""$PROGRAM" restore - -a $ADMIN < "$TMPDIR/file""#);
+    assert!(copied >= 16, "{copied} MiB");
+    assert!((0..VALUES).all(|key| client.get(key) == Ok(vec![key; 1 << 20])));
+    // A pipe cannot be synced.
+    written_mib(r#""$PROGRAM" backup - -a $ADMIN | "$PROGRAM" restore - --check"#);
 }
 
 #[test]

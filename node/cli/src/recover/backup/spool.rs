@@ -4,11 +4,14 @@ use std::env;
 use std::io::{self, Read, Seek as _, Write as _};
 use std::path::PathBuf;
 
-use tempfile::{SpooledTempFile, spooled_tempfile_in, tempfile_in};
+use tempfile::tempfile_in;
 
-/// Reads standard input, and copies it to memory or to a file without a name.
+use super::steady_file::SteadyFile;
+
+/// Reads standard input, and copies its beginning to memory and the rest to a file without a name.
 pub(super) struct Spool {
-    copy: SpooledTempFile,
+    beginning: Vec<u8>,
+    rest: Option<SteadyFile>,
     dir: PathBuf,
 }
 
@@ -24,21 +27,36 @@ impl Spool {
         };
         let dir = chosen.or_else(writable).unwrap_or_else(env::temp_dir);
         Self {
-            copy: spooled_tempfile_in(MEMORY_BYTES_MAX, &dir),
+            beginning: Vec::new(),
+            rest: None,
             dir,
         }
     }
 
-    pub(super) fn replay(&mut self) -> io::Result<impl Read> {
-        self.copy.rewind()?;
-        Ok(&mut self.copy)
+    pub(super) fn replay(&self) -> io::Result<Box<dyn Read + '_>> {
+        let beginning = self.beginning.as_slice();
+        let Some(mut rest) = self.rest.as_ref().map(SteadyFile::file) else {
+            return Ok(Box::new(beginning));
+        };
+        rest.rewind()?;
+        Ok(Box::new(beginning.chain(rest)))
+    }
+
+    fn keep(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if self.rest.is_none() && self.beginning.len() + bytes.len() > MEMORY_BYTES_MAX {
+            self.rest = Some(SteadyFile::new(tempfile_in(&self.dir)?));
+        }
+        match &mut self.rest {
+            Some(rest) => rest.write_all(bytes),
+            None => self.beginning.write_all(bytes),
+        }
     }
 }
 
 impl Read for Spool {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let count = io::stdin().read(bytes)?;
-        self.copy.write_all(&bytes[..count]).map_err(|error| {
+        self.keep(&bytes[..count]).map_err(|error| {
             io::Error::other(format!("cannot keep a copy in {}: {error}; set TMPDIR to a folder with room for the backup", self.dir.display()))
         })?;
         Ok(count)
