@@ -7,11 +7,13 @@ use std::{fs, thread};
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
+use harness::pass_through::{Fault, PassThrough};
 use harness::process::Process;
 use harness::test_slots::Permit;
 use harness::volume::{self, Model, Volume};
 use harness::{binaries, http, namespace, usage, workdir};
 use redis::{Commands as _, Connection};
+use rustix::io::Errno;
 
 use crate::expect::expect;
 use crate::redis::fill;
@@ -264,8 +266,16 @@ fn long_files_reach_the_disk_in_portions_while_they_are_written() {
     let copied = written_mib(r#""$PROGRAM" restore - -a $ADMIN < "$TMPDIR/file""#);
     assert!(copied >= 16, "{copied} MiB");
     assert!((0..VALUES).all(|key| client.get(key) == Ok(vec![key; 1 << 20])));
-    // A pipe cannot be synced.
+
+    // Neither a pipe nor a file on FUSE is synced.
     written_mib(r#""$PROGRAM" backup - -a $ADMIN | "$PROGRAM" restore - --check"#);
+    let fuse = PassThrough::create(&workdir::create("backing"));
+    fuse.set(Fault::Syncs(Errno::IO));
+    let file = fuse.path().join("file");
+    written_mib(&format!(
+        r#""$PROGRAM" backup - -a $ADMIN > '{}'"#,
+        file.display()
+    ));
 }
 
 #[test]
