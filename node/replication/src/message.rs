@@ -1,6 +1,6 @@
 //! The messages that hosts send each other about one slot. The module `wire` translates them.
 //!
-//! A host *follows* the host whose claim or later term it has accepted, and stores records only for that one,
+//! A host *follows* the host that it takes for the owner, mostly after a claim. It stores records only for that one,
 //! unless it is leaving. A *digest* is the checksum of a copy's records. `node/replication/src/slot/requests.rs` checks
 //! and answers the requests.
 //!

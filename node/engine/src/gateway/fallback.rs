@@ -4,10 +4,10 @@
 //! This is the fallback of tunnels. Open rings and old peers have none, and on a busy host the failure
 //! detector may open one only after the request's deadline.
 //!
-//! A relay must not apply a write twice, or let it overtake the client's next one. So it follows the rules of
-//! [retries](super::retries): a request that may have reached the owner is relayed only if it is *repeatable*. Reads
-//! are, and with `minority = serve` plain puts and deletes are too. Other writes are relayed only while no attempt of
-//! theirs can still be applied.
+//! A relayed write must not replace the client's next one, and with `minority = refuse` must not be applied twice. So
+//! a relay follows the rules of [retries](super::retries): a request that may have reached the owner is relayed only if
+//! it is *repeatable*. Reads are, and with `minority = serve` plain puts and deletes are too. Other writes are relayed
+//! only while no attempt of theirs can still be applied.
 
 use std::time::Duration;
 

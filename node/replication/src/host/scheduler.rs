@@ -64,7 +64,7 @@ pub(crate) enum Priority {
     Background,
     /// The slot has requests or an exchange in progress, so the pace does not apply.
     Unpaced,
-    /// A client's request has caused this very step, so no limit applies. Later steps of the slot are at most urgent.
+    /// A client's request has caused this very step, so it needs no credit either, and is first in a window's queue.
     Hurried,
 }
 
@@ -177,7 +177,7 @@ impl Scheduler {
     }
 
     /// The next slot of a portion. Those that have waited for credit or the rate come first, even before `unserved`:
-    /// they have passed the backlog once already, and credit and rate bound their number.
+    /// they have had their turn once already, and credit and rate bound their number.
     pub(crate) fn next(&mut self, now: Duration) -> Option<Slot> {
         let may_repair = self.rests_until(now).is_none();
         while let Some(slot) = self
