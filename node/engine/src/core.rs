@@ -126,6 +126,12 @@ impl Core {
         self.owner.note_disk_room();
     }
 
+    /// The file system has no room at the start. Call this before [`Core::start`].
+    #[doc(hidden)]
+    pub fn note_full_disk(&mut self) {
+        self.owner.note_full_disk();
+    }
+
     /// Lets a new core borrow memory from the other cores of its node.
     #[doc(hidden)]
     pub fn join_pool(&mut self, lender: Lender) {

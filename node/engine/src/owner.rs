@@ -310,6 +310,10 @@ impl Owner {
         self.shard.note_disk_room();
     }
 
+    pub(crate) const fn note_full_disk(&mut self) {
+        self.memberships.starts_on_full_disk = true;
+    }
+
     #[inline]
     pub(crate) fn share_disk(&mut self, share: storage::wal::sharing::DiskShare) -> bool {
         self.shard.share_disk(share)

@@ -598,11 +598,8 @@ impl Replica {
         }
         // This follows the release of the writes, which may have drained slots.
         self.after_answers(copies, now);
-        if self.protocol().delegates_when_full()
-            && copies.is_full()
-            && self.host.room.note_own(true, now.mono)
-        {
-            self.recheck_now(copies, now);
+        if copies.is_full() {
+            self.note_full_disk(copies, now);
         }
     }
 

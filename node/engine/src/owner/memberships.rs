@@ -27,6 +27,8 @@ pub(crate) struct Memberships {
     /// Whether this host has founded the ring. It logs the memberships only when it meets another host,
     /// and again if it has crashed at that moment.
     is_founder: bool,
+    /// Whether the file system had no room at the start.
+    pub(super) starts_on_full_disk: bool,
     tombstone_age_ms: u64,
     /// When the log next gets the time, so that an idle host does not seem to have been off.
     heartbeat_at: Option<Duration>,
@@ -118,6 +120,10 @@ impl Memberships {
         self.distrust(replica, shard, now);
         if was_off && replica.protocol().logs_memberships() {
             replica.handle_absence(shard, now);
+        }
+        // The replica knows only now whether its ring has deputies.
+        if self.starts_on_full_disk {
+            replica.note_full_disk(shard, now);
         }
     }
 

@@ -51,6 +51,17 @@ impl Replica {
         self.host.room.has_refusers() && self.is_group_full(slot())
     }
 
+    /// Leaves this host's slots to others until its log has had room for a while.
+    ///
+    /// Call this also at a start on a full file system. The log may reuse its segments, and so notice nothing. But if
+    /// the file system copies on write, a later batch fails, and the outcomes of its writes would be unknown.
+    #[cold]
+    pub fn note_full_disk(&mut self, copies: &impl Copies, now: Now) {
+        if self.protocol().delegates_when_full() && self.host.room.note_own(true, now.mono) {
+            self.recheck_now(copies, now);
+        }
+    }
+
     /// Call this when the progress of the disk changes.
     #[cold]
     pub fn handle_disk_state(&mut self, disk: DiskState, copies: &mut impl Copies, now: Now) {

@@ -122,7 +122,7 @@ impl Worker {
         let (number, is_uring) = (self.core.core, driver.is_uring());
         let access = access(self.current.config.fsync);
         let config = &self.current.config;
-        let has_disk_room = go.folder.as_deref().is_some_and(|it| has_room(it, config));
+        let disk_room = go.folder.as_deref().and_then(|it| DiskRoom::of(it, config));
         let (disk, files) = match go
             .folder
             .map(|path| open_disk(path, access, number, is_uring))
@@ -174,7 +174,7 @@ impl Worker {
             Rc::clone(&shell),
             files,
             go.encryption,
-            has_disk_room,
+            disk_room,
             self.recovered,
         ));
         control::serve(&connections, self.calls, self.listeners).await;
@@ -231,11 +231,27 @@ pub fn builder(core: CoreConfig, config: &Config) -> Builder {
     }
 }
 
-/// Whether the disk has far more room than the logs of small stores can take.
-fn has_room(folder: &Path, config: &Config) -> bool {
-    const SEGMENTS: u64 = 32;
-    let bytes = SEGMENTS * u64::from(config.segment_bytes) * u64::from(config.shards);
-    rustix::fs::statvfs(folder).is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) >= bytes)
+/// The free room of the disk at the start, if it matters to the core.
+#[derive(Clone, Copy)]
+enum DiskRoom {
+    /// It is far more than the logs of small stores can take.
+    Plenty,
+    Exhausted,
+}
+
+impl DiskRoom {
+    fn of(folder: &Path, config: &Config) -> Option<Self> {
+        const PLENTY_SEGMENTS: u64 = 32;
+        const EXHAUSTED_BYTES: u64 = 1 << 20;
+        // A file system without a size reports no free blocks either.
+        let disk = rustix::fs::statvfs(folder).ok();
+        let disk = disk.filter(|it| it.f_blocks > 0)?;
+        let bytes = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if bytes >= PLENTY_SEGMENTS * u64::from(config.segment_bytes) * u64::from(config.shards) {
+            return Some(Self::Plenty);
+        }
+        (bytes < EXHAUSTED_BYTES).then_some(Self::Exhausted)
+    }
 }
 
 /// How the files of a log with this policy are opened.
@@ -274,15 +290,17 @@ async fn recover(
     shell: Rc<Shell>,
     files: Vec<FoundFile>,
     encryption: Option<Encryption>,
-    has_disk_room: bool,
+    disk_room: Option<DiskRoom>,
     recovered: flume::Sender<Recovered>,
 ) {
     shell.input(|core, now| core.recover_with(&files, encryption, now));
     let Some(outcome) = await_disk(&shell, outcome).await else {
         return;
     };
-    if has_disk_room {
-        shell.input(|core, _| core.note_disk_room());
+    match disk_room {
+        Some(DiskRoom::Plenty) => shell.input(|core, _| core.note_disk_room()),
+        Some(DiskRoom::Exhausted) => shell.input(|core, _| core.note_full_disk()),
+        None => {}
     }
     // Other hosts would wait for a host that takes slots and votes while its log still lacks a segment.
     let can_commit = |core: &Core| core.shard().can_commit().then_some(());

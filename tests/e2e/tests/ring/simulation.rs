@@ -62,6 +62,12 @@ fn clients_of_a_full_scale_ring_notice_no_restart_and_outlast_a_broken_link() {
     come_and_go(1, false, |event| ["stop", "pause", "link"].contains(&event));
 }
 
+/// Regression: the log reused its segments, so the host took its slots back, and a later batch failed.
+#[test]
+fn a_host_that_restarts_on_a_full_disk_leaves_its_slots_to_others() {
+    come_and_go(42, false, |event| event == "full");
+}
+
 #[test]
 #[ignore = "long: all events in rings of each size and mode"]
 fn hosts_come_and_go_in_rings_of_full_scale() {

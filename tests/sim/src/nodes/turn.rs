@@ -276,6 +276,7 @@ impl World {
 
     /// Handles the inputs that concern the core itself and not its links.
     fn hand_core(&mut self, to: Place, input: Input, now: Now) {
+        let is_disk_full = self.hosts[usize::from(to.node)].mood.is_full;
         let Some(seat) = self.seat(to) else { return };
         let core = &mut seat.core;
         match input {
@@ -291,6 +292,9 @@ impl World {
             Input::Retire { is_for_good } => core.retire(is_for_good, now),
             Input::CloseLog => core.close_log(now),
             Input::Open => {
+                if is_disk_full {
+                    core.note_full_disk();
+                }
                 core.restore_roster(seat.stored_peers.take(), now);
                 core.start(now);
                 seat.is_open = true;
