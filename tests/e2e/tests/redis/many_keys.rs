@@ -81,7 +81,10 @@ fn a_reply_in_parts_waits_for_its_client_and_is_no_refusal() {
             read < COUNT as u64,
             "all values were read before the reply began"
         );
-        client.expect(bulk(&value).repeat(COUNT).as_bytes());
+        // The node closes a client that fills `buffers_max` and is silent for a second. A busy machine may take so long
+        // to build the whole expected reply.
+        let part = bulk(&value);
+        (0..COUNT).for_each(|_| client.expect(part.as_bytes()));
     }
     assert_eq!(node.metric("chordite_api_refused_sizes_total"), 0);
 }
