@@ -114,7 +114,7 @@ impl Run {
             let is_well = |node: &usize| self.is_whole(*node) && takes_writes(*node);
             if !core.iter().all(is_well) || !self.is_ideal() {
                 accepts_at = accepts_at.max(next + OPERATOR_PAUSE);
-            } else if next >= quiet && self.are_in_sync() {
+            } else if next >= quiet && self.are_in_sync() && !self.awaits_room() {
                 return Ok(true);
             } else if next >= accepts_at && self.may_need_operator() && self.has_doubt() {
                 self.accept_loss();
@@ -141,6 +141,18 @@ impl Run {
             self.shown_copies(),
             shown(&self.members())
         ))
+    }
+
+    /// Whether an owner still refuses values, because a replica reports room only when its disk has had it for some
+    /// seconds. A lack of memory may last for good.
+    fn awaits_room(&self) -> bool {
+        let slots = (0..self.swarm.load.keys)
+            .map(|key| key_of(u16::try_from(key).expect("few keys")).slot());
+        !self.is_tight()
+            && self.world.cores().any(|core| {
+                let mut slots = slots.clone();
+                slots.any(|slot| core.replica().lacks_room(|| slot))
+            })
     }
 
     fn see_to(&mut self, node: usize) {
