@@ -20,7 +20,6 @@ use super::swarm::{Profile, Variant};
 use super::world::World;
 use super::{pipelines, scans};
 use crate::log_oracle::Found;
-use crate::log_script::key_of;
 
 impl Run {
     /// Heals some of the nodes and runs all checks.
@@ -146,8 +145,7 @@ impl Run {
     /// Whether an owner still refuses values, because a replica reports room only when its disk has had it for some
     /// seconds. A lack of memory may last for good.
     fn awaits_room(&self) -> bool {
-        let slots = (0..self.swarm.load.keys)
-            .map(|key| key_of(u16::try_from(key).expect("few keys")).slot());
+        let slots = (0..self.swarm.load.keys).map(|key| name(key).slot());
         !self.is_tight()
             && self.world.cores().any(|core| {
                 let mut slots = slots.clone();
@@ -188,7 +186,7 @@ impl Run {
             return Ok(());
         }
         for key in 0..self.swarm.load.keys {
-            let name = key_of(u16::try_from(key).expect("few keys"));
+            let name = name(key);
             let owner = core.iter().find(|node| self.owns(**node, key));
             let held = owner.and_then(|owner| self.held(*owner).remove(&name));
             let now = sight(&self.world, &self.history, key);
@@ -344,7 +342,7 @@ impl Run {
 
     /// Whether a node considers itself the owner of a key.
     pub(super) fn owns(&self, node: usize, key: usize) -> bool {
-        let position = key_of(u16::try_from(key).expect("few keys")).position();
+        let position = name(key).position();
         let ring = self.world.core(node, 0).and_then(|core| core.ring());
         ring.is_some_and(|ring| ring.view().owner_of(&position).is_some())
     }
@@ -380,7 +378,7 @@ impl Run {
 
     /// Checks that a node reads what the owner of a key holds.
     fn check_read(&mut self, node: usize, owner: usize, key: usize) -> Result<(), String> {
-        let name = key_of(u16::try_from(key).expect("few keys"));
+        let name = name(key);
         let answer = self.insist(node, |clients, world, history| {
             clients.get(world, history, node, key)
         })?;
