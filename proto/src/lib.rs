@@ -37,6 +37,7 @@ pub mod copy_rules;
 pub mod dht_api;
 #[doc(hidden)]
 pub mod doubt;
+pub mod founding_id;
 pub mod frame;
 pub mod id;
 pub mod identity;

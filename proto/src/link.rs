@@ -2,7 +2,8 @@
 //!
 //! After the TLS handshake each side sends one Hello. The acceptor sends its own only after it has
 //! checked the dialler's certificate and Hello. The dialler is ready only when that Hello arrives:
-//! in TLS 1.3 its handshake ends before the acceptor has checked its certificate.
+//! in TLS 1.3 its handshake ends before the acceptor has checked its certificate. A blank node sends
+//! a second Hello when it has [got a founding](crate::founding_id).
 //!
 //! After every `receive`, call `poll_frame` until it returns `None`, then send the bytes of
 //! `transmit`. After an error call `transmit` once more, so that the peer learns the reason, then
@@ -39,6 +40,7 @@ pub use error::LinkError;
 pub(crate) use error::tls_reason;
 
 use crate::codec::{self, protocol_1};
+use crate::founding_id::{FoundingId, Meet, Told};
 use crate::frame::{Frame, VERSION_OFFSET};
 use crate::identity::CertIdentity;
 use crate::lifetimes::Lifetimes;
@@ -57,6 +59,11 @@ pub struct Link {
     side: Side,
     /// The features that only the Hello of this link has.
     features: u64,
+    /// The host's founding, if this side is a running node.
+    meet: Option<Meet>,
+    /// Whether the last Hello of this side, and that of the peer, came from a blank node.
+    was_blank: bool,
+    is_peer_blank: bool,
     stage: Stage,
     /// The identity in the peer's certificate; set at the end of the handshake.
     certified: Option<CertIdentity>,
@@ -111,6 +118,13 @@ impl Link {
         }
     }
 
+    /// Tells the founding of this host to a node, and refuses a node of another one.
+    #[must_use]
+    pub fn with_founding(self, meet: Meet) -> Self {
+        let meet = Some(meet);
+        Self { meet, ..self }
+    }
+
     /// Invites the client that has dialled to open a link to each core.
     #[doc(hidden)]
     #[must_use]
@@ -127,6 +141,9 @@ impl Link {
             tls: Records::new(tls),
             side,
             features: 0,
+            meet: None,
+            was_blank: false,
+            is_peer_blank: false,
             stage: Stage::Handshake,
             certified: None,
             peer: None,
@@ -348,16 +365,28 @@ impl Link {
             }
         } else if !self.tls.is_handshaking() && !self.we_closed {
             if let Some(reason) = error.refusal() {
-                self.send_control(&Message::Refuse(Refuse { reason }));
+                self.send_control(RequestId::default(), &Message::Refuse(Refuse { reason }));
             }
             self.tls.close();
         }
         self.stage = Stage::Failed(error);
     }
 
-    fn send_control(&mut self, message: &Message<'_>) {
+    fn send_hello(&mut self) {
+        let (mut hello, founding) = (self.config.hello.clone(), self.own_founding());
+        hello.features |= self.features;
+        self.was_blank = false;
+        self.send_control(FoundingId::request_id(founding), &Message::Hello(hello));
+        self.was_blank = founding.is_none() && self.meet.is_some();
+    }
+
+    fn own_founding(&self) -> Option<FoundingId> {
+        self.meet.as_ref()?(Told::Blank).ok()?
+    }
+
+    fn send_control(&mut self, id: RequestId, message: &Message<'_>) {
         let mut frame = Vec::new();
-        codec::encode(&mut frame, RequestId::default(), message);
+        codec::encode(&mut frame, id, message);
         if let Some(version) = frame.get_mut(VERSION_OFFSET) {
             *version = self.config.version;
         }
@@ -365,6 +394,10 @@ impl Link {
     }
 
     fn seal(&mut self, frames: &[u8]) {
+        // The frames may let the peer join this host's ring, so its founding comes first.
+        if self.was_blank && self.is_ready() && self.own_founding().is_some() {
+            self.send_hello();
+        }
         if self.is_protocol_1 {
             self.tls
                 .seal(&protocol_1::downgrade(&self.config.hello.params, frames));

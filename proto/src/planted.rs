@@ -262,6 +262,12 @@ pub enum Shortcut {
     /// A copy becomes partial although it refuses the change.
     #[doc(hidden)]
     RefusalLeavesPartial,
+    /// A claimant merges what is left when most hosts of the group have empty folders.
+    MergesLostMajority,
+    /// A host joins a ring of another founding.
+    JoinsAnyFounding,
+    /// An owner mirrors a copy of another origin, because its claim has seen another folder of that host.
+    MirrorsForeignCopy,
 }
 
 /// Whether this thread takes this shortcut.

@@ -12,9 +12,11 @@ use files::disk::{inherit_owner, make_folder, make_shard_folder, private_file};
 use files::exit::Exit;
 use files::killed;
 use proto::chord::Seconding;
+use proto::founding_id::FoundingId;
 use proto::message::level::FormatLevel;
 use thiserror::Error;
 
+use super::founding;
 use super::keys::{self, KeyError, Keys};
 use super::manifest::{
     FILE, Manifest, ManifestError, generation_path, generations, has_level, put_away, shard_path,
@@ -36,6 +38,8 @@ pub struct DataFolder {
     pub delta_level: FormatLevel,
     #[doc(hidden)]
     pub seconding: Seconding,
+    /// The founding of its ring, if a node has opened the folder and was not blank.
+    pub founding: Option<FoundingId>,
     is_new: bool,
     #[doc(hidden)]
     pub keys: Keys,
@@ -192,6 +196,7 @@ impl DataFolder {
             rank_level: manifest.rank_level(path)?,
             delta_level: manifest.delta_level(path)?,
             seconding: super::manifest::seconding(path)?,
+            founding: founding_of(path, &manifest)?,
             manifest,
             is_new,
             keys,
@@ -214,6 +219,7 @@ impl DataFolder {
             rank_level: manifest.rank_level(path)?,
             delta_level: manifest.delta_level(path)?,
             seconding: super::manifest::seconding(path)?,
+            founding: None,
             manifest,
             is_new: false,
             keys: Keys::default(),
@@ -271,6 +277,7 @@ pub fn examine(path: &Path, owner: &Owner) -> Result<Option<Manifest>, DataFolde
     let manifest = read_manifest(path, owner)?;
     if let Some(manifest) = &manifest {
         check_against_log(path, manifest)?;
+        founding_of(path, manifest)?;
     }
     Ok(manifest)
 }
@@ -283,6 +290,12 @@ pub fn examine_for(path: &Path, config: &Config) -> Result<Option<Manifest>, Dat
         Keys::of(config)?.fit(path, manifest)?;
     }
     Ok(manifest)
+}
+
+/// The founding is stored before the first level, and counts only together with it.
+fn founding_of(path: &Path, manifest: &Manifest) -> Result<Option<FoundingId>, DataFolderError> {
+    let founding = (manifest.level != FormatLevel::Joining).then(|| founding::read(path));
+    (founding.transpose()).map_err(failed(format!("read the file `{}`", founding::FILE)))
 }
 
 /// The manifest of any node's folder, and a lock that keeps that node from starting. Changes nothing.

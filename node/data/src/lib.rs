@@ -16,6 +16,7 @@ pub mod distrust;
 pub mod encrypted;
 pub mod export;
 pub mod folder;
+pub mod founding;
 mod hard_states;
 #[doc(hidden)]
 pub mod inspection;

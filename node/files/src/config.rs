@@ -31,6 +31,7 @@ use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::doubt::DoubtRules;
+use proto::founding_id::FEATURE_FOUNDING_ID;
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
 use proto::lifetimes::Lifetimes;
 use proto::message::level::{
@@ -395,6 +396,7 @@ impl Config {
             | FEATURE_PEERS
             | FEATURE_PROBATION
             | FEATURE_LOANS
+            | FEATURE_FOUNDING_ID
             | FEATURE_ROUNDS
             | FEATURE_BATCHES
             | FEATURE_REQUEST_BATCHES

@@ -16,6 +16,7 @@ mod cluster;
 mod count;
 mod disk;
 mod error;
+mod founding;
 mod front;
 mod io;
 mod limits;

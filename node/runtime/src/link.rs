@@ -165,7 +165,9 @@ impl Links {
             return self.unreachable.borrow_mut().push(to);
         }
         let machine = match Link::dial(&self.config.borrow(), Some(&to)) {
-            Ok(machine) => machine.with_core(shell.number),
+            Ok(machine) => machine
+                .with_core(shell.number)
+                .with_founding(shell.founding.for_link()),
             Err(error) => {
                 tracing::warn!(peer = %to, %error, "cannot dial");
                 return self.unreachable.borrow_mut().push(to);
@@ -442,7 +444,9 @@ impl Acceptor for Links {
     }
 
     fn take(self: &Rc<Self>, stream: TcpStream, from: SocketAddr) {
-        let mut machine = Link::accept(&self.config.borrow()).with_lifetimes(self.lifetimes.get());
+        let mut machine = Link::accept(&self.config.borrow())
+            .with_lifetimes(self.lifetimes.get())
+            .with_founding(self.shell.founding.for_link());
         if self.offers_shard_links() {
             machine = machine.with_shard_links();
         }

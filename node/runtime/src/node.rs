@@ -32,6 +32,7 @@ use self::start::Startup;
 use self::worker::{Go, Worker};
 use super::cluster::{Cluster, port_for_others};
 use super::error::ServeError;
+use super::founding::SharedFounding;
 use super::front::resp::question::Question;
 use super::limits::{ADMIN_DEADLINE, CONTROL_QUEUE, OPERATIONS_BYTES_MAX};
 use super::link::home::Homes;
@@ -173,6 +174,8 @@ impl Node {
         let mails = Mailboxes::new(config.shards);
         let rate_limits = RateLimits::new(config);
         let pulses = Pulses::new(config.shards);
+        let founding = SharedFounding::new(data.as_ref(), config)
+            .map_err(|error| system("reading random bytes", error))?;
         let seats = Seats::new(if config.has_visits() {
             config.shards
         } else {
@@ -191,6 +194,7 @@ impl Node {
                     claims: claims.clone(),
                     pulses: pulses.clone(),
                     seats: seats.clone(),
+                    founding: founding.clone(),
                     disk_queue: Arc::clone(&disk_queue),
                     rate_limits: Arc::clone(&rate_limits),
                     connections_max: prepared.connections_max.clone(),

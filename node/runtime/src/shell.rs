@@ -50,6 +50,7 @@ use crate::admission::buffer_pool::Claims;
 use crate::admission::fair_queue::Supply;
 use crate::admission::rate_limits::RateLimits;
 use crate::admission::ready_queue::LoopWaker;
+use crate::founding::SharedFounding;
 use crate::io::clock::{self, Clock};
 use crate::io::deadlines::Deadlines;
 use crate::io::descriptors::ConnectionsMax;
@@ -99,6 +100,7 @@ pub(crate) struct Shell {
     /// `None` unless the node has several logs.
     disk_queue: Option<QueueEntry>,
     data_dir: Option<PathBuf>,
+    pub(crate) founding: SharedFounding,
     key: Option<MasterKey>,
     /// Notified when a job of the disk has ended.
     pub(crate) disk_moved: Notify,
@@ -130,6 +132,7 @@ pub(crate) struct Ports {
     pub(crate) claims: Claims,
     pub(crate) pulses: Pulses,
     pub(crate) seats: Seats,
+    pub(crate) founding: SharedFounding,
     pub(crate) disk_queue: Arc<DiskQueue>,
     pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) connections_max: ConnectionsMax,
@@ -163,6 +166,7 @@ impl Shell {
                 .then(|| QueueEntry::new(ports.disk_queue, ports.number)),
             disk,
             data_dir: config.data_dir.clone(),
+            founding: ports.founding,
             key,
             disk_moved: Notify::default(),
             refusal: RefCell::default(),

@@ -5,6 +5,7 @@ use rustls::{AlertDescription, CertificateError, PeerIncompatible};
 use thiserror::Error;
 
 use crate::codec::{DecodeError, kind};
+use crate::founding_id::OtherFounding;
 use crate::frame::FrameError;
 use crate::identity::IdentityError;
 use crate::limits::HANDSHAKE_BYTES_MAX;
@@ -82,6 +83,9 @@ pub enum LinkError {
         /// The peer's value.
         theirs: &'static str,
     },
+    /// The peer has the data of another ring with the same name.
+    #[error("the peer is refused: {0}")]
+    OtherFounding(#[from] OtherFounding),
     /// The peer has another value of the setting `routing`.
     #[error("the peer has routing = {theirs}, this node has {ours}: all nodes need the same")]
     OtherRouting {
@@ -180,6 +184,7 @@ impl LinkError {
                     "you have minority = {theirs}, this ring has {ours}: all nodes need the same"
                 )
             }
+            Self::OtherFounding(error) => error.reversed().to_string(),
             Self::OtherRouting { ours, theirs } => format!(
                 "you have routing = {theirs}, this ring has {ours}: all nodes need the same"
             ),

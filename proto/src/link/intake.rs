@@ -4,11 +4,12 @@
 
 use super::{Inbox, Link, LinkError, PeerIdentity, Records, Side, Stage, hello};
 use crate::codec::{self, kind, protocol_1};
+use crate::founding_id::Told;
 use crate::frame::{FrameError, Header};
 use crate::limits::{
     FRAME_BODY_BYTES_MAX, HANDSHAKE_BYTES_MAX, HELLO_BYTES_MAX, frame_body_bytes_max,
 };
-use crate::message::{Hello, Message, Refuse, Role};
+use crate::message::{Hello, Message, Refuse, RequestId, Role};
 
 impl Link {
     /// Call this once for the bytes of each receive.
@@ -84,12 +85,6 @@ impl Link {
         Ok(())
     }
 
-    fn send_hello(&mut self) {
-        let mut hello = self.config.hello.clone();
-        hello.features |= self.features;
-        self.send_control(&Message::Hello(hello));
-    }
-
     /// Checks the header of each frame as soon as it arrives. Hello and Refuse are handled here.
     fn take_frames(&mut self) -> Result<(), LinkError> {
         while let Some(header) = self.next_header()? {
@@ -109,7 +104,10 @@ impl Link {
             match message {
                 Message::Hello(hello) => {
                     self.inbox.swallow(header);
-                    self.take_hello(hello)?;
+                    match self.is_ready() {
+                        true => drop(self.take_founding(&hello, header.request)?),
+                        false => self.take_hello(hello, header.request)?,
+                    }
                 }
                 Message::Refuse(Refuse { reason }) => return Err(LinkError::Refused { reason }),
                 _ => return Err(LinkError::Unexpected { kind: header.kind }),
@@ -204,7 +202,7 @@ impl Link {
                     reason: "a member of an open ring cannot give operators' commands".into(),
                 })
             }
-            kind::HELLO if matches!(self.stage, Stage::AwaitHello) => Ok(()),
+            kind::HELLO if matches!(self.stage, Stage::AwaitHello) || self.is_peer_blank => Ok(()),
             kind::HELLO => Err(LinkError::Unexpected { kind }),
             _ => match (&self.peer, &self.side) {
                 (None, _) => Err(LinkError::Unexpected { kind }),
@@ -216,14 +214,18 @@ impl Link {
         }
     }
 
-    fn take_hello(&mut self, theirs: Hello) -> Result<(), LinkError> {
+    fn take_hello(&mut self, theirs: Hello, id: RequestId) -> Result<(), LinkError> {
         let Some(certified) = &self.certified else {
             return Err(LinkError::Unexpected { kind: kind::HELLO });
         };
         hello::check(&self.config.hello, &theirs, certified)?;
+        let is_aware =
+            theirs.role == Role::Node && self.take_founding(&theirs, id)? != Told::Unaware;
         if let Side::Accepted = self.side {
             self.send_hello();
         }
+        // Any other peer would take a second Hello for a fault.
+        self.was_blank &= is_aware;
         let identity = PeerIdentity {
             name: theirs.name.clone(),
             role: theirs.role,
@@ -231,6 +233,16 @@ impl Link {
         self.peer = Some((identity, theirs));
         self.stage = Stage::Ready;
         Ok(())
+    }
+
+    /// Compares the founding in a node's Hello with that of this host.
+    fn take_founding(&mut self, theirs: &Hello, id: RequestId) -> Result<Told, LinkError> {
+        let told = Told::of(theirs.features, id);
+        self.is_peer_blank = told == Told::Blank;
+        if let Some(meet) = &self.meet {
+            meet(told)?;
+        }
+        Ok(told)
     }
 }
 

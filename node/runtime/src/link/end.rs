@@ -52,6 +52,7 @@ impl LinkEnd {
                     | LinkError::OtherRouting { .. }
                     | LinkError::OtherParams { .. }
                     | LinkError::OtherMinority { .. }
+                    | LinkError::OtherFounding(_)
                     | LinkError::Frame(FrameError::Version { .. })
             )
         )

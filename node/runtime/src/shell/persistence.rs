@@ -58,6 +58,9 @@ impl Shell {
                 "the ring has hosts of format 2: it stores no long names until `chordite upgrade`"
             );
         }
+        if let Err(error) = self.founding.store(level, self.data_dir.as_deref()) {
+            return self.lose_log(&format!("cannot store the founding of the ring: {error}"));
+        }
         let (Some(dir), Some(disk)) = (self.data_dir.clone(), &self.disk) else {
             return;
         };

@@ -1,0 +1,30 @@
+//! The file `founding`: one line with the founding from which the folder's data stem.
+//!
+//! It is no field of the manifest, because version 0.4.0 drops the fields that it does not know.
+
+use std::io;
+use std::path::Path;
+
+use files::whole_file;
+use proto::founding_id::FoundingId;
+
+pub const FILE: &str = "founding";
+
+/// Reads the file of the data folder `dir`, whose node has been in a ring.
+pub(crate) fn read(dir: &Path) -> io::Result<FoundingId> {
+    match input::text(&dir.join(FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(FoundingId::NONE),
+        text => text?.trim().parse().map_err(|error| {
+            io::Error::other(format!(
+                "{error}: copy the file from another host of the ring"
+            ))
+        }),
+    }
+}
+
+pub fn write(dir: &Path, founding: FoundingId) -> io::Result<()> {
+    let path = dir.join(FILE);
+    let line = format!("{founding}\n");
+    whole_file::replace(&path, line.as_bytes(), whole_file::PRIVATE)?;
+    files::disk::inherit_owner(&path)
+}
