@@ -95,7 +95,7 @@ struct Doubt {
     accepts_loss: bool,
     /// Whether a host that the last claim has missed is there now.
     has_news: bool,
-    /// The hosts of the group that the last claim has missed.
+    /// The hosts of the group that the last claim has missed, or has found without their data.
     awaited: Vec<NodeName>,
     /// Further hosts to ask, because they have shown a copy.
     extra_hosts: BTreeSet<NodeName>,
@@ -561,13 +561,19 @@ impl Leadership {
             || planted::is(Bug::ServesAtOnce)
         {
             let evidence = std::mem::take(evidence);
-            self.decide(evidence, criteria, cx);
+            self.decide(evidence, criteria, repair, cx);
         }
         true
     }
 
     /// Ends the claim with the verdict on its answers.
-    fn decide(&mut self, evidence: Box<Evidence>, criteria: Criteria, cx: &mut Context<'_>) {
+    fn decide(
+        &mut self,
+        evidence: Box<Evidence>,
+        criteria: Criteria,
+        repair: &mut Repair,
+        cx: &mut Context<'_>,
+    ) {
         self.refused = 0;
         if !cx.protocol().may_doubt() {
             take_head_start(cx.copies, cx.now);
@@ -588,6 +594,10 @@ impl Leadership {
             cx.log_rank(Some(Rank::whole(self.term, self.start_stamp)));
         }
         let group = Group::succeed(self.term, &evidence, verdict, cx);
+        let hosts = evidence.answers().map(|(host, _)| host);
+        repair.note_foreign(
+            hosts.filter(|it| evidence.is_foreign_to(Some(group.membership.origin), it)),
+        );
         self.role = Role::Known(Box::new(group));
         self.doubt = None;
         // This host may lose the slot and fall behind, so a later claim may need a catch-up again.
@@ -615,11 +625,7 @@ impl Leadership {
         doubt.half_since = evidence
             .has_half()
             .then(|| doubt.half_since.unwrap_or(since));
-        doubt.awaited = evidence
-            .missing()
-            .filter(|it| evidence.is_in_group(it))
-            .cloned()
-            .collect();
+        doubt.awaited = evidence.awaited();
         self.role = Role::InDoubt(evidence);
     }
 

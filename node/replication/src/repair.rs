@@ -22,7 +22,7 @@ use std::time::Duration;
 use proto::message::copies::Copied;
 use proto::message::group::OwnerTerm;
 use proto::peer::NodeName;
-use proto::planted::{self, Bug};
+use proto::planted::{self, Bug, Shortcut};
 use proto::rank::Rank;
 use storage::shard::{Intake, WriteError};
 use storage::store::copied::record_of;
@@ -53,6 +53,8 @@ pub(crate) struct Repair {
     merged: Vec<Merged>,
     /// Hosts that have answered the claim with a lost copy, and are not mirrored yet.
     lost: Vec<NodeName>,
+    /// Hosts that have answered the claim with a copy of another origin.
+    foreign: Vec<NodeName>,
     /// Comparisons in a row that found a difference, and when another one may begin.
     mismatches: u32,
     pub(crate) rest_until: Option<Duration>,
@@ -194,6 +196,17 @@ impl Repair {
 
     pub(crate) fn was_lost(&self, host: &NodeName) -> bool {
         self.lost.contains(host)
+    }
+
+    pub(crate) fn note_foreign<'a>(&mut self, hosts: impl Iterator<Item = &'a NodeName>) {
+        self.foreign = hosts.cloned().collect();
+    }
+
+    /// Whether the claim has merged a host's copy of another origin. It is not enough that it has seen any copy of that
+    /// host, because the host may have got another data folder since.
+    pub(crate) fn has_merged_foreign(&self, host: &NodeName) -> bool {
+        self.has_merged(host, None)
+            && (self.foreign.contains(host) || planted::takes(Shortcut::MirrorsForeignCopy))
     }
 
     /// Whether all hosts have answered the claim, and no copy is being taken.

@@ -188,7 +188,7 @@ pub fn advise_safely(
         false => "`chordite ring` shows their state",
     };
     format!(
-        "{slots} {subject} in doubt: start or reconnect {}; {next}",
+        "{slots} {subject} in doubt: start or reconnect {}, and check that no data folder is empty or unmounted; {next}",
         hosts.join(", ")
     )
 }

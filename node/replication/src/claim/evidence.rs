@@ -110,8 +110,13 @@ impl Evidence {
 
     /// Whether a host's copy does not stem from the founding that the group goes back to.
     pub(crate) fn is_foreign(&self, host: &NodeName) -> bool {
+        self.is_foreign_to(self.origin(), host)
+    }
+
+    /// Whether a host's copy does not stem from this origin.
+    pub(crate) fn is_foreign_to(&self, origin: Option<u64>, host: &NodeName) -> bool {
         let membership = self.answer(host).and_then(|it| it.standing.mark.as_ref());
-        membership.is_some_and(|it| Some(it.origin) != self.origin())
+        membership.is_some_and(|it| Some(it.origin) != origin)
             || self
                 .rank(host)
                 .is_some_and(|it| it.state == RankState::Foreign)
@@ -124,13 +129,22 @@ impl Evidence {
         counts: impl Fn(&NodeName, &Holding) -> bool,
     ) -> Option<Choice<&'a NodeName>> {
         let answers = self.answers().filter(|(host, it)| counts(host, it));
-        let ranks = answers.map(|(host, holding)| {
-            // Ranks compare only within one origin, so a copy without such a membership counts as lost.
-            let rank = self.rank(host).filter(|_| self.has_membership(holding));
-            (host, rank.unwrap_or_default())
-        });
+        let ranks = answers.map(|(host, holding)| (host, self.comparable_rank(host, holding)));
         self.has_ranks()
             .then(|| ranked::choose(&Vec::from_iter(ranks), &Vec::from_iter(self.group()), me))
+    }
+
+    /// Ranks compare only within one origin, so a copy without such a membership has none.
+    fn comparable_rank(&self, host: &NodeName, holding: &Holding) -> Rank {
+        let state = match has_copy(holding) {
+            true if self.has_membership(holding) => return self.rank(host).unwrap_or_default(),
+            true => RankState::Foreign,
+            false => RankState::Lost,
+        };
+        Rank {
+            state,
+            ..Rank::default()
+        }
     }
 
     fn find(&self, host: &NodeName) -> Option<&Respondent> {
@@ -154,6 +168,22 @@ impl Evidence {
     pub(crate) fn missing(&self) -> impl Iterator<Item = &NodeName> {
         let silent = self.respondents.iter().filter(|it| it.answer.is_none());
         silent.map(|it| &it.host)
+    }
+
+    /// The hosts of the group that a doubt waits for: the silent ones, or else those that lack their data.
+    pub(crate) fn awaited(&self) -> Vec<NodeName> {
+        let silent = Vec::from_iter(self.missing().filter(|it| self.is_in_group(it)).cloned());
+        if !silent.is_empty() {
+            return silent;
+        }
+        let is_distrusted = |host| {
+            self.rank(host)
+                .is_some_and(|it| it.state == RankState::Lost)
+        };
+        let lost = self
+            .group()
+            .filter(|it| !self.is_keeper(it) || is_distrusted(it));
+        lost.cloned().collect()
     }
 
     /// The hosts that the answers name, and that were not asked yet. After a partition, live hosts of
@@ -256,9 +286,15 @@ impl Evidence {
             if let Some(holding) = self.answer(host).filter(|it| counts(host, it)) {
                 votes.answered += 1;
                 votes.with_membership += usize::from(self.has_membership(holding));
+                votes.lost += usize::from(!has_copy(holding));
                 votes.has_live |= holding.is_live && self.has_membership(holding);
             }
         }
         criteria.verdict(votes, self.choose(None, counts) != Some(Choice::Wait))
     }
+}
+
+/// Whether the host has once had all records of some origin, and has not dropped them.
+const fn has_copy(holding: &Holding) -> bool {
+    holding.standing.mark.is_some() && !holding.standing.is_void
 }

@@ -6,15 +6,16 @@
 
 use std::time::Duration;
 
-use proto::planted::{self, Bug};
+use proto::planted::{self, Bug, Shortcut};
 
 use super::Rules;
 
 /// The rule by which a slot is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// The whole group has answered, with at least one membership. Otherwise `minority = refuse` needs a majority with
-    /// memberships, and `minority = serve` one live host. The ranks have to allow a choice in any case.
+    /// The whole group has answered, with at least one membership, and with `minority = refuse` without a lost majority.
+    /// Otherwise `minority = refuse` needs a majority with memberships, and `minority = serve` one live host. The ranks
+    /// have to allow a choice in any case.
     Known,
     /// Half of the group has answered with memberships, and `doubt_wait` is over. The latest writes may be lost. Only a
     /// ring with `minority = serve` presumes.
@@ -34,6 +35,8 @@ pub(crate) struct Votes {
     /// and whether one of them is live.
     pub(crate) with_membership: usize,
     pub(crate) has_live: bool,
+    /// The hosts that have answered without a membership of any origin, or have dropped their records.
+    pub(crate) lost: usize,
 }
 
 /// The rules, and how long the slot has been in doubt.
@@ -61,8 +64,13 @@ impl Criteria {
                 with_membership > 0 && with_membership * 2 >= hosts,
             ),
         };
-        // If the whole group has answered, waiting would bring no further copy.
-        let is_known = is_enough || votes.answered == hosts && with_membership > 0;
+        // If the whole group has answered, waiting would bring no further host. But a lost majority may have acknowledged
+        // writes by itself, and its folders may come back.
+        let may_lack_writes = rules.needs_majority
+            && votes.lost * 2 > hosts
+            && !planted::takes(Shortcut::MergesLostMajority);
+        let is_known =
+            is_enough || votes.answered == hosts && with_membership > 0 && !may_lack_writes;
         // The verdicts are tried in the order of their risk, so an accepted loss counts only if nothing better holds.
         if is_known && has_choice || is_half && planted::is(Bug::HalfAtOnce) {
             Verdict::Known

@@ -156,7 +156,7 @@ pub enum Choice<H> {
     Mirror(H, Rank),
     /// The newest record of each key in all copies, because their ranks cannot decide.
     Merge,
-    /// None yet: a host that has not answered may have an acknowledged write.
+    /// None yet: a host that has not answered, or a folder that is missing, may have an acknowledged write.
     Wait,
 }
 
@@ -170,8 +170,13 @@ pub fn choose<H: Copy + PartialEq>(answers: &[(H, Rank)], group: &[H], me: Optio
     let answered = members.clone().count();
     assert!(answered <= group.len(), "a host answers once");
     // Only the hosts of the group vote, although a copy outside it may be chosen. A lost copy has no vote, because its
-    // host may have acknowledged writes that it no longer has.
-    let votes = Vec::from_iter(members.filter(|it| it.state != RankState::Lost));
+    // host may have acknowledged writes that it no longer has. Neither has a copy with another history.
+    let foreign = members
+        .clone()
+        .filter(|it| it.state == RankState::Foreign)
+        .count();
+    let votes = members.filter(|it| !matches!(it.state, RankState::Lost | RankState::Foreign));
+    let votes = Vec::from_iter(votes);
     let (has_all, lost) = (answered == group.len(), group.len() - votes.len());
     let is_majority = |hosts: usize| hosts * 2 > group.len();
 
@@ -183,7 +188,7 @@ pub fn choose<H: Copy + PartialEq>(answers: &[(H, Rank)], group: &[H], me: Optio
     });
     let unranked = votes.iter().filter(|it| it.state == RankState::Unranked);
     if unranked.map(|it| it.term).max() > terms.max() {
-        return match is_majority(votes.len()) || has_all {
+        return match is_majority(votes.len()) || has_all && !is_majority(lost) {
             true => Choice::Merge,
             false => Choice::Wait,
         };
@@ -202,8 +207,12 @@ pub fn choose<H: Copy + PartialEq>(answers: &[(H, Rank)], group: &[H], me: Optio
         Some(&(host, rank)) if has_all && below == votes.len() && !is_majority(lost) => {
             Choice::Mirror(host, rank)
         }
-        // No further answer can come, and a merge keeps what is left of the lost disks.
-        _ if has_all && is_majority(lost) => Choice::Merge,
+        // Most hosts have gone on after an accepted loss, and a folder from before it is back. A merge keeps both histories.
+        _ if has_all && is_majority(foreign) => Choice::Merge,
+        _ if has_all && is_majority(lost) && planted::takes(Shortcut::MergesLostMajority) => {
+            Choice::Merge
+        }
+        // Even if all hosts have answered, a lost majority waits: its folders may only be unmounted.
         _ => Choice::Wait,
     }
 }

@@ -529,7 +529,7 @@ impl SlotState {
             let membership = copy.holding.standing.mark.as_ref();
             let is_foreign = copy.rank.is_some_and(|it| it.state == RankState::Foreign)
                 || membership.is_some_and(|it| it.origin != group.membership.origin);
-            !is_foreign || self.repair.has_merged(from, None)
+            !is_foreign || self.repair.has_merged_foreign(from)
         })
     }
 

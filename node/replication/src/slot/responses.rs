@@ -165,7 +165,7 @@ impl SlotState {
                     || rank.state == RankState::Lost && self.may_have_voted(host)
                     || rank.state == RankState::Foreign
                         && !is_same
-                        && !self.repair.has_merged(host, None)
+                        && !self.repair.has_merged_foreign(host)
             })
     }
 

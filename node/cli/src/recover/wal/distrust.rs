@@ -12,7 +12,8 @@ use crate::print;
 /// Declare that the folder was restored from a copy or snapshot, before the node starts with it
 ///
 /// With minority = refuse, its copies then count for no majority until the other hosts have replaced
-/// them. Otherwise the ring can lose the writes that this host has acknowledged since the copy.
+/// them. Otherwise the ring can lose the writes that this host has acknowledged since the copy. If most hosts
+/// of a slot are distrusted at once, it stays in doubt until `chordite accept-loss`.
 #[derive(Args, Debug)]
 pub(crate) struct Distrust {
     #[command(flatten)]

@@ -93,6 +93,7 @@ fn the_highest_whole_copy_that_reaches_a_majority_is_chosen() {
     let [partial_low, partial_high] = [5, 9].map(|position| rank(Partial, 2, position));
     let [before, after] = [1, 3].map(|counter| rank(Unranked, counter, 0));
     let (lost, later) = (Rank::default(), rank(Whole, 3, 1));
+    let foreign = rank(Foreign, 0, 0);
     let (merge, wait, mirror) = (Choice::Merge, Choice::Wait, Choice::Mirror);
     // Host 0 chooses. The group has the first hosts, and the answers come from the first hosts too.
     let cases: [(&str, usize, &[Rank], Choice<usize>); _] = [
@@ -126,8 +127,12 @@ fn the_highest_whole_copy_that_reaches_a_majority_is_chosen() {
             "all answer, a majority is lost",
             3,
             &[high, lost, lost],
-            merge,
+            wait,
         ),
+        ("an unranked copy is left", 3, &[after, lost, lost], wait),
+        ("a foreign copy has no vote", 3, &[high, foreign], wait),
+        ("a foreign minority", 3, &[high, foreign, lost], wait),
+        ("a foreign majority", 3, &[high, foreign, foreign], merge),
         ("a copy outside the group", 1, &[low, high], mirror(1, high)),
         (
             "no vote outside the group",
