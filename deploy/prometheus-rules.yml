@@ -47,10 +47,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has slots in doubt: chordite ring on that host names the cause"
       - alert: ChorditeValuesMayBeLost
-        expr: increase(chordite_slots_presumed_total[15m]) + increase(chordite_slots_given_up_total[15m]) > 0
+        # A host sets values aside just after its start, so the counter may never have been scraped at 0.
+        expr: >-
+          increase(chordite_slots_presumed_total[15m]) + increase(chordite_slots_given_up_total[15m]) > 0
+          or increase(chordite_values_possibly_lost_total[15m]) > 0
+          or (chordite_values_possibly_lost_total > 0 unless chordite_values_possibly_lost_total offset 15m)
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.instance }} has stopped waiting for hosts: values may be old or missing"
+          summary: "{{ $labels.instance }} has stopped waiting for hosts, or has set values aside: values may be old or missing"
       - alert: ChorditeSlotsWithoutRoom
         expr: chordite_slots_without_room > 0
         for: 5m

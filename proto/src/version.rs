@@ -142,6 +142,12 @@ impl VersionClock {
         }
     }
 
+    /// Whether this host has served the write with that version.
+    #[must_use]
+    pub const fn has_given(&self, version: Version) -> bool {
+        version.source & !WRITE_MASK == self.host
+    }
+
     /// The greatest stamp given or seen; 0 before the first.
     #[must_use]
     pub const fn last(&self) -> u64 {

@@ -612,7 +612,10 @@ impl Core {
     /// The slots in doubt.
     #[must_use]
     pub fn doubt_report(&self) -> DoubtReport {
-        self.replica().doubt_report()
+        DoubtReport {
+            possibly_lost: self.owner.possibly_lost,
+            ..self.replica().doubt_report()
+        }
     }
 
     /// Whether this core answers for a slot, and cannot tell whether it has all records.

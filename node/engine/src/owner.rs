@@ -111,6 +111,8 @@ pub struct Owner {
     lender: Option<Lender>,
     pub(crate) replica: Replica,
     clock: VersionClock,
+    /// The values that were set aside although they may have been acknowledged.
+    pub(crate) possibly_lost: u64,
     pub(crate) view: SharedView,
     /// The slots for which `view` names this node, also as the deputy of a host `on_probation`.
     named: SlotSet,
@@ -230,6 +232,7 @@ impl Owner {
             lender: None,
             replica,
             clock: VersionClock::new(config.id_high),
+            possibly_lost: 0,
             view: SharedView::default(),
             named: SlotSet::default(),
             on_probation: BTreeSet::new(),

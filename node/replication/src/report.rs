@@ -45,6 +45,8 @@ pub struct DoubtReport {
     pub presumed: u64,
     /// Slots whose loss this process has accepted, at an operator's command or after `give_up_after`.
     pub given_up: u64,
+    /// Values that this process has set aside although they may have been acknowledged.
+    pub possibly_lost: u64,
 }
 
 /// The work of a core on its slots since the start, without that for reads and writes.

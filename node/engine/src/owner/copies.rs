@@ -278,6 +278,18 @@ impl Owner {
         self.update_is_alone();
     }
 
+    /// A write that an owner has served just before it was replaced may be on its own disk alone, and was then never
+    /// acknowledged. But a value of another owner has reached two hosts, so this one cannot tell.
+    fn take_set_aside(&mut self, records: Vec<Copied>) {
+        if self.replica.protocol().mirrors() {
+            let copies = records
+                .iter()
+                .filter(|it| !self.clock.has_given(it.entry.version));
+            self.possibly_lost += copies.count() as u64;
+        }
+        self.set_aside.extend(records);
+    }
+
     pub(crate) fn poll_set_aside(&mut self) -> Option<Vec<Copied>> {
         (!self.set_aside.is_empty()).then(|| std::mem::take(&mut self.set_aside))
     }
@@ -396,7 +408,7 @@ impl Owner {
             match output {
                 Output::Unknown { lsn } => self.take_unknown(lsn),
                 Output::Drop { slot } => self.shard.take_step(slot, &mut self.drops, |_| {}),
-                Output::SetAside { records } => self.set_aside.extend(records),
+                Output::SetAside { records } => self.take_set_aside(records),
                 _ => {
                     self.counters.count_copies(&output);
                     return Some(output);

@@ -382,11 +382,12 @@ const fn bytes() -> Option<Unit> {
 }
 
 #[rustfmt::skip]
-fn counters_of_copies() -> [Row; 10] {
+fn counters_of_copies() -> [Row; 11] {
     [
         ("peers_given_up", "Times that a core declared a peer down that had answered before", None, |c| c.peers_given_up),
         ("slots_presumed", "Slots taken as known after doubt_wait", None, |c| c.doubt.presumed),
         ("slots_given_up", "Slots whose loss was accepted", None, |c| c.doubt.given_up),
+        ("values_possibly_lost", "Values set aside that may have been acknowledged", None, |c| c.doubt.possibly_lost),
         ("slot_steps", "Steps that the state machines of slots have taken", None, |c| c.slot_work.steps),
         ("slot_messages", "Messages sent to claim, compare and hand over slots", None, |c| c.slot_work.messages),
         ("slot_group_changes", "Changes of the groups of hosts that keep slots", None, |c| c.slot_work.group_changes),

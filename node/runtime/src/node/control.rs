@@ -340,6 +340,7 @@ pub(crate) fn total_doubt<'a>(cores: impl IntoIterator<Item = &'a DoubtReport>) 
         total.without_room += core.without_room;
         total.presumed += core.presumed;
         total.given_up += core.given_up;
+        total.possibly_lost += core.possibly_lost;
     }
     total
 }

@@ -31,6 +31,13 @@ impl DoubtLog {
                 "a loss was accepted: slots are served with the records in reach, and may lack values"
             );
         }
+        if report.possibly_lost > last.possibly_lost {
+            tracing::warn!(
+                values = report.possibly_lost - last.possibly_lost,
+                "values are set aside that may have been acknowledged, and are then lost: check whether \
+                 a host has got an older data folder without `chordite wal distrust`"
+            );
+        }
         if !std::mem::replace(&mut self.was_excluded, exclusion.is_some()) && self.was_excluded {
             self.doubt_told_at = None;
         }
