@@ -14,7 +14,7 @@ use crate::copies::cases::CASES;
 use crate::copies::read_stories;
 use crate::copies::shortcuts::STORIES;
 use crate::nodes::pipelines::stories;
-use crate::nodes::{filling, founding, visits};
+use crate::nodes::{filling, founding, mounts, visits};
 use crate::planted::{Hunted, Hunts, expose};
 
 /// Count the seeds until each planted bug is found.
@@ -96,6 +96,7 @@ impl Planted {
             .chain(visits::QUERY_STORIES)
             .chain(founding::STORIES)
             .chain(filling::STORIES)
+            .chain(mounts::STORIES)
         {
             let name = format!("{shortcut:?}");
             if name.contains(&self.filter) || self.filter == "shortcuts" {

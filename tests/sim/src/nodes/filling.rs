@@ -3,19 +3,15 @@
 //!
 //! The other seeds have too few keys to fill a ring, and judge no availability while it is full.
 
-mod stock;
-
 use std::time::Duration;
 
-use engine::core::Core;
 use harness::random::Dice;
 use proto::chord::FoundingRule;
 use proto::planted::Shortcut;
 
-use self::stock::{Edit, Stock};
 use super::campaign::run_caught;
-use super::node_events::NodeEvent;
 use super::setup::{LogSetup, Setup};
+use super::stock::{self, Edit, Stock, await_in_sync};
 use super::swarm::FILLING_SEEDS;
 use super::world::World;
 
@@ -73,7 +69,7 @@ impl<'a> Filling<'a> {
             self.limit(node, 1);
             self.start(node);
         }
-        self.await_in_sync("the founding")?;
+        await_in_sync(self.world, "the founding")?;
         self.stock.fill(self.world)?;
         self.expect_service("the ring is full")?;
         self.expect_shared_memory()?;
@@ -108,12 +104,12 @@ impl<'a> Filling<'a> {
             self.world.wipe(absent);
         }
         self.start(absent);
-        self.await_in_sync("a host has missed changes")?;
+        await_in_sync(self.world, "a host has missed changes")?;
         let other = (absent + 1 + self.dice.index(nodes - 1)) % nodes;
         self.world.kill(other);
         self.expect_service("another host is down")?;
         self.start(other);
-        self.await_in_sync("that host is back")
+        await_in_sync(self.world, "that host is back")
     }
 
     fn change_values(&mut self) -> Result<(), String> {
@@ -130,7 +126,7 @@ impl<'a> Filling<'a> {
     fn free_room(&mut self) -> Result<(), String> {
         self.stock.delete_singly(self.world, SINGLE_DELETES)?;
         self.stock.change(self.world, Edit::Delete, 0.7)?;
-        self.stock.expect_room(self.world)?;
+        self.stock.add_keys(self.world, 1)?;
         self.stock.fill(self.world)?;
         self.expect_service("the ring is full again")
     }
@@ -159,30 +155,6 @@ impl<'a> Filling<'a> {
         let served = self.stock.read_all(self.world);
         let served = served.and_then(|()| self.stock.delete_singly(self.world, 5));
         served.map_err(|why| format!("{:?} is scarce, and {event}: {why}", self.scarce))
-    }
-
-    fn await_in_sync(&mut self, event: &str) -> Result<(), String> {
-        let bound = self.world.now() + LEVEL_MAX;
-        let mut missing = 0;
-        while self.world.now() < bound {
-            self.world.run_for(Duration::from_millis(100));
-            while let Some(event) = self.world.poll_event() {
-                if let NodeEvent::Refused { node, error, .. } = event {
-                    return Err(format!("node {node} refuses to start: {error}"));
-                }
-            }
-            let (mut served, mut lacking) = (0, 0);
-            for report in self.world.cores().map(Core::copies_report) {
-                served += report.served;
-                lacking += report.incomplete() + report.unserved;
-            }
-            let has_all = self.world.cores().all(Core::is_member);
-            missing = lacking + served.abs_diff(self.world.setup().slots.len() as u64);
-            if has_all && missing == 0 {
-                return Ok(());
-            }
-        }
-        Err(format!("{event}, and {missing} slots do not become level"))
     }
 
     /// Gives a host so many times the usual room.
@@ -224,4 +196,3 @@ const DISK_BYTES: u64 = 4 << 20;
 const LONG_VALUES: (u64, u64) = (100_000, 120_000);
 /// Their batches fill several segments.
 const SINGLE_DELETES: usize = 200;
-const LEVEL_MAX: Duration = Duration::from_secs(60);

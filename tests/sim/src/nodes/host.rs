@@ -2,6 +2,7 @@
 //! Inputs wait in a core's inbox until the core's next turn.
 
 use std::collections::BTreeSet;
+use std::mem::swap;
 use std::time::Duration;
 
 use engine::core::Core;
@@ -10,6 +11,7 @@ use engine::operators::AdminRequest;
 use engine::request::Ticket;
 use engine::scan::ScanRequest;
 use proto::chord::Seconding;
+use proto::founding_id::{FoundingId, HostFounding};
 use proto::id::Id;
 use proto::key::Key;
 use proto::message::level::FormatLevel;
@@ -52,6 +54,8 @@ pub(super) struct Host {
     /// Whether its manifest says that it has founded a ring.
     pub(super) is_founder: bool,
     pub(super) seconding: Seconding,
+    /// The founding in its folder.
+    pub(super) founding: Option<FoundingId>,
     /// Whether its folder has the note of `chordite wal distrust`.
     pub(super) is_distrusted: bool,
     /// The hosts that a restored folder remembers.
@@ -83,10 +87,26 @@ pub(super) struct Host {
     pub(super) last: Vec<Option<Core>>,
 }
 
+/// A data folder that no host has mounted: the fields of a [`Host`] that go with its disks.
+#[derive(Default)]
+pub(super) struct Folder {
+    drives: Vec<Drive>,
+    last: Vec<Option<Core>>,
+    level: FormatLevel,
+    rank_level: FormatLevel,
+    delta_level: FormatLevel,
+    is_founder: bool,
+    seconding: Seconding,
+    founding: Option<FoundingId>,
+    is_distrusted: bool,
+    restored_peers: Option<Remembered>,
+}
+
 pub(super) struct Process {
     pub(super) boot: u32,
     /// Simulated time of the start, in nanoseconds.
     pub(super) since: u64,
+    pub(super) founding: HostFounding,
     pub(super) seats: Vec<Seat>,
     pub(super) background: BackgroundPlace,
     pub(super) stage: Stage,
@@ -215,6 +235,7 @@ impl Host {
             delta_level: FormatLevel::Joining,
             is_founder: false,
             seconding: Seconding::default(),
+            founding: None,
             is_distrusted: false,
             restored_peers: None,
             bootstrap: Vec::new(),
@@ -231,6 +252,20 @@ impl Host {
             boots: 0,
             process: None,
         }
+    }
+
+    pub(super) fn swap_folder(&mut self, folder: &mut Folder) {
+        assert!(self.process.is_none(), "a folder in use stays");
+        swap(&mut self.drives, &mut folder.drives);
+        swap(&mut self.last, &mut folder.last);
+        swap(&mut self.level, &mut folder.level);
+        swap(&mut self.rank_level, &mut folder.rank_level);
+        swap(&mut self.delta_level, &mut folder.delta_level);
+        swap(&mut self.is_founder, &mut folder.is_founder);
+        swap(&mut self.seconding, &mut folder.seconding);
+        swap(&mut self.founding, &mut folder.founding);
+        swap(&mut self.is_distrusted, &mut folder.is_distrusted);
+        swap(&mut self.restored_peers, &mut folder.restored_peers);
     }
 
     /// Removes the process.
@@ -258,6 +293,16 @@ impl Host {
         let process = self.process.as_mut()?;
         let is_meant = process.boot == place.boot;
         is_meant.then(|| &mut process.seats[usize::from(place.core)])
+    }
+}
+
+impl Folder {
+    pub(super) fn empty(drives: Vec<Drive>) -> Self {
+        Self {
+            last: drives.iter().map(|_| None).collect(),
+            drives,
+            ..Self::default()
+        }
     }
 }
 

@@ -10,14 +10,13 @@ use engine::core::{Builder, Core, Leases, StoredLevels};
 use engine::operators::{AdminAnswer, AdminRequest};
 use engine::request::Ticket;
 use harness::random::Dice;
-use proto::chord::Seconding;
-use proto::message::level::FormatLevel;
+use proto::founding_id::HostFounding;
 use storage::pool::{Lender, Pool};
 use storage::wal::sharing::BackgroundPlace;
 
 use super::clock::Rate;
 use super::drive::Drive;
-use super::host::{Input, Place, Process, Seat, Stage};
+use super::host::{Folder, Input, Place, Process, Seat, Stage};
 use super::link::{Cargo, LinkId};
 use super::net::{Side, nanos};
 use super::node_events::NodeEvent;
@@ -52,10 +51,12 @@ impl World {
             Variant::ConfirmedReads | Variant::LocalReads | Variant::Open => {
                 (Leases::Granted, Rate::TRUE)
             }
-            Variant::Usual | Variant::Restored | Variant::Filling if dice.one_in(4) => {
-                (Leases::Granted, Rate::TRUE)
+            Variant::Usual | Variant::Restored | Variant::Filling | Variant::Mounting => {
+                match dice.one_in(4) {
+                    true => (Leases::Granted, Rate::TRUE),
+                    false => (Leases::Used, Rate::TRUE),
+                }
             }
-            Variant::Usual | Variant::Restored | Variant::Filling => (Leases::Used, Rate::TRUE),
         };
         self.hosts[node].rate = rate;
         let pool = Mutex::new(Pool::new(cores));
@@ -114,6 +115,7 @@ impl World {
         host.process = Some(Process {
             boot,
             since: self.now,
+            founding: HostFounding::new(host.founding, self.setup.doubt.needs_majority && !is_open),
             seats,
             background: BackgroundPlace::default(),
             stage: Stage::Recovering,
@@ -209,20 +211,24 @@ impl World {
         if self.hosts[node].process.is_some() {
             return false;
         }
+        self.unmount(node);
+        true
+    }
+
+    /// Gives a host that runs no process an empty data folder, and returns the one that it had.
+    pub(super) fn unmount(&mut self, node: usize) -> Folder {
         self.tally.count(FaultKind::Wipe);
         self.note(node, None, || "loses its disks");
-        self.hosts[node].level = FormatLevel::Joining;
-        self.hosts[node].rank_level = FormatLevel::Joining;
-        self.hosts[node].delta_level = FormatLevel::Joining;
-        self.hosts[node].is_founder = false;
-        self.hosts[node].seconding = Seconding::default();
-        self.hosts[node].is_distrusted = false;
-        self.hosts[node].restored_peers = None;
-        for core in 0..usize::from(self.setup.cores) {
-            self.hosts[node].drives[core] = Drive::new(self.dice.roll());
-            self.hosts[node].last[core] = None;
-        }
-        true
+        let drives = (0..self.setup.cores).map(|_| Drive::new(self.dice.roll()));
+        let mut folder = Folder::empty(drives.collect());
+        self.hosts[node].swap_folder(&mut folder);
+        folder
+    }
+
+    /// Gives a host that runs no process a data folder back.
+    pub(super) fn mount(&mut self, node: usize, mut folder: Folder) {
+        self.note(node, None, || "gets its disks back");
+        self.hosts[node].swap_folder(&mut folder);
     }
 
     /// Shuts a node down gracefully (SIGTERM): it finishes its requests, leaves the ring and closes

@@ -4,6 +4,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use proto::founding_id::{FoundingId, OtherFounding};
+
 use super::host::Place;
 use super::net::Side;
 
@@ -25,6 +27,8 @@ pub(super) struct Link {
     pub(super) queue_bytes: usize,
     /// Whether the link was ever up for the dialling core.
     pub(super) was_up: bool,
+    /// Set if one end has refused the other.
+    pub(super) refusal: Option<OtherFounding>,
     to_dialler: Way,
     to_acceptor: Way,
 }
@@ -59,6 +63,8 @@ pub(super) struct Way {
     pub(super) held: VecDeque<Cargo>,
     /// Whether the delivery of `held` is planned.
     pub(super) is_resuming: bool,
+    /// Whether the sender has told its founding.
+    pub(super) has_founding: bool,
 }
 
 /// A message over a link.
@@ -72,6 +78,8 @@ pub(super) enum Cargo {
     Hello,
     /// The accepting core completes the handshake.
     Welcome,
+    /// The founding of the sender, which a real link tells in its Hello, or in a second one.
+    Founding(FoundingId),
     /// Complete frames.
     Frames(Vec<u8>),
     /// The sender has closed the link or does not know it.
@@ -105,6 +113,7 @@ impl Link {
             queue: Vec::new(),
             queue_bytes: 0,
             was_up: false,
+            refusal: None,
             to_dialler: Way::default(),
             to_acceptor: Way::default(),
         }

@@ -97,6 +97,7 @@ impl Run {
         let node = snapshot.node;
         self.act(Act::Kill, node);
         let dropped = self.nodes[node].dropped.clone();
+        let founding = self.world.hosts[node].founding;
         self.lose_disks(node);
         // The image may have dropped writes, and a last batch that is not attested.
         (self.nodes[node].dropped, self.nodes[node].was_at_rest) = (dropped, false);
@@ -115,6 +116,7 @@ impl Run {
             host.is_founder,
             host.seconding,
         ) = snapshot.manifest;
+        host.founding = founding;
         (host.restored_peers, host.is_distrusted) = (snapshot.peers, !self.restores.is_undeclared);
         self.plan(Duration::ZERO, Todo::Start(node));
         let time = self.around(Duration::from_secs(4));

@@ -28,6 +28,7 @@ use super::held::{Excuse, Held, held_in};
 use super::history::{self, History, number_of};
 use super::host::Input;
 use super::ledger::Ledger;
+use super::mounts::Mounts;
 use super::net::nanos;
 use super::node_events::{NodeEvent, NodeState};
 use super::order::check_order;
@@ -251,8 +252,10 @@ impl Run {
     }
 
     pub(super) fn run(&mut self) -> Result<(), String> {
-        if self.swarm.variant() == Variant::Filling {
-            return Filling::new(&mut self.world).run();
+        match self.swarm.variant() {
+            Variant::Filling => return Filling::new(&mut self.world).run(),
+            Variant::Mounting => return Mounts::new(&mut self.world).run(),
+            _ => {}
         }
         self.skew_clocks();
         self.begin()?;

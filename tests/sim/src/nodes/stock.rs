@@ -1,15 +1,16 @@
-//! The clients of a full ring, and the values that each of their keys may have.
+//! The clients of the seeds that follow a script, and the values that each of their keys may have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use engine::core::Core;
 use harness::random::Dice;
 use proto::key::Key;
 use proto::message::{self, Action, Answer, Change, Condition, Expiry, FailureCode, Request};
 use proto::slot::Slot;
 
 use crate::nodes::host::Asked;
-use crate::nodes::node_events::NodeState;
+use crate::nodes::node_events::{NodeEvent, NodeState};
 use crate::nodes::room::BUSY_DEADLINES_MAX;
 use crate::nodes::world::World;
 
@@ -92,10 +93,10 @@ impl Stock {
         Ok(())
     }
 
-    /// Waits until the ring takes a new key.
-    pub(super) fn expect_room(&mut self, world: &mut World) -> Result<(), String> {
-        let write = self.add();
-        self.insist(world, vec![write])
+    /// Waits until the ring has taken so many new keys.
+    pub(super) fn add_keys(&mut self, world: &mut World, count: usize) -> Result<(), String> {
+        let writes = Vec::from_iter((0..count).map(|_| self.add()));
+        self.insist(world, writes)
     }
 
     /// Changes a share of the values. A full ring has to take all these writes.
@@ -148,23 +149,36 @@ impl Stock {
                 let reads = open.iter().map(|it| (*it, Action::Get)).collect();
                 open.clear();
                 for (number, answer) in self.ask(world, reads)? {
-                    let value = match answer {
-                        Answer::Value(it) => Some((it.value.len(), it.value[0])),
-                        Answer::Absent(_) => None,
-                        _ if world.now() < bound => {
-                            open.push(number);
-                            continue;
-                        }
-                        _ => return Err(format!("a read of key {number} ends in {answer:?}")),
-                    };
-                    let possible = &self.values[number];
-                    if !possible.contains(&value) {
-                        return Err(format!("key {number} has {value:?}, not {possible:?}"));
+                    match self.judge_read(number, &answer)? {
+                        true => {}
+                        false if world.now() < bound => open.push(number),
+                        false => return Err(format!("a read of key {number} ends in {answer:?}")),
                     }
                 }
             }
         }
         Ok(())
+    }
+
+    /// Reads each key once. A read may fail, but must show no other value.
+    pub(super) fn read_once(&mut self, world: &mut World) -> Result<(), String> {
+        let reads = (0..self.values.len()).map(|it| (it, Action::Get)).collect();
+        let answers = self.ask(world, reads)?;
+        (answers.iter()).try_for_each(|(number, it)| self.judge_read(*number, it).map(drop))
+    }
+
+    /// Returns whether the read has succeeded.
+    fn judge_read(&self, number: usize, answer: &Answer<Vec<u8>>) -> Result<bool, String> {
+        let value = match answer {
+            Answer::Value(it) => Some((it.value.len(), it.value[0])),
+            Answer::Absent(_) => None,
+            _ => return Ok(false),
+        };
+        let possible = &self.values[number];
+        match possible.contains(&value) {
+            true => Ok(true),
+            false => Err(format!("key {number} has {value:?}, not {possible:?}")),
+        }
     }
 
     /// Repeats writes until they succeed.
@@ -256,6 +270,34 @@ impl Stock {
     }
 }
 
+/// Waits until all slots are served, and have all their copies.
+pub(super) fn await_in_sync(world: &mut World, event: &str) -> Result<(), String> {
+    let bound = world.now() + SYNC_MAX;
+    let mut missing = 0;
+    while world.now() < bound {
+        world.run_for(Duration::from_millis(100));
+        while let Some(event) = world.poll_event() {
+            if let NodeEvent::Refused { node, error, .. } = event {
+                return Err(format!("node {node} refuses to start: {error}"));
+            }
+        }
+        let (mut served, mut lacking) = (0, 0);
+        for report in world.cores().map(Core::copies_report) {
+            served += report.served;
+            lacking += report.incomplete() + report.unserved;
+        }
+        let has_all = world.cores().all(Core::is_member);
+        missing = lacking + served.abs_diff(world.setup().slots.len() as u64);
+        if has_all && missing == 0 {
+            return Ok(());
+        }
+    }
+    Err(format!(
+        "{event}, and {missing} slots do not come into sync"
+    ))
+}
+
+const SYNC_MAX: Duration = Duration::from_secs(60);
 const BURST: usize = 32;
 const FILLING_BURSTS_MAX: usize = 20_000;
 /// The time in which a request has to succeed, however often it is repeated.

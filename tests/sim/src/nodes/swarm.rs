@@ -123,6 +123,9 @@ pub enum Act {
     Replace,
 }
 
+/// In a hundred million seeds from this one on, hosts start with empty folders and later get their real ones back.
+pub const MOUNTING_SEEDS: u64 = 300_000_000;
+
 /// The rings of a hundred million seeds from this one on become full.
 #[doc(hidden)]
 pub const FILLING_SEEDS: u64 = 400_000_000;
@@ -147,13 +150,17 @@ pub(super) enum Variant {
     Restored,
     /// The ring of `init`, which becomes full. Every 32nd of the first seeds has it too.
     Filling,
+    /// The ring of `init`, whose volumes are mounted late. Every 32nd of the first seeds has it too.
+    Mounting,
 }
 
 impl Variant {
     pub(super) const fn of(seed: u64) -> Self {
         match seed {
             FILLING_SEEDS..500_000_000 => Self::Filling,
-            ..FILLING_SEEDS if seed % 32 == 29 => Self::Filling,
+            MOUNTING_SEEDS..FILLING_SEEDS => Self::Mounting,
+            ..MOUNTING_SEEDS if seed % 32 == 29 => Self::Filling,
+            ..MOUNTING_SEEDS if seed % 32 == 14 => Self::Mounting,
             500_000_000..600_000_000 => Self::ConfirmedReads,
             600_000_000..700_000_000 => Self::LeasedReads,
             700_000_000..800_000_000 => Self::Open,
@@ -203,8 +210,10 @@ impl Swarm {
             alpha: 1 + dice.index(3),
             refresh: Duration::from_secs([5, 600][dice.index(2)]),
         });
-        if variant == Variant::Filling {
-            setup = super::filling::setup(seed);
+        match variant {
+            Variant::Filling => setup = super::filling::setup(seed),
+            Variant::Mounting => setup = super::mounts::setup(seed),
+            _ => {}
         }
         let serves = !setup.doubt.needs_majority;
         Self {

@@ -11,6 +11,7 @@ use engine::core::{Core, CoreRenewal};
 use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::frames;
 use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
+use proto::founding_id::FoundingId;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FormatLevel};
 use proto::message::peers::{FEATURE_LOANS, FEATURE_PEERS, FEATURE_PROBATION};
@@ -205,6 +206,12 @@ impl World {
                     .and_then(|it| Some(it.core.delta_levels()?.own()));
                 let seconding = self.seat(from).map(|it| it.core.seconding());
                 let host = &mut self.hosts[usize::from(from.node)];
+                // Each process of each host would draw another number.
+                let drawn =
+                    FoundingId::draw(u64::from(from.node) << 32 | u64::from(from.boot) << 8);
+                let process = host.process.as_mut();
+                let founding = process.and_then(|it| it.founding.handle_level(level, drawn));
+                host.founding = host.founding.or(founding);
                 host.seconding = host.seconding.max(seconding.unwrap_or_default());
                 host.rank_level = host.rank_level.max(rank_level.unwrap_or_default());
                 host.delta_level = host.delta_level.max(delta_level.unwrap_or_default());
@@ -338,10 +345,14 @@ impl World {
         let node = self.net.link(link).node(Side::Acceptor);
         let name = self.names[node].clone();
         let was_up = self.net.link(link).was_up;
+        let refusal = self.net.link(link).refusal.map(|it| it.to_string());
         let Some(seat) = self.seat(to) else { return };
         seat.dialled[node].take_if(|it| *it == link);
+        if let Some(refusal) = &refusal {
+            seat.core.handle_refusal(&name, refusal.clone(), now);
+        }
         if !was_up && let Some(roster) = seat.core.roster_mut() {
-            roster.handle_dial_failed(&name, None, now);
+            roster.handle_dial_failed(&name, refusal, now);
         }
         seat.core.handle_unreachable(&name, was_up, now);
     }

@@ -4,9 +4,11 @@
 //! The kernels below are simulated as well: they refuse connections, retransmit, and reset
 //! connections that they do not know.
 
+use std::mem;
 use std::time::Duration;
 
 use proto::codec::{frames, kind};
+use proto::founding_id::{FoundingId, Told};
 use proto::peer::NodeName;
 
 use super::host::{Input, Place};
@@ -47,7 +49,7 @@ impl World {
         let is_unanswered = it.status(Side::Dialler) == Status::Opening && it.acceptor.is_none();
         let way = it.way_mut(Side::Acceptor);
         let is_dropped = is_unanswered && way.under_way() == 0;
-        if std::mem::take(&mut way.held).is_empty() && !is_dropped {
+        if mem::take(&mut way.held).is_empty() && !is_dropped {
             return;
         }
         if self.net.link(link).status(Side::Dialler) == Status::Opening {
@@ -105,7 +107,7 @@ impl World {
         it.set_status(Side::Dialler, Status::Up);
         it.queue_bytes = 0;
         let (from, peer) = (it.dialler, self.names[it.host].clone());
-        for mut frames in std::mem::take(&mut self.net.link_mut(link).queue) {
+        for mut frames in mem::take(&mut self.net.link_mut(link).queue) {
             if let Some(seat) = self.seat(from) {
                 seat.core.remove_given_up(&peer, &mut frames);
             }
@@ -169,7 +171,7 @@ impl World {
         if !self.is_passable(from, to) {
             return;
         }
-        let held = std::mem::take(&mut self.net.link_mut(link).way_mut(toward).held);
+        let held = mem::take(&mut self.net.link_mut(link).way_mut(toward).held);
         for cargo in held {
             self.arrive(link, toward, cargo);
         }
@@ -229,6 +231,18 @@ impl World {
             }
         }
         let at = self.now + delay;
+        if matches!(cargo, Cargo::Hello | Cargo::Welcome | Cargo::Frames(_))
+            && let Some(own) = self.hosts[from]
+                .process
+                .as_ref()
+                .and_then(|it| it.founding.own())
+            && !mem::replace(
+                &mut self.net.link_mut(link).way_mut(toward).has_founding,
+                true,
+            )
+        {
+            self.push(link, toward, at, Cargo::Founding(own));
+        }
         self.push(link, toward, at, cargo);
         if let Some(copy) = copy {
             self.tally.count(FaultKind::Duplicate);
@@ -288,6 +302,7 @@ impl World {
                 self.deliver(place, Input::SynAck(link));
             }
             Cargo::SynAck => {}
+            Cargo::Founding(theirs) => self.take_founding(link, toward, theirs),
             Cargo::Hello => self.deliver(place, Input::Hello(link)),
             Cargo::Welcome => self.deliver(place, Input::Welcome(link)),
             Cargo::Frames(bytes) => {
@@ -297,6 +312,17 @@ impl World {
                 };
                 self.deliver(place, input);
             }
+        }
+    }
+
+    /// Ends the link if the host at this end has another founding.
+    fn take_founding(&mut self, link: LinkId, side: Side, theirs: FoundingId) {
+        let process = self.hosts[self.net.link(link).node(side)].process.as_mut();
+        let process = process.expect("the end of a process closes its links");
+        if let Err(refusal) = process.founding.meet(Told::Founding(theirs)) {
+            self.net.link_mut(link).refusal = Some(refusal);
+            self.close_end(link, side);
+            self.transmit(link, side.other(), Cargo::End);
         }
     }
 
