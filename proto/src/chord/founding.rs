@@ -135,7 +135,7 @@ pub(super) struct Founding {
     /// The hosts that have sent requests since their last answer, each with the times of the first and the last.
     callers: BTreeMap<NodeName, [Duration; 2]>,
     waiting: Option<Waiting>,
-    /// Whether the last poll was won with votes, for a ring of three or more hosts.
+    /// Whether the last poll was won with the votes of other hosts.
     pub(super) was_voted: bool,
 }
 
@@ -360,11 +360,9 @@ impl Founding {
             .obstacle()
             .or_else(|| self.lack_of_votes(&poll, bootstrappers, now));
         let has_won = poll.is_standing && self.stands_at.is_some() && self.waiting.is_none();
-        let others = poll.voters.len().max(bootstrappers.len());
         self.was_voted = has_won
             && self.rule.is_some_and(|it| it != FoundingRule::Now)
-            && !poll.voters.is_empty()
-            && others >= 2;
+            && !poll.voters.is_empty();
         // A host tells its level after its first answer. That may show that the ring is not new.
         let knows_levels = self.rule.is_none() || poll.answered.is_subset(&self.met);
         // The hosts of a running ring would not wait for the claims of this one.

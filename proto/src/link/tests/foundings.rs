@@ -20,7 +20,7 @@ fn founding(host: usize) -> Option<FoundingId> {
 
 /// `A` dials `B`, which announces these features.
 fn pair(features: u64) -> Pair {
-    let authority = Authority::new("test");
+    let authority = Authority::new();
     let [a, b] = [(A, FEATURE_FOUNDING_ID), (B, features)].map(|(name, features)| {
         let (pems, hello) = (
             authority.issue(&Wish::new(name, Role::Node)),

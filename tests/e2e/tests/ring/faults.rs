@@ -10,6 +10,7 @@ mod kills;
 mod losses;
 mod lost_disks;
 mod mode;
+mod mounts;
 mod moves;
 mod order;
 mod partitions;
@@ -96,6 +97,13 @@ table! {
         gate  none  a_restored_folder_removes_no_acknowledged_write
         long  none  a_salvaged_folder_removes_no_acknowledged_write
         long  none  an_emptied_folder_removes_no_acknowledged_write
+        long  none  the_values_that_an_undeclared_restore_removes_count_as_possibly_lost
+    }
+    mounts {
+        gate  none  a_majority_with_empty_folders_waits_for_the_real_ones
+        long  none  real_folders_bring_their_values_back_after_an_accepted_loss
+        gate  none  a_real_folder_joins_no_second_founding
+        long  none  one_new_disk_of_two_needs_no_command
     }
     moves {
         none  long  all_values_are_readable_with_one_host_full_and_one_down

@@ -240,7 +240,7 @@ impl Swarm {
         let has_room = setup.memory_max > TIGHT_MEMORY_MAX;
         may_vote
             && has_room
-            && setup.nodes >= 3
+            && setup.nodes >= 2
             && setup.copies >= 2
             && !(setup.seed / 3).is_multiple_of(3)
     }

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use harness::deadline::{self, secs};
+use harness::hosts::Hosts;
 use rustix::process::Signal;
 
 use super::Mode;
@@ -13,8 +14,7 @@ use crate::storage::rescue::{self, tree};
 
 pub(super) fn a_restored_folder_removes_no_acknowledged_write(mode: Mode) {
     lose_writes(mode, |dir| {
-        fs::remove_dir_all(dir.join("data")).expect("it is there");
-        fs::rename(dir.join("snapshot"), dir.join("data")).expect("it is there");
+        restore(dir);
         rescue::expect_command(dir, "wal distrust -c node.ini", 0, "is distrusted");
     });
 }
@@ -45,11 +45,29 @@ pub(super) fn an_emptied_folder_removes_no_acknowledged_write(mode: Mode) {
     });
 }
 
-/// `lose` gets the folder of the stopped host 1, with a `snapshot` of its data from before the writes.
-fn lose_writes(mode: Mode, lose: impl FnOnce(&Path)) {
+/// No host can tell the older folder from one that has only missed the writes, until their last copy is back.
+pub(super) fn the_values_that_an_undeclared_restore_removes_count_as_possibly_lost(mode: Mode) {
+    let mut hosts = write_on_two(mode);
+    restore(&hosts.plans[1].dir);
+    hosts.start([1, 2]);
+    deadline::until("two hosts serve all keys", secs(60), || {
+        let answers = pipe(hosts.endpoint(2), KEYS, |key| format!("GET key{key}"));
+        answers.iter().all(|it| it == "old").then_some(())
+    });
+    hosts.start([0]);
+    hosts.running[&0].wait_log(&["WARN", "may have been acknowledged"]);
+    assert!(hosts.metric(0, "chordite_values_possibly_lost_total") > 0);
+}
+
+fn restore(dir: &Path) {
+    fs::remove_dir_all(dir.join("data")).expect("it is there");
+    fs::rename(dir.join("snapshot"), dir.join("data")).expect("it is there");
+}
+
+/// Three stopped hosts, of which the first two have the last writes. Host 1 has a `snapshot` of its data from before.
+fn write_on_two(mode: Mode) -> Hosts {
     let mut hosts = mode.ring(3).start();
     let (dir, address) = (hosts.plans[1].dir.clone(), hosts.endpoint(0));
-    let read = |key| format!("GET key{key}");
     write(address, KEYS, |key| format!("SET key{key} old"));
     hosts.kill([1, 2]);
     copy(&dir.join("data"), &dir.join("snapshot"));
@@ -62,8 +80,14 @@ fn lose_writes(mode: Mode, lose: impl FnOnce(&Path)) {
     hosts.kill([0]);
     // After a clean stop, damage at the end of the log is no torn tail.
     hosts.end([1], Signal::TERM);
-    lose(&dir);
+    hosts
+}
 
+/// `lose` gets the folder of the stopped host 1.
+fn lose_writes(mode: Mode, lose: impl FnOnce(&Path)) {
+    let mut hosts = write_on_two(mode);
+    let (dir, read) = (hosts.plans[1].dir.clone(), |key| format!("GET key{key}"));
+    lose(&dir);
     hosts.start([1, 2]);
     for host in [1, 2] {
         hosts.wait_page(host, "/readyz", 200, "");
