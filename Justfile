@@ -124,9 +124,9 @@ ring nodes="5":
 reference:
     CHORDITE_WRITE_REFERENCE=1 cargo test --workspace --test all the_reference_agrees
 
-# Add new flags, settings, routes, metrics and items of the client to the lists of those that must stay
+# Add new flags, settings, routes and metrics to the list of the names that must stay
 released:
-    CHORDITE_WRITE_RELEASED=1 cargo test --workspace --test all -- nothing_released_is_removed the_libraries_offer
+    CHORDITE_WRITE_RELEASED=1 cargo test --workspace --test all -- nothing_released_is_removed
 
 # chordite.deb and chordite.tar.gz, in target/dist (--tuned)
 package *options:

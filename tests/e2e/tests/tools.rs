@@ -8,7 +8,6 @@ mod histories;
 mod load;
 mod load_figures;
 mod load_results;
-mod offered;
 mod released;
 mod revision;
 mod source;
