@@ -11,7 +11,15 @@ use super::read;
 fn every_link_of_the_manual_leads_somewhere() {
     let mut pages = files("docs");
     pages.retain(|path| path.ends_with(".md"));
-    pages.extend(["README.md", "node/client/README.md", "results/README.md"].map(str::to_owned));
+    pages.extend(
+        [
+            "README.md",
+            "CHANGELOG.md",
+            "node/client/README.md",
+            "results/README.md",
+        ]
+        .map(str::to_owned),
+    );
     let broken = pages.iter().flat_map(|it| broken_links(it, &read(it)));
     let broken = Vec::from_iter(broken);
     assert!(broken.is_empty(), "{}", broken.join("\n"));
