@@ -116,7 +116,7 @@ fn crowd(program: &Path) {
 
 fn plan(hosts: usize) -> Hosts {
     RingBuilder::new(hosts)
-        .set(&["shards = 1"])
+        .set(&["shards = 1", "cross_slot_multi = split"])
         .bootstrappers(hosts)
         .shared()
         .plan()

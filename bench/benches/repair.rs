@@ -256,7 +256,11 @@ fn ask(client: &mut Client, command: &str) -> Reply {
 
 /// A ring with the settings of `chordite init`, and one shard on each node.
 fn start(nodes: usize) -> Ring {
-    let settings = ["segment_bytes=32MiB", "virtual_nodes=32"];
+    let settings = [
+        "segment_bytes=32MiB",
+        "virtual_nodes=32",
+        "cross_slot_multi=split",
+    ];
     let ring = RingBuilder::new(nodes).set(&settings).shared().dev();
     ring.wait_whole(&ring.all());
     ring

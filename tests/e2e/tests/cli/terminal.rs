@@ -13,7 +13,9 @@ fn escape_sequences_are_quoted_on_a_terminal_and_unchanged_in_a_pipe() {
     if skip::find("script").is_none() {
         return;
     }
-    let node = RingBuilder::new(1).single();
+    let node = RingBuilder::new(1)
+        .set(&["cross_slot_multi=split"])
+        .single();
     let (raw, quoted) = ("\x1b[2J\u{9b}\rx", r#""\x1b[2J\xc2\x9b\rx""#);
     let escaped = r"\u001b[2J\u009b";
     let values = format!("MSET k {raw} {raw} v text grün\tund\nblau");

@@ -141,7 +141,11 @@ fn a_command_on_keys_of_one_slot_is_one_step_as_far_as_it_fits(hosts: &Hosts) {
     };
     let on = |name, keys: &[&str]| hosts.ask(B, &[&[name], keys].concat());
     let (long, some) = ("x".repeat(60_000), &keys[..20]);
-    assert_eq!(mset(some, &long), text("OK"));
+    assert!(is_error(&mset(some, &long)));
+    assert_eq!(on("EXISTS", some), Reply::Integer(0));
+    for half in some.chunks(10) {
+        assert_eq!(mset(half, &long), text("OK"));
+    }
     assert!(on("MGET", some) == Reply::List(vec![text(&long); 20]));
 
     assert_eq!(mset(&keys, "0"), text("OK"));

@@ -22,7 +22,7 @@ use crate::redis::{connect, run};
 #[test]
 fn the_values_of_a_ring_survive_the_loss_of_its_hosts_and_of_all_addresses() {
     let mut ring = RingBuilder::new(3)
-        .set(&["bootstrap_expect=2", "shards=2"])
+        .set(&["bootstrap_expect=2", "shards=2", "cross_slot_multi=split"])
         .dev();
     ring.wait_whole(&ring.all());
     let (dir, admin) = (&ring.dir.clone(), ring.nodes[0].admin);

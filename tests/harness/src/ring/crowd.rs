@@ -32,8 +32,10 @@ pub enum Way {
     DhtGet,
 }
 
-/// The settings of a host with two cores, under a memory limit of 512 MiB.
-pub const UNDER_512_MIB: [&str; 5] = [
+/// The settings of a host with two cores, under a memory limit of 512 MiB. One of the [`READS`] is a
+/// MULTI on two slots.
+pub const UNDER_512_MIB: [&str; 6] = [
+    "cross_slot_multi=split",
     "shards=2",
     "value_max=8MiB",
     "segment_bytes=64MiB",

@@ -228,10 +228,15 @@ pub(super) fn mset(turn: &mut Turn<'_>) -> Done {
     if turn.words.len().is_multiple_of(2) {
         return error("ERR wrong number of arguments for 'mset' command");
     }
-    // Check all values before the first one is stored.
-    if turn.session.group.is_none() {
+    // A command that has begun goes on in its way, also if a reload has changed the setting since.
+    if turn.session.group.is_none() && turn.session.attempt.is_none() {
+        // Check all values before the first one is stored.
         for index in (2..turn.words.len()).step_by(2) {
             turn.check_length(turn.word(index).len())?;
+        }
+        if turn.words.len() > 3 && !turn.connections.splits_multi.get() {
+            let key = common_key(turn, (1..turn.words.len()).step_by(2));
+            return run_at_owner(turn, key.map_err(|_| NOT_ATOMIC.to_owned())?, true);
         }
     }
     each(turn, 2, Shape::AllDone, true, |turn, group, index| {
@@ -269,6 +274,9 @@ fn each(
     turn.queue.close_group(group);
     Ok(())
 }
+
+/// The error for a MULTI or MSET that would run with `cross_slot_multi = split`.
+pub(super) const NOT_ATOMIC: &str = "CROSSSLOT Keys in request don't hash to the same slot, so it cannot be atomic: give the keys the same {tag}, use one of the databases 16 to 31, which lie in one slot each, or set `cross_slot_multi = split` on the nodes if it need not be atomic; nothing was changed";
 
 /// The most keys that are tried as one step with `minority = serve`.
 const STEP_KEYS_MAX: usize = 1_024;

@@ -49,6 +49,25 @@ pub(crate) enum About {
     Clients(super::clients::Filter),
 }
 
+impl About {
+    /// Whether it reads or deletes keys, which a transaction promises to do in one step.
+    const fn touches_keys(&self) -> bool {
+        match self {
+            Self::Size
+            | Self::Keys(_)
+            | Self::Scan { .. }
+            | Self::SlotSize(_)
+            | Self::Flush { .. }
+            | Self::RandomKey => true,
+            Self::Info(_)
+            | Self::Cluster(_)
+            | Self::Sentinel(..)
+            | Self::Slowlog(_)
+            | Self::Clients(_) => false,
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Slowlog {
     Get(usize),
@@ -86,6 +105,7 @@ impl Turn<'_> {
     /// The same, with a job that may replace the answer.
     pub(super) fn question_then(&mut self, about: About, then: impl Job) -> Done {
         let (sender, receiver) = oneshot::channel();
+        let asks_about_keys = about.touches_keys();
         let question = Question {
             about,
             is_resp3: self.session.is_resp3,
@@ -102,7 +122,7 @@ impl Turn<'_> {
             then(task, &mut said).await;
             out.append(&mut said);
         })?;
-        super::transaction::end_phase(self);
+        super::transaction::end_phase(self, asks_about_keys);
         Ok(())
     }
 }

@@ -65,7 +65,7 @@ impl Refusals {
 const fn advice(cause: Cause) -> Option<(usize, &'static str)> {
     Some(match cause {
         Cause::UnknownCommand | Cause::UnknownScriptCommand => (COMMAND, UNKNOWN),
-        Cause::CrossSlot => (SLOTS, "its keys lie in several slots. Let it use one of the databases 16 to 31"),
+        Cause::CrossSlot => (SLOTS, SEVERAL_SLOTS),
         Cause::FlushDisabled => (COMMAND, "it has sent FLUSHDB or FLUSHALL. Set `flush = allow`"),
         Cause::FlushForbidden => (COMMAND, "it has sent FLUSHDB or FLUSHALL. Give it the role admin"),
         Cause::OldFormat => (COMMAND, "the ring has an older format. Run `chordite upgrade`"),
@@ -83,6 +83,10 @@ const SIZE: usize = 1;
 const SLOTS: usize = 2;
 
 const UNKNOWN: &str = "Chordite lacks this command. docs/CLIENTS.md lists those that it has";
+
+const SEVERAL_SLOTS: &str = "its keys lie in several slots. Let it use one of the databases 16 to 31, or give \
+    its keys the same {tag}, and keep commands such as KEYS and FLUSHDB out of a MULTI. If its MULTI and MSET need \
+    not be atomic, set `cross_slot_multi = split`";
 
 /// The most unknown commands that are logged.
 const TOLD_MAX: usize = 64;

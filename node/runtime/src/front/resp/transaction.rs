@@ -15,7 +15,7 @@ use redis_commands::program::{CROSS_SLOT, Outcome, Program};
 use redis_commands::reply::{self, Shape};
 
 use super::commands::Command;
-use super::keys::common_key;
+use super::keys::{NOT_ATOMIC, common_key};
 use super::script_cache::Script;
 use super::task::Task;
 use super::{Done, Session, Stop, Turn, error, programs, scripts};
@@ -36,6 +36,8 @@ pub(super) struct Phase {
     steps: Vec<Step>,
     /// The only program has nothing but scripts without keys, so any slot will do for it.
     is_keyless: bool,
+    /// The question that ends it reads or deletes keys, apart from its programs.
+    asks_about_keys: bool,
 }
 
 pub(super) enum Step {
@@ -215,10 +217,11 @@ pub(super) fn queue_script(
 }
 
 /// Lets the later commands of an open transaction wait for the earlier ones.
-pub(super) fn end_phase(turn: &mut Turn<'_>) {
+pub(super) fn end_phase(turn: &mut Turn<'_>, asks_about_keys: bool) {
     if let Some(transaction) = &mut turn.session.transaction
-        && !transaction.phases.is_empty()
+        && let Some(phase) = transaction.phases.last_mut()
     {
+        phase.asks_about_keys = asks_about_keys;
         transaction.phases.push(Phase::default());
         turn.connection.kept_bytes.update(|it| it + MAP_BYTES);
     }
@@ -445,17 +448,15 @@ fn plan(turn: &Turn<'_>, mut phases: Vec<Phase>, watches: Watches) -> Result<Vec
     let first = phases
         .first_mut()
         .ok_or("EXECABORT Transaction discarded because of previous errors.")?;
-    let may_split = match watches {
-        Watches::None => turn.connections.splits_multi.get() && turn.session.redirects.is_none(),
+    let is_splittable = match watches {
+        Watches::None => turn.session.redirects.is_none(),
         Watches::Tokens(key, tokens) => {
             first.program(key).watches = tokens;
             false
         }
         Watches::Failed(why) => return Err(why),
     };
-    if !may_split && phases.iter().map(|it| it.programs.len()).sum::<usize>() > 1 {
-        return Err(if phases.len() == 1 { CROSS_SLOT } else { "CROSSSLOT a command on the whole ring or node, such as KEYS, would split this transaction; nothing was changed" }.into());
-    }
+    check_steps(&phases, is_splittable, turn.connections.splits_multi.get())?;
     phases
         .into_iter()
         .map(|phase| {
@@ -469,6 +470,24 @@ fn plan(turn: &Turn<'_>, mut phases: Vec<Phase>, watches: Watches) -> Result<Vec
             })
         })
         .collect()
+}
+
+/// Refuses a transaction that would touch keys in several steps, unless the setting `splits` it. One with
+/// WATCH or from a client of Redis Cluster is not splittable, and never gets several programs.
+fn check_steps(phases: &[Phase], is_splittable: bool, splits: bool) -> Result<(), &'static str> {
+    let programs: usize = phases.iter().map(|it| it.programs.len()).sum();
+    let questions = phases.iter().filter(|it| it.asks_about_keys).count();
+    let is_allowed = match splits {
+        true => is_splittable || programs <= 1,
+        false => programs + questions <= 1,
+    };
+    match (phases.len(), is_splittable) {
+        _ if is_allowed => Ok(()),
+        (1, true) => Err(NOT_ATOMIC),
+        (1, false) => Err(CROSS_SLOT),
+        (_, true) => Err(SPLIT_BY_QUESTION_OR_SET),
+        (_, false) => Err(SPLIT_BY_QUESTION),
+    }
 }
 
 async fn run_all(
@@ -613,5 +632,7 @@ const SHORT_STEPS_MAX: usize = 4;
 
 /// A transaction with more slots runs alone, because its replies may need much memory.
 const PIPELINED_SLOTS_MAX: usize = 16;
+const SPLIT_BY_QUESTION: &str = "CROSSSLOT a command on the whole ring or node, such as KEYS, would split this transaction: send it outside the MULTI; nothing was changed";
+const SPLIT_BY_QUESTION_OR_SET: &str = "CROSSSLOT a command on the whole ring or node, such as KEYS, would split this transaction: send it outside the MULTI, or set `cross_slot_multi = split` on the nodes if it need not be atomic; nothing was changed";
 const NO_ROOM: &str = "TIMEOUT the command has run, but the replies of the transaction exceed 128 MiB or the room in buffers_max";
 const LOST: &str = "TIMEOUT the answer of the owner lacks this reply";
