@@ -486,7 +486,7 @@ impl Ring {
             .then(|| self.founding.take_joiners())?
     }
 
-    /// Whether this host has founded a ring of three or more hosts with the votes of others.
+    /// Whether this host has founded a ring with the votes of others.
     #[doc(hidden)]
     #[must_use]
     pub const fn was_voted(&self) -> bool {

@@ -19,4 +19,5 @@ mod remote;
 pub(crate) mod shells;
 mod sizing;
 mod systemd;
+mod updating;
 mod zones;

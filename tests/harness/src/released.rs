@@ -7,8 +7,13 @@ use std::process::Command;
 
 use crate::{binaries, skip};
 
+/// The program `chordite` of the release, 0.4.0.
+pub fn chordite() -> Option<PathBuf> {
+    of_revision("d7667e06")
+}
+
 /// The program `chordite` of a revision. Without its history in git, the test is skipped.
-pub fn chordite(revision: &str) -> Option<PathBuf> {
+pub fn of_revision(revision: &str) -> Option<PathBuf> {
     let all = binaries::target_dir().join("released");
     let dir = all.join(revision);
     fs::create_dir_all(&dir).expect("the target folder is writable");

@@ -13,7 +13,7 @@ use harness::{binaries, released};
 #[test]
 #[ignore = "long: builds e02e9f1"]
 fn its_client_is_served_and_its_node_is_refused() {
-    let Some(old) = released::chordite("e02e9f1") else {
+    let Some(old) = released::of_revision("e02e9f1") else {
         return;
     };
     let (new, ring) = (binaries::chordite(), RingBuilder::without_init(3).dev());

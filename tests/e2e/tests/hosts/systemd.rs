@@ -30,7 +30,7 @@ fn the_guide_leads_from_empty_hosts_to_a_ring_in_service() {
     {
         return;
     }
-    let Some(old_program) = released::chordite("2bee55f5") else {
+    let Some(old_program) = released::chordite() else {
         return;
     };
     let _permit = Permit::whole_machine();

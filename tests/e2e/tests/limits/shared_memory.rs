@@ -1,11 +1,10 @@
 //! The shards of a host share its `memory_max`.
 
 use harness::builder::RingBuilder;
-use harness::deadline::{self, secs};
+use harness::deadline::secs;
 use harness::hosts::Hosts;
 use harness::resp::{Client, Reply};
-use harness::{binaries, released, usage};
-use rustix::process::Signal;
+use harness::usage;
 
 use super::bulk::{KEY, ask, delete, fill, insist, names, says, set, text};
 use super::{client, start};
@@ -112,37 +111,6 @@ fn a_large_tag_in_a_cache_evicts_its_own_values_and_makes_room_while_it_rests() 
     let new = write("new", 12);
     assert!(percent_kept(&old) >= 80 && percent_kept(&new) >= 85);
     assert!(percent_kept(&tagged) < 40);
-}
-
-#[test]
-#[ignore = "long: builds an earlier release"]
-fn an_owner_keeps_to_its_part_while_a_replica_may_be_older() {
-    let Some(old) = released::chordite("2bee55f5") else {
-        return;
-    };
-    let (mut hosts, _) = start(&["memory_max = 32MiB", "shards = 8"]);
-    let value = "v".repeat(VALUE_BYTES);
-    let replace = |hosts: &mut Hosts, host, program: &std::path::Path| {
-        hosts.end([host], Signal::TERM);
-        hosts.launch(host, program);
-        hosts.wait_in_sync();
-    };
-    replace(&mut hosts, 2, &old);
-    let mut first = client(&hosts, 0);
-    for tag in ["{a}", "{b}", "{c}", "{d}", "{e}", "{f}"] {
-        let keys = fill(&mut first, tag, &value);
-        assert!(
-            (3 * MIB..4 * MIB).contains(&(keys.len() * VALUE_BYTES)),
-            "{tag}: {}",
-            keys.len()
-        );
-        hosts.wait_in_sync();
-        delete(&mut first, &keys);
-    }
-    replace(&mut hosts, 2, &binaries::chordite());
-    deadline::until("the shards borrow", secs(30), || {
-        (fill(&mut first, "{a}", &value).len() * VALUE_BYTES > 24 * MIB).then_some(())
-    });
 }
 
 /// The allocator keeps the memory that one thread has freed, while another one borrows that room.

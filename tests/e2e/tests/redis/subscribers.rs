@@ -57,7 +57,9 @@ fn subscribers_stay_through_a_planned_stop_of_the_broker_and_are_closed_after_a_
 /// Regression: the script was answered, and its message dropped.
 #[test]
 fn a_script_whose_message_is_not_published_gets_an_error() {
-    let node = RingBuilder::new(1).set(&["request_deadline=15s"]).single();
+    let node = RingBuilder::new(1)
+        .set(&["request_deadline=15s", "cross_slot_multi=split"])
+        .single();
     let [client, subscriber] = &mut [(); 2].map(|()| Client::dial(node.plan.resp()));
     // The broker refuses a message whose patterns take too long to match.
     for number in 0..500 {
@@ -90,8 +92,8 @@ fn a_script_whose_message_is_not_published_gets_an_error() {
 
 #[test]
 #[ignore = "long: builds a release"]
-fn messages_pass_between_this_release_and_2bee55f5_with_either_as_the_broker() {
-    let Some(old) = released::chordite("2bee55f5") else {
+fn messages_pass_between_this_version_and_the_release_with_either_as_the_broker() {
+    let Some(old) = released::chordite() else {
         return;
     };
     for old_host in 0..3 {

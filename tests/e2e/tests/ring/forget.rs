@@ -25,14 +25,13 @@ fn the_dead_host_may_be_forgotten_after_a_reload_without_it() {
     outlive_another_host(hosts, stock);
 }
 
-/// The released host waits for the delay before it repairs its own slots.
 #[test]
 #[ignore = "long: builds an earlier release"]
-fn a_ring_with_a_host_of_2bee55f5_replaces_a_forgotten_host() {
-    let Some(old) = released::chordite("2bee55f5") else {
+fn a_ring_with_hosts_of_the_release_replaces_a_forgotten_host() {
+    let Some(old) = released::chordite() else {
         return;
     };
-    let mut hosts = RingBuilder::new(4).set(&["repair_delay = 20s"]).plan();
+    let mut hosts = RingBuilder::new(4).set(&["repair_delay = 1h"]).plan();
     hosts.launch(0, &binaries::chordite());
     hosts.launch(1, &old);
     hosts.launch(DEAD, &old);

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 /// Regression: the founder acknowledged writes on its own disk alone.
 #[test]
 fn a_founder_that_nobody_reaches_takes_no_write_until_it_has_copies() {
-    let (mut hosts, founder) = found_behind_firewall();
+    let (mut hosts, founder) = found_behind_firewall(3);
     expect_refusal(&hosts, founder);
     hosts.kill([founder]);
     start_behind_firewall(&mut hosts, founder);
@@ -35,8 +35,14 @@ fn a_founder_that_nobody_reaches_takes_no_write_until_it_has_copies() {
 }
 
 #[test]
+fn the_founder_of_two_hosts_waits_too() {
+    let (hosts, founder) = found_behind_firewall(2);
+    expect_refusal(&hosts, founder);
+}
+
+#[test]
 fn an_order_lets_such_a_founder_serve_alone() {
-    let (mut hosts, founder) = found_behind_firewall();
+    let (mut hosts, founder) = found_behind_firewall(3);
     hosts.wait_page(founder, "/readyz", 503, "chordite found");
     hosts.kill(Vec::from_iter((0..3).filter(|it| *it != founder)));
     hosts.command(founder, &["found"]);
@@ -47,15 +53,15 @@ fn an_order_lets_such_a_founder_serve_alone() {
 }
 
 /// Only the host with the closed port reaches all others, and they give way to the lowest name.
-fn found_behind_firewall() -> (Hosts, usize) {
-    let ring = RingBuilder::new(3).set(&endpoint::tls_settings());
+fn found_behind_firewall(count: usize) -> (Hosts, usize) {
+    let ring = RingBuilder::new(count).set(&endpoint::tls_settings());
     let mut hosts = ring.set(&["request_deadline = 1s"]).plan();
-    let founder = (0..3).min_by_key(|it| hosts.plans[*it].name()).unwrap();
+    let founder = (0..count).min_by_key(|it| hosts.plans[*it].name()).unwrap();
     // The first start writes the files of the host.
     hosts.start([founder]);
     hosts.kill([founder]);
     start_behind_firewall(&mut hosts, founder);
-    hosts.start((0..3).filter(|it| *it != founder));
+    hosts.start((0..count).filter(|it| *it != founder));
     (hosts, founder)
 }
 

@@ -1,4 +1,6 @@
-//! Upgrades a ring node by node under load, takes it back, and switches it to format 5.
+//! Switches rings of older formats to format 5, under load.
+
+mod release;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -19,16 +21,11 @@ use serde_json::Value;
 
 use crate::redis::{connect, run};
 
-/// Starts three hosts with this build of `chordite`.
+/// Starts all hosts with this build of `chordite`.
 fn start(program: &Path, ring: RingBuilder) -> Upgrade {
     let mut hosts = Upgrade(ring.plan());
     hosts.launch_all(program);
     hosts
-}
-
-/// The ring of `init` in the releases that know no leases.
-fn released_ring() -> RingBuilder {
-    RingBuilder::without_init(3).set(&["minority = refuse", "bootstrap_expect = 3"])
 }
 
 /// Hosts, with the steps of an upgrade.
@@ -50,7 +47,7 @@ impl DerefMut for Upgrade {
 
 impl Upgrade {
     fn launch_all(&mut self, program: &Path) {
-        (0..3).for_each(|host| self.launch(host, program));
+        (0..self.plans.len()).for_each(|host| self.launch(host, program));
         self.wait_whole();
     }
 
@@ -58,18 +55,45 @@ impl Upgrade {
         self.end([host], Signal::TERM);
     }
 
-    /// Gives the stopped hosts the manifests of a ring that is not upgraded.
-    fn set_format_2(&self) {
+    /// Gives the stopped hosts of a ring without values the manifests of format 2 or 3.
+    fn set_format(&self, format: u32) {
         for host in 0..3 {
             let (path, mut manifest) = self.manifest_json(host);
-            manifest["format"] = 2.into();
-            // Without a level, the node would refuse this manifest over a log of format 3.
-            manifest["level"] = "compatible".into();
-            for field in ["founder", "virtual_nodes", "delta_level"] {
-                manifest.as_object_mut().expect("an object").remove(field);
+            manifest["format"] = format.into();
+            let fields = manifest.as_object_mut().expect("an object");
+            fields.remove("delta_level");
+            if format == 2 {
+                // Without a level, the node would refuse this manifest over a log of format 3.
+                fields.insert("level".into(), "compatible".into());
+                fields.remove("founder");
+                fields.remove("virtual_nodes");
             }
             fs::write(path, manifest.to_string()).expect("the folder is ours");
         }
+    }
+
+    /// Replaces the lines of a host's file that set the keys of `lines`. A key alone removes its line.
+    fn edit(&mut self, host: usize, lines: &[&str]) {
+        let plan = &mut self.plans[host];
+        for line in lines {
+            let key = line.split(' ').next().unwrap_or_default();
+            plan.settings.retain(|it| !it.starts_with(key));
+            plan.settings
+                .extend(line.contains('=').then(|| line.to_string()));
+        }
+        if plan.ini_path().exists() {
+            fs::write(plan.ini_path(), plan.ini()).expect("the folder is ours");
+        }
+    }
+
+    /// Starts clients that count through all hosts.
+    fn count(&self, clients: usize) -> Clients {
+        let client = |number: usize| {
+            let plan = &self.plans[number % self.plans.len()];
+            let mut client = resp::Client::new(plan.resp(), secs(20));
+            move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
+        };
+        Clients::start("count", (0..clients).map(client))
     }
 
     fn replace(&mut self, host: usize, program: &Path) {
@@ -78,7 +102,7 @@ impl Upgrade {
         self.wait_whole();
     }
 
-    /// Like `wait_in_sync`, with only the pages that all releases have.
+    /// Like `wait_in_sync`, also for a ring that lacks a host.
     fn wait_whole(&self) {
         let is_whole = |host: &usize| {
             let page = |path| self.page(*host, path).filter(|it| it.status == 200);
@@ -153,14 +177,25 @@ impl Counts {
     }
 }
 
+#[track_caller]
+fn expect_served(clients: &Clients, event: &str) {
+    let are_served = clients.wait_all_keys(secs(60));
+    let tally = clients.take();
+    assert!(tally.wrong.is_empty(), "{event}: {:?}", tally.wrong);
+    assert!(are_served, "{event}: {:?}", tally.errors.last());
+}
+
 #[test]
-#[ignore = "long: builds an earlier release"]
-fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
-    let Some(old) = released::chordite("b630adb") else {
+#[ignore = "long: builds the release"]
+fn a_ring_of_format_2_is_updated_taken_back_and_switched_over_under_load() {
+    let Some(old) = released::chordite() else {
         return;
     };
     let new = binaries::chordite();
     let mut hosts = start(&old, RingBuilder::without_init(3));
+    hosts.end(0..3, Signal::QUIT);
+    hosts.set_format(2);
+    hosts.launch_all(&old);
     let addresses = [0, 1, 2].map(|host| hosts.plans[host].resp());
     let mut counts = Counts([(0, 0); 600]);
     counts.round(addresses[0]).expect("a round");
@@ -176,9 +211,7 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
     });
 
     hosts.replace(0, &new);
-    hosts.assert_refused(1, "runs an older version");
-    assert!(hosts.run(0, "KEYS *").contains("runs an older version"));
-    // A new folder must not upgrade the ring, or close the way back.
+    // A new folder must not upgrade the ring.
     hosts.stop(1);
     fs::remove_dir_all(hosts.plans[1].dir.join("data")).expect("it is there");
     hosts.launch(1, &new);
@@ -187,6 +220,7 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
     for program in [&old, &new] {
         (0..3).for_each(|host| hosts.replace(host, program));
     }
+    assert_eq!(hosts.formats(), [2; 3]);
     let said = hosts.upgrade(&[]);
     assert_eq!((said.code, hosts.formats()), (Some(0), [5; 3]), "{said:?}");
     hosts.replace(1, &new);
@@ -200,115 +234,24 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
     let listed: Vec<String> = connect(addresses[1]).keys("*").expect("a list");
     assert_eq!(listed.len(), 600);
     assert_eq!(hosts.run(2, &format!("GET {LONG}")), "'early'");
-
-    hosts.stop(2);
-    hosts.launch(2, &old);
-    assert_eq!(
-        hosts
-            .running
-            .remove(&2)
-            .expect("it ran")
-            .process
-            .wait(secs(20))
-            .code,
-        Some(3)
-    );
-    fs::remove_dir_all(hosts.plans[2].dir.join("data")).expect("it is there");
-    hosts.launch(2, &old);
-    hosts.running[&2].wait_log(&["upgraded to format 5"]);
 }
 
 #[test]
-#[ignore = "long: builds an earlier release"]
-fn a_ring_of_e2d31c5_is_upgraded_node_by_node_with_exact_counts() {
-    update_node_by_node("e2d31c5", released_ring());
-}
-
-#[test]
-#[ignore = "long: builds an earlier release"]
-fn a_ring_of_98e18177_is_updated_node_by_node_with_exact_counts() {
-    update_node_by_node("98e18177", released_ring());
-}
-
-#[test]
-#[ignore = "long: builds an earlier release"]
-fn a_ring_of_a7ab8ed8_is_updated_node_by_node_with_exact_counts() {
-    update_node_by_node("a7ab8ed8", RingBuilder::new(3));
-}
-
-#[test]
-#[ignore = "long: builds an earlier release"]
-fn a_ring_of_2bee55f5_is_updated_node_by_node_with_exact_counts() {
-    update_node_by_node("2bee55f5", RingBuilder::new(3));
-}
-
-/// Each mix of the two programs also gets a kill, after which they have to agree on new owners. In the
-/// end, all hosts go back to the release.
-fn update_node_by_node(release: &str, ring: RingBuilder) {
-    let Some(old) = released::chordite(release) else {
-        return;
-    };
-    let new = binaries::chordite();
-    let mut hosts = start(&old, ring);
-    let client = |number: usize| {
-        let mut client = resp::Client::new(hosts.plans[number % 3].resp(), secs(20));
-        move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
-    };
-    let clients = Clients::start("count", (0..12).map(client));
-    let expect_served = |event: &str| {
-        let are_served = clients.wait_all_keys(secs(60));
-        let tally = clients.take();
-        assert!(tally.wrong.is_empty(), "{event}: {:?}", tally.wrong);
-        assert!(are_served, "{event}: {:?}", tally.errors.last());
-    };
-    expect_served("at rest");
-    for host in 0..3 {
-        hosts.replace(host, &new);
-        expect_served(&format!("host {host} is upgraded"));
-        for (victim, program) in [(0, &new), (2, if host == 2 { &new } else { &old })] {
-            hosts.end([victim], Signal::KILL);
-            hosts.wait_whole();
-            hosts.launch(victim, program);
-            hosts.wait_whole();
-            expect_served(&format!("host {victim} was killed after upgrade {host}"));
-        }
-    }
-    for host in 0..3 {
-        hosts.replace(host, &old);
-        expect_served(&format!("host {host} has gone back"));
-    }
-}
-
-#[test]
-#[ignore = "long: builds an earlier release"]
-fn a_ring_of_e2d31c5_gets_format_4_under_load_and_then_refuses_that_release() {
-    let Some(old) = released::chordite("e2d31c5") else {
-        return;
-    };
-    let mut hosts = upgrade_to_format_4(&old, |hosts| {
+#[ignore = "long: two starts of a ring, and a load"]
+fn a_ring_of_format_3_gets_ranks_under_load() {
+    upgrade_from_format_3(|hosts| {
         let said = hosts.upgrade(&[]);
         assert!(said.stdout.contains("writes format 5"), "{said:?}");
     });
-    hosts.stop(2);
-    hosts.launch(2, &old);
-    let process = hosts.running.remove(&2).expect("it ran").process;
-    assert_eq!(process.wait(secs(20)).code, Some(3));
-    fs::remove_dir_all(hosts.plans[2].dir.join("data")).expect("it is there");
-    hosts.launch(2, &old);
-    let node = &hosts.running[&2];
-    node.wait_log(&["upgraded to format 4", "install the new one"]);
 }
 
 /// The hosts are killed when the first one has stored the level, or when all have.
 #[test]
-#[ignore = "long: builds an earlier release"]
-fn a_ring_of_e2d31c5_gets_format_4_although_hosts_are_killed_meanwhile() {
-    let Some(old) = released::chordite("e2d31c5") else {
-        return;
-    };
+#[ignore = "long: four rings"]
+fn a_ring_of_format_3_gets_ranks_although_hosts_are_killed_meanwhile() {
     let steps: [(usize, &[usize]); 4] = [(1, &[0]), (1, &[0, 1, 2]), (3, &[1]), (3, &[0, 1, 2])];
     for (stored, victims) in steps {
-        upgrade_to_format_4(&old, |hosts| {
+        upgrade_from_format_3(|hosts| {
             let (new, admin) = (binaries::chordite(), hosts.plans[0].admin().to_string());
             let _command = Process::start(&new, &["upgrade", "-a", &admin]);
             deadline::until("hosts have stored the level", secs(30), || {
@@ -324,39 +267,28 @@ fn a_ring_of_e2d31c5_gets_format_4_although_hosts_are_killed_meanwhile() {
     }
 }
 
-/// Fills a ring of the program `old`, and replaces that host by host. Clients count meanwhile, and
-/// while `switch` upgrades the ring.
-fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Upgrade)) -> Upgrade {
+/// Fills a ring of format 3 with `minority = refuse`. Clients count while `switch` upgrades it.
+fn upgrade_from_format_3(switch: impl FnOnce(&mut Upgrade)) {
     let new = binaries::chordite();
-    let mut hosts = start(old, released_ring());
+    // A ring that merges has no ranks in its logs.
+    let mut hosts = start(&new, RingBuilder::without_init(3));
+    hosts.end(0..3, Signal::QUIT);
+    hosts.set_format(3);
+    (0..3).for_each(|host| hosts.edit(host, &["minority = refuse", "bootstrap_expect = 3"]));
+    hosts.launch_all(&new);
     let mut counts = Counts([(0, 0); 600]);
     counts.round(hosts.plans[0].resp()).expect("a round");
-    let client = |number: usize| {
-        let mut client = resp::Client::new(hosts.plans[number % 3].resp(), secs(20));
-        move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
-    };
-    let clients = Clients::start("count", (0..6).map(client));
-    hosts.replace(0, &new);
-    let said = hosts.upgrade(&[]);
-    assert!(said.stderr.contains("runs an older version"), "{said:?}");
-    (1..3).for_each(|host| hosts.replace(host, &new));
+    let clients = hosts.count(6);
     assert_eq!(hosts.formats(), [3; 3]);
 
     switch(&mut hosts);
     assert_eq!(hosts.formats(), [5; 3]);
-    let before = clients.take();
     // The first claims by rank show whether the upgrade has left the copies whole.
     hosts.end([1], Signal::KILL);
     hosts.launch(1, &new);
     hosts.wait_whole();
-    let are_served = clients.wait_all_keys(secs(60));
-    let after = clients.take();
-    assert!(are_served, "{:?}", after.errors.last());
-    for wrong in [before.wrong, after.wrong] {
-        assert!(wrong.is_empty(), "{wrong:?}");
-    }
+    expect_served(&clients, "after the upgrade");
     counts.round(hosts.plans[1].resp()).expect("a round");
-    hosts
 }
 
 #[test]
@@ -365,7 +297,7 @@ fn an_upgrade_waits_for_a_host_that_is_away() {
     let mut hosts = start(&program, RingBuilder::without_init(3));
     assert_eq!(hosts.formats(), [5; 3], "a new ring starts upgraded");
     hosts.end(0..3, Signal::QUIT);
-    hosts.set_format_2();
+    hosts.set_format(2);
     hosts.launch_all(&program);
     let write = format!("SET {LONG} 1");
     assert_eq!(
@@ -394,7 +326,7 @@ fn hosts_that_have_lost_their_data_do_not_upgrade_their_ring() {
     let program = binaries::chordite();
     let mut hosts = start(&program, RingBuilder::without_init(3));
     (0..3).for_each(|host| hosts.stop(host));
-    hosts.set_format_2();
+    hosts.set_format(2);
     for host in [0, 1] {
         fs::remove_dir_all(hosts.plans[host].dir.join("data")).expect("it is there");
         hosts.launch(host, &program);

@@ -10,7 +10,6 @@ use harness::deadline::{self, millis, secs};
 use harness::disk_ring::DiskRing;
 use harness::hosts::Hosts;
 use harness::mounts::Disk;
-use harness::released;
 use harness::resp::{Client, Pipeline, Reply};
 use proto::key::Key;
 
@@ -71,24 +70,6 @@ fn a_host_steps_aside_with_any_settings() {
             outlast_hang(&ring.start(), || {});
         }
     }
-}
-
-#[test]
-#[ignore = "long: builds a release"]
-fn released_hosts_serve_in_place_of_a_new_one() {
-    let Some(old) = released::chordite("98e18177") else {
-        return;
-    };
-    let Some(mut ring) = DiskRing::plan(RingBuilder::new(3).set(&["reads = auto"])) else {
-        return;
-    };
-    for host in [0, 2] {
-        ring.hosts.launch(host, &old);
-    }
-    let ring = ring.start();
-    outlast_hang(&ring, || {
-        drop(ring.hosts.wait_page(0, "/ring", 200, "read-only"));
-    });
 }
 
 #[test]

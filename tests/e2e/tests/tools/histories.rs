@@ -140,9 +140,7 @@ fn two_thousand_histories_with_confirmed_reads_are_linearizable() {
 /// checked too. `CHORDITE_UNDER_TEST` may name another `chordite`. `--nocapture` shows the figures.
 fn check_two_thousand_histories(reads: &str, other_reads: &str) {
     let mut tally = Tally::default();
-    tally.add_update("98e18177", "auto", [reads, other_reads, reads]);
-    tally.add_update("a7ab8ed8", reads, [reads, other_reads, reads]);
-    tally.add_update("2bee55f5", reads, [reads, other_reads, reads]);
+    tally.add_update(reads, [reads, other_reads, reads]);
     tally.add_lags(reads, &[500, 450, 500, 300, 400, 100]);
     println!("after the updates and the clocks: {}", tally.figures());
     // These rings do not count towards the two thousand, which meet kills and partitions too.
@@ -268,14 +266,13 @@ impl Tally {
         self.count(&fs::read_to_string(&file).unwrap_or_default(), length_s);
     }
 
-    /// Updates a ring of a release host by host, from `old_reads` to these values of `reads`. Each mix of
+    /// Updates a ring of the release host by host, from `old_reads` to these values of `reads`. Each mix of
     /// programs gets pauses and a lost disk.
-    fn add_update(&mut self, release: &str, old_reads: &str, reads: [&str; 3]) {
-        let Some(old) = released::chordite(release) else {
+    fn add_update(&mut self, old_reads: &str, reads: [&str; 3]) {
+        let Some(old) = released::chordite() else {
             return;
         };
-        let mut hosts = RingBuilder::without_init(3)
-            .set(&["minority = refuse", "bootstrap_expect = 3"])
+        let mut hosts = RingBuilder::new(3)
             .set(&[&format!("reads = {old_reads}")])
             .alone()
             .plan();
