@@ -20,6 +20,7 @@ use thiserror::Error;
 use self::coverage::{Coverage, Rules};
 use self::source::Source;
 use super::folder::DataFolderError;
+use super::mode;
 use super::rewrite::RewriteError;
 use super::rewrite::watch::Watch;
 
@@ -56,6 +57,11 @@ pub enum ExportError {
     Key(PathBuf),
     #[error("the folders are of two rings, {0} and {1}: take a backup of each ring")]
     TwoRings(String, String),
+    #[error(
+        "the folders of {0} and {1} stem from two foundings of the ring, because hosts have started on \
+         empty folders: give only folders whose files `founding` agree"
+    )]
+    TwoFoundings(String, String),
     #[error("two folders have the data of node {0}: give only the newer one")]
     SameNode(String),
     #[error(
@@ -78,6 +84,7 @@ impl ExportError {
             Self::Log(_, error) => error.exit(),
             Self::Key(_) => Exit::Certificates,
             Self::TwoRings(..)
+            | Self::TwoFoundings(..)
             | Self::SameNode(_)
             | Self::UnknownEviction
             | Self::UnknownMinority(_) => Exit::Usage,
@@ -109,6 +116,13 @@ impl Export {
             }
             sources.push(source);
         }
+        let mut founded = sources.iter().filter(|it| it.founding.is_some());
+        if let Some(first) = founded.next()
+            && let Some(other) = founded.find(|it| it.founding != first.founding)
+        {
+            let [first, other] = [first, other].map(|it| it.manifest.node.clone());
+            return Err(ExportError::TwoFoundings(first, other));
+        }
         let age = config.map_or_else(|| Config::defaults().tombstone_age, |it| it.tombstone_age);
         if config.is_none() {
             let both =
@@ -123,7 +137,15 @@ impl Export {
                 }
             }
         }
-        let needs_majority = config.is_some_and(|it| it.minority == Minority::Refuse);
+        let mut needs_majority = false;
+        if let Some(config) = config {
+            let mode = |dir: &PathBuf| {
+                mode::of(dir, config)
+                    .map_err(|error| ExportError::Folder(dir.clone(), error.into()))
+            };
+            let modes = dirs.iter().map(mode).collect::<Result<Vec<_>, _>>()?;
+            needs_majority = !modes.contains(&Minority::Serve);
+        }
         Ok(Self {
             rules: Rules::new(&sources, needs_majority, age),
             eviction: config.map(|it| it.eviction),

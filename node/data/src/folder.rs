@@ -21,6 +21,7 @@ use super::keys::{self, KeyError, Keys};
 use super::manifest::{
     FILE, Manifest, ManifestError, generation_path, generations, has_level, put_away, shard_path,
 };
+use super::mode::{self, ModeError};
 use super::rewrite::generation::Generation;
 use super::rewrite::watch::Watch;
 use super::segments::Listing;
@@ -130,6 +131,8 @@ pub enum DataFolderError {
     OpenBeforeUpgrade,
     #[error(transparent)]
     Key(#[from] KeyError),
+    #[error(transparent)]
+    Mode(#[from] ModeError),
 }
 
 impl DataFolderError {
@@ -147,7 +150,7 @@ impl DataFolderError {
 
 impl DataFolder {
     /// Locks the folder at `path` for a node with these settings, and creates it if it is missing.
-    /// A new folder remembers the node's places.
+    /// A new folder remembers the node's places, and every folder its mode.
     pub fn open_for(path: &Path, config: &Config) -> Result<Self, DataFolderError> {
         let places = NonZeroU16::new(config.virtual_nodes);
         let (owner, keys) = (Owner::of(config), Keys::of(config)?);
@@ -156,7 +159,9 @@ impl DataFolder {
             keys.fit(path, &manifest)?;
         }
         let folder = Self::open_with(path, &owner, places, keys)?;
+        mode::check(path, config)?;
         check_level(&folder.manifest, config)?;
+        mode::record(path, config.minority).map_err(failed(format!("write `{}`", mode::FILE)))?;
         // A node of an open ring has just created its identity.
         for file in [&config.hostkey, &config.hostcert] {
             if config.work().is_some() && file.parent() == Some(path) && !file.is_symlink() {
@@ -286,6 +291,7 @@ pub fn examine(path: &Path, owner: &Owner) -> Result<Option<Manifest>, DataFolde
 pub fn examine_for(path: &Path, config: &Config) -> Result<Option<Manifest>, DataFolderError> {
     let manifest = examine(path, &Owner::of(config))?;
     if let Some(manifest) = &manifest {
+        mode::check(path, config)?;
         check_level(manifest, config)?;
         Keys::of(config)?.fit(path, manifest)?;
     }
@@ -293,7 +299,10 @@ pub fn examine_for(path: &Path, config: &Config) -> Result<Option<Manifest>, Dat
 }
 
 /// The founding is stored before the first level, and counts only together with it.
-fn founding_of(path: &Path, manifest: &Manifest) -> Result<Option<FoundingId>, DataFolderError> {
+pub(super) fn founding_of(
+    path: &Path,
+    manifest: &Manifest,
+) -> Result<Option<FoundingId>, DataFolderError> {
     let founding = (manifest.level != FormatLevel::Joining).then(|| founding::read(path));
     (founding.transpose()).map_err(failed(format!("read the file `{}`", founding::FILE)))
 }
@@ -356,11 +365,14 @@ pub(super) fn lock(path: &Path) -> Result<File, DataFolderError> {
         .set_len(0)
         .and_then(|()| writeln!(file, "{}", std::process::id()));
     // A node on a full disk still serves reads.
-    let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
     match written {
-        Err(error) if !full.contains(&error.kind()) => Err(failed(&what)(error)),
+        Err(error) if !is_full(&error) => Err(failed(&what)(error)),
         _ => Ok(file),
     }
+}
+
+pub(super) fn is_full(error: &io::Error) -> bool {
+    [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded].contains(&error.kind())
 }
 
 /// Locks the folder for reading. A copy of a folder may have no lock file.
@@ -430,7 +442,7 @@ fn read_manifest(path: &Path, owner: &Owner) -> Result<Option<Manifest>, DataFol
 
 /// Refuses a folder that has segments but no manifest. Empty shard folders are accepted: a first
 /// start that was interrupted leaves them behind.
-fn refuse_segments(path: &Path) -> Result<(), DataFolderError> {
+pub(super) fn refuse_segments(path: &Path) -> Result<(), DataFolderError> {
     for number in generations(path).map_err(failed("list it"))? {
         let generation = generation_path(path, number);
         let what = format!("list {}", generation.display());

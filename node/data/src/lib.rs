@@ -22,6 +22,7 @@ mod hard_states;
 pub mod inspection;
 pub mod keys;
 pub mod manifest;
+pub mod mode;
 pub mod peers;
 #[doc(hidden)]
 pub mod pool;

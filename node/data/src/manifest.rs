@@ -4,6 +4,7 @@
 //! ```text
 //! DIR/lock                                  held by the process that uses the folder
 //! DIR/manifest.json                         {format, node, ring, shards, generation, level, …}
+//! DIR/minority                              the mode, see `mode`
 //! DIR/wal-<generation>/shard-<NNN>/*.wal    the segments of a shard
 //! ```
 
@@ -294,6 +295,12 @@ impl Manifest {
 pub(super) fn has_level(dir: &Path) -> bool {
     let text = input::text(&dir.join(FILE)).unwrap_or_default();
     serde_json::from_str(&text).is_ok_and(|it: serde_json::Value| it.get("level").is_some())
+}
+
+/// Whether the manifest in `dir` shows that its node has run with `minority = refuse`.
+pub(super) fn shows_ranks(dir: &Path) -> bool {
+    stored_later(dir).is_ok_and(|it| it.rank_level.is_some())
+        || matches!(Manifest::read(dir), Ok(Some(it)) if it.format == FORMAT_RANKED)
 }
 
 /// The later levels that the manifest in `dir` states. A missing or malformed file states none.

@@ -13,7 +13,6 @@ use proto::slot::{SLOTS, Slot};
 use storage::wal::cipher::MasterKey;
 use thiserror::Error;
 
-use super::distrust;
 use super::folder::{self, DataFolderError};
 use super::keys::{self, Keys};
 use super::manifest::{
@@ -23,6 +22,7 @@ use super::rewrite::RewriteError;
 use super::rewrite::generation::Generation;
 use super::rewrite::watch::Watch;
 use super::survey::{Sample, Survey};
+use super::{distrust, mode};
 
 /// The operator's choices.
 #[derive(Clone, Copy, Debug, Default)]
@@ -121,6 +121,12 @@ pub fn rebuild(
         Err(error @ ManifestError::OtherFormat { found: 1.. }) => return Err(error.into()),
         _ => {}
     }
+    // The settings may have been read for another folder, or for none.
+    let minority = mode::presumed(dir).filter(|_| !config.is_named("minority"));
+    let config = &Config {
+        minority: minority.unwrap_or(config.minority),
+        ..config.clone()
+    };
     let sample = Sample::of(&generation)?.ok_or(RebuildError::NoLog)?;
     let blank = Manifest::first(
         config.advertise.as_str(),

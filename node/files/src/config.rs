@@ -5,6 +5,7 @@
 //! line that names where the setting came from: file and line, variable or flag. This module opens
 //! no keys, certificates or sockets.
 
+mod defaults;
 mod dialects;
 pub mod edit;
 pub(crate) mod error;
@@ -147,6 +148,22 @@ pub struct Config {
     pub notes: Vec<String>,
 }
 
+/// Reads the facts of a data folder on which defaults depend.
+#[derive(Clone, Copy)]
+pub struct Stored<'a> {
+    pub shards: &'a dyn Fn(&Path) -> Option<u8>,
+    /// `None` for a folder whose node has never been in a ring.
+    pub minority: &'a dyn Fn(&Path) -> Option<Minority>,
+}
+
+impl Stored<'_> {
+    /// Takes every folder for blank.
+    pub const NOTHING: Self = Self {
+        shards: &|_| None,
+        minority: &|_| None,
+    };
+}
+
 impl Config {
     /// The address of the DHT API, unless `local_clients = password` closes it.
     #[doc(hidden)]
@@ -156,29 +173,38 @@ impl Config {
     }
 
     /// Merges `file` (if given), `environment` and `flags` over the defaults, and checks the
-    /// result.
+    /// result. The defaults are those of a blank node.
     pub fn load(
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
         flags: &[Flag],
     ) -> Result<Self, ConfigError> {
-        Self::load_on(&Host::of_process(), &|_| None, file, environment, flags)
+        Self::load_on(
+            &Host::of_process(),
+            Stored::NOTHING,
+            file,
+            environment,
+            flags,
+        )
     }
 
-    /// The same with the defaults for `host`. `stored_shards` reads the shards of a data folder.
+    /// The same with the defaults for `host` and for the data folder.
     #[doc(hidden)]
     pub fn load_on(
         host: &Host,
-        stored_shards: &dyn Fn(&Path) -> Option<u8>,
+        stored: Stored<'_>,
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
         flags: &[Flag],
     ) -> Result<Self, ConfigError> {
+        let mut merged = layers::merge(file, environment, flags)?;
+        defaults::derive(file, &mut merged, stored.minority);
         let layers::Merged {
             mut settings,
-            notes,
+            mut notes,
             mut errors,
-        } = layers::merge(file, environment, flags)?;
+        } = merged;
+        notes.extend(settings.values().flat_map(|it| it.notes.clone()));
         let mut config = Self {
             notes,
             ..Self::blank()
@@ -195,7 +221,7 @@ impl Config {
             errors.extend(applied.err());
         }
         if is_complete {
-            relations::fit_sizes(&mut config, &mut settings, host, stored_shards);
+            relations::fit_sizes(&mut config, &mut settings, host, stored.shards);
             errors.extend(relations::complete(&mut config, &mut settings).err());
             errors.extend(relations::errors(&config, &settings));
             config.notes.extend(relations::notes(&config, &settings));
@@ -229,6 +255,12 @@ impl Config {
             .map_or("default", |setting| &setting.at)
     }
 
+    /// Whether the file, a variable or a flag sets `key`.
+    #[must_use]
+    pub fn is_named(&self, key: &str) -> bool {
+        self.settings.get(key).is_some_and(|it| !it.is_default())
+    }
+
     /// Why peers that dial this node's name cannot reach its port, if that is plain. It resolves the name.
     #[must_use]
     pub fn unreachable(&self) -> Option<String> {
@@ -241,6 +273,19 @@ impl Config {
         let any = if is_v6 { "[::]" } else { "0.0.0.0" };
         (is_forgotten || is_v6 && bound.ip() == Ipv4Addr::UNSPECIFIED).then(|| format!(
                 "peers that dial {name} do not reach p2p_address = {bound} ({}): set it to {any}:{}", self.place_of("p2p_address"), name.port()))
+    }
+
+    /// Why the node does not start with its default data folder, if a reboot would empty that.
+    #[must_use]
+    pub fn volatile_default(&self) -> Option<String> {
+        let dir = self.data_dir.as_deref();
+        let dir = dir.filter(|_| !self.is_named("data_dir"))?;
+        let kind = crate::disk::volatile_kind(dir)?;
+        Some(format!(
+            "the default data folder {} is on {kind}, where no value survives a reboot: name a \
+             folder on a disk in data_dir, or add `data_dir = none` for a node in memory",
+            dir.display()
+        ))
     }
 
     /// The address `key` as written, because parsing replaces a host name by its address.
@@ -367,8 +412,18 @@ impl Config {
 
     /// When the node founds a ring if it has no data.
     #[must_use]
-    pub const fn founding_rule(&self) -> FoundingRule {
+    pub fn founding_rule(&self) -> FoundingRule {
+        let lists = |is_own| {
+            self.bootstrapper
+                .iter()
+                .any(|it| (*it == self.advertise) == is_own)
+        };
+        let is_one_of_several = lists(true) && lists(false);
         match self.bootstrap_expect {
+            // A lone node has no host to wait for, and one that does not list itself only joins.
+            EXPECT_ALL if !self.is_named("bootstrap_expect") && !is_one_of_several => {
+                FoundingRule::Votes(1)
+            }
             EXPECT_ALL => FoundingRule::All,
             EXPECT_NEVER => FoundingRule::Never,
             EXPECT_NOW => FoundingRule::Now,
@@ -418,10 +473,10 @@ impl Config {
     /// If a default in the table is invalid; a test checks that none is.
     #[must_use]
     pub fn defaults() -> Self {
-        let mut config = Self::blank();
+        let (mut config, mut merged) = (Self::blank(), layers::Merged::of_defaults());
+        defaults::derive(None, &mut merged, |_| None);
         for key in keys::KEYS.iter().filter(|key| !key.is_required()) {
-            let setting = layers::Setting::by_default(key);
-            let applied = key.apply(&mut config, &setting);
+            let applied = key.apply(&mut config, &merged.settings[key.name]);
             assert!(applied.is_ok(), "the default of `{}` is valid", key.name);
         }
         config

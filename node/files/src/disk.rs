@@ -114,14 +114,21 @@ fn is_exhausted(error: &io::Error) -> bool {
     matches!(errno, Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }
 
-/// The warning about a data folder on a file system that keeps its files only in memory.
-pub fn volatility(folder: &Path) -> Option<String> {
+/// The file system on which `path` lies or would be created, if it keeps its files only in memory.
+pub fn volatile_kind(path: &Path) -> Option<&'static str> {
+    let path = std::path::absolute(path).ok()?;
+    let nearest = path.ancestors().find_map(|it| rustix::fs::statfs(it).ok());
     // The numbers are those of statfs(2).
-    let kind = match rustix::fs::statfs(folder).ok()?.f_type as u32 {
-        0x0102_1994 => "tmpfs",
-        0x8584_58f6 => "ramfs",
-        _ => return None,
-    };
+    match nearest?.f_type as u32 {
+        0x0102_1994 => Some("tmpfs"),
+        0x8584_58f6 => Some("ramfs"),
+        _ => None,
+    }
+}
+
+/// The warning about a data folder on such a file system.
+pub fn volatility(folder: &Path) -> Option<String> {
+    let kind = volatile_kind(folder)?;
     Some(format!(
         "data_dir is on {kind}: nothing in it survives a reboot, whatever fsync says; choose a folder on a disk"
     ))

@@ -47,13 +47,15 @@ impl RingBuilder {
         }
     }
 
-    /// A ring with the defaults of the program, such as `minority = serve`.
+    /// A ring that merges: it has `minority = serve`, and splits commands on several slots. Any
+    /// bootstrapper of its [hosts](Self::plan) may found it, and its [plans](Self::plans) are in
+    /// memory unless they name a folder.
     pub fn without_init(nodes: usize) -> Self {
         Self {
             nodes,
             nodes_max: nodes,
             name: "test".into(),
-            settings: Vec::new(),
+            settings: vec!["minority=serve".into(), "cross_slot_multi=split".into()],
             is_like_init: false,
             bootstrappers: 3,
             units: None,
@@ -67,12 +69,6 @@ impl RingBuilder {
     pub fn set(mut self, lines: &[&str]) -> Self {
         for line in lines {
             serve::replace(&mut self.settings, line);
-            if line
-                .split_once('=')
-                .is_some_and(|(key, value)| deployed::forbids_leases(key, value))
-            {
-                self.settings.retain(|it| it != "reads=leased");
-            }
         }
         self
     }
@@ -155,14 +151,25 @@ impl RingBuilder {
         let permit = Permit::take(self.units.unwrap_or(self.nodes + 1));
         let switch = self.is_in_namespaces.then(|| Switch::create(self.nodes));
         let mut defaults = vec!["shards = 2", "data_dir = data", "segment_bytes = 2MiB"];
-        defaults.extend(self.is_like_init.then_some("bootstrap_expect = all"));
+        defaults.push(match self.is_like_init {
+            true => "bootstrap_expect = all",
+            false => "bootstrap_expect = 1",
+        });
         let plans = self.configure(&defaults, switch.as_ref());
         Hosts::new(plans, switch, permit)
     }
 
     /// Writes the files of each node, and starts none.
     pub fn plans<const NODES: usize>(self, authority: &Authority) -> [Plan; NODES] {
-        let plans = self.configure(&[], None);
+        // A node that keeps a folder only because `init` does needs neither a long log nor its syncs.
+        let mut defaults = Vec::new();
+        if self.is_like_init && !serve::names(&self.settings, "data_dir") {
+            defaults.push("fsync = never");
+            if !serve::names(&self.settings, "value_max") {
+                defaults.push("segment_bytes = 2MiB");
+            }
+        }
+        let plans = self.configure(&defaults, None);
         plans.iter().for_each(|plan| plan.write(authority));
         plans.try_into().expect("a plan for each node")
     }
@@ -190,6 +197,7 @@ impl RingBuilder {
     fn configure(&self, defaults: &[&str], switch: Option<&Switch>) -> Vec<Plan> {
         let mut plans = Vec::from_iter((0..self.nodes).map(|host| {
             let mut plan = Plan::local(&self.name);
+            plan.is_in_memory = !self.is_like_init;
             let chosen = self.settings.iter().map(String::as_str);
             for line in defaults.iter().copied().chain(chosen) {
                 serve::replace(&mut plan.settings, line);

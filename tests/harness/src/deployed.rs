@@ -50,15 +50,6 @@ pub fn lines(hosts: usize) -> Vec<String> {
     known.entry(hosts).or_insert_with(ask_init).clone()
 }
 
-/// Whether this setting rules out the `reads = leased` that `init` chooses otherwise.
-#[doc(hidden)]
-pub fn forbids_leases(key: &str, value: &str) -> bool {
-    matches!(
-        (key.trim(), &*value.trim().to_ascii_lowercase()),
-        ("minority", "serve") | ("admission", "work")
-    )
-}
-
 #[derive(Deserialize)]
 struct Plan {
     settings: BTreeMap<String, String>,

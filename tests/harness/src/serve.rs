@@ -30,6 +30,8 @@ pub struct Plan {
     pub bootstrapper: Vec<String>,
     /// Lines added to section `[dht]`.
     pub settings: Vec<String>,
+    /// Whether the file has `data_dir = none`, unless `settings` name a folder.
+    pub is_in_memory: bool,
     /// The log goes to `log.txt` in `dir`, and not to standard error.
     pub has_log_file: bool,
     /// Folder for configuration, certificates and log.
@@ -43,7 +45,7 @@ pub struct Serve {
 }
 
 impl Plan {
-    /// A node on 127.0.0.1 that starts a ring called `ring`.
+    /// A node in memory on 127.0.0.1 that starts a ring called `ring`.
     pub fn local(ring: &str) -> Self {
         let first = ports::reserve(5);
         Self {
@@ -52,15 +54,16 @@ impl Plan {
             ring: ring.into(),
             bootstrapper: Vec::new(),
             settings: vec!["shards = 1".into()],
+            is_in_memory: true,
             has_log_file: true,
             dir: workdir::create("serve"),
         }
     }
 
-    /// Adds a line to section `[dht]`.
+    /// Adds a line to section `[dht]`, in place of an earlier one with its key.
     #[must_use]
     pub fn set(mut self, line: &str) -> Self {
-        self.settings.push(line.to_owned());
+        replace(&mut self.settings, line);
         self
     }
 
@@ -106,7 +109,17 @@ impl Plan {
     #[must_use]
     pub fn ini(&self) -> String {
         let dir = self.dir.display();
-        let settings = self.settings.join("\n");
+        let names = |key| names(&self.settings, key);
+        let mut lines = Vec::new();
+        if self.is_in_memory && !names("data_dir") {
+            lines.push("data_dir = none");
+        }
+        // The file has an `api_address`, and tests use it beside a password.
+        if names("requirepass") && !names("local_clients") {
+            lines.push("local_clients = trusted");
+        }
+        lines.extend(self.settings.iter().map(String::as_str));
+        let settings = lines.join("\n");
         let log = if self.has_log_file {
             format!("log_file = {dir}/log.txt\n")
         } else {
@@ -289,9 +302,18 @@ impl Serve {
 
 /// Adds a line to `settings`, and removes an older line with the same key.
 pub(crate) fn replace(settings: &mut Vec<String>, line: &str) {
-    let key = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
-    settings.retain(|old| key(old) != key(line));
+    settings.retain(|old| key_of(old) != key_of(line));
     settings.push(line.to_owned());
+}
+
+/// Whether a line of `settings` sets `key`.
+pub(crate) fn names(settings: &[String], key: &str) -> bool {
+    let mut lines = settings.iter().flat_map(|it| it.lines());
+    lines.any(|line| key_of(line) == key)
+}
+
+fn key_of(line: &str) -> &str {
+    line.split('=').next().unwrap_or_default().trim()
 }
 
 /// Waits until a line of `log` contains all of `words`, in upper or lower case, and returns it.

@@ -11,15 +11,15 @@ mod speed;
 
 use std::path::{Path, PathBuf};
 
+use ::data::mode;
 use clap::Args;
 use files::config::Config;
-use files::config::sizing::SHORTAGE_ADVICE;
+use files::config::sizing::{Host, SHORTAGE_ADVICE};
 use files::exit::Exit;
 
 use crate::failure::Failure;
 use crate::listener::Process;
 use crate::print;
-use crate::start::bundle::INSTALLED;
 use crate::start::serve;
 
 /// Check whether this host, and with -c a configuration, can run a node well
@@ -74,13 +74,6 @@ impl Doctor {
                         .iter()
                         .filter(|it| !it.ends_with(SHORTAGE_ADVICE));
                     findings.extend(notes.map(|note| Finding::warn("configuration", note, "")));
-                    let is_installed = file
-                        .canonicalize()
-                        .is_ok_and(|it| it.parent() == Some(INSTALLED.as_ref()));
-                    let config = match file.parent().filter(|_| is_installed) {
-                        Some(folder) => of_service(&config, folder),
-                        None => config,
-                    };
                     findings.extend(setup::examine(&config, running::find(&config).as_ref()));
                     // After a failed check, the folder may be read-only or belong to another node.
                     if exit(&findings) == Exit::Ok {
@@ -110,8 +103,9 @@ pub(crate) fn before_install(
 ) -> Result<(), Failure> {
     let mut findings = host::examine();
     findings.extend(setup::examine(&of_service(config, bundle), running));
-    // The unit sets its own limits.
-    findings.retain(|it| !matches!(it.subject, "open files" | "locked memory" | "memory"));
+    // The unit sets its own limits, but has no more RAM than the host.
+    findings.retain(|it| !matches!(it.subject, "open files" | "locked memory"));
+    findings.retain(|it| it.subject != "memory" || Host::of_process().is_limit_ram);
     if running.is_some() {
         findings.retain(|it| it.subject != "bootstrapper");
     }
@@ -122,19 +116,13 @@ pub(crate) fn before_install(
     }
 }
 
-/// The configuration from `folder`, with a relative `data_dir` at the place where the service has it.
-fn of_service(config: &Config, folder: &Path) -> Config {
-    let moved = |dir: &Path| {
-        let rest = dir.strip_prefix(folder).ok()?;
-        let beside = Path::new(INSTALLED).join(rest);
-        Some(if beside.exists() {
-            beside
-        } else {
-            Path::new(SERVICE_STATE).join(rest)
-        })
-    };
+/// The configuration from `bundle`, with the data folder that the service has, and with its mode.
+fn of_service(config: &Config, bundle: &Path) -> Config {
+    let data_dir = (config.data_dir.as_deref()).map(|dir| serve::of_service(dir, bundle));
+    let minority = data_dir.as_deref().map(|dir| mode::of(dir, config));
     Config {
-        data_dir: config.data_dir.clone().map(|it| moved(&it).unwrap_or(it)),
+        minority: minority.and_then(Result::ok).unwrap_or(config.minority),
+        data_dir,
         ..config.clone()
     }
 }

@@ -2,21 +2,26 @@
 //! configuration is known to be valid.
 
 use std::ffi::OsString;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use data::folder;
+use data::folder::DataFolderError;
 use data::keys::Keys;
 use data::manifest::Manifest;
+use data::mode::ModeError;
+use data::{folder, mode};
 use files::ca::Work;
 use files::config::sizing::Host;
-use files::config::{Config, ConfigError, ENVIRONMENT_PREFIX, Flag, keys};
+use files::config::{Config, ConfigError, ENVIRONMENT_PREFIX, Flag, Stored, keys};
 use files::exit::Exit;
 use files::trust::Identity;
 use rustix::process::{Pid, Signal};
 
+use super::bundle::INSTALLED;
 use super::preset::Preset;
 use crate::failure::Failure;
+use crate::inspect::doctor::SERVICE_STATE;
 use crate::{allocator, print};
 
 /// Run a node
@@ -89,34 +94,29 @@ impl Serve {
             flags.retain(|it| it.key() != "bootstrap_expect");
             flags.extend(Flag::set("bootstrap_expect=now"));
         }
+        if self.check {
+            let file = file.as_deref();
+            return check(&load_here(
+                file,
+                environment,
+                &flags,
+                installed_folder(file),
+            )?);
+        }
         let is_dev = self.parent_pid.is_some();
         let read = move || {
-            let config = load_here(file.as_deref(), environment.clone(), &flags)?;
+            let config = load_here(file.as_deref(), environment.clone(), &flags, None)?;
             Ok(Config { is_dev, ..config })
         };
         let config = read()?;
-        if self.check {
-            for note in &config.notes {
-                eprintln!("chordite: {note}");
-            }
-            Keys::of(&config)?;
-            if Work::due(&config)?.is_none() {
-                Identity::of_node(&config)?;
-            }
-            return Ok(Exit::Ok);
-        }
+        refuse_volatile(&config)?;
         // The identity of an open ring lies in the data folder, which may be that of another node.
         if let Some(dir) = config
             .data_dir
             .as_ref()
             .filter(|dir| config.work().is_some() && dir.exists())
         {
-            folder::examine_for(dir, &config).map_err(|error| {
-                Failure::new(
-                    error.exit(),
-                    format!("data folder {}: {error}", dir.display()),
-                )
-            })?;
+            folder::examine_for(dir, &config).map_err(|error| unusable(dir, &error))?;
         }
         crate::certificates::ca::work_for_node(&config)?;
         allocator::fit(&config);
@@ -126,27 +126,78 @@ impl Serve {
     }
 }
 
-/// The configuration from the defaults, the file and the environment.
-pub(crate) fn load(file: &Path) -> Result<Config, Failure> {
-    let environment = environment(std::env::vars_os())?;
-    Ok(load_here(Some(file), environment, &[])?)
+fn check(config: &Config) -> Result<Exit, Failure> {
+    for note in &config.notes {
+        eprintln!("chordite: {note}");
+    }
+    refuse_volatile(config)?;
+    Keys::of(config)?;
+    if Work::due(config)?.is_none() {
+        Identity::of_node(config)?;
+    }
+    // The service may be able to read a folder that this user cannot.
+    if let Some(dir) = &config.data_dir
+        && let Err(error) = mode::check(dir, config)
+        && !matches!(&error, ModeError::Unreadable(it) if it.kind() == ErrorKind::PermissionDenied)
+    {
+        return Err(unusable(dir, &error.into()));
+    }
+    Ok(Exit::Ok)
 }
 
-/// Loads a configuration whose defaults fit this host and its data folder.
-fn load_here(
+fn refuse_volatile(config: &Config) -> Result<(), Failure> {
+    (config.volatile_default()).map_or(Ok(()), |why| Err(Failure::usage(why)))
+}
+
+fn unusable(dir: &Path, error: &DataFolderError) -> Failure {
+    let message = format!("data folder {}: {error}", dir.display());
+    Failure::new(error.exit(), message)
+}
+
+/// The configuration from the defaults, the file and the environment, as its node has it.
+pub(crate) fn load(file: &Path) -> Result<Config, Failure> {
+    let (environment, file) = (environment(std::env::vars_os())?, Some(file));
+    Ok(load_here(file, environment, &[], installed_folder(file))?)
+}
+
+/// The folder of `file`, if that is the configuration of the service.
+fn installed_folder(file: Option<&Path>) -> Option<&Path> {
+    let is_installed = file?.canonicalize().ok()?.parent() == Some(INSTALLED.as_ref());
+    file?.parent().filter(|_| is_installed)
+}
+
+/// Loads a configuration whose defaults fit this host and its data folder. With a `bundle`, that
+/// is the folder which the service has with the files in there.
+pub(crate) fn load_here(
     file: Option<&Path>,
     environment: Vec<(String, String)>,
     flags: &[Flag],
+    bundle: Option<&Path>,
 ) -> Result<Config, ConfigError> {
-    // A damaged manifest is reported when the folder is opened.
-    let stored_shards = |dir: &Path| Some(Manifest::read(dir).ok()??.shards);
-    Config::load_on(
-        &Host::of_process(),
-        &stored_shards,
-        file,
-        environment,
-        flags,
-    )
+    let place = |dir: &Path| bundle.map_or_else(|| dir.to_owned(), |it| of_service(dir, it));
+    // A damaged folder is reported when it is opened.
+    let stored = Stored {
+        shards: &|dir| Some(Manifest::read(&place(dir)).ok()??.shards),
+        minority: &|dir| mode::presumed(&place(dir)),
+    };
+    let config = Config::load_on(&Host::of_process(), stored, file, environment, flags)?;
+    Ok(Config {
+        data_dir: config.data_dir.as_deref().map(place),
+        ..config
+    })
+}
+
+/// The place at which the service has the data folder `dir`, which may lie in its `bundle`.
+pub(crate) fn of_service(dir: &Path, bundle: &Path) -> PathBuf {
+    // An absolute path has the empty prefix too, and `join` leaves it as it is.
+    let Ok(rest) = dir.strip_prefix(bundle) else {
+        return dir.to_owned();
+    };
+    let beside = Path::new(INSTALLED).join(rest);
+    match beside.exists() {
+        true => beside,
+        false => Path::new(SERVICE_STATE).join(rest),
+    }
 }
 
 /// The environment variables with our prefix. One that is not Unicode is an error, because an

@@ -57,7 +57,7 @@ pub enum Reads {
 }
 
 impl Plan {
-    /// The ring that `chordite init` makes for three hosts or more.
+    /// The ring that `chordite init` makes, with `reads = leased`.
     #[must_use]
     pub fn new(hosts: usize, cores: u8) -> Self {
         Self {
@@ -74,7 +74,7 @@ impl Plan {
         }
     }
 
-    /// A ring with the defaults of the program: `minority = serve`, and no log.
+    /// A ring with `data_dir = none`: it has `minority = serve`, and no log.
     #[must_use]
     pub fn without_init(hosts: usize, cores: u8) -> Self {
         Self {

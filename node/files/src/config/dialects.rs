@@ -34,9 +34,7 @@ pub(super) fn is_bootstrap_node(key: &str) -> bool {
 /// The reason why a key of another DHT module has no effect here.
 pub(super) fn without_effect(key: &str) -> Option<&'static str> {
     match key {
-        "data_file" => Some(
-            "values survive a restart only if `data_dir` names a folder: write `data_dir = data` in its place",
-        ),
+        "data_file" => Some("the node keeps its values in the folder `data_dir`"),
         "cleanup_interval" => Some("the node removes values when they expire"),
         "bootstrap_retry_interval" | "max_bootstrap_retries" => {
             Some("the node retries until it has joined")

@@ -66,7 +66,7 @@ pub struct Setting {
     pub(super) at: String,
     /// Why the path cannot be used. Like `notes`, it counts only if no later layer sets the key.
     pub(super) fault: Option<String>,
-    notes: Vec<String>,
+    pub(super) notes: Vec<String>,
 }
 
 impl Setting {
@@ -79,7 +79,7 @@ impl Setting {
         }
     }
 
-    pub(super) fn by_default(key: &Key) -> Self {
+    fn by_default(key: &Key) -> Self {
         Self::new(key.default.unwrap_or_default(), BY_DEFAULT.into())
     }
 
@@ -108,13 +108,7 @@ pub(super) fn merge(
     environment: impl IntoIterator<Item = (String, String)>,
     flags: &[Flag],
 ) -> Result<Merged, ConfigError> {
-    let with_default = keys::KEYS.iter().filter(|key| !key.is_required());
-    let defaults = with_default.map(|key| (key.name, Setting::by_default(key)));
-    let mut merged = Merged {
-        settings: defaults.collect(),
-        notes: Vec::new(),
-        errors: Vec::new(),
-    };
+    let mut merged = Merged::of_defaults();
     if let Some(path) = file {
         let text = input::text(path).map_err(|error| ConfigError::Unreadable {
             file: path.into(),
@@ -129,12 +123,20 @@ pub(super) fn merge(
             Err(error) => merged.errors.push(error),
         }
     }
-    let notes = merged.settings.values().flat_map(|setting| &setting.notes);
-    merged.notes.extend(notes.cloned());
     Ok(merged)
 }
 
 impl Merged {
+    pub(super) fn of_defaults() -> Self {
+        let with_default = keys::KEYS.iter().filter(|key| !key.is_required());
+        let defaults = with_default.map(|key| (key.name, Setting::by_default(key)));
+        Self {
+            settings: defaults.collect(),
+            notes: Vec::new(),
+            errors: Vec::new(),
+        }
+    }
+
     fn add_file(&mut self, path: &Path, text: &str) {
         let folder = path.parent().unwrap_or(Path::new(""));
         let mut first_lines = BTreeMap::new();
@@ -211,7 +213,13 @@ impl Merged {
     }
 
     /// Overrides the earlier layers. [`Paths`] explains the parameters.
-    fn set(&mut self, key: &Key, folder: &Path, (meant, literal): (&str, &str), at: String) {
+    pub(super) fn set(
+        &mut self,
+        key: &Key,
+        folder: &Path,
+        (meant, literal): (&str, &str),
+        at: String,
+    ) {
         let mut setting = Setting::new(meant, at);
         if let Kind::Path { .. } | Kind::OptionalPath { .. } | Kind::Paths { .. } = key.kind {
             let paths = Paths {

@@ -1,4 +1,4 @@
-//! The memory that a node may take in its cgroup.
+//! The memory that a node may take on its host and in its cgroup.
 
 use std::fs;
 use std::path::Path;
@@ -54,6 +54,14 @@ pub(super) fn buffers_within(limit: u64, memory_max: u64, shards: u8) -> u64 {
     let beside = |shards| limit.saturating_sub(resident_of_shards(memory_max, 0, shards)) / 5 * 4;
     let least = beside(1).clamp(BUFFERS_BYTES_MIN, SMALL_BUFFERS_BYTES);
     beside(shards).max(least) >> 20 << 20
+}
+
+/// The RAM of the host in bytes. Swap does not count, because a node that swaps misses its deadlines.
+pub(super) fn ram() -> Option<u64> {
+    let text = fs::read_to_string("/proc/meminfo").ok()?;
+    let total = text.lines().find_map(|it| it.strip_prefix("MemTotal:"))?;
+    let kib: u64 = total.strip_suffix("kB")?.trim().parse().ok()?;
+    kib.checked_mul(1024)
 }
 
 /// The lowest memory limit of this process's cgroup and those above it. `memory.high` counts too,

@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
 
-use proto::chord::FoundingRule;
 use proto::dht_api;
 use proto::peer::NodeName;
 use storage::store::SLOT_TABLE_BYTES;
 use storage::wal::buffer::BLOCK_BYTES;
 use storage::wal::settings::SEGMENT_BYTES_MORE;
 
+use super::defaults::peer_port;
 use super::error::ConfigError;
 use super::keys::REQUESTS_MAX;
 use super::layers::{Setting, Settings};
 use super::sizing::{Choices, Host};
 use super::value::{is_none, parse_duration, show_duration, show_size};
-use super::{Config, Minority};
+use super::{Config, EXPECT_ALL, EXPECT_NEVER, EXPECT_NOW, Minority};
 
 /// Names the files that a node of an open ring makes itself, unless the operator has.
 pub(super) fn name_own_files(
@@ -39,21 +39,14 @@ pub(super) fn name_own_files(
                 .into(),
         });
     }
-    let (data_dir, port) = (
-        &settings["data_dir"].text,
-        settings["p2p_address"]
-            .text
-            .rsplit(':')
-            .next()
-            .unwrap_or_default(),
-    );
-    // Several nodes may have their configurations in one folder.
-    let stem = match data_dir.is_empty() {
+    let (data_dir, port) = (&settings["data_dir"], peer_port(settings));
+    // The default folder does not take them, so that `data_dir = none` leaves the node its key.
+    let stem = match data_dir.is_default() || data_dir.text.is_empty() {
         true => file
             .and_then(Path::parent)
             .unwrap_or(Path::new(""))
             .join(format!("node-{port}")),
-        false => Path::new(data_dir).join("node"),
+        false => Path::new(&data_dir.text).join("node"),
     };
     for (key, what) in [("hostkey", "key"), ("hostcert", "cert")] {
         settings
@@ -144,7 +137,7 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
 /// The broken relations with which a node does not start.
 pub(super) fn errors(config: &Config, settings: &Settings) -> Vec<ConfigError> {
     let reads = reads_rules(config, settings).into_iter();
-    let others = reads.chain([script_rule(config, settings)]);
+    let others = reads.chain([script_rule(config, settings), api_rule(config, settings)]);
     let fatal = broken(config)
         .chain(others.filter(|rule| !rule.holds))
         .filter(|rule| !rule.is_excused(config, settings));
@@ -231,7 +224,7 @@ fn broken(c: &Config) -> impl Iterator<Item = Rule> {
             "minority",
             "data_dir",
             c.minority == Minority::Serve || c.data_dir.is_some(),
-            "needs a data folder: set data_dir",
+            "needs a data folder: set data_dir to one",
         ),
         Rule::new(
             "local_clients",
@@ -262,7 +255,8 @@ fn broken(c: &Config) -> impl Iterator<Item = Rule> {
 /// The rules for a number in `bootstrap_expect`. They do not apply to a node that only joins.
 fn founding_rules(c: &Config) -> [Rule; 2] {
     let only_joins = !c.bootstrapper.is_empty() && !c.bootstrapper.contains(&c.advertise);
-    let is_exempt = only_joins || !matches!(c.founding_rule(), FoundingRule::Votes(_));
+    let is_word = matches!(c.bootstrap_expect, EXPECT_ALL | EXPECT_NEVER | EXPECT_NOW);
+    let is_exempt = only_joins || is_word;
     let count = BTreeSet::from_iter(&c.bootstrapper).len().max(1);
     let least = match c.minority {
         Minority::Serve => 1,
@@ -279,7 +273,10 @@ fn founding_rules(c: &Config) -> [Rule; 2] {
             "bootstrap_expect",
             "minority",
             is_exempt || c.bootstrap_expect >= least,
-            format!("must be at least {least} with {count} bootstrappers and minority = refuse"),
+            format!(
+                "must be at least {least} with {count} bootstrappers and minority = refuse: raise \
+                 it, or add `minority = serve` if the ring has that"
+            ),
         ),
     ]
 }
@@ -343,6 +340,15 @@ fn reads_rules(c: &Config, settings: &Settings) -> [Rule; 2] {
             "is not possible in an open ring: set reads = local",
         ),
     ]
+}
+
+/// A password closes the DHT API, which must not surprise an operator who has given it an address.
+fn api_rule(c: &Config, settings: &Settings) -> Rule {
+    let is_default = |key: &str| settings[key].is_default();
+    let holds = c.trusts_local_clients || is_default("api_address") || !is_default("local_clients");
+    let why = "the DHT API has no password: add `local_clients = password` to close it, or \
+               `local_clients = trusted` to let its clients and local programs bypass requirepass";
+    Rule::new("api_address", "requirepass", holds, why)
 }
 
 fn memory_rule(c: &Config) -> Rule {

@@ -22,6 +22,19 @@ impl Config {
     /// Fails when the new values do not fit to the old ones of keys that need a restart.
     #[doc(hidden)]
     pub fn renewed(&self, new: &Self) -> Result<Renewal, ConfigError> {
+        // Otherwise local programs would go on without the password that the operator has just set.
+        if !new.is_named("local_clients")
+            && new.requirepass.is_empty() != self.requirepass.is_empty()
+            && new.trusts_local_clients != self.trusts_local_clients
+        {
+            return Err(ConfigError::Relation {
+                at: new.place_of("requirepass").to_owned(),
+                key: "requirepass",
+                value: "(not shown)".into(),
+                why: "local access follows the password, and changes only at a start: restart the node"
+                    .into(),
+            });
+        }
         let mut renewal = Renewal {
             config: self.clone(),
             changed: Vec::new(),
@@ -134,6 +147,22 @@ mod tests {
         assert_eq!(old.renewed(&new).unwrap().waiting, ["proximity", "visits"]);
         let admission = crate::config::Admission::Work;
         assert!(!Config { admission, ..old }.has_proximity());
+    }
+
+    #[test]
+    fn a_first_password_needs_a_restart_unless_local_clients_are_trusted() {
+        let [first, second] = ["ab", "cd"].map(|it| format!("requirepass={}", it.repeat(32)));
+        let (open, closed) = (config(&[]), config(&[&first]));
+        for (old, new) in [(&open, &closed), (&closed, &open)] {
+            let error = old.renewed(new).unwrap_err().to_string();
+            assert!(error.contains("restart the node"), "{error}");
+        }
+        let renewal = closed.renewed(&config(&[&second])).unwrap();
+        assert_eq!(renewal.changed, ["requirepass"]);
+        let api = "api_address=127.0.0.1:9";
+        let trusting = config(&[api, &first, "local_clients=trusted"]);
+        let renewal = config(&[api]).renewed(&trusting).unwrap();
+        assert_eq!(renewal.changed, ["requirepass"]);
     }
 
     #[test]

@@ -14,8 +14,9 @@ use super::memory::{self, BUFFERS_BYTES_PER_SHARD};
 pub struct Host {
     /// At most as many as a node can have shards.
     pub cores: u8,
-    /// The limit of the cgroup, in bytes.
+    /// The limit of the cgroup or the RAM, whichever is less, in bytes.
     pub memory_limit: Option<u64>,
+    pub is_limit_ram: bool,
     pub page_bytes: usize,
 }
 
@@ -38,9 +39,12 @@ pub struct Choices {
 
 impl Host {
     pub fn of_process() -> Self {
+        let ram = memory::ram();
+        let memory_limit = ram.into_iter().chain(memory::cgroup_limit()).min();
         Self {
             cores: cores(),
-            memory_limit: memory::cgroup_limit(),
+            memory_limit,
+            is_limit_ram: memory_limit == ram,
             page_bytes: rustix::param::page_size(),
         }
     }
@@ -82,9 +86,12 @@ impl Host {
 
     /// Compares the memory of a full node with the limit, if there is one.
     pub fn usage(&self, sizes: Sizes) -> Option<String> {
+        let limit = match (self.memory_limit? >> 20, self.is_limit_ram) {
+            (mib, true) => format!("the host has {mib} MiB of RAM"),
+            (mib, false) => format!("the cgroup allows {mib} MiB"),
+        };
         Some(format!(
-            "the cgroup allows {} MiB; a full node takes up to {} MiB, with {} MiB of memory_max and {} MiB of buffers_max, and shards = {}",
-            self.memory_limit? >> 20,
+            "{limit}; a full node takes up to {} MiB, with {} MiB of memory_max and {} MiB of buffers_max, and shards = {}",
             sizes.resident_bytes() >> 20,
             sizes.memory_max >> 20,
             sizes.buffers_max >> 20,
@@ -148,7 +155,7 @@ pub(super) fn cores() -> u8 {
 pub const HUGE_PAGES_BYTES: u64 = 96 << 20;
 
 pub const SHORTAGE_ADVICE: &str =
-    "raise the limit or lower these settings, or the kernel may stall or kill the node";
+    "give the node more memory or lower these settings, or the kernel may stall or kill the node";
 
 const USUAL_MEMORY_BYTES: u64 = 1 << 30;
 const USUAL_BUFFERS_BYTES: u64 = 256 << 20;

@@ -30,9 +30,12 @@ fn the_rules_of_doubt_follow_the_settings_and_the_data_folder() {
             .unwrap()
             .doubt_rules()
     };
-    assert_eq!(rules(""), DoubtRules::standard(false));
-    assert_eq!(rules("data_dir = d"), DoubtRules::standard(true));
-    assert_eq!(rules("give_up_after = never"), DoubtRules::standard(true));
+    assert_eq!(rules("data_dir = none"), DoubtRules::standard(false));
+    assert_eq!(rules("minority = serve"), DoubtRules::standard(true));
+    assert_eq!(
+        rules("data_dir = none\ngive_up_after = never"),
+        DoubtRules::standard(true)
+    );
     let wanted = DoubtRules {
         doubt_wait: None,
         give_up_after: Some(Duration::from_secs(300)),
@@ -48,7 +51,8 @@ fn the_rules_of_doubt_follow_the_settings_and_the_data_folder() {
 fn reads_are_confirmed_only_with_refuse() {
     let refuse = format!("{MINIMAL}data_dir = d\nminority = refuse\n");
     for (text, is_local) in [
-        (MINIMAL.to_owned(), true),
+        (MINIMAL.to_owned(), false),
+        (format!("{MINIMAL}minority = serve"), true),
         (refuse.clone(), false),
         (refuse.clone() + "reads = confirmed", false),
         (refuse.clone() + "reads = Leased", false),
@@ -62,7 +66,11 @@ fn reads_are_confirmed_only_with_refuse() {
             "{text}"
         );
     }
-    let error = error(&format!("{MINIMAL}reads = confirmed"), &[], &[]);
+    let error = error(
+        &format!("{MINIMAL}minority = serve\nreads = confirmed"),
+        &[],
+        &[],
+    );
     assert!(error.contains("set minority = refuse"), "{error}");
 }
 
@@ -70,8 +78,8 @@ fn reads_are_confirmed_only_with_refuse() {
 fn settings_of_doubt_that_cannot_work_are_refused() {
     let three = "bootstrapper = 127.0.0.1:7501, 127.0.0.1:1, 127.0.0.1:2";
     for (lines, wanted) in [
-        ("minority = refuse", "needs a data folder"),
-        ("minority = refuse\ndata_dir = d", "must be at least 2"),
+        ("minority = refuse\ndata_dir = none", "needs a data folder"),
+        ("bootstrap_expect = 1", "must be at least 2"),
         ("bootstrap_expect = 4", "must be at most 3"),
     ] {
         let error = error(&format!("{MINIMAL}{three}\n{lines}"), &[], &[]);
@@ -95,7 +103,7 @@ fn defaults_are_those_of_the_table() {
     let counts = (config.replication, config.write_quorum, config.successors);
     assert_eq!(counts, (3, 2, 16));
     assert_eq!(config.advertise.as_str(), "127.0.0.1:7501");
-    assert_eq!(config.data_dir, None);
+    assert_eq!(config.data_dir, Some("data-7501".into()));
     assert!((1..=64).contains(&config.shards));
 }
 

@@ -89,6 +89,12 @@ fn expand(config: &Config, known: &BTreeMap<NodeName, Alias>) -> Vec<NodeName> {
                 names.push(node.clone());
             }
         }
+        // The name itself never votes, so it stands for the hosts that have not answered yet.
+        if config.founding_rule() == FoundingRule::All
+            && nodes.is_some_and(|it| it.len() < known[name].addresses.min(ADDRESSES_MAX))
+        {
+            names.push(name.clone());
+        }
     }
     // A node that is among its bootstrappers may found a ring. A name may still lack some nodes, so that
     // takes a second one, and more than half of those that it has. No name shows that it has all.
@@ -193,6 +199,17 @@ mod tests {
             );
             assert!(names.contains(&other) && !names.contains(&service));
             assert_eq!(names.contains(&config.advertise), may_found);
+        }
+    }
+
+    #[test]
+    fn by_default_a_listed_node_waits_for_every_address_of_an_alias() {
+        let (service, mut config) = (NodeName::parse("service:1").unwrap(), Config::defaults());
+        config.bootstrapper = vec![config.advertise.clone(), service.clone()];
+        for (addresses, waits) in [(1, false), (3, true)] {
+            let nodes = [config.advertise.clone()].into();
+            let known = [(service.clone(), Alias { nodes, addresses })].into();
+            assert_eq!(expand(&config, &known).contains(&service), waits);
         }
     }
 }

@@ -29,7 +29,7 @@ impl Startup {
     /// Completes the start. May be dropped at any moment if the node has to stop.
     pub(crate) async fn run(&mut self, node: &Node) -> Result<(), ServeError> {
         if self.data.is_none() {
-            tracing::warn!("data_dir is not set: all records are lost when this process ends");
+            tracing::warn!("data_dir = none: all records are lost when this process ends");
         }
         if let Some(warning) = self
             .data

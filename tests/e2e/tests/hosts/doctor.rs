@@ -11,7 +11,7 @@ fn the_doctor_tells_its_running_node_from_strangers() {
         return;
     }
     let _permit = Permit::take(2);
-    // Both nodes have the same port numbers, and the second one has no data folder.
+    // Both nodes have the same port numbers, and the second one has the default data folder.
     Hosts::new("running", 1).sh(r#"
         chordite init 127.0.0.1 127.0.0.2 --set data_dir=data --set shards=1 --set virtual_nodes=1 --set segment_bytes=2MiB
         cd chordite-ring

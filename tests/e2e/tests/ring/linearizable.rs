@@ -31,7 +31,7 @@ fn reads_and_writes_keep_their_order() {
 
 #[test]
 fn a_lease_serves_only_reads_and_ends_in_time() {
-    let hosts = Hosts::start();
+    let hosts = Hosts::with(&["reads=leased"]);
     reads_use_leases_and_requests_that_decide_about_locks_never_do(&hosts);
     a_lease_ends_while_its_owner_is_paused(&hosts);
 }
@@ -247,8 +247,13 @@ struct Hosts {
 
 impl Hosts {
     fn start() -> Self {
+        Self::with(&[])
+    }
+
+    fn with(settings: &[&str]) -> Self {
         let partitions = Partitions::create();
-        let ring = RingBuilder::new(3).set(&[&partitions.setting()]).dev();
+        let ring = RingBuilder::new(3).set(&[&partitions.setting()]);
+        let ring = ring.set(settings).dev();
         let mut tags = (0..).map(|number| format!("tag{number}"));
         let tag = tags.find(|tag| ring.owner(&[A, B, C], Key::from_name(tag).as_bytes()) == A);
         let hosts = Self {

@@ -2,7 +2,7 @@
 //! This test keeps its own settings true.
 
 use engine::core::Builder;
-use engine::testnet::Plan;
+use engine::testnet::{Plan, Reads};
 use files::config::{Config, Flag};
 use harness::deployed;
 
@@ -10,9 +10,15 @@ use harness::deployed;
 fn the_net_in_memory_has_the_settings_of_a_node() {
     let mut init = deployed::lines(3);
     init.extend(["data_dir=data", "bootstrap_expect=all"].map(String::from));
+    let leased = [&init[..], &["reads=leased".into()]].concat();
+    let confirmed = Plan {
+        reads: Reads::Confirmed,
+        ..Plan::new(3, 2)
+    };
     for (plan, lines) in [
-        (Plan::new(3, 2), init),
-        (Plan::without_init(3, 2), Vec::new()),
+        (confirmed, init),
+        (Plan::new(3, 2), leased),
+        (Plan::without_init(3, 2), vec!["data_dir=none".into()]),
     ] {
         let lines = REQUIRED.into_iter().chain(lines.iter().map(String::as_str));
         let flags = Vec::from_iter(lines.map(|line| Flag::set(line).unwrap()));

@@ -21,7 +21,10 @@ pub(super) fn examine(config: &Config, dir: &Path, node: Option<&Process>) -> Ve
     let mut findings = vec![folder(config, dir, &nearest, node)];
     findings.extend(format(config, dir).or_else(|| format_5(config, dir)));
     findings.extend(room(config, &nearest));
-    findings.extend(files::disk::volatility(&nearest).map(|it| Finding::warn("disk", it, "")));
+    findings.extend(match config.volatile_default() {
+        Some(why) => Some(Finding::fail("disk", Failure::usage(why), "")),
+        None => files::disk::volatility(&nearest).map(|it| Finding::warn("disk", it, "")),
+    });
     findings
 }
 
@@ -102,7 +105,7 @@ fn folder(config: &Config, dir: &Path, nearest: &Path, node: Option<&Process>) -
         Ok(None) => Finding::fine(SUBJECT, format!("{shown} can be written")),
         Err(error) => {
             let advice = match error {
-                DataFolderError::Locked { .. } => "",
+                DataFolderError::Locked { .. } | DataFolderError::Mode(_) => "",
                 _ => "name this node's own folder, or an empty one",
             };
             failed(config, dir, &error.to_string(), advice)

@@ -49,7 +49,7 @@ pub(super) fn examine(config: &Config, node: Option<&Process>) -> Vec<Finding> {
         Some(dir) => findings.extend(data::examine(config, dir, node)),
         None => findings.push(Finding::warn(
             "data_dir",
-            "blank: a restart loses all values",
+            "none: a restart loses all values",
             "set it to a folder of this user",
         )),
     }
@@ -132,26 +132,17 @@ fn port(
 
 /// Warns if others can read and write values without a password.
 fn exposure(config: &Config) -> Finding {
-    let admin = config
-        .requirepass
-        .is_empty()
-        .then_some(("admin_address", config.admin_address));
-    let open = admin
-        .into_iter()
-        .chain(config.open_api_address().map(|it| ("api_address", it)));
-    let open = open.filter(|(_, address)| !address.ip().is_loopback());
-    let open: Vec<String> = open
-        .map(|(key, address)| format!("{key} = {address}"))
-        .collect();
-    if open.is_empty() {
-        return Finding::fine(
+    match config.open_api_address() {
+        Some(address) if !address.ip().is_loopback() => Finding::warn(
+            "exposure",
+            format!("api_address = {address}"),
+            "others can read and write values there: keep strangers out with a firewall",
+        ),
+        _ => Finding::fine(
             "exposure",
             "other hosts cannot read or write values without a password",
-        );
+        ),
     }
-    let advice = "others can read and write values there: keep strangers out with a firewall; \
-                  `requirepass` protects only admin_address";
-    Finding::warn("exposure", open.join(", "), advice)
 }
 
 fn memory(config: &Config) -> Option<Finding> {
@@ -208,9 +199,6 @@ const BOOTSTRAPPER_LIMIT: Duration = Duration::from_secs(3);
 
 #[cfg(test)]
 mod tests {
-    use files::config::users::{Role, User};
-    use proto::id::Id;
-
     use super::super::Verdict;
     use super::*;
 
@@ -239,12 +227,6 @@ mod tests {
 
         let mut config = Config::defaults();
         config.admin_address = "0.0.0.0:7601".parse().unwrap();
-        assert_eq!(exposure(&config).verdict, Verdict::Warn);
-        config.requirepass = vec![User {
-            name: "ann".into(),
-            role: Role::Read,
-            password: Id::digest(&[b"secret"]),
-        }];
         assert_eq!(exposure(&config).verdict, Verdict::Fine);
     }
 }

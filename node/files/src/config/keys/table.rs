@@ -49,7 +49,7 @@ pub const KEYS: &[Key] = &[
             set: |c, i| c.admission = Admission::ALL[i],
         },
         "With `work`, the ring is open and has no ca_cert. The node makes hostkey and hostcert itself, \
-         by default in data_dir or else beside the configuration",
+         by default in a data_dir that is set, or else beside the configuration",
     ),
     dht(
         "difficulty",
@@ -139,13 +139,14 @@ pub const KEYS: &[Key] = &[
     )),
     dht(
         "local_clients",
-        Some("trusted"),
+        Some("password"),
         Kind::Word {
             words: &["trusted", "password"],
             set: |c, i| c.trusts_local_clients = i == 0,
         },
         "With `password`, clients on this host need it too at admin_address, for values and all \
-         actions but a reload. The DHT API, which has none, is closed",
+         actions but a reload. The DHT API, which has none, is closed. Without requirepass the \
+         default is `trusted`; with requirepass and api_address, this key has to be set",
     ),
     live(dht(
         "client_cert",
@@ -226,11 +227,13 @@ pub const KEYS: &[Key] = &[
     )),
     dht(
         "data_dir",
-        Some(""),
+        Some("data-7501"),
         Kind::OptionalPath {
             set: |c, v| c.data_dir = v,
         },
-        "The data folder; blank keeps everything in memory, and a restart loses it",
+        "The data folder. The default has the port of p2p_address in its name, and lies beside the \
+         configuration, or without one beside hostkey. `none` keeps everything in memory, and a \
+         restart loses it",
     ),
     dht(
         "shards",
@@ -271,14 +274,15 @@ pub const KEYS: &[Key] = &[
     ),
     dht(
         "minority",
-        Some("serve"),
+        Some("refuse"),
         Kind::Word {
             words: Minority::WORDS,
             set: |c, i| c.minority = Minority::ALL[i],
         },
         "Whether hosts that reach at most half of a slot's copies serve it, the same for all \
-         members; `refuse` needs data_dir, and a number in bootstrap_expect has to be above half of \
-         the bootstrappers",
+         members. With `serve`, both sides of a partition can grant a lock. By default a data folder \
+         keeps its mode, and one from before 0.5.0, an open ring and data_dir = none have `serve`. \
+         With `refuse`, a number in bootstrap_expect has to be above half of the bootstrappers",
     ),
     dht(
         "reads",
@@ -294,7 +298,7 @@ pub const KEYS: &[Key] = &[
     ),
     live(dht(
         "bootstrap_expect",
-        Some("1"),
+        Some("all"),
         Kind::Count {
             min: 1,
             max: 255,
@@ -306,7 +310,8 @@ pub const KEYS: &[Key] = &[
             set: |c, v| c.bootstrap_expect = narrow(v),
         },
         "Bootstrappers, this node included, that must have met before a node without data founds a \
-         new ring; with `never` it only joins, and `now` is what `serve --found` sets",
+         new ring; with `never` it only joins, and `now` is what `serve --found` sets. By \
+         default, a node that lists no other host founds its ring at once",
     )),
     dht(
         "doubt_wait",
@@ -329,7 +334,7 @@ pub const KEYS: &[Key] = &[
             set: |c, v| c.give_up_after = v,
         },
         "Time after which a slot in doubt is served with the values in reach, as after `chordite \
-         accept-loss`; `auto` is never with data_dir, and 0 without",
+         accept-loss`; `auto` is never, and 0 with data_dir = none",
     ),
     dht(
         "zone",
@@ -585,7 +590,7 @@ pub const KEYS: &[Key] = &[
         Some("1GiB"),
         size(64 << 10, 16 << 40, |c, v| c.memory_max = v),
         "Memory for records; when it is full, writes are refused or values evicted. The shards share it, and \
-         it must be above 64KiB + value_max for each. The default is less if the cgroup has no room for it",
+         it must be above 64KiB + value_max for each. The default is less if the host or the cgroup has no room for it",
     )),
     dht(
         "eviction",
@@ -607,12 +612,13 @@ pub const KEYS: &[Key] = &[
     )),
     live(dht(
         "cross_slot_multi",
-        Some("split"),
+        Some("refuse"),
         Kind::Word {
             words: &["split", "refuse"],
             set: |c, i| c.splits_multi = i == 0,
         },
-        "Whether a MULTI over several slots runs as one step for each, at resp_address",
+        "Whether a MULTI or MSET over several slots fails with CROSSSLOT at resp_address, or is \
+         split into steps, which other clients can see one by one",
     )),
     live(dht(
         "slowlog_after",
@@ -637,7 +643,7 @@ pub const KEYS: &[Key] = &[
         "Memory for requests from clients and for answers that they have not read yet, beside \
          memory_max. When it is full, the node stops reading connections that hold much of it, and \
          closes those whose clients are silent. The default is at least 32 MiB for each shard, \
-         and less if the cgroup has no room for it",
+         and less if the host or the cgroup has no room for it",
     )),
     dht(
         "fsync",

@@ -1,7 +1,7 @@
 //! Tests of the defaults on hosts of many sizes. All sizes are in MiB.
 
 use super::*;
-use crate::config::{Config, Flag};
+use crate::config::{Config, Flag, Stored};
 
 /// The `value_max` of `chordite init`.
 const INIT: Choices = Choices {
@@ -15,6 +15,7 @@ fn host(cores: u8, limit_mib: Option<u64>) -> Host {
     Host {
         cores,
         memory_limit: limit_mib.map(|it| it << 20),
+        is_limit_ram: false,
         page_bytes: 4096,
     }
 }
@@ -31,7 +32,11 @@ fn load(host: Host, stored_shards: Option<u8>, settings: &[&str]) -> Config {
     let files = ["hostkey=a", "hostcert=b", "ca_cert=c", "data_dir=d"];
     let all = files.iter().chain(settings);
     let flags: Vec<Flag> = all.map(|text| Flag::set(text).unwrap()).collect();
-    Config::load_on(&host, &|_| stored_shards, None, [], &flags).unwrap()
+    let stored = Stored {
+        shards: &|_| stored_shards,
+        ..Stored::NOTHING
+    };
+    Config::load_on(&host, stored, None, [], &flags).unwrap()
 }
 
 #[test]
@@ -134,6 +139,20 @@ fn chosen_shards_stay_and_get_a_warning_if_they_do_not_fit() {
         assert_eq!(config.notes.len(), usize::from(is_short), "{shards}");
         assert!(config.notes.iter().all(|it| it.contains("cgroup allows")));
     }
+}
+
+#[test]
+fn the_ram_of_the_host_counts_like_the_limit_of_a_cgroup() {
+    let real = Host::of_process();
+    assert!(real.memory_limit.is_some() && real.memory_limit <= memory::ram());
+    let with_ram = |mib| Host {
+        is_limit_ram: true,
+        ..host(2, Some(mib))
+    };
+    let small = load(with_ram(1_024), None, &[]);
+    assert!(small.sizes().resident_bytes() <= 1 << 30 && small.notes.is_empty());
+    let notes = load(with_ram(24 << 10), None, &["memory_max=200GiB"]).notes;
+    assert!(notes[0].contains("has 24576 MiB of RAM"), "{notes:?}");
 }
 
 #[test]

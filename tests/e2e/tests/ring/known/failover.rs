@@ -24,9 +24,9 @@ use harness::{deployed, resp};
 use super::stock::{KEYS, pipe};
 
 #[test]
-fn these_rings_refuse_in_a_minority_from_three_hosts_on() {
+fn these_rings_refuse_in_a_minority() {
     let refuses = |count| deployed::lines(count).contains(&"minority=refuse".into());
-    assert_eq!([2, 3, 32].map(refuses), [false, true, true]);
+    assert_eq!([1, 2, 3, 32].map(refuses), [true; 4]);
 }
 
 /// Clients of one host that send INCR.
