@@ -37,6 +37,9 @@ pub enum ServeError {
         path: PathBuf,
         error: DataFolderError,
     },
+    /// The default data folder cannot be created.
+    #[error("{0}; name another folder in data_dir, or add `data_dir = none` for a node in memory")]
+    DefaultDataDir(Box<Self>),
     /// The log of a shard cannot be used.
     #[error("{at}: data_dir = {}: shard {shard}: {error}", path.display())]
     Log {
@@ -96,6 +99,12 @@ pub enum ServeError {
         /// The system's message, with the file.
         reason: String,
     },
+    /// The node has founded a ring beside its own one. The text is the remedy.
+    #[error(
+        "hosts of this ring run with minority = serve, but this node has founded another ring with \
+         the default, refuse. To join them, {0}. To keep its own ring, add `minority = refuse`"
+    )]
+    SecondRing(&'static str),
     /// A worker thread ended by itself.
     #[error("a worker thread ended unexpectedly; this is a bug")]
     WorkerLost,
@@ -108,9 +117,13 @@ impl ServeError {
         match self {
             Self::Trust(_) => Exit::Certificates,
             Self::DataDir { error, .. } => error.exit(),
+            Self::DefaultDataDir(error) => error.exit(),
             Self::Reshard { error, .. } => error.exit(),
             Self::Log { error, .. } => recovery_exit(error),
-            Self::LogFile { .. } | Self::Driver { .. } | Self::Memory { .. } => Exit::Usage,
+            Self::LogFile { .. }
+            | Self::Driver { .. }
+            | Self::Memory { .. }
+            | Self::SecondRing(_) => Exit::Usage,
             Self::LogFailed { .. } => Exit::Storage,
             Self::Bind { .. } => Exit::Network,
             Self::System { .. } | Self::WorkerLost => Exit::Bug,

@@ -25,6 +25,11 @@ impl SharedFounding {
         })
     }
 
+    /// Whether the host has neither been in a ring nor met one of its own mode.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.lock().own().is_none()
+    }
+
     pub(crate) fn for_link(&self) -> Meet {
         let shared = self.clone();
         Arc::new(move |told| shared.lock().meet(told))

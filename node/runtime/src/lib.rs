@@ -24,6 +24,7 @@ mod link;
 mod log_limit;
 mod logging;
 pub mod mailbox;
+mod mode;
 mod node;
 mod shell;
 

@@ -276,6 +276,9 @@ impl Links {
         shell.spawn(async move {
             let end = session::live(&links, &link, reader, writer).await;
             links.remove_accepted(number);
+            if let end::LinkEnd::Failed(error) = &end {
+                links.shell.other_mode.note(error);
+            }
             end::report(&links, &link, &end);
         });
     }

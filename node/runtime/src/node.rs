@@ -37,6 +37,7 @@ use super::front::resp::question::Question;
 use super::limits::{ADMIN_DEADLINE, CONTROL_QUEUE, OPERATIONS_BYTES_MAX};
 use super::link::home::Homes;
 use super::mailbox::Mailboxes;
+use super::mode::OtherMode;
 use super::shell::Ports;
 use super::shell::pulses::Pulses;
 use super::shell::seats::Seats;
@@ -89,6 +90,7 @@ pub(crate) struct Node {
     pub(crate) phase: Mutex<Phase>,
     pub(crate) is_stopping: AtomicBool,
     pub(crate) retirement: Retirement,
+    pub(crate) other_mode: OtherMode,
     /// Shared with the workers.
     pulses: Pulses,
     /// The shards whose threads stand still.
@@ -176,6 +178,7 @@ impl Node {
         let pulses = Pulses::new(config.shards);
         let founding = SharedFounding::new(data.as_ref(), config)
             .map_err(|error| system("reading random bytes", error))?;
+        let other_mode = OtherMode::new(config);
         let seats = Seats::new(if config.has_visits() {
             config.shards
         } else {
@@ -195,6 +198,7 @@ impl Node {
                     pulses: pulses.clone(),
                     seats: seats.clone(),
                     founding: founding.clone(),
+                    other_mode: other_mode.clone(),
                     disk_queue: Arc::clone(&disk_queue),
                     rate_limits: Arc::clone(&rate_limits),
                     connections_max: prepared.connections_max.clone(),
@@ -234,6 +238,7 @@ impl Node {
             phase: Mutex::new(Phase::Preparing("starting".into())),
             is_stopping: AtomicBool::new(false),
             retirement: Retirement::default(),
+            other_mode,
             pulses,
             still_shards: watch::Sender::default(),
             stored_peers: Arc::default(),

@@ -58,6 +58,7 @@ use crate::io::notify::{First, Gate, Notify, race};
 use crate::io::socket::FirstSends;
 use crate::io::tasks::Tasks;
 use crate::io::timer::Timer;
+use crate::mode::OtherMode;
 
 /// One core and everything that its tasks share. It never leaves its thread.
 pub(crate) struct Shell {
@@ -101,6 +102,7 @@ pub(crate) struct Shell {
     disk_queue: Option<QueueEntry>,
     data_dir: Option<PathBuf>,
     pub(crate) founding: SharedFounding,
+    pub(crate) other_mode: OtherMode,
     key: Option<MasterKey>,
     /// Notified when a job of the disk has ended.
     pub(crate) disk_moved: Notify,
@@ -133,6 +135,7 @@ pub(crate) struct Ports {
     pub(crate) pulses: Pulses,
     pub(crate) seats: Seats,
     pub(crate) founding: SharedFounding,
+    pub(crate) other_mode: OtherMode,
     pub(crate) disk_queue: Arc<DiskQueue>,
     pub(crate) rate_limits: Arc<RateLimits>,
     pub(crate) connections_max: ConnectionsMax,
@@ -167,6 +170,7 @@ impl Shell {
             disk,
             data_dir: config.data_dir.clone(),
             founding: ports.founding,
+            other_mode: ports.other_mode,
             key,
             disk_moved: Notify::default(),
             refusal: RefCell::default(),

@@ -78,6 +78,8 @@ pub enum LinkError {
     /// The peer has another value of the setting `minority`.
     #[error("the peer has minority = {theirs}, this node has {ours}: all nodes need the same")]
     OtherMinority {
+        /// Whether the peer tells that it has never been in a ring.
+        is_peer_blank: bool,
         /// Our value.
         ours: &'static str,
         /// The peer's value.
@@ -153,6 +155,18 @@ pub enum LinkError {
 }
 
 impl LinkError {
+    /// The peer's `minority`, if either side has refused the link because it differs.
+    #[must_use]
+    pub fn other_minority(&self) -> Option<&'static str> {
+        match self {
+            Self::OtherMinority { theirs, .. } => Some(theirs),
+            Self::Refused { reason } => ["serve", "refuse"]
+                .into_iter()
+                .find(|theirs| *reason == minority_refusal(theirs)),
+            _ => None,
+        }
+    }
+
     /// The reason to send in a Refuse, for the operator of the other side. `None` if the peer knows
     /// it already or learns it from a TLS alert.
     pub(super) fn refusal(&self) -> Option<String> {
@@ -179,11 +193,7 @@ impl LinkError {
             Self::OtherParams { what, ours, theirs } => {
                 format!("your {what} is {theirs}, this ring has {ours}: all nodes need the same")
             }
-            Self::OtherMinority { ours, theirs } => {
-                format!(
-                    "you have minority = {theirs}, this ring has {ours}: all nodes need the same"
-                )
-            }
+            Self::OtherMinority { ours, .. } => minority_refusal(ours),
             Self::OtherFounding(error) => error.reversed().to_string(),
             Self::OtherRouting { ours, theirs } => format!(
                 "you have routing = {theirs}, this ring has {ours}: all nodes need the same"
@@ -210,6 +220,13 @@ impl LinkError {
         };
         Some(text)
     }
+}
+
+/// The reason that a node with this `minority` gives. The dialler recognises it by its text,
+/// which is also that of version 0.4.0.
+fn minority_refusal(own: &str) -> String {
+    let other = if own == "serve" { "refuse" } else { "serve" };
+    format!("you have minority = {other}, this ring has {own}: all nodes need the same")
 }
 
 /// Turns a TLS error into the reason why the link failed.

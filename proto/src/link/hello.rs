@@ -4,6 +4,7 @@ use rustls::CommonState;
 
 use super::error::role_name;
 use super::{LinkError, Side, server_name};
+use crate::founding_id::Told;
 use crate::identity::{self, CertIdentity};
 use crate::kademlia::FEATURE_KADEMLIA;
 use crate::message::level::FEATURE_MAJORITY;
@@ -46,7 +47,12 @@ pub(super) fn certified(
 
 /// Checks that the peer's Hello agrees with its certificate and with our own Hello. The name of the
 /// ring must always be the same, its parameters only between nodes.
-pub(super) fn check(ours: &Hello, theirs: &Hello, cert: &CertIdentity) -> Result<(), LinkError> {
+pub(super) fn check(
+    ours: &Hello,
+    theirs: &Hello,
+    told: Told,
+    cert: &CertIdentity,
+) -> Result<(), LinkError> {
     if theirs.name != cert.name || theirs.role != cert.role {
         return Err(LinkError::HelloMismatch {
             said: format!("{} {}", role_name(theirs.role), theirs.name),
@@ -85,7 +91,11 @@ pub(super) fn check(ours: &Hello, theirs: &Hello, cert: &CertIdentity) -> Result
         _ => "refuse",
     });
     if ours != theirs {
-        return Err(LinkError::OtherMinority { ours, theirs });
+        return Err(LinkError::OtherMinority {
+            is_peer_blank: told == Told::Blank,
+            ours,
+            theirs,
+        });
     }
     Ok(())
 }

@@ -218,7 +218,8 @@ impl Link {
         let Some(certified) = &self.certified else {
             return Err(LinkError::Unexpected { kind: kind::HELLO });
         };
-        hello::check(&self.config.hello, &theirs, certified)?;
+        let told = Told::of(theirs.features, id);
+        hello::check(&self.config.hello, &theirs, told, certified)?;
         let is_aware =
             theirs.role == Role::Node && self.take_founding(&theirs, id)? != Told::Unaware;
         if let Side::Accepted = self.side {

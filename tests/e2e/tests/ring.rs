@@ -1,6 +1,7 @@
 //! Rings of real nodes and of simulated ones, under faults.
 
 mod copies;
+mod defaults;
 mod faults;
 mod forget;
 mod forms;

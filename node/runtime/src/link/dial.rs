@@ -25,7 +25,7 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>) {
         .await
         .and_then(|far| links.delays.apply(&name, far))
     {
-        Ok(stream) => session(&links, &link, stream).await,
+        Ok(stream) => session(&links, &link, stream).await.with_remedy(shell),
         Err(error) => LinkEnd::Unreachable(error.to_string()),
     };
     link.settled.open();

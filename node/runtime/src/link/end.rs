@@ -6,6 +6,7 @@ use proto::link::LinkError;
 use super::Links;
 use super::session::PeerLink;
 use crate::count::bump;
+use crate::shell::Shell;
 
 /// Why a link ended.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -17,6 +18,9 @@ pub(crate) enum LinkEnd {
     Failed(LinkError),
     #[error("the connection broke: {0}")]
     Broken(String),
+    /// The peer has another `minority` than this blank node, which can join it after this change.
+    #[error("{0}; to join that ring, {1}")]
+    OtherMode(LinkError, &'static str),
     /// This node ended it and told the peer this reason.
     #[error("refused by this node: {0}")]
     Refused(String),
@@ -40,21 +44,33 @@ pub(crate) enum LinkEnd {
 }
 
 impl LinkEnd {
+    /// Adds the remedy for a blank node that has dialled a ring of the other mode.
+    pub(super) fn with_remedy(self, shell: &Shell) -> Self {
+        if let Self::Failed(error) = &self
+            && let Some(remedy) = shell.other_mode.remedy(error)
+            && shell.founding.is_blank()
+        {
+            return Self::OtherMode(error.clone(), remedy);
+        }
+        self
+    }
+
     /// Whether the peer runs and may be a member of this node's ring, but their settings, versions
     /// or certificates do not fit together.
     pub(super) const fn is_refusal(&self) -> bool {
         matches!(
             self,
-            Self::Failed(
-                LinkError::Refused { .. }
-                    | LinkError::Certificate { .. }
-                    | LinkError::Work(_)
-                    | LinkError::OtherRouting { .. }
-                    | LinkError::OtherParams { .. }
-                    | LinkError::OtherMinority { .. }
-                    | LinkError::OtherFounding(_)
-                    | LinkError::Frame(FrameError::Version { .. })
-            )
+            Self::OtherMode(..)
+                | Self::Failed(
+                    LinkError::Refused { .. }
+                        | LinkError::Certificate { .. }
+                        | LinkError::Work(_)
+                        | LinkError::OtherRouting { .. }
+                        | LinkError::OtherParams { .. }
+                        | LinkError::OtherMinority { .. }
+                        | LinkError::OtherFounding(_)
+                        | LinkError::Frame(FrameError::Version { .. })
+                )
         )
     }
 }

@@ -105,7 +105,14 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
 }
 
 fn data(config: &Config, path: &Path) -> Result<DataFolder, ServeError> {
-    DataFolder::open_for(path, config).map_err(|error| ServeError::data(config, error))
+    DataFolder::open_for(path, config).map_err(|error| {
+        let error = ServeError::data(config, error);
+        // An existing folder may have values, which another one would lack.
+        match config.is_named("data_dir") || path.try_exists().unwrap_or(true) {
+            true => error,
+            false => ServeError::DefaultDataDir(Box::new(error)),
+        }
+    })
 }
 
 fn open(

@@ -31,6 +31,7 @@ use crate::admission::rate_limits::Service;
 use crate::error::ServeError;
 use crate::limits::{DRAIN_DEADLINE, FINISH_DEADLINE, HAND_OVER_DEADLINE, LEAVE_DEADLINE};
 use crate::link::Drain;
+use crate::mode;
 
 /// Prepares and starts the node, serves HTTP on this thread, waits for a signal and
 /// stops the node. Signals are caught before the node writes anything or starts a thread, so that
@@ -133,6 +134,7 @@ async fn live(
                 tokio::select! {
                     name = signals.next() => name,
                     error = store_watch::run(node) => return Err(error),
+                    error = mode::watch(node) => return Err(error),
                     never = roster::watch(node) => match never {},
                     never = standstill::watch(node) => match never {},
                     () = node.retirement.begun.notified() => {
