@@ -3,6 +3,7 @@
 mod command_line;
 mod config_errors;
 mod config_forms;
+mod dev_mode;
 mod dev_page;
 mod first_day;
 mod first_release;

@@ -101,6 +101,7 @@ impl Dev {
         ];
         let folder = Folder::open(self.dir)?;
         folder.refuse_running()?;
+        complete(&mut flags, &folder);
         // An earlier ring may have had more nodes. They start as well, to hand over their values.
         let ports = ports::assign(first, 0..folder.nodes()?.max(self.nodes), &[])?;
         // With a hundred nodes, one of them has the default port of the page.
@@ -168,6 +169,22 @@ impl Dev {
         ));
         Ok(table)
     }
+}
+
+/// Adds the settings that follow from the flags and the folder.
+fn complete(flags: &mut Vec<Flag>, folder: &Folder) {
+    let given = |key| flags.iter().rev().find(|it| it.key() == key);
+    let has_password = given("requirepass").is_some_and(|it| !it.value().is_empty());
+    // The files name an `api_address`, beside which a node does not choose this by itself.
+    let clients = (has_password && given("local_clients").is_none())
+        .then(|| Flag::named("local_clients", "password"));
+    // The mode is named, because a node that is added has no folder from which to take it.
+    let is_unset = ["minority", "data_dir"]
+        .iter()
+        .all(|it| given(it).is_none());
+    let mode = folder.minority().filter(|_| is_unset);
+    let mode = mode.map(|it| Flag::named("minority", &it.to_string()));
+    flags.extend(clients.into_iter().chain(mode));
 }
 
 /// Waits until the ring is ready; `false` if a signal comes first. Nodes beyond the

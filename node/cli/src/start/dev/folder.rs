@@ -6,9 +6,9 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use data::folder;
 use data::folder::{DataFolderError, Owner};
-use files::config::Config;
+use data::{folder, mode};
+use files::config::{Config, Minority, edit};
 use files::exit::Exit;
 
 use crate::failure::Failure;
@@ -66,6 +66,22 @@ impl Folder {
             }
         }
         Ok(nodes)
+    }
+
+    /// The mode of an earlier ring in this folder.
+    pub(super) fn minority(&self) -> Option<Minority> {
+        (0..self.nodes().ok()?).find_map(|index| {
+            let node = self.path.join(format!("node-{index}"));
+            // Some data of 0.4.0 does not tell its mode, but the last configuration does.
+            mode::stored(&node.join("data")).unwrap_or_else(|_| {
+                let text = input::text(&node.join("node.ini")).ok()?;
+                let named = edit::value(&text, "minority").unwrap_or_default();
+                Some(match named.eq_ignore_ascii_case("refuse") {
+                    true => Minority::Refuse,
+                    false => Minority::Serve,
+                })
+            })
+        })
     }
 
     pub(super) fn path(&self) -> &Path {
