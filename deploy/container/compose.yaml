@@ -1,7 +1,8 @@
 # A ring on one machine. In this folder:
 #   docker compose up -d                      three nodes
 #   docker compose --profile nodes-5 up -d    five; there are nodes-4 to nodes-7
-#   docker compose logs init                  the password
+#   docker compose logs init                  the URLs
+#   docker compose cp init:/var/lib/chordite-ring/password .
 x-bundles: &bundles "bundles:/var/lib/chordite-ring:ro"
 x-node: &node
   image: chordite
@@ -10,6 +11,8 @@ x-node: &node
   restart: on-failure
   stop_grace_period: 60s
   read_only: true
+  # An empty folder hides the authority's key, which only `init` needs.
+  tmpfs: ["/var/lib/chordite-ring/ca:ro"]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges", "seccomp=seccomp.json"]
 

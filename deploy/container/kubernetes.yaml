@@ -53,12 +53,14 @@ spec:
         # This mostly means epoll. For io_uring, put seccomp.json on the machines and write
         # {type: Localhost, localhostProfile: seccomp.json}.
         seccompProfile: {type: RuntimeDefault}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {app: chordite}
+      # One machine with two pods would take the majority of some slots with it. A pod that finds no
+      # machine of its own stays Pending. For a trial on fewer machines, delete this block.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: chordite}
       containers:
         - name: chordite
           image: chordite

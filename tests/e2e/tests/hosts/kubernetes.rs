@@ -10,6 +10,15 @@ use harness::{binaries, namespace, skip};
 use super::shells::{Hosts, blocks, document};
 
 #[test]
+fn two_pods_never_share_a_machine() {
+    let manifest = document("deploy/container/kubernetes.yaml");
+    let words = Vec::from_iter(manifest.split_whitespace()).join(" ");
+    let rule = "affinity: podAntiAffinity: requiredDuringSchedulingIgnoredDuringExecution: - \
+                topologyKey: kubernetes.io/hostname labelSelector: matchLabels: {app: chordite}";
+    assert!(words.contains(rule) && words.contains("labels: {app: chordite}"));
+}
+
+#[test]
 fn a_stateful_set_that_shrinks_to_one_pod_keeps_its_values() {
     let Some(cluster) = Cluster::start() else {
         return;
