@@ -6,6 +6,7 @@
 
 mod consent;
 mod facts;
+mod majority;
 mod package;
 mod plan;
 mod rollout;
@@ -34,6 +35,10 @@ use crate::{duration, print};
 /// It looks at all hosts, shows its plan, and then installs, starts, reloads, restarts, adds and
 /// removes hosts in an order that keeps the ring serving. It stops at the first failure, and the next
 /// run goes on from there. It deletes no data, and removes only the hosts of `chordite init --remove`.
+///
+/// Once the ring runs, it sets `bootstrap_expect = never` in the bundles, so that hosts with empty
+/// disks found no second ring. If most hosts have lost their data, it waits for `chordite accept-loss`.
+/// Only the change to `minority = refuse` stops the whole ring, after a question.
 #[derive(Args, Debug)]
 pub(crate) struct Deploy {
     /// The folder of `chordite init`
@@ -54,12 +59,15 @@ pub(crate) struct Deploy {
     /// Give up if the ring is not ready for the next step after this time. A retirement may take longer
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration::parse)]
     wait: Duration,
+    /// Print the administrator's password in the URLs
+    #[arg(long)]
+    show_password: bool,
 }
 
 impl Deploy {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let unchanged = |failure: Failure| failure.and("nothing was changed");
-        let wanted = Wanted::read(&self.dir)?;
+        let wanted = Wanted::read(&self.dir, self.show_password)?;
         let package = Package::read(self.package.as_deref())?;
         let mut site = Site::new(&wanted, &package, self.user.as_deref());
         let mut consent = Consent::new(self.yes);
@@ -89,6 +97,7 @@ impl Deploy {
         mut steps: Vec<Step>,
     ) -> Result<(), Failure> {
         loop {
+            site.wanted.store_closing();
             let mut rollout = Rollout {
                 site,
                 consent,

@@ -1,6 +1,7 @@
 //! `chordite init`: the authority, the password and the bundles of a ring, in one folder.
 
 mod change;
+pub(super) mod choices;
 mod folder;
 mod passwords;
 mod plan;
@@ -13,6 +14,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use files::ca;
+use files::config::{Config, Minority};
 use files::exit::Exit;
 use proto::copy_rules::{ZONE_BYTES_MAX, Zone};
 use proto::peer::NodeName;
@@ -53,7 +55,7 @@ pub(crate) struct Init {
     /// Take the old password out of all bundles
     #[arg(long, group = "all_bundles")]
     drop_old_password: bool,
-    /// Set up a cache: full hosts evict the least recently used values, reads are local, and FLUSHDB works
+    /// Set up a cache: full hosts evict the least recently used values, FLUSHDB works, and a MULTI or MSET over several slots is split
     #[arg(long, conflicts_with = "add")]
     cache: bool,
     /// The folder for all files. It has the ring's secrets
@@ -82,7 +84,10 @@ pub(crate) struct Init {
     /// Print no commands for the hosts, as for a ring in containers
     #[arg(long)]
     no_commands: bool,
-    /// Print a JSON object
+    /// Print the administrator's password in the URLs
+    #[arg(long)]
+    show_password: bool,
+    /// Print a JSON object. Its URLs have the password
     #[arg(long)]
     json: bool,
 }
@@ -96,11 +101,17 @@ impl Init {
         if drafts.is_empty() {
             return Err(self.refusal("would have no bundle: use --add first"));
         }
-        let needs_stop = change.mode == Mode::Update
-            && drafts.iter().any(|draft| {
-                bundle::config(&folder.bundle(&draft.name))
-                    .is_ok_and(|old| !bundle::can_link(&old, &draft.config))
-            });
+        let is_changed = |differ: fn(&Config, &Config) -> bool| {
+            change.mode == Mode::Update
+                && drafts.iter().any(|draft| {
+                    bundle::config(&folder.bundle(&draft.name))
+                        .is_ok_and(|old| differ(&old, &draft.config))
+                })
+        };
+        let needs_stop = is_changed(|old, new| !bundle::can_link(old, new));
+        let needs_upgrade = is_changed(|old, new| {
+            (old.minority, new.minority) == (Minority::Serve, Minority::Refuse)
+        });
         let mut changed = self.write(&change, &drafts)?;
         if needs_stop {
             // `install` starts the stopped nodes again.
@@ -111,7 +122,9 @@ impl Init {
             drafts: &drafts,
             changed,
             needs_stop,
+            needs_upgrade,
             has_commands: !self.no_commands,
+            shows_password: self.show_password || self.json,
         }
         .print(self.json)
     }
@@ -126,6 +139,7 @@ impl Init {
                 self.ring.as_deref().unwrap_or("chordite"),
                 &self.hosts,
                 &settings,
+                self.cache,
             )
         });
         plan.fit_reads(&mut settings);
@@ -194,13 +208,8 @@ impl Init {
 
     fn settings(&self) -> Result<Settings, Failure> {
         let flags = serve::parse_set(&self.set)?;
-        let cache = [
-            ("eviction", "allkeys-lru"),
-            ("flush", "allow"),
-            ("reads", "local"),
-        ]
-        .into_iter()
-        .filter(|_| self.cache);
+        let cache = [("eviction", "allkeys-lru"), ("flush", "allow")];
+        let cache = cache.into_iter().filter(|_| self.cache);
         let all = cache.chain(flags.iter().map(|it| (it.key(), it.value())));
         Ok(all.map(|(key, value)| (key.into(), value.into())).collect())
     }

@@ -1,7 +1,7 @@
 //! `chordite init`, and the names by which hosts find each other.
 
 use harness::test_slots::Permit;
-use harness::{namespace, skip};
+use harness::{namespace, released, skip};
 
 use super::shells::{Hosts, document};
 
@@ -27,7 +27,7 @@ fn init_can_be_repeated_and_refuses_what_would_split_a_ring() {
         same "$(cd chordite-ring; stat -c %a . password a/key.pem a/password | xargs)" '700 600 600 600'
 
         chordite init --add d
-        for line in 'minority = refuse' 'reads = leased' 'bootstrap_expect = never' 'zone = x' \
+        for line in 'minority = refuse' 'cross_slot_multi = refuse' 'bootstrap_expect = never' 'zone = x' \
             'bootstrapper = a:7501, b:7501, [fd00::3]:7501, d:7501' "$(grep requirepass before/a/node.ini)"; do
           grep -Fx "$line" chordite-ring/d/node.ini
         done
@@ -39,10 +39,8 @@ fn init_can_be_repeated_and_refuses_what_would_split_a_ring() {
         cmp before/a/key.pem chordite-ring/a/key.pem
         grep "$(printf %s "$(cat chordite-ring/password)" | sha256sum | cut -c-64)" chordite-ring/a/node.ini
         chordite init a b --dir "it's two" | grep -F "it'\\''s two/a' root@a:"
-        grep 'minority = serve' "it's two/b/node.ini"
-        chordite init a b c --dir evicting --set eviction=allkeys-lru
-        same "$(cat evicting/a/node.ini "it's two/b/node.ini" | grep -c '^reads')" 0
-        fails 2 'needs a majority' chordite init a b --dir few --set reads=leased
+        fails 2 'needs a majority' chordite init a b --dir few --set minority=serve --set reads=leased
+        chordite init --update --set reads=leased
         sed -i '/^reads/d' chordite-ring/*/node.ini
         chordite init --add f
         grep -x 'reads = auto' chordite-ring/f/node.ini
@@ -66,15 +64,109 @@ fn check(commands: &str) {
 }
 
 #[test]
-fn init_prints_the_urls_for_plain_and_for_cluster_clients() {
+fn init_prints_the_urls_for_plain_single_server_and_cluster_clients() {
     check(
         r#"
         urls() { chordite init "$@" | sed -n 's|^  rediss://default:[^@]*@\(.*\)?ssl_ca_certs=/.*|\1|p' | xargs; }
-        same "$(urls a b c)" 'a:7301 a:7701'
-        same "$(urls fd00::1 --dir other --set cluster_address=[::]:7000)" '[fd00::1]:7301 [fd00::1]:7000'
+        same "$(urls a b c)" 'a:7301 a:7301/16 a:7701'
+        same "$(urls fd00::1 --dir other --set cluster_address=[::]:7000)" '[fd00::1]:7301 [fd00::1]:7301/16 [fd00::1]:7000'
         chordite init a b c --json | grep -F "\"cluster_url\":\"rediss://default:$(cat chordite-ring/password)@a:7701?"
     "#,
     );
+}
+
+#[test]
+fn no_form_of_init_prints_the_password_unasked() {
+    check(
+        r#"
+        for form in 'a b' 'a b' '--add c' --update --new-password --drop-old-password '--remove c' '--no-commands --update'; do
+          chordite init $form > said 2>&1
+          grep -F 'rediss://default:PASSWORD@' said
+          grep -F "PASSWORD is in $(realpath chordite-ring/password)" said
+          cat said >> all
+          cat chordite-ring/password >> passwords
+        done
+        chordite init --cache a --dir cache >> all 2>&1
+        fails 1 '' grep -F -f passwords -f cache/password all
+        chordite init --update --show-password | grep -F "default:$(cat chordite-ring/password)@a:7301/16?"
+    "#,
+    );
+}
+
+#[test]
+fn a_ring_of_any_size_has_a_majority_confirmed_reads_and_atomic_transactions() {
+    check(
+        r#"
+        for hosts in a 'a b' 'a b c'; do
+          rm -rf chordite-ring
+          chordite init $hosts > said
+          has 'minority = refuse' $hosts
+          has 'cross_slot_multi = refuse' $hosts
+          fails 1 '' grep -E 'reads =|needs a choice|split' said chordite-ring/a/node.ini
+          if grep 'Two hosts cannot spare one' said; then same "$hosts" 'a b'; else test "$hosts" != 'a b'; fi
+        done
+        for start in 1 2; do chordite init --cache a --dir cache | grep 'cross_slot_multi = split'; done
+        grep -x 'minority = refuse' cache/a/node.ini
+        grep -x 'cross_slot_multi = split' cache/a/node.ini
+        fails 1 '' grep '^reads' cache/a/node.ini
+
+        # The operator's own choices raise no question, and nodes in memory cannot have a majority.
+        for set in minority=serve data_dir=none reads=leased 'reads=local --cache'; do
+          rm -r chordite-ring
+          chordite init a b c --set $set > said
+          fails 1 '' grep -E 'still has|needs a choice' said
+          case $set in reads*) has 'minority = refuse' a;; *) has 'minority = serve' a;; esac
+        done
+    "#,
+    );
+}
+
+#[test]
+fn a_folder_of_the_release_keeps_its_values_until_the_operator_chooses() {
+    let Some(old) = released::chordite() else {
+        return;
+    };
+    let steps = r#"
+        printf '#!/bin/sh\nexit 255\n' > programs/ssh; chmod +x programs/ssh
+        anew() { rm -rf chordite-ring; "$old" init "$@" > /dev/null; }
+        asks() { fails 2 "--update $1\`" chordite deploy --yes; }
+        goes_on() { fails 5 'cannot log in' chordite deploy; }
+
+        anew a b c
+        chordite init a b c | grep 'needs a choice'
+        for form in --update '--add d' --new-password; do chordite init $form | grep 'needs a choice'; done
+        has 'reads = leased' a d
+        fails 1 '' grep cross_slot_multi chordite-ring/?/node.ini
+        asks '--set cross_slot_multi=refuse --set reads=auto'
+        chordite init --update --set cross_slot_multi=split
+        asks '--set reads=auto'
+        chordite init --update --set reads=leased
+        chordite init --add e
+        has 'reads = leased' a e
+        has 'cross_slot_multi = split' a e
+        goes_on
+        "$old" init --update
+
+        anew a b c --set cross_slot_multi=refuse
+        asks '--set reads=auto'
+        sed -i /^reads/d chordite-ring/?/node.ini
+        goes_on
+        anew a b c --set reads=local
+        asks '--set cross_slot_multi=refuse'
+        anew --cache a b c
+        chordite init --cache a b c | grep '`local`, which `init` has written'
+        chordite init --update --set cross_slot_multi=refuse --set reads=auto
+        goes_on
+
+        anew a
+        for form in a --update '--add b c'; do chordite init $form | grep -F -e '--update --set minority=refuse` and `chordite deploy`'; done
+        has 'minority = serve' a b c
+        asks '--set cross_slot_multi=refuse'
+        chordite init --update --set minority=serve > said
+        fails 1 '' grep minority=refuse said
+        chordite init --update --set minority=refuse | grep 'chordite upgrade'
+    "#;
+    check(&format!("old='{}'{steps}", old.display()));
 }
 
 #[test]
@@ -139,7 +231,7 @@ fn flags_apply_to_bundles_that_exist() {
         has 'memory_max = 2G' a
         fails 1 '' grep memory_max chordite-ring/b/node.ini
         same "$(again --update --set zone=x --san third)" 'a b'
-        chordite init --add c --set minority=refuse | grep 'refuse each other'
+        chordite init --add c --set minority=serve | grep 'refuse each other'
         has 'zone = x' a b c
         cd chordite-ring
         cmp ../key.pem a/key.pem
@@ -169,7 +261,7 @@ fn a_new_password_keeps_other_users_and_does_not_reach_a_revoked_host() {
 
         mv chordite-ring/password chordite-ring/password.old
         echo 'my own' > chordite-ring/password
-        chordite init --update | grep -F 'default:my%20own@'
+        chordite init --update --show-password | grep -F 'default:my%20own@'
         has "requirepass = $(sum password.old), $(sum password), $ann" a b
     "#,
     );
@@ -220,11 +312,15 @@ fn the_ring_of_compose_waits_only_for_the_nodes_without_a_profile() {
         "
         for start in 1 2; do
           chordite {init} > log
-          grep rediss://default: log
+          grep rediss://default:PASSWORD@ log
+          fails 1 '' grep -F -f chordite-ring/password log
           fails 1 '' grep -E 'scp|ssh|deploy|loadgen' log
         done
         has 'bootstrapper = node1:7501,node2:7501,node3:7501' node1 node7
         has 'bootstrap_expect = all' node1 node2 node3
+        has 'minority = refuse' node1 node7
+        has 'cross_slot_multi = refuse' node1 node7
+        fails 1 '' grep '^reads' chordite-ring/node1/node.ini
     "
     ));
 }
@@ -244,7 +340,6 @@ fn the_bundles_of_a_cache_evict_and_allow_a_flush() {
     hosts.sh(r#"
         export REDISCLI_AUTH=$(cat chordite-ring/password)
         redis() { redis-cli --tls --cacert chordite-ring/10.77.0.1/ca.pem -h 10.77.0.2 -p 7301 "$@"; }
-        grep -x 'reads = local' chordite-ring/10.77.0.1/node.ini
         same "$(redis CONFIG GET maxmemory-policy | xargs)" 'maxmemory-policy allkeys-lru'
         for database in 0 1; do
           same "$(redis -n $database MSET $(seq 200))" OK

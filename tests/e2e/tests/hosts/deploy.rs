@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use harness::deadline::{self, secs};
-use harness::skip;
 use harness::test_slots::Permit;
+use harness::{released, skip};
 use rustix::process::Signal;
 
 use super::procedures::site::Site;
@@ -41,6 +41,110 @@ fn a_folder_or_a_package_that_cannot_be_used_is_refused_before_any_login() {
 }
 
 #[test]
+fn hosts_that_all_start_with_empty_folders_found_no_second_ring() {
+    if !Site::can_run() {
+        return;
+    }
+    let _permit = Permit::take(2);
+    Site::empty(2, 2).run(
+        r#"
+        chordite init $hosts --set shards=1 --set virtual_nodes=2 > /dev/null
+        cp -a chordite-ring stale
+        chordite deploy --dry-run
+        diff -r stale chordite-ring
+        chordite deploy < /dev/null
+        same "$(cat chordite-ring/*/node.ini hosts/*/etc/chordite/node.ini | grep -cx 'bootstrap_expect = never')" 4
+        fails 1 '' grep stop changes.log
+        ssh 10.77.0.1 chordite put fruit apple
+
+        for host in $hosts; do ssh $host 'systemctl stop chordite; mkdir unmounted; mv /var/lib/chordite/* unmounted'; done
+        fails 3 'chordite found' chordite deploy --yes --dir stale
+        for host in $hosts; do ssh $host 'systemctl stop chordite; rm -r /var/lib/chordite/*; mv unmounted/* /var/lib/chordite'; done
+        chordite deploy < /dev/null
+        same "$(ssh 10.77.0.2 chordite get fruit)" apple
+    "#,
+    );
+}
+
+#[test]
+fn a_ring_that_merges_changes_to_a_majority_after_one_question() {
+    if !Site::can_run() {
+        return;
+    }
+    let _permit = Permit::take(3);
+    let mut site = Site::new(3, 3, "--set virtual_nodes=2 --set minority=serve");
+    site.run(
+        r#"
+        chordite init --update --set minority=refuse > /dev/null
+        cp -a chordite-ring good
+        refused() { fails 2 "$@"; rm -r chordite-ring; cp -a good chordite-ring; }
+        refused 'the whole ring stops' chordite deploy < /dev/null
+        sed -i /^minority/d chordite-ring/*/node.ini
+        refused 'name no mode' chordite deploy --yes
+        chordite init --remove 10.77.0.3 > /dev/null
+        refused '10.77.0.3 has not left it yet' chordite deploy --yes
+
+        : > changes.log
+        echo y | chordite deploy
+        same "$(cut -d ' ' -f 2 changes.log | xargs)" 'stop stop stop start start start'
+    "#,
+    );
+    site.run(HAS_MAJORITY);
+    site.settle();
+}
+
+#[test]
+#[ignore = "long: a run for each step"]
+fn the_change_to_a_majority_goes_on_after_a_kill_at_each_step() {
+    if !Site::can_run() {
+        return;
+    }
+    let _permit = Permit::whole_machine();
+    let mut site = Site::empty(3, 2);
+    site.run(
+        "chordite init $hosts --set shards=1 --set minority=serve; chordite deploy
+         ssh 10.77.0.1 chordite put fruit apple
+         chordite init --add 10.77.0.3
+         chordite init --update --set minority=refuse",
+    );
+    let steps = deploy_through_kills(&site, "", true);
+    assert!(steps.contains("10.77.0.1: upgrade the ring"), "{steps:?}");
+    site.members.push("10.77.0.3".into());
+    site.run(HAS_MAJORITY);
+    site.run(r#"same "$(ssh 10.77.0.3 chordite get fruit)" apple"#);
+}
+
+const HAS_MAJORITY: &str = r#"
+    for host in $hosts; do
+      ssh $host chordite status --json > status
+      grep '"minority": "refuse"' status
+      grep '"reads": "confirmed"' status
+      fails 1 '' grep 'chordite upgrade' status
+    done
+    chordite deploy < /dev/null | grep 'No host needs a change'
+"#;
+
+#[test]
+#[ignore = "long: an update of the release"]
+fn an_update_starts_no_node_without_the_split_that_the_operator_has_chosen() {
+    let Some(old) = released::chordite().filter(|_| Site::can_run()) else {
+        return;
+    };
+    let _permit = Permit::take(1);
+    let steps = r#"
+        "$old" init $hosts --set shards=1 --set virtual_nodes=2; "$old" deploy
+        chordite init --update --set cross_slot_multi=split
+        package new.tar.gz 2
+        chordite deploy --yes --package new.tar.gz
+        # `install` keeps the file with which the new program has started.
+        cd hosts/10.77.0.1/etc/chordite
+        grep -x 'bootstrap_expect = all' node.ini.~1~
+        grep -x 'cross_slot_multi = split' node.ini.~1~
+    "#;
+    Site::empty(1, 1).run(&format!("old='{}'{steps}", old.display()));
+}
+
+#[test]
 fn a_failure_leaves_the_ring_serving_and_the_next_run_finishes_the_work() {
     if !Site::can_run() || skip::find("dpkg-deb").is_none() {
         return;
@@ -50,7 +154,7 @@ fn a_failure_leaves_the_ring_serving_and_the_next_run_finishes_the_work() {
     site.run(REFUSED_BEFORE_ANY_CHANGE);
     site.run(
         r#"
-        chordite deploy | grep -F '[3/3] 10.77.0.3: install the bundle (bootstrap_expect, log_level), and reload'
+        chordite deploy | grep -F '[3/3] 10.77.0.3: install the bundle (log_level), and reload'
         fails 1 '' grep stop changes.log
         chordite deploy | grep 'No host needs a change'
 
@@ -64,7 +168,10 @@ fn a_failure_leaves_the_ring_serving_and_the_next_run_finishes_the_work() {
         cp good.ini chordite-ring/10.77.0.3/node.ini
         chordite deploy | grep '10.77.0.3: install the bundle, and start'
 
-        # No secret is in a command line, or stays outside /etc/chordite.
+        # No secret is in the output or a command line, or stays outside /etc/chordite.
+        grep -F rediss://default:PASSWORD@ progress
+        fails 1 '' grep -F -f chordite-ring/password progress
+        chordite deploy --show-password | grep -F "default:$(cat chordite-ring/password)@"
         fails 1 '' grep -e "$(cat chordite-ring/password)" -e PRIVATE -e StrictHostKey ssh.log
         for host in $hosts; do ssh $host 'test ! -e /run/chordite-deploy/bundle -a ! -e /usr/local/lib/chordite-deploy'; done
         same "$(grep -rlF "$(cat chordite-ring/password)" hosts --exclude-dir=usr --exclude-dir=var -D skip | sort | xargs)" "$(echo hosts/*/etc/chordite/password)"
@@ -82,7 +189,7 @@ const REFUSED_BEFORE_ANY_CHANGE: &str = r#"
     chordite init --update --set log_level=warn > /dev/null
     cp -a chordite-ring good
     refused() { fails "$@"; rm -r chordite-ring; cp -a good chordite-ring; }
-    chordite deploy --dry-run | grep -F '10.77.0.1: install the bundle (bootstrap_expect, log_level), and reload'
+    chordite deploy --dry-run | grep -F '10.77.0.1: install the bundle (log_level), and reload'
 
     touch hosts/10.77.0.3/unreachable
     refused 5 '10.77.0.3: cannot log in' chordite deploy

@@ -18,11 +18,9 @@ fn a_grown_ring_keeps_its_counters_when_the_first_host_loses_its_disk() {
     }
     let _permit = Permit::take(3);
     let mut site = Site::new(3, 1, "--set virtual_nodes=2");
-    let said = add(&mut site, &["10.77.0.2".into(), "10.77.0.3".into()]);
+    add(&mut site, &["10.77.0.2".into(), "10.77.0.3".into()]);
     site.settle();
     replace_disk(&mut site, "10.77.0.1");
-    site.settle();
-    refuse_minorities(&mut site, &said);
     site.settle();
     change_password(&mut site);
 }
@@ -69,17 +67,22 @@ fn a_ring_from_the_printed_commands_needs_no_deploy() {
 
 #[test]
 #[ignore = "long: the hosts get time to found a ring"]
-fn two_emptied_hosts_wait_for_the_third() {
+fn two_emptied_hosts_wait_for_the_third_and_then_for_the_operator() {
     if !Site::can_run() {
         return;
     }
     let _permit = Permit::take(3);
     let mut site = Site::new(3, 3, "");
+    // The third host has to have every write, because the client ends at a lost one.
+    site.pause_client();
+    site.run("for host in $hosts; do ssh $host chordite ready --in-sync --wait 10m; done");
     quit_all(&mut site);
     site.run("
         for host in 1 2; do ssh root@10.77.0.$host 'rm -r /var/lib/chordite/*; systemctl start chordite'; done
         if chordite ready --wait 15s; then exit 1; fi
-        ssh root@10.77.0.3 systemctl start chordite
+        fails 5 'chordite accept-loss' chordite deploy --yes --wait 40s
+        ssh root@10.77.0.3 chordite accept-loss --yes
+        chordite deploy
     ");
     site.settle();
 }
@@ -115,7 +118,9 @@ fn follow_at_random(first_hosts: usize) {
     }
     let _permit = Permit::whole_machine();
     let mut dice = Dice::new(rounds::seed("procedures"));
-    let mut site = Site::new(2 * MEMBERS_MAX, first_hosts, "");
+    let merges = first_hosts == 1 && dice.one_in(2);
+    let flags = if merges { "--set minority=serve" } else { "" };
+    let mut site = Site::new(2 * MEMBERS_MAX, first_hosts, flags);
     // Drawing from a deck gives every run all procedures.
     let mut deck = Vec::new();
     for round in 0..rounds::count(22) {
@@ -151,13 +156,11 @@ fn follow_at_random(first_hosts: usize) {
         );
         match procedure {
             Add => {
-                let said = add(
-                    &mut site,
-                    &free[..(1 + dice.index(2)).min(MEMBERS_MAX - count)],
-                );
-                if said.contains("still has") && dice.one_in(3) {
+                let new = &free[..(1 + dice.index(2)).min(MEMBERS_MAX - count)];
+                let said = add(&mut site, new);
+                if said.contains("has minority = serve") && dice.one_in(3) {
                     site.settle();
-                    refuse_minorities(&mut site, &said);
+                    site.run("chordite init --update --set minority=refuse; chordite deploy --yes");
                 }
             }
             Retire => retire(&mut site, &old),
@@ -191,28 +194,6 @@ fn add(site: &mut Site, new: &[String]) -> String {
         &format!("new='{}'", new.join(" ")),
         "",
     )
-}
-
-/// Follows the advice in the output of `--add`.
-fn refuse_minorities(site: &mut Site, said: &str) {
-    assert!(said.contains("still has minority = serve"), "{said}");
-    let command = said
-        .split('`')
-        .find(|it| it.contains("minority=refuse"))
-        .expect(said);
-    println!("{command}");
-    site.run(&format!(
-        "{command}
-         fails 2 'change this setting together' chordite deploy
-         for host in $hosts; do ssh $host systemctl stop chordite; done
-         chordite deploy"
-    ));
-    site.run(
-        r"for host in $hosts; do
-      grep -x 'minority = refuse' hosts/$host/etc/chordite/node.ini
-      if ssh root@$host chordite reload | grep minority; then exit 1; fi
-    done",
-    );
 }
 
 fn retire(site: &mut Site, old: &str) {

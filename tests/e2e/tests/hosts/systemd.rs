@@ -10,7 +10,7 @@ use harness::test_slots::Permit;
 use harness::{binaries, namespace, released, skip};
 use rustix::process::Signal;
 
-use super::procedures::counter::Counter;
+use super::procedures::counter::{Counter, with_password};
 use super::shells::{Hosts, blocks, document};
 
 #[test]
@@ -48,9 +48,10 @@ fn the_guide_leads_from_empty_hosts_to_a_ring_in_service() {
     let said = operator.follow("## Three hosts", 0, 2);
     let urls = said
         .split_whitespace()
-        .filter(|it| it.starts_with("rediss://"));
-    let [.., url, cluster_url] = Vec::from_iter(urls)[..] else {
-        panic!("two URLs are expected in: {said}");
+        .filter(|it| it.starts_with("rediss://"))
+        .map(|it| with_password(&hosts, it));
+    let [.., url, _, cluster_url] = &Vec::from_iter(urls)[..] else {
+        panic!("three URLs are expected in: {said}");
     };
     let python = |code: &str| {
         hosts.sh(&format!(

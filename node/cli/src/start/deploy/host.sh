@@ -13,6 +13,8 @@ state=/run/chordite-deploy
 bundle=$state/bundle
 staged=/usr/local/lib/chordite-deploy
 own_unit=/etc/systemd/system/chordite.service
+# The note of an unfinished change to a majority has to outlive a reboot.
+upgrade_due=/etc/chordite/upgrade-due
 
 has_deb() {
   [ -e /usr/lib/systemd/system/chordite.service ] || [ -e /lib/systemd/system/chordite.service ]
@@ -84,6 +86,7 @@ do_facts() {
   fact is_unapplied test -e $state/unapplied -o -e "/run/chordite-restart-$(pid)"
   fact is_leaving test -e "$state/leaving-$(pid)"
   fact is_new test -e $state/new
+  fact is_upgrade_due test -e $upgrade_due
   for file in node.ini key.pem cert.pem ca.pem password; do
     fact $file cat /etc/chordite/$file
   done
@@ -132,6 +135,20 @@ do_check_installed() {
 do_stop() {
   # A node that keeps failing has no process id most of the time.
   if [ -e $own_unit ] || has_deb; then quietly systemctl stop chordite.service; fi
+}
+
+do_stop_for_upgrade() {
+  if [ -d /etc/chordite ]; then touch $upgrade_due && sync /etc/chordite || return 6; fi
+  do_stop
+}
+
+do_end_upgrade() {
+  rm -f $upgrade_due
+}
+
+do_amend() {
+  to=/etc/chordite/node.ini
+  cp -p $to $to.partial && cat $bundle/amended.ini >$to.partial && sync $to.partial && mv -f $to.partial $to || return 6
 }
 
 do_install_deb() {

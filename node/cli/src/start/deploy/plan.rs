@@ -7,6 +7,7 @@ use files::ca::{CA_CERT_FILE, CERT_FILE};
 use proto::peer::NodeName;
 
 use super::facts::View;
+use super::majority::Majority;
 use crate::failure::Failure;
 
 pub(super) struct Survey {
@@ -19,6 +20,7 @@ pub(super) struct Survey {
     pub(super) can_spare_host: bool,
     /// Whether the bundles only join a ring, and found none.
     pub(super) needs_founder: bool,
+    pub(super) majority: Majority,
 }
 
 pub(super) struct Host {
@@ -93,6 +95,12 @@ pub(super) enum Action {
     Retire(Check),
     Disable,
     Forget(NodeName),
+    /// Stops a node for the change to a majority, and notes on its host that an upgrade is due.
+    Stop(Check),
+    /// Gives the copies their ranks. It needs a question of its own if an earlier run has stopped the ring.
+    Upgrade {
+        is_resumed: bool,
+    },
 }
 
 /// The condition for stopping a node.
@@ -119,6 +127,45 @@ impl Survey {
     }
 
     pub(super) fn steps(&self) -> Vec<Step> {
+        let (mut steps, is_resumed) = match self.majority {
+            Majority::Nothing => return self.rolling_steps(),
+            Majority::Whole => (self.restart_all(), false),
+            Majority::Upgrade => (self.rolling_steps(), true),
+        };
+        steps.push(self.hosts[0].step(Action::Upgrade { is_resumed }));
+        steps
+    }
+
+    /// No node starts with the new mode before all nodes with the old one have stopped.
+    fn restart_all(&self) -> Vec<Step> {
+        let (old, added): (Vec<_>, Vec<_>) = self
+            .hosts
+            .iter()
+            .partition(|it| !it.is_new || self.ring.lists(&it.name));
+        // A ring that has never run has yet to be founded.
+        if old.is_empty() {
+            return self.rolling_steps();
+        }
+        // A ring that misses a host may never get in sync. It merges its copies after the start.
+        let is_whole = old.iter().all(|it| self.ring.members.contains(&it.name));
+        let mut steps = Vec::new();
+        for host in old.iter().chain(added.iter().filter(|it| it.runs)) {
+            let check = match is_whole && steps.is_empty() {
+                true => Check::InSync,
+                false => Check::None,
+            };
+            steps.push(host.step(Action::Stop(check)));
+        }
+        steps.extend(self.hosts.iter().filter_map(|it| it.update(Check::None)));
+        steps.extend(old.iter().map(|it| it.step(Action::Start)));
+        steps.extend(old.iter().map(|it| it.step(Action::AwaitStart)));
+        for host in added {
+            steps.extend([Action::Start, Action::AwaitJoin].map(|it| host.step(it)));
+        }
+        steps
+    }
+
+    fn rolling_steps(&self) -> Vec<Step> {
         let (inside, outside): (Vec<_>, Vec<_>) = self
             .hosts
             .iter()
@@ -297,6 +344,13 @@ impl Step {
             Action::Forget(_) => {
                 format!("{host} is down or revoked. Forget it, because it will not come back?")
             }
+            Action::Stop(_) => "To change to minority = refuse, the whole ring stops, starts again and is \
+                                upgraded. It keeps its data, but requests fail meanwhile, and the upgrade \
+                                cannot be undone. Change it?"
+                .into(),
+            Action::Upgrade { is_resumed: true } => {
+                "The change to minority = refuse lacks its upgrade, which cannot be undone. Finish it?".into()
+            }
             _ => return None,
         })
     }
@@ -337,6 +391,8 @@ impl fmt::Display for Step {
             Action::Retire(_) => "leave the ring, and disable the service".into(),
             Action::Disable => "stop and disable the service".into(),
             Action::Forget(_) => "let the ring forget it".into(),
+            Action::Stop(_) => "stop, for the change to minority = refuse".into(),
+            Action::Upgrade { .. } => "upgrade the ring".into(),
         };
         write!(f, "{}: {what}", self.host)
     }
@@ -375,6 +431,7 @@ mod tests {
             ring,
             can_spare_host: true,
             needs_founder: true,
+            majority: Majority::Nothing,
         }
     }
 
@@ -398,7 +455,7 @@ mod tests {
             let action = format!("{:?}", step.action);
             let check = if action.ends_with("ToStop)") { "!" } else { "" };
             let question = step.question().map_or("", |_| "?");
-            let action = action.split('(').next().unwrap();
+            let action = action.split(['(', ' ']).next().unwrap();
             format!("{action} {}{check}{question}", step.host)
         };
         Vec::from_iter(survey.steps().iter().map(word)).join(", ")
@@ -471,6 +528,21 @@ mod tests {
         few_copies.hosts[0].program = Program::NotStarted;
         few_copies.hosts[1].is_unapplied = true;
         assert_eq!(outline(&few_copies), "Update a?, Reload b");
+    }
+
+    #[test]
+    fn no_host_starts_with_a_majority_before_all_have_stopped() {
+        let rest = "Start a, Start b, AwaitStart a, AwaitStart b, Start c, AwaitJoin c, Upgrade a";
+        for ring in [view("ab", ""), view("a", "b")] {
+            let mut survey = survey("abc", "", ring);
+            survey.majority = Majority::Whole;
+            assert_eq!(outline(&survey), format!("Stop a?, Stop b?, {rest}"));
+            let questions = survey.steps().into_iter().filter_map(|it| it.question());
+            assert_eq!(BTreeSet::from_iter(questions).len(), 1);
+        }
+        let mut resumed = survey("ab", "", view("a", "b"));
+        resumed.majority = Majority::Upgrade;
+        assert_eq!(outline(&resumed), "Start b, AwaitStart b, Upgrade a?");
     }
 
     #[test]

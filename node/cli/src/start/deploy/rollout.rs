@@ -46,6 +46,8 @@ impl Rollout<'_, '_> {
             Action::Retire(check) => self.retire(host, *check),
             Action::Disable => self.act(host, "disable", "cannot disable its service"),
             Action::Forget(name) => self.forget(name),
+            Action::Stop(check) => self.stop(host, *check),
+            Action::Upgrade { .. } => self.upgrade(host),
         }
     }
 
@@ -57,6 +59,9 @@ impl Rollout<'_, '_> {
             self.act(host, "stop", "cannot stop its node")?;
         }
         if self.site.remote(host).staged.take().is_some() {
+            if self.site.remote(host).is_amended {
+                self.act(host, "amend", "cannot change its configuration")?;
+            }
             let action = match self.site.package.kind {
                 Kind::Deb => "install_deb",
                 Kind::Archive | Kind::Program => "install_tree",
@@ -188,6 +193,31 @@ impl Rollout<'_, '_> {
                 _ => Ok(Some(format!("{host}: {}", reply.text))),
             }
         })
+    }
+
+    fn stop(&mut self, host: &str, check: Check) -> Result<(), Failure> {
+        self.await_permission(host, check)?;
+        self.members.clear();
+        self.act(host, "stop_for_upgrade", "cannot stop its node")
+    }
+
+    fn upgrade(&mut self, host: &str) -> Result<(), Failure> {
+        self.await_replicas()?;
+        self.wait("the upgrade", |rollout| {
+            let remote = rollout.site.remote(host);
+            let reply = remote
+                .session
+                .ask(&["chordite", "upgrade", "--node", &remote.admin])?;
+            // The node refuses with this code while copies are missing.
+            if reply.exit == Exit::Absent {
+                return Ok(Some(format!("{host}: {}", reply.text)));
+            }
+            reply.or_fail(host, "cannot upgrade the ring").map(|_| None)
+        })?;
+        for bundle in &self.site.wanted.bundles {
+            self.act(bundle.name.host(), "end_upgrade", "cannot note the upgrade")?;
+        }
+        Ok(())
     }
 
     fn await_permission(&mut self, host: &str, check: Check) -> Result<(), Failure> {

@@ -10,13 +10,14 @@ use proto::chord::FoundingRule;
 use proto::peer::NodeName;
 
 use super::facts::{Facts, View};
+use super::majority::{Majority, Modes};
 use super::package::{Kind, Package};
 use super::plan::{Host, Leaver, Program, Survey};
 use super::ssh::Session;
 use super::wanted::{self, Bundle, Removed, Wanted};
 use crate::address;
 use crate::failure::Failure;
-use crate::start::bundle::{self, INSTALLED};
+use crate::start::bundle::{self, CONFIG_FILE, INSTALLED};
 
 /// The connections to the hosts.
 pub(super) struct Site<'a> {
@@ -33,6 +34,8 @@ pub(super) struct Remote {
     pub(super) admin: String,
     /// The version of the program that the host has received, and has yet to install.
     pub(super) staged: Option<String>,
+    /// Whether it has received a configuration that replaces its own before that program starts.
+    pub(super) is_amended: bool,
     has_bundle: bool,
     /// The number of members that its node has shown to the survey.
     members_seen: usize,
@@ -86,26 +89,55 @@ impl<'a> Site<'a> {
         let leavers = self.leavers(&looks, &mut views)?;
         let ring = View::merged(&views);
         self.check_hosts(&ring, &leavers)?;
+        let installed = Vec::from_iter(looks.iter().flat_map(|it| &it.config));
+        // The folder may be a copy from before the closing, and the ring may be stopped.
+        let is_closed = |it: &&Config| it.founding_rule() == FoundingRule::Never;
+        if !ring.members.is_empty() || installed.iter().any(is_closed) {
+            self.close_founding()?;
+        }
+        let wanted = self.wanted;
         let mut hosts = Vec::new();
         for (bundle, look) in wanted.bundles.iter().zip(&looks) {
             hosts.push(self.host(bundle, look)?);
         }
         let names = wanted.bundles.iter().map(|it| &it.name);
-        for name in names.filter(|it| ring.members.contains(it)) {
-            self.check_ring_wide(name)?;
-        }
+        let members = Vec::from_iter(names.filter(|it| ring.members.contains(it)));
+        let running = members.iter().map(|it| self.status(it.host()));
+        let running = running.collect::<Result<Vec<_>, _>>()?;
         let config = &wanted.bundles[0].config;
-        let running = looks.iter().find_map(|it| it.config.as_ref());
+        let modes = Modes {
+            wanted: config,
+            running: &running,
+            installed: &installed,
+            is_upgrade_due: looks.iter().any(|it| it.facts.has("is_upgrade_due")),
+        };
+        let majority = modes.change(&ring, &leavers)?;
+        if majority != Majority::Whole {
+            for (member, status) in members.iter().zip(&running) {
+                check_ring_wide(member.host(), status, config)?;
+            }
+        }
         Ok(Survey {
             hosts,
             leavers,
             ring,
-            can_spare_host: can_spare_host(running.unwrap_or(config)),
-            needs_founder: wanted
-                .bundles
-                .iter()
-                .all(|it| it.config.founding_rule() == FoundingRule::Never),
+            can_spare_host: can_spare_host(installed.first().unwrap_or(&config)),
+            needs_founder: wanted.bundles.iter().all(Bundle::only_joins),
+            majority,
         })
+    }
+
+    /// Goes on with bundles that only join, so that hosts with empty folders found no second ring.
+    fn close_founding(&mut self) -> Result<(), Failure> {
+        let Some(closed) = self.wanted.closed.as_deref() else {
+            return Ok(());
+        };
+        self.wanted = closed;
+        for bundle in &closed.bundles {
+            let session = &mut self.remote(bundle.name.host()).session;
+            session.send("bundle", CONFIG_FILE, bundle.text(CONFIG_FILE).as_bytes())?;
+        }
+        Ok(())
     }
 
     fn connect(&mut self, host: &str) -> Result<(), Failure> {
@@ -114,6 +146,7 @@ impl<'a> Site<'a> {
                 session,
                 admin: admin_of(&Config::defaults()),
                 staged: None,
+                is_amended: false,
                 has_bundle: false,
                 members_seen: 0,
             }));
@@ -160,6 +193,12 @@ impl<'a> Site<'a> {
             let checked = remote.session.ask(&["check_installed"])?;
             let checked = checked.or_fail(host, "the new program refuses the installed bundle");
             checked.map_err(|it| it.and("deploy without --package first"))?;
+        }
+        if let Some(text) = bundle.amended(&facts).filter(|_| remote.staged.is_some()) {
+            remote
+                .session
+                .send("bundle", "amended.ini", text.as_bytes())?;
+            remote.is_amended = true;
         }
         remote.has_bundle = true;
         Ok(())
@@ -286,29 +325,11 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// Compares with the running node, because its files may be newer than its settings.
-    fn check_ring_wide(&mut self, member: &NodeName) -> Result<(), Failure> {
-        let (host, wanted) = (member.host(), self.wanted);
+    fn status(&mut self, host: &str) -> Result<serde_json::Value, Failure> {
         let remote = self.remote(host);
         let words = ["chordite", "status", "--json", "--node", &remote.admin];
         let status = remote.session.ask(&words)?;
-        let status = status.or_fail(host, "cannot read the status of its node")?;
-        let status: serde_json::Value = crate::admin::parse(&status)?;
-        for (key, new) in bundle::ring_wide(&wanted.bundles[0].config) {
-            let old = match &status[key] {
-                serde_json::Value::Null => continue,
-                serde_json::Value::String(word) => word.clone(),
-                number => number.to_string(),
-            };
-            if old != new {
-                return Err(Failure::usage(format!(
-                    "{host} runs with {key} = {old}, and the bundles have {new}: all hosts must change this \
-                     setting together. When `chordite ready --in-sync` succeeds, run `systemctl stop chordite` \
-                     on every host, and then deploy again; see docs/INSTALLING.md#change-a-setting"
-                )));
-            }
-        }
-        Ok(())
+        crate::admin::parse(&status.or_fail(host, "cannot read the status of its node")?)
     }
 
     fn host(&mut self, bundle: &Bundle, Look { facts, .. }: &Look) -> Result<Host, Failure> {
@@ -353,6 +374,25 @@ impl Remote {
         let reply = self.session.ask(&words)?;
         Ok(reply.exit == Exit::Absent && reply.text.contains("[-] "))
     }
+}
+
+/// Compares with the running node, because its files may be newer than its settings.
+fn check_ring_wide(host: &str, status: &serde_json::Value, wanted: &Config) -> Result<(), Failure> {
+    for (key, new) in bundle::ring_wide(wanted) {
+        let old = match &status[key] {
+            serde_json::Value::Null => continue,
+            serde_json::Value::String(word) => word.clone(),
+            number => number.to_string(),
+        };
+        if old != new {
+            return Err(Failure::usage(format!(
+                "{host} runs with {key} = {old}, and the bundles have {new}: all hosts must change this \
+                 setting together. When `chordite ready --in-sync` succeeds, run `systemctl stop chordite` \
+                 on every host, and then deploy again; see docs/INSTALLING.md#change-a-setting"
+            )));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn admin_of(config: &Config) -> String {

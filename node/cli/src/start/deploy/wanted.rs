@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use files::ca::{self, CA_CERT_FILE, CERT_FILE, KEY_FILE, Keep};
 use files::config::{Config, edit, keys};
 use files::whole_file::PRIVATE;
+use proto::chord::FoundingRule;
 use proto::peer::NodeName;
 use proto::tls;
 use tempfile::TempDir;
@@ -16,7 +17,7 @@ use super::facts::Facts;
 use super::plan::Difference;
 use crate::failure::Failure;
 use crate::start::bundle::{self, CONFIG_FILE, FILES, PASSWORD_FILE, unwritable};
-use crate::start::init::{Folder, Urls};
+use crate::start::init::{Folder, Urls, choices};
 
 pub(super) struct Wanted {
     pub(super) dir: PathBuf,
@@ -25,15 +26,21 @@ pub(super) struct Wanted {
     /// The hosts that `init --remove` has recorded, and that have not been added again.
     pub(super) removed: Vec<Removed>,
     pub(super) urls: Urls,
+    /// The same ring once it runs, if some of these bundles could found a second one.
+    pub(super) closed: Option<Box<Self>>,
 }
 
+#[derive(Clone)]
 pub(super) struct Bundle {
     pub(super) name: NodeName,
     pub(super) config: Config,
     /// The contents of [`FILES`].
     texts: Vec<String>,
+    /// The configuration in the folder, if this one differs from it by a closed founding.
+    open_text: Option<String>,
 }
 
+#[derive(Clone)]
 pub(super) struct Removed {
     /// The record has no port.
     pub(super) host: String,
@@ -43,20 +50,19 @@ pub(super) struct Removed {
 }
 
 impl Wanted {
-    pub(super) fn read(dir: &Path) -> Result<Self, Failure> {
+    pub(super) fn read(dir: &Path, shows_password: bool) -> Result<Self, Failure> {
         let folder = Folder(dir);
         let _lock = folder.lock()?;
         let refusal = |why: String| Failure::usage(format!("{} {why}", dir.display()));
-        let names = match folder.plan()? {
-            Some(plan) => folder.hosts(&plan)?,
-            None => Vec::new(),
-        };
-        if names.is_empty() {
+        let plan = folder.plan()?;
+        let names = plan.as_ref().map(|it| folder.hosts(it)).transpose()?;
+        let names = names.unwrap_or_default();
+        let Some(plan) = plan.filter(|_| !names.is_empty()) else {
             return Err(refusal(
                 "has no ring: run `chordite init HOST…` first, or name its folder with --dir"
                     .into(),
             ));
-        }
+        };
         let password = bundle::password(dir)?;
         let mut bundles = Vec::<Bundle>::new();
         for name in &names {
@@ -91,6 +97,10 @@ impl Wanted {
             }
             bundles.push(bundle);
         }
+        let configs = Vec::from_iter(bundles.iter().map(|it| &it.config));
+        if let Some(open) = choices::open(folder, &plan, &configs) {
+            return Err(Failure::usage(open));
+        }
         let removed = folder.removed_hosts()?.into_iter();
         let removed = removed.filter(|(host, _)| names.iter().all(|it| it.host() != host));
         let removed = removed.map(|(host, dir)| {
@@ -101,12 +111,62 @@ impl Wanted {
                 key: bundle::read(&dir.join(KEY_FILE)).ok(),
             })
         });
-        Ok(Self {
+        let mut wanted = Self {
             dir: dir.to_owned(),
-            urls: Urls::of(folder, &bundles[0].config, &password),
+            urls: Urls::of(
+                folder,
+                &bundles[0].config,
+                shows_password.then_some(&password),
+            ),
             bundles,
             removed: removed.collect::<Result<_, _>>()?,
+            closed: None,
+        };
+        wanted.closed = wanted.close(|value| plan.names_founding(value));
+        Ok(wanted)
+    }
+
+    /// `is_chosen` tells whether the operator has asked for this value of `bootstrap_expect`.
+    fn close(&self, is_chosen: impl Fn(Option<&str>) -> bool) -> Option<Box<Self>> {
+        // Nodes without a folder are blank after each restart, and have to found their ring again.
+        let is_due = |it: &Bundle| {
+            it.config.data_dir.is_some()
+                && !it.only_joins()
+                && !is_chosen(edit::value(it.text(CONFIG_FILE), EXPECT))
+        };
+        let closed = |it: &Bundle| if is_due(it) { it.closed() } else { it.clone() };
+        self.bundles.iter().any(is_due).then(|| {
+            Box::new(Self {
+                dir: self.dir.clone(),
+                bundles: self.bundles.iter().map(closed).collect(),
+                removed: self.removed.clone(),
+                urls: self.urls.clone(),
+                closed: None,
+            })
         })
+    }
+
+    /// Writes the closed founding into the folder, for those who install a bundle by hand. A failure
+    /// stops nothing, because each run closes the founding again.
+    pub(super) fn store_closing(&self) {
+        let store = |bundle: &Bundle| -> Result<(), Failure> {
+            let folder = Folder(&self.dir);
+            let _lock = folder.lock()?;
+            let file = folder.bundle(&bundle.name).join(CONFIG_FILE);
+            // A later `init` may have changed the bundle, and has then closed it too.
+            if bundle::read(&file).ok() != bundle.open_text {
+                return Ok(());
+            }
+            let mode = fs::metadata(&file).map_or(PRIVATE, |it| it.permissions().mode());
+            bundle::write(&file, bundle.text(CONFIG_FILE), mode)
+        };
+        let mut closed = self.bundles.iter().filter(|it| it.open_text.is_some());
+        if let Err(failure) = closed.try_for_each(store) {
+            eprintln!(
+                "chordite: {}; set {EXPECT} = never in the bundles before you install one by hand",
+                failure.message
+            );
+        }
     }
 }
 
@@ -125,14 +185,42 @@ impl Bundle {
             name: name.clone(),
             config,
             texts: texts.collect::<Result<_, _>>()?,
+            open_text: None,
         })
+    }
+
+    fn closed(&self) -> Self {
+        let key = keys::find(EXPECT).expect("a key of the table");
+        let text = |(file, text): (&str, &str)| match file {
+            CONFIG_FILE => edit::with(text, key, "never"),
+            _ => text.to_owned(),
+        };
+        Self {
+            texts: self.files().map(text).collect(),
+            open_text: Some(self.text(CONFIG_FILE).to_owned()),
+            ..self.clone()
+        }
+    }
+
+    /// The host's configuration with this bundle's `split`, if it names no choice. An update starts the
+    /// new program before the host has its new bundle, and that program would refuse meanwhile.
+    pub(super) fn amended(&self, installed: &Facts) -> Option<String> {
+        let key = keys::find("cross_slot_multi").expect("a key of the table");
+        let old = installed.text(CONFIG_FILE)?;
+        (self.config.splits_multi && edit::value(old, key.name).is_none())
+            .then(|| edit::with(old, key, "split"))
+    }
+
+    /// Whether its node neither founds a ring nor votes for one.
+    pub(super) fn only_joins(&self) -> bool {
+        self.open_text.is_some() || self.config.founding_rule() == FoundingRule::Never
     }
 
     pub(super) fn files(&self) -> impl Iterator<Item = (&'static str, &str)> {
         FILES.into_iter().zip(self.texts.iter().map(String::as_str))
     }
 
-    fn text(&self, file: &str) -> &str {
+    pub(super) fn text(&self, file: &str) -> &str {
         let found = self.files().find(|(name, _)| *name == file);
         found.expect("a bundle has this file").1
     }
@@ -232,3 +320,5 @@ fn scratch() -> Result<TempDir, Failure> {
     });
     made.map_err(unwritable(&std::env::temp_dir()))
 }
+
+const EXPECT: &str = "bootstrap_expect";

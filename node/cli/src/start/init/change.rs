@@ -291,9 +291,10 @@ fn warn_of_missing(old: &[Draft], new: &Draft) {
 
 const BOOTSTRAPPER: &str = "bootstrapper";
 const EXPECT: &str = "bootstrap_expect";
-const SHARED: [&str; 15] = [
+const SHARED: [&str; 16] = [
     "minority",
     "reads",
+    "cross_slot_multi",
     "replication",
     "write_quorum",
     "write_quorum_min",

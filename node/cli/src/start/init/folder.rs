@@ -11,6 +11,7 @@ use proto::identity;
 use proto::peer::NodeName;
 
 use super::plan::Plan;
+use super::report::quoted;
 use crate::failure::Failure;
 use crate::print;
 use crate::start::bundle;
@@ -28,6 +29,12 @@ impl Folder<'_> {
             .then(lock)
             .transpose()
             .map_err(unwritable(self.0))
+    }
+
+    /// A command with these flags for this folder.
+    pub(super) fn init(self, flags: &str) -> String {
+        let dir = quoted(&self.0.display().to_string());
+        format!("chordite init --dir {dir} {flags}")
     }
 
     pub(in crate::start) fn authority(self) -> PathBuf {
@@ -67,13 +74,23 @@ impl Folder<'_> {
         if !file.exists() {
             return Ok(None);
         }
-        let plan: Plan = serde_json::from_str(&bundle::read(&file)?).map_err(wrong(&file))?;
+        let mut plan: Plan = serde_json::from_str(&bundle::read(&file)?).map_err(wrong(&file))?;
         crate::certificates::ca::parse_ring(&plan.ring).map_err(wrong(&file))?;
+        let file = self.0.join(CHOSEN_FILE);
+        if file.exists() {
+            plan.chosen = serde_json::from_str(&bundle::read(&file)?).map_err(wrong(&file))?;
+        }
         Ok(Some(plan))
     }
 
     pub(super) fn write_plan(self, plan: &Plan) -> Result<(), Failure> {
-        bundle::write(&self.0.join(PLAN_FILE), &print::json(plan)?, PUBLIC)
+        bundle::write(&self.0.join(PLAN_FILE), &print::json(plan)?, PUBLIC)?;
+        // This file comes second, so that an interrupted run never passes a guess off as a choice.
+        if !plan.chosen.is_empty() {
+            let chosen = print::json(&plan.chosen)?;
+            bundle::write(&self.0.join(CHOSEN_FILE), &chosen, PUBLIC)?;
+        }
+        Ok(())
     }
 
     /// The hosts of the plan, and then those of further bundles: older plans list at most three.
@@ -126,7 +143,14 @@ impl Folder<'_> {
 
 /// Whether a bundle of this host would take the place of another file.
 pub(super) fn is_reserved(host: &str) -> bool {
-    [CA_FOLDER, PLAN_FILE, PASSWORD_FILE, OLD_PASSWORD_FILE].contains(&host)
+    [
+        CA_FOLDER,
+        PLAN_FILE,
+        CHOSEN_FILE,
+        PASSWORD_FILE,
+        OLD_PASSWORD_FILE,
+    ]
+    .contains(&host)
         || host.ends_with(REMOVED)
 }
 
@@ -146,3 +170,4 @@ pub(super) const OLD_PASSWORD_FILE: &str = "password.old";
 const REMOVED: &str = ".removed";
 const CA_FOLDER: &str = "ca";
 const PLAN_FILE: &str = "ring.json";
+const CHOSEN_FILE: &str = "chosen.json";

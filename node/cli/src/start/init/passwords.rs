@@ -33,7 +33,7 @@ impl Passwords {
         let drops_old = drops_old || current.is_none();
         if is_new && old.is_some() && !drops_old {
             return Err(Failure::usage(format!(
-                "{} has a new password already: end that change with --drop-old-password, or run --update to see its URL",
+                "{} has a new password already: end that change with --drop-old-password, or run --update --show-password to see its URL",
                 dir.display()
             )));
         }

@@ -1,6 +1,6 @@
 //! The choices that hold for all hosts of a ring, and the configuration that follows for each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
@@ -8,7 +8,6 @@ use files::config::keys::Section;
 use files::config::{Config, Flag, edit, keys};
 use proto::peer::NodeName;
 use serde::{Deserialize, Serialize};
-use storage::store::Eviction;
 
 use crate::address;
 use crate::failure::Failure;
@@ -21,33 +20,49 @@ pub(in crate::start) struct Plan {
     /// Further hosts in each certificate.
     pub(super) san: Vec<String>,
     pub(super) settings: Settings,
+    /// The keys of [`ONCE_GUESSED`] that the operator has set. They have a file of their own, because
+    /// 0.4.0 refuses a plan with an unknown field.
+    #[serde(skip)]
+    pub(super) chosen: BTreeSet<String>,
 }
 
 pub(super) type Settings = BTreeMap<String, String>;
 
 impl Plan {
     /// The plan of a new ring, to which the operator adds `chosen` settings.
-    pub(super) fn new(ring: &str, hosts: &[NodeName], chosen: &Settings) -> Self {
-        let minority = if hosts.len() >= 3 { "refuse" } else { "serve" };
-        let mut settings = Settings::from([("minority".into(), minority.into())]);
+    pub(super) fn new(ring: &str, hosts: &[NodeName], chosen: &Settings, is_cache: bool) -> Self {
+        let minority = if must_merge(chosen) {
+            "serve"
+        } else {
+            "refuse"
+        };
+        // A cache drops its keys one by one anyway.
+        let multi = if is_cache { "split" } else { "refuse" };
+        let mut settings = Settings::from([
+            ("minority".into(), minority.into()),
+            ("cross_slot_multi".into(), multi.into()),
+        ]);
         settings
             .extend(has_room_for_long_values(chosen).then(|| ("value_max".into(), "8MiB".into())));
-        let is_cache = chosen
-            .get("eviction")
-            .is_some_and(|it| !it.eq_ignore_ascii_case(Eviction::WORDS[0]));
-        let refuses = chosen
-            .get("minority")
-            .map_or(minority, String::as_str)
-            .eq_ignore_ascii_case("refuse");
-        if refuses && !is_cache && !forbids_leases(chosen) {
-            settings.insert("reads".into(), "leased".into());
-        }
         Self {
             ring: ring.into(),
             bootstrappers: hosts.iter().map(NodeName::to_string).collect(),
             san: Vec::new(),
             settings,
+            chosen: BTreeSet::new(),
         }
+    }
+
+    /// The value of `key`, unless the operator is known to have chosen it.
+    pub(super) fn guessed(&self, key: &str) -> Option<&str> {
+        let value = self.settings.get(key)?;
+        (!self.chosen.contains(key)).then_some(value)
+    }
+
+    /// Whether the operator has given `bootstrap_expect` this value.
+    pub(in crate::start) fn names_founding(&self, value: Option<&str>) -> bool {
+        let named = self.settings.get("bootstrap_expect");
+        named.is_some_and(|it| Some(it.as_str()) == value)
     }
 
     pub(super) fn has_leases(&self) -> bool {
@@ -66,6 +81,9 @@ impl Plan {
     pub(super) fn with(&self, settings: &Settings, san: &[String]) -> Self {
         let mut plan = self.clone();
         plan.settings.extend(settings.clone());
+        let chosen = ONCE_GUESSED.into_iter();
+        let chosen = chosen.filter(|it| settings.contains_key(*it));
+        plan.chosen.extend(chosen.map(str::to_owned));
         plan.san.extend_from_slice(san);
         plan.san.sort();
         plan.san.dedup();
@@ -76,8 +94,6 @@ impl Plan {
     pub(super) fn covers(&self, settings: &Settings, san: &[String]) -> bool {
         let has = |(key, value): (&String, &String)| match self.settings.get(key) {
             Some(own) => own == value,
-            // `--cache` has not always set this.
-            None if key == "reads" => self.settings.contains_key("eviction") && value == "local",
             None => {
                 key == "bootstrapper"
                     && edit::items(value).all(|name| self.bootstrappers.iter().any(|it| it == name))
@@ -136,14 +152,19 @@ impl Plan {
     }
 }
 
-/// Leases need a majority of known hosts.
+/// Leases need a majority.
 fn forbids_leases(chosen: &Settings) -> bool {
-    let is = |key: &str, word| {
-        chosen
-            .get(key)
-            .is_some_and(|it| it.eq_ignore_ascii_case(word))
-    };
-    is("minority", "serve") || is("admission", "work")
+    has(chosen, "minority", "serve") || must_merge(chosen)
+}
+
+/// A majority needs known hosts that remember their votes.
+fn must_merge(chosen: &Settings) -> bool {
+    has(chosen, "admission", "work") || ["", "none"].iter().any(|it| has(chosen, "data_dir", it))
+}
+
+fn has(settings: &Settings, key: &str, word: &str) -> bool {
+    let value = settings.get(key);
+    value.is_some_and(|it| it.eq_ignore_ascii_case(word))
 }
 
 /// Whether the operator's own limits leave room for several values of 8 MiB.
@@ -211,6 +232,9 @@ pub(super) fn list(names: &[NodeName]) -> String {
         .collect::<Vec<_>>()
         .join(", ")
 }
+
+/// The settings to which the `init` of 0.4.0 gave unsafe values by itself.
+const ONCE_GUESSED: [&str; 2] = ["minority", "reads"];
 
 /// The settings that have to agree with the other files of a bundle.
 const FIXED: [&str; 6] = [

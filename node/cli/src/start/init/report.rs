@@ -12,7 +12,7 @@ use proto::peer::{NodeName, Peer};
 
 use super::change::{Change, Draft, Mode};
 use super::urls::{self, Urls, bracketed};
-use super::{passwords, plan};
+use super::{choices, passwords, plan};
 use crate::failure::Failure;
 use crate::start::bundle;
 use crate::{print, tolerance};
@@ -25,7 +25,10 @@ pub(super) struct Report<'a> {
     pub(super) changed: Vec<&'a NodeName>,
     /// Whether nodes with the new settings refuse those with the old ones.
     pub(super) needs_stop: bool,
+    /// Whether the ring changes to a majority.
+    pub(super) needs_upgrade: bool,
     pub(super) has_commands: bool,
+    pub(super) shows_password: bool,
 }
 
 impl Report<'_> {
@@ -36,7 +39,7 @@ impl Report<'_> {
         let urls = Urls::of(
             change.folder,
             &self.drafts[0].config,
-            &change.passwords.current,
+            self.shows_password.then_some(&change.passwords.current),
         );
         let tolerance = self.tolerance();
         let command = |part: fn(&Self) -> String| match self.has_commands {
@@ -44,21 +47,22 @@ impl Report<'_> {
             false => String::new(),
         };
         let said = format!(
-            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{tolerance}{}{}{urls}",
+            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{}{tolerance}{}{}{urls}",
             change.folder.0.display(),
             command(Self::installed_again),
             command(Self::installed_first),
             self.hosts(),
             self.warnings(),
             self.minority(),
+            self.choices(),
             command(Self::measuring),
             command(Self::deploying),
         );
         let bundles: Vec<_> = change.named.iter().map(|it| self.bundle(it)).collect();
         let again: Vec<_> = self.changed.iter().map(|it| self.bundle(it)).collect();
         let fields = serde_json::json!({
-            "bundles": bundles, "install_again": again, "url": urls.plain, "cluster_url": urls.cluster, "ca_cert": ca_file,
-            "app_ca_cert": app_file, "tolerance": Vec::from_iter(tolerance.lines()),
+            "bundles": bundles, "install_again": again, "url": urls.plain, "database_16_url": urls.database_16,
+            "cluster_url": urls.cluster, "ca_cert": ca_file, "app_ca_cert": app_file, "tolerance": Vec::from_iter(tolerance.lines()),
         });
         print::done(&said, is_json, fields)
     }
@@ -71,6 +75,9 @@ impl Report<'_> {
             false => format!(" --dir {}", quoted(&dir.display().to_string())),
         };
         let when = match self.needs_stop {
+            true if self.needs_upgrade => {
+                "After one question, this command stops, starts and upgrades the ring. It"
+            }
             true => "When all nodes are stopped, this command",
             false => "This command",
         };
@@ -102,6 +109,13 @@ impl Report<'_> {
         }
         said += "\nThese bundles have changed. Unless you use `chordite deploy`, install them again:\n\n";
         said.extend(self.changed.iter().map(|name| self.commands(name, false)));
+        if self.needs_upgrade {
+            let first = self.drafts[0].name.host();
+            said += &format!(
+                "\nThe ring merges its copies until it is upgraded:\n\n  \
+                 ssh root@{first} chordite ready --in-sync --wait 10m\n  ssh root@{first} chordite upgrade\n"
+            );
+        }
         said
     }
 
@@ -217,7 +231,7 @@ impl Report<'_> {
         if passwords.accepted_old().is_some() {
             said += &format!(
                 "The old password works too. When all applications have the new one, run `{}`.\n",
-                self.init("--drop-old-password")
+                folder.init("--drop-old-password")
             );
         }
         said
@@ -226,22 +240,42 @@ impl Report<'_> {
     fn minority(&self) -> String {
         let first = &self.drafts[0].config;
         let risk = "minority = serve: in a cut network, a lock can be granted twice";
-        match (first.minority, self.change.hosts.len()) {
-            (Minority::Serve, 3..) if self.change.mode == Mode::Add && first.data_dir.is_some() => {
-                format!(
-                    "The ring still has {risk}. With three hosts or more, refuse prevents that.\n\
-                 When the new hosts have joined, run `{}` and the commands that it prints.\n\
-                 They restart the whole ring, and keep its data. Then run `chordite upgrade`.\n",
-                    self.init("--update --set minority=refuse")
-                )
-            }
-            (Minority::Serve, _) => format!("The ring has {risk}.\n"),
-            (Minority::Refuse, 2) => {
-                "The ring has two hosts and minority = refuse: it serves only while both run.\n"
+        let is_guess = self.change.plan.guessed("minority") == Some("serve")
+            && first.data_dir.is_some()
+            && first.work().is_none();
+        let are_two = self.change.hosts.len() == 2;
+        match first.minority {
+            Minority::Serve if is_guess => format!(
+                "The ring still has {risk}. A majority prevents that{}.\n\
+                 To change to it, run `{}` and `chordite deploy`, which restarts the whole ring, and keeps \
+                 its data. `--update --set minority=serve` ends this advice.\n",
+                if are_two {
+                    ", but two hosts then cannot spare one"
+                } else {
+                    ""
+                },
+                self.change.folder.init("--update --set minority=refuse")
+            ),
+            Minority::Serve => format!("The ring has {risk}.\n"),
+            Minority::Refuse if are_two => {
+                "Two hosts cannot spare one: the ring serves only while both run. Add a third host \
+                 to survive a failure.\n"
                     .into()
             }
-            (Minority::Refuse, _) => String::new(),
+            Minority::Refuse => String::new(),
         }
+    }
+
+    fn choices(&self) -> String {
+        let Change { folder, plan, .. } = self.change;
+        let configs = Vec::from_iter(self.drafts.iter().map(|it| &it.config));
+        let mut said = String::new();
+        if configs[0].splits_multi {
+            said += "The ring has cross_slot_multi = split: a MULTI or MSET over several slots runs \
+                     in steps, and is not atomic.\n";
+        }
+        said.extend(choices::open(*folder, plan, &configs).map(|it| it + ".\n"));
+        said
     }
 
     /// Tells which host or zone may fail, if the settings of all hosts are known.
@@ -289,13 +323,6 @@ impl Report<'_> {
         )
     }
 
-    fn init(&self, flags: &str) -> String {
-        format!(
-            "chordite init --dir {} {flags}",
-            quoted(&self.change.folder.0.display().to_string())
-        )
-    }
-
     fn bundle(&self, name: &NodeName) -> String {
         let dir = self.change.folder.bundle(name);
         path::absolute(&dir).unwrap_or(dir).display().to_string()
@@ -303,7 +330,7 @@ impl Report<'_> {
 }
 
 /// The text as one word of a shell.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     if text
         .chars()
         .all(|it| it.is_ascii_alphanumeric() || "/._-@:".contains(it))

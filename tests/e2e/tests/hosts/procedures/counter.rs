@@ -21,8 +21,8 @@ impl Counter {
     pub(in crate::hosts) fn run(&mut self, hosts: &Hosts, commands: &str) -> String {
         let said = hosts.sh(&format!("{TELL_PROGRESS}\n{commands}"));
         let mut words = said.split_whitespace().rev();
-        if let Some(url) = words.find(|it| it.starts_with("rediss://") && it.contains(":7301")) {
-            self.url = url.into();
+        if let Some(url) = words.find(|it| it.starts_with("rediss://") && it.contains(":7301?")) {
+            self.url = with_password(hosts, url);
         }
         said
     }
@@ -63,6 +63,12 @@ impl Counter {
         let errors = log.lines().filter(|it| it.starts_with("bystander"));
         errors.map(str::to_owned).collect()
     }
+}
+
+/// A printed URL with the present password in its place.
+pub(in crate::hosts) fn with_password(hosts: &Hosts, url: &str) -> String {
+    let password = fs::read_to_string(hosts.dir.join("chordite-ring/password"));
+    url.replace("PASSWORD", password.expect("a password").trim())
 }
 
 const TELL_PROGRESS: &str = r#"
