@@ -1,5 +1,5 @@
-//! Bounds two times of `chordite-client` on a ring of three with the settings of `chordite init`: 500 gets
-//! at once over 500 in turn, and the wait for a silent host over that of a Redis client at another host.
+//! Bounds two times of `chordite-client` on a ring of three with the settings of `chordite init` and leased
+//! reads: 500 gets at once over 500 in turn, and the wait for a silent host over that of a Redis client at another host.
 //! With `-- --test` there is one round, and nothing is judged.
 
 use std::time::Instant;
@@ -18,7 +18,9 @@ async fn main() {
     let is_full = env::args().skip(1).eq(["--bench"]);
     let (mut gets, mut waits) = (Vec::new(), Vec::new());
     for _ in 0..if is_full { ROUNDS } else { 1 } {
-        let ring = RingBuilder::new(3).set(&["shards = cores"]).dev();
+        let ring = RingBuilder::new(3)
+            .set(&["shards = cores", "reads = leased"])
+            .dev();
         ring.wait_whole(&ring.all());
         let identity = Identity::from_folder(ring.dir.join("client")).expect("dev writes one");
         let client =

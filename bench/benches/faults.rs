@@ -139,7 +139,7 @@ fn detour() -> Option<Duration> {
     if !namespace::are_available() {
         return None;
     }
-    let settings = ["shards = 1", "data_dir ="];
+    let settings = ["shards = 1", "data_dir = none"];
     let ring = RingBuilder::without_init(4).set(&settings);
     let ring = ring.bootstrappers(1).in_namespaces().start();
     let (switch, circle) = (ring.switch(), ring.circle());

@@ -161,8 +161,8 @@ const ROUNDS: u32 = 3;
 /// The time that an event lasts after the servers are ready again, or after a fault has begun.
 const HOLD: Duration = Duration::from_millis(1500);
 
-const ABOUT: &str = "Five hosts with the settings of `chordite init`, and 40 clients of one of \
-    them that each send INCR every 50 ms, while the others come and go. For each event, `slowest` \
+const ABOUT: &str = "Five hosts with the settings of `chordite init` and `reads = leased`, and \
+    40 clients of one of them that each send INCR every 50 ms, while the others come and go. For each event, `slowest` \
     is the longest wait for a good answer, and `faults` are errors. In the rows `counts` they are \
     wrong counts. `settle_seconds` is the time until the last wait above 250 ms has ended. \
     `silence-unknown` has the connections that had a write with an unknown outcome, `silence-less-hold` \

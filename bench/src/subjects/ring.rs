@@ -42,17 +42,11 @@ impl RingOptions {
     fn as_deployed(&self, chordite: &Path, folder: &Path) -> io::Result<Self> {
         let mut options = self.clone();
         // `init` plans for data folders, and `minority = refuse` needs them.
-        let is_in_memory = |(key, value): &(String, String)| key == "data_dir" && value.is_empty();
+        let is_in_memory =
+            |(key, value): &(String, String)| key == "data_dir" && matches!(&**value, "" | "none");
         if self.nodes > 1 && !self.settings.iter().any(is_in_memory) {
             let mut chosen = deployed::settings(chordite, self.nodes.into(), folder)?;
             chosen.retain(|key, _| self.settings.iter().all(|(own, _)| own != key));
-            if self
-                .settings
-                .iter()
-                .any(|(key, value)| deployed::forbids_leases(key, value))
-            {
-                chosen.remove("reads");
-            }
             options.settings.extend(chosen);
         }
         Ok(options)
@@ -268,7 +262,8 @@ impl Ring {
         self.nodes.iter().all(|node| {
             let ring = admin::fetch(node.admin, "/ring").ok();
             let members = ring.and_then(|ring| admin::shares(&ring).ok());
-            let put = ["put", "whole", "yes", "--timeout", "2s", "-a", &node.api];
+            let admin = node.admin.to_string();
+            let put = ["put", "whole", "yes", "--timeout", "2s", "-a", &admin];
             members.is_some_and(|members| members.len() == self.nodes.len())
                 && Program::new(&self.chordite).args(put).capture().is_ok()
         })

@@ -28,6 +28,7 @@ impl Hosts {
         let options = RingOptions {
             nodes: HOSTS,
             shards: 1,
+            settings: vec![("reads".into(), "leased".into())],
             ..RingOptions::default()
         };
         let ring = Ring::start(binaries, folder, &options)?;
