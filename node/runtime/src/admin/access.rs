@@ -65,9 +65,8 @@ impl Sender {
                 let known = users.iter().filter(|user| user.password == password);
                 known.map(|user| user.role).max()
             }
-            _ if !may_omit_password => None,
-            _ if self.is_local && (is_admin || users.is_empty()) => Some(Role::Admin),
-            _ => (is_admin && users.is_empty()).then_some(Role::Write),
+            _ => (may_omit_password && self.is_local && (is_admin || users.is_empty()))
+                .then_some(Role::Admin),
         }
     }
 }
@@ -232,8 +231,13 @@ mod tests {
             status(Service::Http, OTHER, &(Method::GET, "/kv/fruit")),
             403
         );
-        // The admin server has no authentication as long as no password is set.
-        assert_eq!(status(Service::Admin, OTHER, put), 200);
+        assert_eq!(status(Service::Admin, OWN, put), 200);
+        assert_eq!(status(Service::Admin, OTHER, put), 403);
+        assert_eq!(status(Service::Admin, OTHER, &(Method::GET, "/keys")), 403);
+        assert_eq!(
+            status(Service::Admin, OTHER, &(Method::GET, "/metrics")),
+            200
+        );
         assert_eq!(
             status(Service::Admin, OTHER, &(Method::POST, "/leave")),
             403
