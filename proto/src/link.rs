@@ -135,6 +135,13 @@ impl Link {
         }
     }
 
+    /// Tells the client that has dialled that the ring has never had data of format 1.
+    #[must_use]
+    pub fn without_format_1(self) -> Self {
+        let features = self.features | crate::message::level::FEATURE_NO_FORMAT_1;
+        Self { features, ..self }
+    }
+
     fn new(config: &Arc<LinkConfig>, tls: Connection, side: Side) -> Self {
         Self {
             config: config.clone(),

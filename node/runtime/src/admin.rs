@@ -32,6 +32,7 @@ mod conditions;
 mod doubt;
 mod flush;
 mod forget;
+pub(crate) mod format_1;
 mod found;
 mod in_sync;
 mod info;

@@ -34,6 +34,9 @@ pub const FEATURE_CONFIRMED_READS: u64 = 1 << 21;
 /// The bit of a node that knows format 5, and of a client that takes values above 1 MiB.
 pub const FEATURE_FORMAT_5: u64 = 1 << 22;
 
+/// The bit with which a node tells a client that its ring has never had data of format 1.
+pub const FEATURE_NO_FORMAT_1: u64 = 1 << 40;
+
 #[doc(hidden)]
 pub use self::Level as FormatLevel;
 

@@ -7,7 +7,7 @@ mod native;
 mod socket;
 
 use std::borrow::Cow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -33,9 +33,9 @@ pub(crate) use native::NativeClient;
 /// The node to talk to, the API and the time limit.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ClientArgs {
-    /// The node's admin or DHT API address, `https://HOST[:PORT]` for its TLS port, or with
+    /// The node's admin address, `https://HOST[:PORT]` for its TLS port, or with
     /// --identity its name; on the node's own host, any of its addresses [default: 127.0.0.1:7601,
-    /// with --identity 127.0.0.1:7501]
+    /// with --identity 127.0.0.1:7501]. Without TLS, the password goes to another machine only after `http://`
     #[arg(short = 'a', long = "node", visible_alias = "address", value_name = "HOST[:PORT]",
           value_parser = Url::parse)]
     address: Option<Url>,
@@ -44,13 +44,28 @@ pub(crate) struct ClientArgs {
     /// Use the native API with the client identity in this folder (key.pem, cert.pem, ca.pem)
     #[arg(long, value_name = "DIR")]
     identity: Option<PathBuf>,
+    /// Use the DHT API at --node [default: 127.0.0.1:7401]. It cannot delete, values without --ttl get
+    /// ttl_default, and a failed read looks like an absent value
+    #[arg(long, conflicts_with_all = ["identity", "tls_ca", "tls_identity"])]
+    dht_api: bool,
+    /// Also use the key that a name above 32 bytes had in format 1, its SHA-256, in a new ring. That is
+    /// for values from a backup of a ring that once had format 1
+    #[arg(long)]
+    format_1_keys: bool,
     /// Give up after this time (500ms, 10s, 1m)
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = duration::parse)]
     timeout: Duration,
 }
 
 #[derive(Debug)]
-pub(crate) enum Client {
+pub(crate) struct Client {
+    api: Api,
+    /// Whether the user has asked for the former keys of long names. Otherwise the node decides.
+    has_former_keys: bool,
+}
+
+#[derive(Debug)]
+enum Api {
     /// Over HTTP, at the admin address or the TLS port.
     Kv(KvClient),
     Dht(DhtClient),
@@ -94,6 +109,8 @@ impl From<AdminArgs> for ClientArgs {
             address: Some(node.address.url),
             tls: node.address.tls,
             identity: None,
+            dht_api: false,
+            format_1_keys: false,
             timeout: node.timeout,
         }
     }
@@ -118,10 +135,19 @@ impl ClientArgs {
     }
 
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
-        let admin = self.admin();
-        let Some(dir) = &self.identity else {
-            return self.connect_http(admin);
+        let api = match &self.identity {
+            Some(dir) => self.connect_native(dir)?,
+            None if self.dht_api => self.connect_dht()?,
+            None => self.connect_http()?,
         };
+        Ok(Client {
+            api,
+            has_former_keys: self.format_1_keys,
+        })
+    }
+
+    fn connect_native(&self, dir: &Path) -> Result<Api, Failure> {
+        let admin = self.admin();
         let name = match &self.address {
             Some(url) if url.is_https => admin.name()?,
             Some(url) => url.or_port(known(DEFAULT_PEER).port()),
@@ -137,35 +163,36 @@ impl ClientArgs {
             Exit::Network => connect(&node.name().map_err(|_| failure)?),
             _ => Err(failure),
         });
-        Ok(Client::Native(Box::new(client?)))
+        Ok(Api::Native(Box::new(client?)))
     }
 
-    /// Prefers HTTP: the DHT API cannot delete, and reports a failed read as an absent value.
-    fn connect_http(&self, node: AdminArgs) -> Result<Client, Failure> {
-        let Some(error) = node.obstacle()? else {
-            return Ok(Client::Kv(KvClient(node)));
+    fn connect_http(&self) -> Result<Api, Failure> {
+        let node = self.admin();
+        match node.obstacle()? {
+            None => Ok(Api::Kv(KvClient(node))),
+            Some(error) if error.is_other_port() && !node.address.has_tls() => {
+                Err(Failure::from(error).and("a port of the DHT API needs --dht-api"))
+            }
+            Some(error) => Err(error.into()),
+        }
+    }
+
+    fn connect_dht(&self) -> Result<Api, Failure> {
+        let name = match &self.address {
+            Some(url) if url.is_https => return Err(dht::cannot("use TLS")),
+            Some(url) => url.or_port(known(DEFAULT_API).port()),
+            None => known(DEFAULT_API),
         };
-        let api = match &self.address {
-            _ if node.address.has_tls() => return Err(error.into()),
-            Some(url) if error.is_other_port() => url.name.clone(),
-            None if error.is_unreachable() => known(DEFAULT_API),
-            _ => return Err(error.into()),
-        };
-        let client = DhtClient::connect(&api, self.timeout).map_err(|_| error)?;
-        eprintln!(
-            "warning: no admin server answers, so the DHT API at {api} is used: values without \
-             --ttl get ttl_default, and a failed read looks like an absent value"
-        );
-        Ok(Client::Dht(client))
+        DhtClient::connect(&name, self.timeout).map(Api::Dht)
     }
 }
 
 impl Client {
     pub(crate) fn ring(&self) -> Result<String, Failure> {
-        let ring = match self {
-            Self::Kv(kv) => kv.ring(),
-            Self::Dht(_) => None,
-            Self::Native(native) => Some(native.ring()),
+        let ring = match &self.api {
+            Api::Kv(kv) => kv.ring(),
+            Api::Dht(_) => None,
+            Api::Native(native) => Some(native.ring()),
         };
         ring.ok_or_else(|| {
             Failure::usage("this address does not tell the name of its ring: give --ring")
@@ -175,8 +202,10 @@ impl Client {
     /// Reads the newest value of a name; `None` when it is absent.
     pub(crate) fn get(&mut self, keys: &Keys) -> Result<Option<Got>, Failure> {
         // In this order, a value that another client's `put` moves meanwhile is still found.
-        let former = keys.former.map_or(Ok(None), |key| self.read_key(&key))?;
-        let found = former.into_iter().chain(self.read_key(&keys.current)?);
+        let former = self.former(keys).map_or(Ok(None), |it| self.read(it))?;
+        let found = former
+            .into_iter()
+            .chain(self.read(Record::At(keys.current))?);
         Ok(found.max_by_key(|got| Version::parse(&got.version)))
     }
 
@@ -184,10 +213,10 @@ impl Client {
     /// new one ends. The DHT API cannot delete it.
     pub(crate) fn put(&mut self, new: &NewValue<'_>) -> Result<Written, Failure> {
         let written = self.put_current(new)?;
-        if let Some(former) = &new.key.former
-            && !matches!(self, Self::Dht(_))
+        if let Some(former) = self.former(new.key)
+            && !matches!(self.api, Api::Dht(_))
         {
-            self.delete_key(former).map_err(|failure| {
+            self.remove(former).map_err(|failure| {
                 let what = "the value is stored, but an older one may be left; put it again";
                 Failure::new(failure.exit, format!("{what}: {}", failure.message))
             })?;
@@ -198,23 +227,35 @@ impl Client {
     /// Deletes the value of a name; `None` when it is absent.
     pub(crate) fn delete(&mut self, keys: &Keys) -> Result<Option<Written>, Failure> {
         // In this order, a failure in between does not uncover the former value.
-        let former = keys.former.map_or(Ok(None), |key| self.delete_key(&key))?;
-        Ok(self.delete_key(&keys.current)?.or(former))
+        let former = self.former(keys).map_or(Ok(None), |it| self.remove(it))?;
+        Ok(self.remove(Record::At(keys.current))?.or(former))
     }
 
-    fn read_key(&mut self, key: &Key) -> Result<Option<Got>, Failure> {
-        match self {
-            Self::Kv(kv) => kv.get(key),
-            Self::Dht(dht) => dht.get(key),
-            Self::Native(native) => native.get(key),
+    /// The record that a long name may have from format 1. In any other ring, its key belongs to another value.
+    fn former(&self, keys: &Keys) -> Option<Record> {
+        let key = keys.former?;
+        match &self.api {
+            _ if self.has_former_keys => Some(Record::At(key)),
+            Api::Kv(_) => Some(Record::OfFormat1(key)),
+            Api::Native(native) => native.may_have_format_1().then_some(Record::At(key)),
+            // Other clients of the DHT API often use hashes as keys, and it tells nothing about the ring.
+            Api::Dht(_) => None,
+        }
+    }
+
+    fn read(&mut self, record: Record) -> Result<Option<Got>, Failure> {
+        match &mut self.api {
+            Api::Kv(kv) => kv.get(record),
+            Api::Dht(dht) => dht.get(&record.key()),
+            Api::Native(native) => native.get(&record.key()),
         }
     }
 
     fn put_current(&mut self, new: &NewValue<'_>) -> Result<Written, Failure> {
-        match self {
-            Self::Kv(kv) => kv.put(new),
-            Self::Dht(dht) => dht.put(new),
-            Self::Native(native) => {
+        match &mut self.api {
+            Api::Kv(kv) => kv.put(new),
+            Api::Dht(dht) => dht.put(new),
+            Api::Native(native) => {
                 let stored = native.put(new)?;
                 let said = stored_line(new.value.len(), &stored, new.ttl_s);
                 Ok(Written::new(&said, &stored))
@@ -222,15 +263,30 @@ impl Client {
         }
     }
 
-    fn delete_key(&mut self, key: &Key) -> Result<Option<Written>, Failure> {
-        match self {
-            Self::Kv(kv) => kv.delete(key),
-            Self::Dht(_) => Err(dht::cannot("delete")),
-            Self::Native(native) => {
-                let deleted = native.delete(key)?;
+    fn remove(&mut self, record: Record) -> Result<Option<Written>, Failure> {
+        match &mut self.api {
+            Api::Kv(kv) => kv.delete(record),
+            Api::Dht(_) => Err(dht::cannot("delete")),
+            Api::Native(native) => {
+                let deleted = native.delete(&record.key())?;
                 Ok(deleted.map(|stored| Written::new("deleted", &stored)))
             }
         }
+    }
+}
+
+/// The record that a read or a delete means.
+#[derive(Clone, Copy)]
+enum Record {
+    At(Key),
+    /// It counts as absent in a ring that has never had format 1. Only the HTTP API can ask that.
+    OfFormat1(Key),
+}
+
+impl Record {
+    const fn key(self) -> Key {
+        let (Self::At(key) | Self::OfFormat1(key)) = self;
+        key
     }
 }
 

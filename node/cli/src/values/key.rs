@@ -26,7 +26,7 @@ pub(crate) struct KeyArgs {
 pub(crate) struct Keys {
     /// The key that writes go to.
     pub(crate) current: Key,
-    /// The key of a long name in data of format 1, and for clients of protocol 1. A node cannot
+    /// The key of a long name in data of format 1. A node cannot
     /// move such a record, because the slot depends on the name, which it does not have.
     pub(crate) former: Option<Key>,
     /// The name, if a node has to be told it in order to list the key.

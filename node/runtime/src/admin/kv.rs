@@ -27,7 +27,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::conditions::{Conditions, exactly};
 use super::places::Place;
 use super::room::{self, Kind, Lease};
-use super::{Query, Refusal, bad, is_on, name_in, parse_key, watch};
+use super::{Query, Refusal, bad, format_1, is_on, name_in, parse_key, watch};
 use crate::limits::{
     ADMIN_DEADLINE, ADMIN_PEER_DEADLINE, HTTP_CALLS_MAX, PLACE_PAUSE, UPLOAD_BYTES_PER_S_MIN,
     time_earned,
@@ -68,6 +68,7 @@ struct KeyQuery {
     #[serde(default)]
     db: u8,
     packed_hash: Option<String>,
+    format_1: Option<String>,
 }
 
 async fn read(
@@ -78,6 +79,7 @@ async fn read(
 ) -> Result<Response, Refusal> {
     let watched = watched(&uri);
     let key = key_of(watched.unwrap_or(uri.path()), &query)?;
+    check_format(&node, &query).await?;
     if watched.is_some() || is_on(query.watch.as_deref()) {
         return watch::follow(node, PLACE.get(), key, &headers);
     }
@@ -325,6 +327,7 @@ async fn delete(
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let key = key_of(uri.path(), &query)?;
+    check_format(&node, &query).await?;
     let conditions = Conditions::of_write(&headers)?;
     let stored = if conditions.is_empty() {
         stored(ask_in_order(&node, Request::delete(key)).await?)?
@@ -420,6 +423,12 @@ static CALLS: Semaphore = Semaphore::const_new(HTTP_CALLS_MAX);
 tokio::task_local! {
     /// The place of the HTTP connection that the task serves.
     pub(super) static PLACE: Arc<Place>;
+}
+
+/// A request for a value of format 1 finds none in a ring that has never had that format.
+async fn check_format(node: &Node, query: &KeyQuery) -> Result<(), Refusal> {
+    let is_excluded = is_on(query.format_1.as_deref()) && !format_1::ask(node).await?;
+    if is_excluded { Err(absent()) } else { Ok(()) }
 }
 
 fn absent() -> Refusal {

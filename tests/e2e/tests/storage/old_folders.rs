@@ -10,6 +10,7 @@ use data::manifest::Manifest;
 use data::rewrite::generation::Generation;
 use data::rewrite::watch::{Progress, Watch};
 use data::rewrite::{Layout, RewriteError, reading, reshard};
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::namespace::{self, Switch};
@@ -67,6 +68,7 @@ fn long_names_of_format_1_are_reached_and_never_come_back() {
         ask(&["get", &deleted]).stdout,
         format!("value of {deleted}")
     );
+    assert_eq!(ask(&["upgrade"]).code, Some(0));
     assert_eq!(ask(&["del", &deleted]).code, Some(0));
     assert_eq!(ask(&["get", &deleted]).code, Some(1));
     assert_eq!(ask(&["del", &deleted]).code, Some(1));
@@ -90,6 +92,40 @@ fn long_names_of_format_1_are_reached_and_never_come_back() {
     }
     assert_eq!(ask(&["del", &deleted]).code, Some(0));
     assert_eq!(ask(&["get", &deleted]).code, Some(1));
+}
+
+#[test]
+fn a_new_ring_keeps_a_long_name_apart_from_the_key_that_is_its_hash() {
+    let name = format!("name{LONG}");
+    let hash = Key::from_text(&name).to_string();
+    for settings in [&[][..], &["data_dir = none", "minority = serve"]] {
+        let ring = RingBuilder::new(1).set(settings).dev();
+        let (admin, client) = (ring.nodes[0].admin.to_string(), ring.dir.join("client"));
+        let native = [
+            "-a",
+            ring.nodes[0].p2p.as_str(),
+            "--identity",
+            client.to_str().unwrap(),
+        ];
+        // An upgrade hides that the ring was founded with its format.
+        for (way, is_upgraded) in [
+            (&["-a", &admin][..], false),
+            (&native, false),
+            (&["-a", &admin], true),
+            (&native, true),
+        ] {
+            assert!(!is_upgraded || chordite(&["upgrade", "-a", &admin]).code == Some(0));
+            let ask = |args: &[&str]| chordite(&[args, way].concat());
+            assert_eq!(ask(&["put", "--hex", &hash, "other"]).code, Some(0));
+            assert_eq!(ask(&["get", &name]).code, Some(1));
+            assert_eq!(ask(&["del", &name]).code, Some(1));
+            assert_eq!(ask(&["put", &name, "own"]).code, Some(0));
+            assert_eq!(ask(&["get", &name]).stdout, "own");
+            assert_eq!(ask(&["del", &name]).code, Some(0));
+            assert_eq!(ask(&["get", "--hex", &hash]).stdout, "other");
+            assert_eq!(ask(&["get", &name, "--format-1-keys"]).stdout, "other");
+        }
+    }
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl DhtClient {
 
 pub(super) fn cannot(what: &str) -> Failure {
     Failure::usage(format!(
-        "the DHT API cannot {what}: give the node's admin address, or --identity"
+        "the DHT API cannot {what}: give the node's admin address or --identity, without --dht-api"
     ))
 }
 

@@ -7,10 +7,9 @@ use std::time::{Duration, Instant};
 
 use files::exit::Exit;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use proto::key::Key;
 use redis_commands::packed::Type;
 
-use super::{Got, NewValue, Written};
+use super::{Got, NewValue, Record, Written};
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
 use crate::http::Response;
@@ -26,8 +25,8 @@ impl KvClient {
         status["ring"].as_str().map(str::to_owned)
     }
 
-    pub(super) fn get(&self, key: &Key) -> Result<Option<Got>, Failure> {
-        let answer = self.ask("GET", &(path_of(key) + "&packed_hash=1"), &[])?;
+    pub(super) fn get(&self, record: Record) -> Result<Option<Got>, Failure> {
+        let answer = self.ask("GET", &(path_of(record) + "&packed_hash=1"), &[])?;
         Ok(answer.map(|answer| Got {
             version: version(&answer),
             expires: header(&answer, "chordite-expires"),
@@ -47,7 +46,7 @@ impl KvClient {
                 let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
                 format!("/kv/{name}?hex=0&db={}", new.key.current.database())
             }
-            None => path_of(&new.key.current),
+            None => path_of(Record::At(new.key.current)),
         };
         let stored = self.ask(
             "PUT",
@@ -67,8 +66,8 @@ impl KvClient {
         Ok(written(&stored))
     }
 
-    pub(super) fn delete(&self, key: &Key) -> Result<Option<Written>, Failure> {
-        let deleted = self.ask("DELETE", &path_of(key), &[])?;
+    pub(super) fn delete(&self, record: Record) -> Result<Option<Written>, Failure> {
+        let deleted = self.ask("DELETE", &path_of(record), &[])?;
         Ok(deleted.as_ref().map(written))
     }
 
@@ -103,8 +102,11 @@ impl KvClient {
     }
 }
 
-fn path_of(key: &Key) -> String {
-    format!("/kv/{key}?hex=1")
+fn path_of(record: Record) -> String {
+    match record {
+        Record::At(key) => format!("/kv/{key}?hex=1"),
+        Record::OfFormat1(key) => format!("/kv/{key}?hex=1&format_1=1"),
+    }
 }
 
 fn failure(node: SocketAddr, status: u16, why: &str) -> Failure {

@@ -11,6 +11,7 @@ use files::trust::IdentityFiles;
 use files::utc;
 use proto::key::Key;
 use proto::link::{LinkConfig, LinkError};
+use proto::message::level::FEATURE_NO_FORMAT_1;
 use proto::message::{Answer, Message, Request, Stored};
 use proto::peer::NodeName;
 use redis_commands::packed::Type;
@@ -56,6 +57,10 @@ impl NativeClient {
 
     pub(super) fn ring(&self) -> String {
         self.connection.hello().params.ring.to_string()
+    }
+
+    pub(super) fn may_have_format_1(&self) -> bool {
+        self.connection.hello().features & FEATURE_NO_FORMAT_1 == 0
     }
 
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Got>, Failure> {
