@@ -2,6 +2,7 @@
 //! two requests, so each can be repeated.
 
 mod copies;
+mod keeping;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,7 +23,7 @@ use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Request};
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::{Query, Refusal, bad, keys, kv};
+use super::{Query, Refusal, bad, is_on, keys, kv};
 use crate::node::{NoAnswer, Node};
 
 #[derive(Deserialize)]
@@ -124,9 +125,16 @@ pub(super) async fn read(
     Ok(([(COUNT, done.to_string())], out))
 }
 
-/// `POST /restore`: stores the entries that have not expired.
+#[derive(Deserialize)]
+pub(super) struct RestoreQuery {
+    replace: Option<String>,
+}
+
+/// `POST /restore`: stores the entries that have not expired. A key that has another value keeps it,
+/// unless the query has `replace`.
 pub(super) async fn restore(
     State(node): State<Arc<Node>>,
+    Query(RestoreQuery { replace }): Query<RestoreQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<impl IntoResponse, Refusal> {
@@ -140,14 +148,26 @@ pub(super) async fn restore(
             "a value has at most {value_max} bytes (`value_max`)"
         )));
     }
+    let mut differing = 0;
     for some in entries.chunks(WRITES_MAX) {
-        try_join_all(some.iter().map(|entry| kv::ask(&node, write(entry)))).await?;
+        if is_on(replace.as_deref()) {
+            try_join_all(
+                some.iter()
+                    .map(|it| kv::ask(&node, write(it, Condition::Always))),
+            )
+            .await?;
+        } else {
+            differing += keeping::store(&node, some).await?;
+        }
     }
     let counts = [
-        (COUNT, entries.len()),
+        (COUNT, entries.len() - differing),
         ("chordite-expired", received - entries.len()),
+        ("chordite-differing", differing),
     ];
-    let said = if entries.is_empty() {
+    let said = if differing > 0 {
+        "some keys keep their other values\n"
+    } else if entries.is_empty() {
         "nothing was stored\n"
     } else {
         "stored\n"
@@ -160,7 +180,7 @@ async fn ring_time_ms(node: &Node) -> Result<u64, NoAnswer> {
     Ok((wall_clock().as_millis() as u64).saturating_add_signed(correction_ms))
 }
 
-fn write(entry: &Entry<'_>) -> Request<Vec<u8>> {
+fn write(entry: &Entry<'_>, condition: Condition) -> Request<Vec<u8>> {
     let expiry = match entry.expiry_ms {
         0 => Expiry::Never,
         at => Expiry::At(at),
@@ -172,7 +192,7 @@ fn write(entry: &Entry<'_>) -> Request<Vec<u8>> {
                 Kind::String => Edit::Put,
                 Kind::Hash => Edit::PutHash,
             },
-            ..Change::put(Condition::Always, expiry, entry.value.to_vec())
+            ..Change::put(condition, expiry, entry.value.to_vec())
         }),
     );
     if entry.name.is_empty() {

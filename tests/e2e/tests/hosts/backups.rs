@@ -41,7 +41,12 @@ fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
     let () = client
         .mset(&[(name(2), "changed"), ("newer".into(), "stays")])
         .expect("stored");
-    expect_command("restore", &file, admin, 0, "restored 2004 keys");
+    for _ in 0..2 {
+        expect_command("restore", &file, admin, 1, "own value of 1 key,");
+        assert_eq!(client.get(name(2)), Ok("changed".to_owned()));
+        assert_eq!(client.exists(name(1)), Ok(true));
+    }
+    expect_command("restore --replace", &file, admin, 0, "restored 2004 keys");
     check(&mut client, 2_000);
     assert_eq!(client.get("newer"), Ok("stays".to_owned()));
 
@@ -66,7 +71,9 @@ fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
             Ok(0)
         );
     }
-    expect_command("restore", &file, lone.plan.admin(), 0, "restored 2004 keys");
+    for _ in 0..2 {
+        expect_command("restore", &file, lone.plan.admin(), 0, "restored 2004 keys");
+    }
     let mut client = connect(lone.plan.resp());
     check(&mut client, 2_000);
     for (name, length) in &odd {
@@ -128,14 +135,50 @@ fn only_an_admin_takes_backups_and_expired_values_replace_nothing() {
 
     let live = node.plan.dir.join("live");
     expect_command("backup", &live, admin, 0, "saved 1 key");
-    expect_command("restore", &file, storing_nothing(), 0, "1 had expired");
     expect_command(
         "restore",
+        &live,
+        storing_nothing(),
+        2,
+        "give --replace; nothing was restored",
+    );
+    expect_command(
+        "restore --replace",
+        &file,
+        storing_nothing(),
+        0,
+        "1 had expired",
+    );
+    expect_command(
+        "restore --replace",
         &live,
         storing_nothing(),
         5,
         "stored 0 of 1 keys, and 0 had expired",
     );
+}
+
+/// The writer begins when the restore has stored its first keys.
+#[test]
+fn a_restore_replaces_no_value_that_a_client_writes_meanwhile() {
+    let node = RingBuilder::new(1).single();
+    let (file, admin) = (node.plan.dir.join("file"), node.plan.admin());
+    let mut client = connect(node.plan.resp());
+    let keys = Vec::from_iter((0..2_000).map(|number| format!("{{one}}{number}")));
+    let pairs = Vec::from_iter(keys.iter().map(|key| (key, "old")));
+    let () = client.mset(&pairs).expect("stored");
+    expect_command("backup", &file, admin, 0, "saved 2000 keys");
+    let () = client.del(&keys).expect("deleted");
+    let () = client.set(&keys[0], "new").expect("stored");
+    thread::scope(|scope| {
+        let restore = scope.spawn(|| expect_command("restore", &file, admin, 1, "--replace"));
+        while redis::cmd("DBSIZE").query(&mut client) == Ok(1) && !restore.is_finished() {}
+        for some in keys.rchunks(20) {
+            let pairs = Vec::from_iter(some.iter().map(|key| (key, "new")));
+            let () = client.mset(&pairs).expect("stored");
+        }
+    });
+    assert!(client.mget(&keys) == Ok(vec!["new".to_owned(); keys.len()]));
 }
 
 /// A server that answers the three requests of a restore like an older node that gets empty bodies.

@@ -137,6 +137,32 @@ fn an_import_copies_types_lifetimes_and_databases_and_names_what_it_skips() {
         assert_eq!(run(&mut clients[1], "DBSIZE"), keys);
     }
     assert_equal(&mut clients, 1_200);
+    let first = format!("{url}/0");
+    assert_eq!(import(&first, admin, &[]).code, Some(0), "a repeat");
+    let change = [
+        (1, "HSET", "new field"),
+        (2, "SADD", "new"),
+        (3, "EXPIRE", "900"),
+        (4, "SET", "new"),
+    ];
+    for (number, verb, words) in change {
+        let changed = cmd(verb)
+            .arg(name(number))
+            .arg(Vec::from_iter(words.split(' ')))
+            .exec(&mut clients[1]);
+        changed.expect("changed");
+    }
+    let kept = import(&first, admin, &[]);
+    assert!(
+        kept.code == Some(1) && kept.stderr.contains("own value of 4 keys"),
+        "{kept:?}"
+    );
+    assert_eq!(
+        cmd("GET").arg(name(4)).query(&mut clients[1]),
+        Ok("new".to_owned())
+    );
+    assert_eq!(import(&first, admin, &["--replace"]).code, Some(0));
+    assert_equal(&mut clients, 1_200);
     assert_eq!(import(&url, admin, &["--into-db", "16"]).code, Some(2));
     assert_eq!(
         import(&format!("{url}/0"), admin, &["--into-db", "16"]).code,

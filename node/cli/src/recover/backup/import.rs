@@ -23,17 +23,17 @@ use self::reading::Found;
 use self::source::SourceArgs;
 use self::survey::{Scanned, Survey};
 use super::progress::Progress;
-use super::ring::{RingArgs, garbled};
+use super::ring::{RingArgs, Stored, garbled};
 use crate::failure::Failure;
 use crate::print;
 
 /// Copy the keys of a running Redis or Valkey, or of a whole cluster, into a ring
 ///
-/// It copies strings, hashes, sets and sorted sets with their lifetimes and databases, and replaces
-/// present values of the same keys. It asks the source for its role, its state and its slots before
-/// and after the copy. If it has skipped or may have missed keys, it says so on standard error, and exits
-/// with 1. It is no snapshot: stop the writers of the source first. The command needs the role
-/// admin, and may be repeated.
+/// It copies strings, hashes, sets and sorted sets with their lifetimes and databases. A key that has
+/// another value or lifetime in the ring keeps it. The command asks the source for its role, its state and
+/// its slots before and after the copy. If it has kept, skipped or may have missed keys, it says so on
+/// standard error, and exits with 1. It is no snapshot: stop the writers of the source first. The command
+/// needs the role admin, and may be repeated.
 #[derive(Args, Debug)]
 pub(crate) struct Import {
     #[command(flatten)]
@@ -41,6 +41,9 @@ pub(crate) struct Import {
     /// Store nothing, and only name the keys that would be skipped
     #[arg(long)]
     check: bool,
+    /// Overwrite the ring's values that differ from those of the source, also newer ones
+    #[arg(long)]
+    replace: bool,
     /// Store the keys in this database; the source must have only one, or its URL must name one
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(..i64::from(ALL_DATABASES)))]
     into_db: Option<u8>,
@@ -54,7 +57,7 @@ struct Target<'a> {
     block: Vec<u8>,
     entries: usize,
     progress: Progress,
-    stored: u64,
+    stored: Stored,
     skipped: u64,
     warnings: u64,
 }
@@ -72,7 +75,7 @@ impl Import {
             ));
         }
         if !self.check {
-            self.ring.check_takes(0)?;
+            self.ring.check_takes(0, self.replace)?;
         }
         let total = databases().map(|it| it.keys).sum();
         let mut target = Target {
@@ -80,7 +83,7 @@ impl Import {
             block: Vec::new(),
             entries: 0,
             progress: Progress::new(if self.check { "checked" } else { "imported" }, Some(total)),
-            stored: 0,
+            stored: Stored::default(),
             skipped: 0,
             warnings: 0,
         };
@@ -89,7 +92,7 @@ impl Import {
         let doubts = doubts.map_err(|failure| {
             failure.and(&format!(
                 "the import is incomplete, with {} stored: mend that and run the command again",
-                print::count(target.stored, "key")
+                print::count(target.stored.keys, "key")
             ))
         })?;
         target.report(&doubts)
@@ -159,10 +162,12 @@ impl Target<'_> {
     fn send(&mut self) -> Result<(), Failure> {
         if self.entries > 0 {
             let entries = Entry::read_all(&self.block).ok_or_else(garbled)?;
-            self.stored += self.import.ring.store(&Block {
+            let block = Block {
                 bytes: &self.block,
                 entries,
-            })?;
+            };
+            self.stored
+                .add(self.import.ring.store(&block, self.import.replace)?);
             self.block.clear();
             self.entries = 0;
         }
@@ -179,17 +184,24 @@ impl Target<'_> {
         let (amount, skipped) = (self.progress.amount(), print::count(self.skipped, "key"));
         let mut said = match self.import.check {
             true => format!("{amount} would be imported, and {skipped} skipped"),
+            false if self.stored.differing > 0 => {
+                format!(
+                    "imported {} of {amount}, and skipped {skipped}",
+                    self.stored.keys
+                )
+            }
             false => format!("imported {amount}, and skipped {skipped}"),
         };
         if !doubts.is_empty() {
             said += "; further keys may be missing";
         }
         let counts = json!({
-            "keys": self.progress.keys, "stored": self.stored, "skipped": self.skipped,
-            "warnings": self.warnings, "doubts": doubts,
+            "keys": self.progress.keys, "stored": self.stored.keys, "skipped": self.skipped,
+            "differing": self.stored.differing, "warnings": self.warnings, "doubts": doubts,
         });
         let printed = print::done(&said, self.import.ring.json, counts);
         // A closed output must not hide that keys are missing.
+        self.stored.check()?;
         match self.skipped == 0 && doubts.is_empty() {
             true => printed,
             false => Ok(Exit::Absent),

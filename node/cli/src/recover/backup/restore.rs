@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::Contents;
 use super::progress::Progress;
-use super::ring::RingArgs;
+use super::ring::{RingArgs, Stored};
 use super::spool::Spool;
 use crate::failure::Failure;
 use crate::print;
@@ -19,8 +19,9 @@ use crate::values::private::{DecryptArgs, Identities};
 
 /// Store the values of a backup in a running ring of any size
 ///
-/// They replace present values of their keys, and deleted keys come back. Other keys stay. The whole
-/// file is checked first. The command needs the role admin, and may be repeated after an error.
+/// A key that has another value or lifetime keeps it: the command stores the rest, counts such keys and
+/// exits with 1. Deleted keys come back, and other keys stay. The whole file is checked first. The
+/// command needs the role admin, and may be repeated after an error.
 #[derive(Args, Debug)]
 pub(crate) struct Restore {
     /// A file of `chordite backup`; `-` is standard input
@@ -28,6 +29,9 @@ pub(crate) struct Restore {
     /// Only check the file: exit 0 if it is complete, 1 if it is partial, 6 if it is damaged
     #[arg(long)]
     check: bool,
+    /// Overwrite the values that differ from those in the backup, also newer ones
+    #[arg(long)]
+    replace: bool,
     #[command(flatten)]
     decrypt: DecryptArgs,
     #[command(flatten)]
@@ -102,7 +106,11 @@ impl Restore {
         keys: Option<&Identities>,
     ) -> Result<Contents, Failure> {
         self.examine(input, keys)
-            .and_then(|(contents, longest)| self.ring.check_takes(longest).map(|()| contents))
+            .and_then(|(contents, longest)| {
+                self.ring
+                    .check_takes(longest, self.replace)
+                    .map(|()| contents)
+            })
             .map_err(|it| it.and("nothing was restored"))
     }
 
@@ -132,23 +140,30 @@ impl Restore {
         contents: &Contents,
     ) -> Result<Exit, Failure> {
         let total = contents.all.keys;
-        let (mut progress, mut stored) = (Progress::new("restored", Some(total)), 0);
+        let (mut progress, mut stored) =
+            (Progress::new("restored", Some(total)), Stored::default());
         let sent = self.each_block(input, keys, |block| {
-            stored += self.ring.store(&block)?;
+            stored.add(self.ring.store(&block, self.replace)?);
             progress.add(&block.entries);
             Ok(())
         });
-        sent.map_err(|it| it.and(&format!("at least {stored} of {total} keys are restored: mend that and run the command again")))?;
-        let expired = progress.keys - stored;
-        print::done(
+        let Stored { keys, differing } = stored;
+        sent.map_err(|it| {
+            it.and(&format!(
+                "at least {keys} of {total} keys are restored: mend that and run the command again"
+            ))
+        })?;
+        let expired = progress.keys - keys - differing;
+        let printed = print::done(
             &format!(
                 "restored {}, {expired} had expired{}",
-                print::count(stored, "key"),
+                print::count(keys, "key"),
                 contents.warning()
             ),
             self.ring.json,
-            json!({ "stored": stored, "expired": expired, "partial": contents.lack.is_some() }),
-        )
+            json!({ "stored": keys, "expired": expired, "differing": differing, "partial": contents.lack.is_some() }),
+        );
+        stored.check().and(printed)
     }
 
     /// Returns the reason why the backup is partial, if it is.

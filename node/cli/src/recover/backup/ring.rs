@@ -15,7 +15,7 @@ use super::{Sink, wall_ms};
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
 use crate::http::Response;
-use crate::{admin, duration};
+use crate::{admin, duration, print};
 
 #[derive(Args, Debug)]
 pub(super) struct RingArgs {
@@ -27,6 +27,34 @@ pub(super) struct RingArgs {
     /// Print a JSON object
     #[arg(long)]
     pub(super) json: bool,
+}
+
+/// The outcome of sending entries to a ring.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Stored {
+    /// The keys that have the value of their entry, whether they had it before or not.
+    pub(super) keys: u64,
+    /// The keys that keep another value.
+    pub(super) differing: u64,
+}
+
+impl Stored {
+    pub(super) const fn add(&mut self, other: Self) {
+        self.keys += other.keys;
+        self.differing += other.differing;
+    }
+
+    /// Fails if any key has kept another value.
+    pub(super) fn check(self) -> Result<(), Failure> {
+        if self.differing == 0 {
+            return Ok(());
+        }
+        let keys = print::count(self.differing, "key");
+        let why = format!(
+            "kept the ring's own value of {keys}, which differs in content or lifetime; --replace overwrites such values"
+        );
+        Err(Failure::new(Exit::Absent, why))
+    }
 }
 
 impl RingArgs {
@@ -76,9 +104,9 @@ impl RingArgs {
         }
     }
 
-    /// Returns how many entries of the block were stored. All others have expired.
-    pub(super) fn store(&self, block: &Block<'_>) -> Result<u64, Failure> {
-        let answer = self.ask("POST", "/restore", block.bytes)?;
+    /// The entries of the block that neither count has have expired.
+    pub(super) fn store(&self, block: &Block<'_>, replace: bool) -> Result<Stored, Failure> {
+        let (answer, differing) = self.send(block.bytes, replace)?;
         let (sent, stored) = (
             block.entries.len() as u64,
             number(&answer, "chordite-count")?,
@@ -93,7 +121,7 @@ impl RingArgs {
                 .count() as u64
         });
         if sent
-            .checked_sub(stored)
+            .checked_sub(stored.saturating_add(differing))
             .is_none_or(|skipped| skipped > expired)
         {
             return Err(Failure::new(
@@ -103,7 +131,24 @@ impl RingArgs {
                 ),
             ));
         }
-        Ok(stored)
+        Ok(Stored {
+            keys: stored,
+            differing,
+        })
+    }
+
+    /// Also returns the number of keys that keep another value.
+    fn send(&self, entries: &[u8], replace: bool) -> Result<(Response, u64), Failure> {
+        if replace {
+            return Ok((self.ask("POST", "/restore?replace=1", entries)?, 0));
+        }
+        let answer = self.ask("POST", "/restore", entries)?;
+        let differing = number(&answer, "chordite-differing").map_err(|_| {
+            Failure::usage(
+                "a node before version 0.5.0 replaces the present values: update it, or give --replace",
+            )
+        })?;
+        Ok((answer, differing))
     }
 
     pub(super) fn value_max(&self) -> Result<usize, Failure> {
@@ -114,8 +159,8 @@ impl RingArgs {
         Ok(admin::parse::<Status>(&self.admin.get("/status")?)?.value_max)
     }
 
-    /// Checks the role, and that the ring takes values of this length.
-    pub(super) fn check_takes(&self, value_bytes: usize) -> Result<(), Failure> {
+    /// Checks the role, that the ring takes values of this length, and that it can keep its own.
+    pub(super) fn check_takes(&self, value_bytes: usize, replace: bool) -> Result<(), Failure> {
         let value_max = self.value_max()?;
         if value_bytes > value_max {
             return Err(Failure::usage(format!(
@@ -131,7 +176,7 @@ impl RingArgs {
             kind: Kind::String,
         }
         .write(&mut expired);
-        self.ask("POST", "/restore", &expired).map(drop)
+        self.send(&expired, replace).map(drop)
     }
 
     fn ask(&self, method: &str, path: &str, body: &[u8]) -> Result<Response, Failure> {
@@ -149,6 +194,7 @@ impl RingArgs {
                     ));
                 }
                 Ok((node, answer)) => return Err(admin::refusal(node, &answer)),
+                Err(failure) if failure.exit == Exit::Usage => return Err(failure),
                 Err(failure) => failure,
             };
             if start.elapsed() >= self.retry {
