@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http_client::password::InClear;
 use proto::peer::NodeName;
 
 use crate::plan::credentials::Credentials;
@@ -32,6 +33,8 @@ pub struct Plan {
     pub tls_ca: Option<PathBuf>,
     #[doc(hidden)]
     pub credentials: Option<Credentials>,
+    /// The servers that may get a password without TLS.
+    pub in_clear: InClear,
     /// The admin port of a node, which tells the routing and the mode of the ring.
     #[doc(hidden)]
     pub admin: Option<SocketAddr>,
@@ -210,6 +213,7 @@ impl Plan {
             protocol,
             tls_ca: None,
             credentials: None,
+            in_clear: InClear::ThisMachine,
             admin: None,
             targets: Vec::new(),
             is_direct: false,

@@ -21,11 +21,14 @@ use self::memcached::MemcachedSetup;
 use self::native::NativeSetup;
 use self::resp::RespSetup;
 use self::tls::TlsSetup;
-use crate::plan::{Plan, Protocol};
+use crate::plan::{Plan, Protocol, credentials};
 use crate::workload::dataset::Dataset;
 
 /// Chooses the protocol of `plan`, and reads its certificates.
 pub(crate) fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<Arc<dyn Setup>, SetupError> {
+    for target in &plan.targets {
+        credentials::check(credentials::in_clear(plan), target).map_err(SetupError)?;
+    }
     let resp = || Arc::new(RespSetup::new(plan, data));
     Ok(match (&plan.protocol, &plan.tls_ca) {
         (Protocol::Dht, _) => Arc::new(DhtSetup::new(plan, data)),

@@ -202,6 +202,9 @@ pub struct RunArgs {
     /// CHORDITE_PASSWORD. With resp, a password alone logs in as the default user
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
+    /// Send the password without TLS to other machines too
+    #[arg(long)]
+    password_in_clear: bool,
     /// Send each request straight to the host that serves its key. One target is enough: it tells
     /// all hosts, and the run follows slots that move. In a closed loop, each host gets requests as
     /// fast as it answers, whatever its share of the keys. Only for --ring and --native, and for
@@ -451,6 +454,7 @@ impl RunArgs {
         plan.tls_ca = self.tls_ca.clone();
         let password = http_client::password::from_environment();
         plan.credentials = Credentials::new(&plan.protocol, self.user.clone(), password)?;
+        plan.in_clear = http_client::password::InClear::asked(self.password_in_clear);
         plan.is_direct = self.direct;
         let admin = self
             .admin

@@ -114,6 +114,7 @@ async fn find_fleet(census: &Census, identity: &Path) -> Option<Fleet> {
         host: first.as_str().rsplit_once(':')?.0.to_owned(),
         port: None,
         admin_port: None,
+        in_clear: http_client::password::InClear::ThisMachine,
         identity: identity.to_owned(),
         end_command: String::new(),
         return_command: String::new(),

@@ -2,7 +2,6 @@
 //! engine's own types, read back from JSON.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
@@ -14,7 +13,7 @@ use proto::peer::NodeName;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::endpoint::{Endpoint, TLS_PORT};
+use super::endpoint::Endpoint;
 use super::failure::Failure;
 use super::http::{self, HttpError, Response};
 use super::{address, duration, listener};
@@ -85,13 +84,11 @@ impl AdminArgs {
         let ask = |address| {
             let client = Client::new(address, self.timeout)
                 .with_host(name.host())
-                .with_password(password.clone());
+                .with_password(password.clone())
+                .with_clear(self.address.url.in_clear);
             let send = |client: &Client| http::ask(client, method, path, body);
             if let Some(tls) = &tls {
                 return send(&client.with_tls(tls.clone(), name.host()));
-            }
-            if password.is_some() {
-                check_is_plain(address, self.timeout)?;
             }
             let answer = send(&client)?;
             if answer.status == 401
@@ -175,17 +172,6 @@ pub(crate) struct Parameters {
     /// The first release does not tell it.
     #[serde(default)]
     pub(crate) replication: u8,
-}
-
-/// Asks the usual TLS port once without the password, which a forgotten `https://` would otherwise
-/// send in the clear.
-fn check_is_plain(address: SocketAddr, limit: Duration) -> Result<(), HttpError> {
-    static PLAIN: OnceLock<SocketAddr> = OnceLock::new();
-    if address.port() == TLS_PORT && PLAIN.get() != Some(&address) {
-        http::get(address, "/livez", limit)?;
-        PLAIN.get_or_init(|| address);
-    }
-    Ok(())
 }
 
 /// Finds the admin server of a node on this host by `asked`, another address of the same node.

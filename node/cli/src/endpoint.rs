@@ -9,6 +9,7 @@ use clap::Args;
 use files::ca::{CA_CERT_FILE, CERT_FILE, KEY_FILE};
 use files::exit::Exit;
 use http_client::Tls;
+use http_client::password::InClear;
 use proto::peer::NodeName;
 
 use super::failure::Failure;
@@ -16,7 +17,7 @@ use super::failure::Failure;
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Endpoint {
     /// The node's admin address, or `https://HOST[:PORT]` for its TLS port; on the node's own host,
-    /// any of its addresses
+    /// any of its addresses. Without TLS, the password goes to another machine only after `http://`
     #[arg(id = "address", short = 'a', long = "node", visible_alias = "admin",
           value_name = "HOST[:PORT]", default_value = DEFAULT, value_parser = Url::parse)]
     pub(crate) url: Url,
@@ -29,6 +30,8 @@ pub(crate) struct Endpoint {
 pub(crate) struct Url {
     pub(crate) name: NodeName,
     pub(crate) is_https: bool,
+    /// Only a written `http://` lets the password cross a network in the clear.
+    pub(crate) in_clear: InClear,
     /// Without one, `name` has the usual port of the scheme.
     has_port: bool,
     /// The address of `name` at which the node has answered.
@@ -75,6 +78,7 @@ impl From<NodeName> for Endpoint {
         let url = Url {
             name,
             is_https,
+            in_clear: InClear::ThisMachine,
             has_port: true,
             found_at: None,
         };
@@ -116,6 +120,7 @@ impl Url {
         Ok(Self {
             name,
             is_https,
+            in_clear: InClear::asked(!is_https && text.contains("://")),
             has_port,
             found_at: None,
         })

@@ -67,7 +67,7 @@ impl From<HttpError> for Failure {
     fn from(error: HttpError) -> Self {
         let exit = match error {
             HttpError::NoResponse(_, Error::Untrusted(_) | Error::Refused(_)) => Exit::Certificates,
-            HttpError::NoResponse(_, Error::Request(_)) => Exit::Usage,
+            HttpError::NoResponse(_, Error::Request(_) | Error::Withheld(_)) => Exit::Usage,
             _ => Exit::Network,
         };
         let failure = Self::new(exit, error.to_string());
@@ -113,6 +113,9 @@ const fn remedy(error: &Error) -> &'static str {
         Error::Untrusted(_) => "; check --tls-ca, and use a host that the certificate names",
         Error::Refused(_) => {
             "; check that this is the node's http_address, and give --tls-identity if it has client_ca"
+        }
+        Error::Withheld(_) => {
+            "; give https://HOST for its TLS port, or http://HOST:PORT if you trust the network"
         }
         _ => "",
     }

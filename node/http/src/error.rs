@@ -28,6 +28,9 @@ pub enum Error {
     Refused(String),
     #[error("the answer is larger than {} MiB", crate::RESPONSE_BYTES_MAX >> 20)]
     TooLong,
+    /// The server has refused the request, which lacked the password.
+    #[error("the server needs the password, and {0}")]
+    Withheld(crate::password::Withheld),
 }
 
 impl Error {
@@ -53,6 +56,7 @@ impl From<Error> for io::Error {
         match error {
             Error::Connect(error) | Error::Broken(error) => error,
             Error::Deadline(_) => Self::new(ErrorKind::TimedOut, error),
+            Error::Withheld(_) => Self::new(ErrorKind::PermissionDenied, error),
             _ => Self::new(ErrorKind::InvalidData, error),
         }
     }

@@ -1,7 +1,8 @@
 //! The HTTP client of all programs: hyper, with limits of time and size.
 //!
 //! Each request has its own connection, and a write that may be applied is never repeated. The client
-//! uses no proxy and follows no redirect, so a password goes only to the given address.
+//! uses no proxy and follows no redirect, so a password goes only to the given address. Without TLS it goes
+//! only where [`password::InClear`] allows; other servers get the request without it.
 
 mod error;
 pub mod password;
@@ -39,6 +40,7 @@ pub struct Client {
     limit: Duration,
     tls: Option<(Tls, String)>,
     password: Option<password::Bearer>,
+    in_clear: password::InClear,
 }
 
 impl Client {
@@ -51,6 +53,7 @@ impl Client {
             limit,
             tls: None,
             password: None,
+            in_clear: password::InClear::ThisMachine,
         }
     }
 
@@ -76,6 +79,12 @@ impl Client {
     }
 
     #[must_use]
+    pub const fn with_clear(mut self, in_clear: password::InClear) -> Self {
+        self.in_clear = in_clear;
+        self
+    }
+
+    #[must_use]
     pub const fn server(&self) -> SocketAddr {
         self.server
     }
@@ -97,10 +106,25 @@ impl Client {
 
     /// Sends a request, and reads the whole response.
     pub async fn send(&self, request: Builder, body: Bytes) -> Result<Response<Bytes>, Error> {
-        let mut request = request.header(header::CONNECTION, "close");
-        if let Some(password) = &self.password {
-            request = request.header(header::AUTHORIZATION, &password.0);
+        let Some(password) = &self.password else {
+            return self.send_as_it_is(request, body).await;
+        };
+        if self.tls.is_none()
+            && let Err(withheld) = self.in_clear.check(self.server)
+        {
+            // Pages such as the status need no password.
+            let response = self.send_as_it_is(request, body).await?;
+            return match response.status() {
+                StatusCode::UNAUTHORIZED => Err(Error::Withheld(withheld)),
+                _ => Ok(response),
+            };
         }
+        let request = request.header(header::AUTHORIZATION, &password.0);
+        self.send_as_it_is(request, body).await
+    }
+
+    async fn send_as_it_is(&self, request: Builder, body: Bytes) -> Result<Response<Bytes>, Error> {
+        let request = request.header(header::CONNECTION, "close");
         let request = request.body(Full::new(body)).map_err(Error::Request)?;
         if let Some(host) = &self.host {
             let name = format!("{host}:{}", self.server.port());

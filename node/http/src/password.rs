@@ -1,6 +1,7 @@
-//! The password that all programs take from the environment.
+//! The password that all programs take from the environment, and the rule for sending any password.
 
 use std::env;
+use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::ffi::OsStringExt as _;
 
 use hyper::header::HeaderValue;
@@ -39,4 +40,51 @@ impl Bearer {
         let password = from_environment();
         password.map(|it| Self::new(&it).ok_or(Unfit)).transpose()
     }
+}
+
+/// The servers to which a program may send a password without TLS.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum InClear {
+    /// Only those on this machine, so that the password crosses no network.
+    #[default]
+    ThisMachine,
+    /// The user has asked for that, with a flag or with `http://`.
+    Anywhere,
+}
+
+/// The caller adds the remedy, because each program has its own flags.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("the password is not sent in the clear to another machine")]
+pub struct Withheld;
+
+impl InClear {
+    #[must_use]
+    pub const fn asked(is_asked: bool) -> Self {
+        if is_asked {
+            Self::Anywhere
+        } else {
+            Self::ThisMachine
+        }
+    }
+
+    /// Call this before a password goes to `server` without TLS.
+    pub fn check(self, server: SocketAddr) -> Result<(), Withheld> {
+        let is_allowed = self == Self::Anywhere || is_on_this_machine(server);
+        is_allowed.then_some(()).ok_or(Withheld)
+    }
+}
+
+/// The route to an own address has that address as its source. Connecting a UDP socket finds the route, and sends
+/// nothing. Binding would be no proof, because `ip_nonlocal_bind` allows any address.
+fn is_on_this_machine(server: SocketAddr) -> bool {
+    let ip = server.ip().to_canonical();
+    let source = || {
+        let socket = UdpSocket::bind(if server.is_ipv4() {
+            "0.0.0.0:0"
+        } else {
+            "[::]:0"
+        })?;
+        socket.connect(server).and_then(|()| socket.local_addr())
+    };
+    ip.is_loopback() || ip.is_unspecified() || source().is_ok_and(|it| it.ip().to_canonical() == ip)
 }

@@ -13,5 +13,6 @@ mod links_between;
 mod links_refused;
 mod lookup_floods;
 mod passwords;
+mod plain_network;
 mod private_values;
 mod rate_limits;

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use http_client::password::InClear;
 pub(crate) use http_client::password::VARIABLE as PASSWORD_VARIABLE;
 
-use crate::plan::Protocol;
+use crate::plan::{Plan, Protocol, Target};
 
 #[derive(Clone)]
 pub struct Credentials {
@@ -30,6 +31,24 @@ impl Credentials {
             (_, Some(_), _) => Err("--user is only for --protocol resp and memcached".to_owned()),
         }
     }
+}
+
+/// The rule for the login of a plan; it allows every target if no password would go in the clear.
+pub(crate) const fn in_clear(plan: &Plan) -> InClear {
+    match plan.credentials.is_some() && plan.tls_ca.is_none() {
+        true => plan.in_clear,
+        false => InClear::Anywhere,
+    }
+}
+
+/// The reason why a run does not log in at `target`, if there is one.
+pub(crate) fn check(in_clear: InClear, target: &Target) -> Result<(), String> {
+    in_clear.check(target.address).map_err(|withheld| {
+        format!(
+            "{}: {withheld}; give --tls-ca, or --password-in-clear if you trust the network, or unset {PASSWORD_VARIABLE}",
+            target.name
+        )
+    })
 }
 
 impl fmt::Debug for Credentials {

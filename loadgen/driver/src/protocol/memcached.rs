@@ -11,12 +11,13 @@ use crate::plan::credentials::Credentials;
 use crate::plan::{Plan, Target};
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Setup};
 use crate::protocol::error_kind::ErrorKind;
-use crate::protocol::login::Login;
+use crate::protocol::login::{Login, Logins};
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
 struct Memcached {
     setup: MemcachedSetup,
+    login: Login,
     value: Vec<u8>,
 }
 
@@ -24,7 +25,7 @@ struct Memcached {
 pub(crate) struct MemcachedSetup {
     data: Arc<Dataset>,
     ttl_s: u16,
-    login: Login,
+    logins: Logins,
 }
 
 impl MemcachedSetup {
@@ -32,15 +33,16 @@ impl MemcachedSetup {
         Self {
             data: data.clone(),
             ttl_s: plan.data.ttl_s,
-            login: Login::new(plan.credentials.as_ref().map(auth)),
+            logins: Logins::new(plan, auth),
         }
     }
 }
 
 impl Setup for MemcachedSetup {
-    fn open(&self, _target: &Target) -> Result<Box<dyn Dialect>, Fault> {
+    fn open(&self, target: &Target) -> Result<Box<dyn Dialect>, Fault> {
         Ok(Box::new(Memcached {
             setup: self.clone(),
+            login: self.logins.at(target)?,
             value: Vec::new(),
         }))
     }
@@ -48,11 +50,11 @@ impl Setup for MemcachedSetup {
 
 impl Dialect for Memcached {
     fn is_ready(&self) -> bool {
-        self.setup.login.is_done()
+        self.login.is_done()
     }
 
     fn ask(&mut self, _id: u64, request: &Request, out: &mut Vec<u8>) -> bool {
-        let Self { setup, value } = self;
+        let Self { setup, value, .. } = self;
         match request.kind {
             Kind::Put => {
                 value.clear();
@@ -82,7 +84,7 @@ impl Dialect for Memcached {
     }
 
     fn flush(&mut self, out: &mut Vec<u8>) -> bool {
-        self.setup.login.flush(out);
+        self.login.flush(out);
         false
     }
 
@@ -93,7 +95,7 @@ impl Dialect for Memcached {
             if self.is_ready() {
                 each(Answer::plain(body))?;
             } else {
-                self.setup.login.handle_answer(&body)?;
+                self.login.handle_answer(&body)?;
             }
         }
         Ok(used)

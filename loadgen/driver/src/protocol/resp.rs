@@ -15,12 +15,13 @@ use crate::plan::{Plan, Target};
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault, OnAnswer, Promises, Setup};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{self, Call, HostOfSlots};
-use crate::protocol::login::Login;
+use crate::protocol::login::{Login, Logins};
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
 struct Resp {
     setup: RespSetup,
+    login: Login,
     value: Vec<u8>,
     /// The id of the request that is answered next. Ids count up from 0.
     next_id: u64,
@@ -32,7 +33,7 @@ struct Resp {
 pub(crate) struct RespSetup {
     data: Arc<Dataset>,
     ttl_s: u16,
-    login: Login,
+    logins: Logins,
 }
 
 impl RespSetup {
@@ -40,31 +41,36 @@ impl RespSetup {
         Self {
             data: data.clone(),
             ttl_s: plan.data.ttl_s,
-            login: Login::new(plan.credentials.as_ref().map(auth)),
+            logins: Logins::new(plan, auth),
         }
     }
 }
 
 impl Setup for RespSetup {
-    fn open(&self, _target: &Target) -> Result<Box<dyn Dialect>, Fault> {
+    fn open(&self, target: &Target) -> Result<Box<dyn Dialect>, Fault> {
         Ok(Box::new(Resp {
             setup: self.clone(),
+            login: self.logins.at(target)?,
             value: Vec::new(),
             next_id: 0,
             announced: VecDeque::new(),
         }))
     }
 
-    fn hosts(&self, _target: &Target, call: Call) -> Result<Vec<HostOfSlots>, Fault> {
-        homes::parse_nodes(&ask_text(self, call, ["CLUSTER", "NODES"])?)
+    fn hosts(&self, target: &Target, call: Call) -> Result<Vec<HostOfSlots>, Fault> {
+        homes::parse_nodes(&ask_text(
+            self.logins.at(target)?,
+            call,
+            ["CLUSTER", "NODES"],
+        )?)
     }
 
     fn tells_mode(&self) -> bool {
         true
     }
 
-    fn mode(&self, _target: &Target, call: Call) -> Result<Promises, Fault> {
-        let info = ask_text(self, call, ["INFO", "default"])?;
+    fn mode(&self, target: &Target, call: Call) -> Result<Promises, Fault> {
+        let info = ask_text(self.logins.at(target)?, call, ["INFO", "default"])?;
         let fields = || {
             info.lines()
                 .filter_map(|it| it.strip_prefix("chordite_")?.split_once(':'))
@@ -91,7 +97,7 @@ impl Setup for RespSetup {
 
 impl Dialect for Resp {
     fn is_ready(&self) -> bool {
-        self.setup.login.is_done()
+        self.login.is_done()
     }
 
     fn ask(&mut self, _id: u64, request: &Request, out: &mut Vec<u8>) -> bool {
@@ -128,7 +134,7 @@ impl Dialect for Resp {
     }
 
     fn flush(&mut self, out: &mut Vec<u8>) -> bool {
-        self.setup.login.flush(out);
+        self.login.flush(out);
         false
     }
 
@@ -143,7 +149,7 @@ impl Dialect for Resp {
                 self.next_id += 1;
                 each(Answer::plain(body))?;
             } else {
-                self.setup.login.handle_answer(&body)?;
+                self.login.handle_answer(&body)?;
             }
         }
         Ok(used)
@@ -151,8 +157,8 @@ impl Dialect for Resp {
 }
 
 /// Logs in, and sends a command whose answer is a text.
-fn ask_text(setup: &RespSetup, mut call: Call, words: [&str; 2]) -> Result<String, Fault> {
-    let (mut login, mut out) = (setup.login.clone(), Vec::new());
+fn ask_text(mut login: Login, mut call: Call, words: [&str; 2]) -> Result<String, Fault> {
+    let mut out = Vec::new();
     login.flush(&mut out);
     out.extend_from_slice(b"*2\r\n");
     words

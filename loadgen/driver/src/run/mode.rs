@@ -17,7 +17,7 @@ use crate::protocol::homes::Call;
 /// The promises that the admin port of the plan tells, or else the first target that answers.
 pub(crate) fn ask(plan: &Plan, setup: &Arc<dyn Setup>) -> Result<Promises, SetupError> {
     if let Some(admin) = plan.admin {
-        return of_admin(admin, &plan.protocol)
+        return of_admin(admin, plan)
             .map_err(|error| SetupError(format!("--admin {admin}: {error}")));
     }
     let (tell, told) = mpsc::channel();
@@ -43,12 +43,11 @@ pub(crate) fn deny_eviction(plan: &Plan, setup: &dyn Setup) -> bool {
         .all(|target| ask(target).is_ok_and(|it| it.denies_eviction))
 }
 
-fn of_admin(
-    admin: SocketAddr,
-    protocol: &Protocol,
-) -> Result<Promises, Box<dyn std::error::Error>> {
+fn of_admin(admin: SocketAddr, plan: &Plan) -> Result<Promises, Box<dyn std::error::Error>> {
     let client = Client::new(admin, PATIENCE).with_password(Bearer::from_environment()?);
-    let answer = client.ask("GET", "/status", &[])?;
+    let answer = client
+        .with_clear(plan.in_clear)
+        .ask("GET", "/status", &[])?;
     if !answer.status().is_success() {
         return Err(format!("/status answers {}", answer.status()).into());
     }
@@ -62,7 +61,7 @@ fn of_admin(
         true => Some(0),
         false => status["ttl_default_s"]
             .as_u64()
-            .filter(|_| *protocol == Protocol::Dht),
+            .filter(|_| plan.protocol == Protocol::Dht),
     };
     Ok(Promises {
         denies_eviction: false,

@@ -62,6 +62,9 @@ pub(super) struct NodeArgs {
     /// --ring]
     #[arg(long, value_name = "PORT")]
     admin_port: Option<u16>,
+    /// Send the password to the admin pages of that ring even if they have no TLS
+    #[arg(long, requires = "ring")]
+    password_in_clear: bool,
     /// Command that ends a node, for example with ssh. {host} and {node} stand for its host and
     /// name, {number} for its place among the names in alphabetical order, from 0, and {order} for
     /// the end: kill, stop, leave or pause
@@ -196,6 +199,7 @@ impl ChurnArgs {
                 host,
                 port,
                 admin_port: nodes.admin_port,
+                in_clear: http_client::password::InClear::asked(nodes.password_in_clear),
                 identity: nodes.identity.clone().unwrap_or_default(),
                 end_command: nodes.end_command.clone().unwrap_or_default(),
                 return_command: nodes.return_command.clone().unwrap_or_default(),
@@ -312,6 +316,7 @@ impl ChurnArgs {
             protocol: TargetProtocol::Dht,
             tls_ca: None,
             user: None,
+            password_in_clear: false,
             direct: false,
             incr: false,
             admin: None,

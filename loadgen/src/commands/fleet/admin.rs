@@ -9,8 +9,8 @@ use std::{env, io};
 use driver::plan::Target;
 pub(crate) use driver::recording::redis::ANSWER_MAX;
 use http_client::header::{HeaderValue, IF_MATCH};
-use http_client::password::Bearer;
-use http_client::{Bytes, Client, Method, Request, Response, StatusCode, Tls};
+use http_client::password::{Bearer, InClear};
+use http_client::{Bytes, Client, Error, Method, Request, Response, StatusCode, Tls};
 use proto::peer::NodeName;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -33,13 +33,13 @@ impl From<SocketAddr> for Server {
 
 impl Server {
     /// The server at `HOST:PORT`. With TLS, its certificate has to name the host.
-    pub(crate) fn at(place: &str, tls: Option<&Tls>) -> io::Result<Self> {
+    pub(crate) fn at(place: &str, tls: Option<&Tls>, in_clear: InClear) -> io::Result<Self> {
         let name = NodeName::parse(place).map_err(io::Error::other)?;
         let target = Target::parse(place, false).map_err(io::Error::other)?;
         let client = Client::new(target.address, ANSWER_MAX).with_host(name.host());
         let (client, scheme) = match tls {
             Some(tls) => (client.with_tls(tls.clone(), name.host()), "https"),
-            None => (client, "http"),
+            None => (client.with_clear(in_clear), "http"),
         };
         let url = format!("{scheme}://{place}");
         Ok(Self { client, url })
@@ -101,8 +101,14 @@ impl Server {
             request = request.header(IF_MATCH, tag);
         }
         client.send(request, body).await.map_err(|error| {
+            let remedy = match error {
+                Error::Withheld(_) => {
+                    "; name the TLS port, or give --password-in-clear if you trust the network"
+                }
+                _ => "",
+            };
             let error = io::Error::from(error);
-            io::Error::new(error.kind(), format!("{}{path}: {error}", self.url))
+            io::Error::new(error.kind(), format!("{}{path}: {error}{remedy}", self.url))
         })
     }
 

@@ -8,6 +8,7 @@ use std::process::Stdio;
 
 use driver::console;
 use http_client::Tls;
+use http_client::password::InClear;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use tokio::process::Command;
@@ -24,6 +25,7 @@ pub(crate) struct Remote {
     pub(crate) port: Option<u16>,
     /// The port of the admin pages of all nodes, if the user has named one.
     pub(crate) admin_port: Option<u16>,
+    pub(crate) in_clear: InClear,
     pub(crate) identity: PathBuf,
     pub(crate) end_command: String,
     pub(crate) return_command: String,
@@ -43,13 +45,14 @@ struct Door {
 #[derive(Clone)]
 pub(super) struct Access {
     tls: Option<Tls>,
+    in_clear: InClear,
     admin_port: u16,
 }
 
 impl Access {
     pub(super) fn admin_of(&self, name: &str) -> io::Result<Server> {
         let place = format!("{}:{}", host_of(name), self.admin_port);
-        Server::at(&place, self.tls.as_ref())
+        Server::at(&place, self.tls.as_ref(), self.in_clear)
     }
 }
 
@@ -81,7 +84,7 @@ impl Remote {
         let is_plain = match self.port {
             None | Some(TLS_PORT) => false,
             Some(port) => {
-                let server = Server::at(&format!("{}:{port}", self.host), None)?;
+                let server = Server::at(&format!("{}:{port}", self.host), None, self.in_clear)?;
                 server.is_plain().await
             }
         };
@@ -120,9 +123,14 @@ impl Remote {
     async fn enter(&self, door: Door) -> io::Result<Found> {
         let tls = door.has_tls.then(|| admin::tls(&self.identity));
         let tls = tls.transpose()?;
-        let first = Server::at(&format!("{}:{}", self.host, door.port), tls.as_ref())?;
+        let first = Server::at(
+            &format!("{}:{}", self.host, door.port),
+            tls.as_ref(),
+            self.in_clear,
+        )?;
         let access = Access {
             tls,
+            in_clear: self.in_clear,
             admin_port: door.admin_port,
         };
         let members: Vec<Member> = first.json("/ring").await?;
@@ -211,6 +219,7 @@ mod tests {
                 host: "db1".to_owned(),
                 port,
                 admin_port,
+                in_clear: InClear::ThisMachine,
                 identity: PathBuf::new(),
                 end_command: String::new(),
                 return_command: String::new(),

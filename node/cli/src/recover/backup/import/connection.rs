@@ -77,7 +77,9 @@ impl Connection {
             Refusal::Form => "its answer has an unknown form",
         };
         let remedy = match why.split(' ').next() {
-            Some("NOAUTH" | "WRONGPASS") => "put its password into the URL or into REDISCLI_AUTH",
+            Some("NOAUTH" | "WRONGPASS") => {
+                "put its password into the URL or into CHORDITE_SOURCE_PASSWORD"
+            }
             Some("NOPERM") => "use a user who may run INFO, CLUSTER and all reading commands",
             _ => "check its state",
         };

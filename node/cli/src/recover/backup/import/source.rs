@@ -1,13 +1,14 @@
 //! The address, the login and the certificates of an import's source.
 
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use http_client::password::InClear;
 use redis::{ConnectionAddr, ConnectionInfo, IntoConnectionInfo as _, cmd};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -19,9 +20,12 @@ use crate::failure::Failure;
 #[derive(Args, Debug)]
 pub(super) struct SourceArgs {
     /// `redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]`, or `rediss://` for TLS. Without a database it
-    /// copies all. The password may be in `REDISCLI_AUTH` instead
+    /// copies all. The password may be in `CHORDITE_SOURCE_PASSWORD` instead
     #[arg(value_name = "URL")]
     source: String,
+    /// Send the source's password without TLS to another machine too
+    #[arg(long)]
+    source_password_in_clear: bool,
     /// The certificate of the source's authority, if the system does not know it
     #[arg(long, value_name = "FILE")]
     source_ca: Option<PathBuf>,
@@ -38,6 +42,7 @@ pub(super) struct SourceArgs {
 pub(super) struct Server {
     info: ConnectionInfo,
     tls: Option<Arc<ClientConfig>>,
+    in_clear: InClear,
     /// The only database to copy, if the URL names one.
     pub(super) database: Option<u32>,
 }
@@ -56,7 +61,8 @@ impl SourceArgs {
             .as_str()
             .into_connection_info()
             .map_err(|_| wrong())?;
-        let password = std::env::var("REDISCLI_AUTH")
+        // `REDISCLI_AUTH` often has the password of the ring, which the source must not learn.
+        let password = std::env::var("CHORDITE_SOURCE_PASSWORD")
             .ok()
             .filter(|it| !it.is_empty());
         info.redis.password = info.redis.password.or(password);
@@ -79,6 +85,7 @@ impl SourceArgs {
         Ok(Server {
             info,
             tls,
+            in_clear: InClear::asked(self.source_password_in_clear),
             database: (has_path || database != 0).then_some(database),
         })
     }
@@ -102,11 +109,17 @@ impl Server {
     }
 
     pub(super) fn connect(&self) -> Result<Connection, Failure> {
-        let stream = self
+        let (stream, plain_peer) = self
             .dial()
             .map_err(|error| broken(&self.address(), &error))?;
         let mut connection = Connection::new(self.address(), stream);
         if let Some(password) = &self.info.redis.password {
+            if let Some(Err(withheld)) = plain_peer.map(|it| self.in_clear.check(it)) {
+                return Err(Failure::usage(format!(
+                    "the source {}: {withheld}; use rediss://, or --source-password-in-clear if you trust the network",
+                    self.address()
+                )));
+            }
             log_in(
                 &mut connection,
                 self.info.redis.username.as_deref(),
@@ -116,7 +129,8 @@ impl Server {
         Ok(connection)
     }
 
-    fn dial(&self) -> io::Result<Box<dyn Stream>> {
+    /// Also returns the peer's address if the stream is TCP without TLS.
+    fn dial(&self) -> io::Result<(Box<dyn Stream>, Option<SocketAddr>)> {
         let (host, port) = match &self.info.addr {
             ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
                 (host, *port)
@@ -125,7 +139,7 @@ impl Server {
                 let stream = UnixStream::connect(path)?;
                 stream.set_read_timeout(Some(REPLY_TIME_MAX))?;
                 stream.set_write_timeout(Some(REPLY_TIME_MAX))?;
-                return Ok(Box::new(stream));
+                return Ok((Box::new(stream), None));
             }
         };
         let mut stream = Err(io::Error::other("its name has no address"));
@@ -137,11 +151,12 @@ impl Server {
         stream.set_read_timeout(Some(REPLY_TIME_MAX))?;
         stream.set_write_timeout(Some(REPLY_TIME_MAX))?;
         let Some(tls) = &self.tls else {
-            return Ok(Box::new(stream));
+            let peer = stream.peer_addr()?;
+            return Ok((Box::new(stream), Some(peer)));
         };
         let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
         let session = ClientConnection::new(Arc::clone(tls), name).map_err(io::Error::other)?;
-        Ok(Box::new(StreamOwned::new(session, Socket(stream))))
+        Ok((Box::new(StreamOwned::new(session, Socket(stream))), None))
     }
 }
 
