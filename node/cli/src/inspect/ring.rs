@@ -22,7 +22,7 @@ pub(crate) use share::shares;
 #[cfg(test)]
 pub(crate) use check::tests::member;
 
-use self::reports::Reports;
+pub(crate) use self::reports::Reports;
 use crate::admin;
 use crate::admin::{AdminArgs, Parameters};
 use crate::failure::Failure;
@@ -111,7 +111,7 @@ fn render(members: &[RingMember], reports: &Reports) -> String {
                 slots,
                 awaited,
                 reports.exclusion(),
-                reports.running().is_none()
+                reports.running().next().is_none()
             )
         );
     }

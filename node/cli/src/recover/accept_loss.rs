@@ -8,14 +8,15 @@ use serde_json::json;
 
 use crate::admin::AdminArgs;
 use crate::failure::Failure;
-use crate::inspect::ring;
+use crate::inspect::ring::{self, Reports};
 use crate::print;
 
 /// Stop waiting for lost hosts, and serve all slots in doubt with the records in reach
 ///
 /// Values that only those hosts have become absent: counters start again, and locks are granted
-/// again. If a host can come back with its data, start it instead. In a terminal, the command asks
-/// first.
+/// again. If a host can come back with its data, start it instead. The command fails if it sees that
+/// an awaited host runs outside the ring, or that the ring may serve without this one. In a terminal,
+/// it asks first.
 #[derive(Args, Debug)]
 pub(crate) struct AcceptLoss {
     #[command(flatten)]
@@ -23,7 +24,7 @@ pub(crate) struct AcceptLoss {
     /// Only show what would be given up
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask
+    /// Do not ask, and go ahead even if a running host may have the data
     #[arg(short, long)]
     yes: bool,
     /// Print a JSON object, and do not ask
@@ -48,14 +49,12 @@ impl AcceptLoss {
                 print::count(slots, "slot")
             ),
         };
-        if let Some(why) = reports.exclusion() {
-            eprintln!(
-                "chordite: the ring may serve without this host, and then nothing is lost: {why}"
-            );
-        } else if let Some(host) = reports.running() {
-            eprintln!(
-                "chordite: {host} runs outside the ring, and may have the data: reconnect it first"
-            );
+        if let Some(why) = objection(&reports, &awaited) {
+            if slots > 0 && !self.yes && !self.dry_run {
+                let rest = "nothing was given up; --yes gives up the data nevertheless";
+                return Err(Failure::new(Exit::Absent, why).and(rest));
+            }
+            eprintln!("chordite: {}", print::harmless(&why));
         }
         if self.dry_run || slots == 0 {
             return print::done(&format!("{plan}; nothing was changed"), self.json, facts);
@@ -72,6 +71,20 @@ impl AcceptLoss {
             facts,
         )
     }
+}
+
+/// A sign that the data is not lost. A member that has come back with an empty folder is none, although it is awaited.
+fn objection(reports: &Reports, awaited: &[&str]) -> Option<String> {
+    if let Some(why) = reports.exclusion() {
+        return Some(format!(
+            "the ring may serve without this host, and then nothing is lost: {why}; mend that first"
+        ));
+    }
+    let mut running = reports.running();
+    let (host, why) = running.find(|(host, _)| awaited.is_empty() || awaited.contains(host))?;
+    Some(format!(
+        "{host} may have the data: it runs, but {why}; reconnect it first"
+    ))
 }
 
 fn is_confirmed() -> Result<bool, Failure> {

@@ -29,6 +29,11 @@ fn exclude(fault: &str, cause: &str, seen: &str) {
         assert!(said.contains(cause) && !has_risky_advice(&said), "{said}");
     }
     assert!(!has_risky_advice(&nodes[0].stderr()));
+    hosts.sh("
+        fails 1 'nothing was given up; --yes' chordite accept-loss
+        fails 1 'may serve without this host' chordite accept-loss --json
+        chordite accept-loss --dry-run | grep 'in doubt.*nothing was changed'
+    ");
     for other in [1, 2] {
         let wait = format!(
             "timeout 60 sh -c \"until chordite ring --check | grep '10.77.0.1:7501 is down: it runs, but .*{seen}'; do sleep 0.2; done\""

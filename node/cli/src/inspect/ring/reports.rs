@@ -77,10 +77,10 @@ impl Reports {
         self.0.values().find_map(|it| it.missed.get(host))
     }
 
-    /// A host that runs although it counts as down.
-    pub(crate) fn running(&self) -> Option<&String> {
-        let mut missed = self.0.values().flat_map(|it| &it.missed);
-        Some(missed.find(|(_, it)| it.obstacle.is_some())?.0)
+    /// The hosts that run although they count as down, each with the words that follow "it runs, but".
+    pub(crate) fn running(&self) -> impl Iterator<Item = (&str, &str)> {
+        let missed = self.0.values().flat_map(|it| &it.missed);
+        missed.filter_map(|(host, it)| Some((host.as_str(), it.obstacle.as_deref()?)))
     }
 
     fn advise(&self, host: &str) -> String {
