@@ -1,6 +1,7 @@
 //! The Redis protocol with real clients, and the client that other tests use.
 
 mod applications;
+mod atomicity;
 mod budgets;
 mod catching_up;
 pub(crate) mod collections;

@@ -221,7 +221,6 @@ fn scripts_keep_to_their_limits_and_roles() {
     let node = RingBuilder::new(1)
         .set(&[
             &format!("requirepass = app:write:{hash}, guest:read:{hash}"),
-            "cross_slot_multi = refuse",
             "slowlog_after = 0",
         ])
         .single();
@@ -358,7 +357,9 @@ fn the_scripts_of_a_transaction_count_towards_its_limit() {
 /// The broker queued all messages for a host, however far its link lagged behind.
 #[test]
 fn a_publisher_waits_while_the_link_to_a_subscriber_lags() {
+    // The broker has to go on while the only other host is paused.
     let ring = RingBuilder::new(2)
+        .set(&["minority=serve"])
         .set(&["shards=1", "reach_timeout=5s", "request_deadline=1s"])
         .dev();
     let broker = broker(&ring);

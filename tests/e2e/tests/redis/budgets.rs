@@ -343,6 +343,8 @@ fn start(shards: u8, settings: &[&str]) -> Serve {
     let ring = RingBuilder::new(1).named(RING).set(&[
         &shards,
         "memory_max = 4GiB",
+        // An MSET that runs key by key takes a part of the budgets for each key.
+        "cross_slot_multi = split",
         "request_deadline = 15s",
     ]);
     let node = ring.set(settings).single_signed_by(&authority);

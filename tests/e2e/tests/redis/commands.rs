@@ -52,7 +52,11 @@ const COMMANDS: &[(&str, &str)] = &[
     ("STRLEN s", "4"),
     ("STRLEN none", "0"),
     ("GET s", "'abcd'"),
-    ("MSET x 1 y 2 z 3", "OK"),
+    ("MSET x 0 {x}y 2", "OK"),
+    ("GETDEL {x}y", "'2'"),
+    ("MSET x 1", "OK"),
+    ("SET y 2", "OK"),
+    ("SET z 3", "OK"),
     ("MGET x none z", "['1' nil '3']"),
     ("EXISTS x y none x", "3"),
     ("TOUCH x none", "1"),
@@ -451,7 +455,8 @@ pipe = r.pipeline(transaction=False)
 for i in range(10_000):
     pipe.incr("n")
 assert pipe.execute() == list(range(1, 10_001))
-assert r.mset({"a": 1, "b": 2}) and r.mget("a", "b", "c") == ["1", "2", None]
+assert r.mset({"a": 1, "{a}b": 2}) and r.set("b", r.getdel("{a}b"))
+assert r.mget("a", "b", "c") == ["1", "2", None]
 assert sorted(r.scan_iter("?")) == ["a", "b", "k", "n"] and r.dbsize() == 4
 assert r.incrbyfloat("f", 0.1) == 0.1 and r.delete("a", "b", "f", "x") == 3
 with r.client() as c:

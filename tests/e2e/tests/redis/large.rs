@@ -17,6 +17,7 @@ use crate::redis::{connect, run};
 fn a_ring_takes_values_of_16_mib_and_commands_as_large_as_a_pipeline() {
     let ring = RingBuilder::new(3)
         .set(&["shards=2", "value_max=16MiB", "request_deadline=15s"])
+        .set(&["cross_slot_multi=split"])
         .busy()
         .dev();
     let mut clients = Vec::from_iter(ring.nodes.iter().map(|it| connect(it.resp)));

@@ -1,7 +1,8 @@
 //! Libraries for caches, sessions, locks and rate limits, and Debian's Redis exporter: each
 //! unchanged, on a ring of three.
 //!
-//! The programs in `libraries/` use the libraries and hold the assertions.
+//! The programs in `libraries/` use the libraries and hold the assertions. Their part `Libraries` has
+//! the URLs of the manual. Their part `Hiding` has database 0 for libraries that need another one.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -10,8 +11,10 @@ use std::path::Path;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
+use harness::serve::wait_line;
 use harness::{binaries, http, ports, skip, workdir};
 
+use crate::redis::atomicity::REMEDIES;
 use crate::redis::{connect, node_clients, run};
 
 const PYTHON_PACKAGES: [&str; 8] = [
@@ -57,8 +60,9 @@ pub(crate) fn fetch_python_packages(folder: &Path, packages: &[&str]) -> bool {
     is_fetched
 }
 
-/// Runs the program `name` against a new ring, with the packages in `folder`.
-fn assert_passes(interpreter: &str, name: &str, folder: &Path) {
+/// Runs the program `name` against a new ring, with the packages in `folder`. Each of the first
+/// `hiding_nodes` gets a library that hides a refusal.
+fn assert_passes(interpreter: &str, name: &str, folder: &Path, hiding_nodes: usize) {
     // Both Python and Node.js look for packages beside the program.
     let sources = binaries::workspace_dir().join("tests/e2e/tests/redis/libraries");
     let script = folder.join(name);
@@ -69,9 +73,19 @@ fn assert_passes(interpreter: &str, name: &str, folder: &Path) {
         .set(&super::collections::LIKE_INIT)
         .dev();
     let ports = [0, 1, 2].map(|index: usize| ring.nodes[index].resp.port().to_string());
-    let args = [interpreter, script, &ports[0], &ports[1], &ports[2]];
-    let said = Process::finish("/usr/bin/env".as_ref(), &args, secs(120));
-    assert_eq!(said.code, Some(0), "{}{}", said.stdout, said.stderr);
+    let run_part = |part| {
+        let args = [interpreter, script, part, &ports[0], &ports[1], &ports[2]];
+        let said = Process::finish("/usr/bin/env".as_ref(), &args, secs(120));
+        assert_eq!(said.code, Some(0), "{}{}", said.stdout, said.stderr);
+    };
+    run_part("Libraries");
+    for node in &ring.nodes {
+        assert_eq!(node.metric("chordite_api_refused_cross_slot_total"), 0);
+    }
+    run_part("Hiding");
+    for node in 0..hiding_nodes {
+        wait_line("the remedies", || ring.log(node), &REMEDIES);
+    }
 }
 
 #[test]
@@ -79,7 +93,7 @@ fn assert_passes(interpreter: &str, name: &str, folder: &Path) {
 fn caches_and_locks_of_python_work_unchanged() {
     let folder = workdir::create("python-libraries");
     if fetch_python_packages(&folder, &PYTHON_PACKAGES) {
-        assert_passes(skip::SYSTEM_PYTHON, "caches.py", &folder);
+        assert_passes(skip::SYSTEM_PYTHON, "caches.py", &folder, 2);
     }
 }
 
@@ -88,7 +102,7 @@ fn caches_and_locks_of_python_work_unchanged() {
 fn sessions_rate_limits_and_sockets_of_node_js_work_unchanged() {
     let folder = workdir::create("node-libraries");
     if node_clients::fetch(&folder, &NODE_PACKAGES) {
-        assert_passes("node", "sessions.mjs", &folder);
+        assert_passes("node", "sessions.mjs", &folder, 1);
     }
 }
 

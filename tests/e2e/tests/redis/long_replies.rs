@@ -35,7 +35,11 @@ fn a_thousand_clients_read_and_scan_ten_values_of_7_mb() {
 
 #[test]
 fn long_values_take_turns_in_full_buffers_and_idle_clients_stay() {
-    let ring = RingBuilder::new(3).set(&SMALL).busy().dev();
+    let ring = RingBuilder::new(3)
+        .set(&SMALL)
+        .set(&["cross_slot_multi=split"])
+        .busy()
+        .dev();
     let crowd = Crowd::store(&ring, 4, 60_000);
     let mut idle = Client::dial(ring.nodes[0].resp);
     // Open transactions fill the buffers.

@@ -9,7 +9,8 @@ use harness::ring::Ring;
 use proto::key::Key;
 
 /// Regression: with `minority = refuse` these commands were refused, although a release had run them.
-pub(super) fn commands_beyond_one_step_run_key_by_key_and_in_order(ring: &Ring) {
+/// An MSET does so only in a ring that `splits` it.
+pub(super) fn commands_beyond_one_step_run_key_by_key_and_in_order(ring: &Ring, splits: bool) {
     let long = "x".repeat(100_000);
     let cases = [
         ("0", 12, &long[..]),
@@ -21,7 +22,9 @@ pub(super) fn commands_beyond_one_step_run_key_by_key_and_in_order(ring: &Ring) 
         let (keys, mut pipeline) = (keys(count), Pipeline::default());
         let counted = format!(":{count}\r\n");
         pipeline.add(&["SELECT", database], OK);
-        pipeline.add(&command("MSET", &keys, Some(value)), OK);
+        for some in keys.chunks(if splits { count } else { count / 2 }) {
+            pipeline.add(&command("MSET", some, Some(value)), OK);
+        }
         pipeline.add(
             &command("MGET", &keys, None),
             &format!("*{count}\r\n{}", bulk(value).repeat(count)),
@@ -30,7 +33,11 @@ pub(super) fn commands_beyond_one_step_run_key_by_key_and_in_order(ring: &Ring) 
         pipeline.add(&command("EXISTS", &keys, None), &counted);
         pipeline.add(&command(["UNLINK", "DEL"][case % 2], &keys, None), &counted);
         pipeline.add(&command("TOUCH", &keys, None), ":0\r\n");
-        for node in ring.nodes.iter().take(if count > 1_000 { 1 } else { 3 }) {
+        for node in ring
+            .nodes
+            .iter()
+            .take(if splits && count <= 1_000 { 3 } else { 1 })
+        {
             Client::dial(node.resp).check(&pipeline);
         }
     }
@@ -97,6 +104,7 @@ fn transactions_are_never_split_and_a_partly_applied_command_has_an_unknown_outc
             "value_max=1MiB",
             "memory_max=16MiB",
             "shards=1",
+            "cross_slot_multi=split",
         ])
         .dev();
     let (mut client, value, keys) = (

@@ -92,7 +92,7 @@ fn redis_py_passes_its_own_tests() {
     }
     // The tests remove all values after each one, which only a ring of `dev` allows. That keeps a core busy.
     let ring = RingBuilder::new(1).busy().dev();
-    let url = format!("redis://{}", ring.nodes[0].resp);
+    let url = format!("redis://{}/16", ring.nodes[0].resp);
     for protocol in ["2", "3"] {
         let said = pytest(&folder, &url, protocol);
         println!("{}", said.stdout);
@@ -108,7 +108,7 @@ fn redis_py_passes_its_own_tests() {
 }
 
 /// If fewer tests pass, a command has been lost.
-const PASSED_MIN: usize = 195;
+const PASSED_MIN: usize = 400;
 
 /// Found by the tests of redis-py, which do not begin without this number.
 #[test]

@@ -167,7 +167,7 @@ fn a_scan_goes_on_across_a_failover_a_join_and_a_restart() {
 fn every_kind_of_write_keeps_the_name() {
     let password = format!("requirepass = {}", Id::digest(&[b"secret"]));
     let node = RingBuilder::new(1)
-        .set(&["data_dir = data", &password])
+        .set(&["data_dir = data", "cross_slot_multi = split", &password])
         .single();
     let (mut client, admin) = (connect(node.plan.resp()), node.plan.admin());
     assert_eq!(run(&mut client, "AUTH secret"), "OK");

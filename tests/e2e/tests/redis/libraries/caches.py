@@ -1,6 +1,6 @@
 """Python's caches and locks, with the settings of their READMEs.
 
-Usage: caches.py PORT PORT PORT, the Redis ports of three nodes.
+Usage: caches.py Libraries|Hiding PORT PORT PORT, with the Redis ports of three nodes.
 """
 
 import asyncio
@@ -16,19 +16,24 @@ import redis
 from django.conf import settings
 from django.core.cache import caches
 
-URLS = [f"redis://127.0.0.1:{port}" for port in sys.argv[1:]]
+URLS = [f"redis://127.0.0.1:{port}" for port in sys.argv[2:]]
 # Enough keys that every node owns some.
 MANY = {f"item_{number}": number for number in range(100)}
 
 settings.configure(CACHES={
     "default": {
         "BACKEND": "django.core.cache.backends.redis.RedisCache",
-        "LOCATION": URLS[0],
+        "LOCATION": f"{URLS[0]}/16",
     },
     "django-redis": {
         "BACKEND": "django_redis.cache.RedisCache",
-        "LOCATION": f"{URLS[1]}/1",
+        "LOCATION": f"{URLS[1]}/17",
         "OPTIONS": {"CLIENT_CLASS": "django_redis.client.DefaultClient"},
+    },
+    "hiding": {
+        "BACKEND": "django_redis.cache.RedisCache",
+        "LOCATION": URLS[1],
+        "OPTIONS": {"IGNORE_EXCEPTIONS": True},
     },
 })
 
@@ -37,23 +42,24 @@ class Libraries(unittest.TestCase):
     def setUp(self):
         # These look through a node that no cache is connected to.
         self.db0 = redis.from_url(URLS[2])
-        self.db1 = redis.from_url(f"{URLS[2]}/1")
+        self.db16 = redis.from_url(f"{URLS[2]}/16")
+        self.db17 = redis.from_url(f"{URLS[2]}/17")
         self.db0.flushall()
 
     def test_django_sets_many_and_clears_only_its_database(self):
         cache = caches["default"]
-        self.db1.set("other", "stays")
+        self.db17.set("other", "stays")
         cache.set_many(MANY, timeout=600)
         self.assertEqual(cache.get_many(MANY), MANY)
         for key in MANY:
-            self.assertIn(self.db0.ttl(cache.make_key(key)), range(1, 601))
+            self.assertIn(self.db16.ttl(cache.make_key(key)), range(1, 601))
         cache.clear()
         self.assertEqual(cache.get_many(MANY), {})
-        self.assertEqual(self.db1.get("other"), b"stays")
+        self.assertEqual(self.db17.get("other"), b"stays")
 
-    def test_django_redis_writes_into_database_1(self):
+    def test_django_redis_writes_into_its_database(self):
         caches["django-redis"].set("answer", 42)
-        self.assertEqual(self.db1.get(":1:answer"), b"42")
+        self.assertEqual(self.db17.get(":1:answer"), b"42")
         self.assertEqual(self.db0.keys(), [])
 
     def test_django_redis_counts_from_four_threads(self):
@@ -77,15 +83,20 @@ class Libraries(unittest.TestCase):
             self.assertFalse(cache.lock("job").acquire(blocking=False))
         self.assertTrue(cache.lock("job").acquire(blocking=False))
 
-    def test_redis_py_runs_its_default_pipeline_over_many_slots(self):
-        pipeline = redis.from_url(URLS[0]).pipeline()
+    def test_redis_py_runs_its_default_pipeline(self):
+        self.check_pipeline(redis.from_url(f"{URLS[0]}/16").pipeline(), self.db16)
+
+    def test_redis_py_runs_a_plain_pipeline_over_many_slots(self):
+        self.check_pipeline(redis.from_url(URLS[0]).pipeline(transaction=False), self.db0)
+
+    def check_pipeline(self, pipeline, reader):
         for key, number in MANY.items():
             pipeline.set(key, number)
         for key in MANY:
             pipeline.incr(key)
         counts = [number + 1 for number in MANY.values()]
         self.assertEqual(pipeline.execute(), [True] * len(MANY) + counts)
-        self.assertEqual(list(map(int, self.db0.mget(MANY))), counts)
+        self.assertEqual(list(map(int, reader.mget(MANY))), counts)
 
     def test_redis_py_lets_only_the_holder_release_a_lock(self):
         first, second, third = (
@@ -154,6 +165,34 @@ class Libraries(unittest.TestCase):
         for url in (URLS[0], f"{URLS[1]}/16"):
             asyncio.run(check(url))
 
+    def test_cashews_sets_many(self):
+        found = asyncio.run(set_many_with_cashews(f"{URLS[0]}/16"))
+        self.assertEqual(found, tuple(MANY.values()))
+
+
+class Hiding(unittest.TestCase):
+    """Only the log of the node tells that these writes were refused."""
+
+    def setUp(self):
+        redis.from_url(URLS[2]).flushall()
+
+    def test_cashews(self):
+        found = asyncio.run(set_many_with_cashews(URLS[0]))
+        self.assertEqual(found, (None,) * len(MANY))
+
+    def test_django_redis(self):
+        caches["hiding"].set_many(MANY)
+        self.assertEqual(caches["hiding"].get_many(MANY), {})
+
+
+async def set_many_with_cashews(url):
+    cache = cashews.Cache()
+    cache.setup(url)
+    await cache.set_many(MANY, "1m")
+    found = await cache.get_many(*MANY)
+    await cache.close()
+    return found
+
 
 if __name__ == "__main__":
-    unittest.main(argv=sys.argv[:1], verbosity=2)
+    unittest.main(argv=sys.argv[:2], verbosity=2)

@@ -1,6 +1,6 @@
 // Sessions, rate limits and messages of Node.js, with the settings of the libraries' READMEs.
 //
-// Usage: node sessions.mjs PORT PORT PORT, the Redis ports of three nodes.
+// Usage: node sessions.mjs Libraries|Hiding PORT PORT PORT, with the Redis ports of three nodes.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -22,7 +22,8 @@ import { Mutex, Semaphore } from "redis-semaphore";
 import { Server } from "socket.io";
 import { io } from "socket.io-client";
 
-const nodes = process.argv.slice(2).map((port) => `redis://127.0.0.1:${port}`);
+const [part, ...ports] = process.argv.slice(2);
+const nodes = ports.map((port) => `redis://127.0.0.1:${port}`);
 const connect = (url) => createClient({ url }).connect();
 
 async function listen(server) {
@@ -106,7 +107,9 @@ async function socketsAreReachedThroughOtherNodes() {
 
 async function keyvClearsItsNamespace() {
   for (const useSets of [true, false]) {
-    const open = (node, namespace) => new Keyv({ store: new KeyvValkey(node, { useSets }), namespace, throwOnErrors: true });
+    // With sets, each write is a MULTI on the key and on the set of its namespace.
+    const database = useSets ? 16 : 0;
+    const open = (node, namespace) => new Keyv({ store: new KeyvValkey(`${node}/${database}`, { useSets }), namespace, throwOnErrors: true });
     const [one, same, other] = [open(nodes[0], "one"), open(nodes[1], "one"), open(nodes[2], "other")];
     const names = Array.from({ length: 50 }, (_, number) => `item${number}`);
     await Promise.all([...names.map((name) => one.set(name, name, 60_000)), other.set("item0", "stays")]);
@@ -115,6 +118,13 @@ async function keyvClearsItsNamespace() {
     assert.deepEqual(await one.get(names), names.map(() => undefined));
     assert.equal(await other.get("item0"), "stays");
   }
+}
+
+// Only the log of the node tells that this write was refused.
+async function keyvHidesARefusal() {
+  const keyv = new Keyv({ store: new KeyvValkey(nodes[0], { useSets: true }), namespace: "hiding" });
+  await keyv.on("error", () => {}).set("item", "refused");
+  assert.equal(await keyv.get("item"), undefined);
 }
 
 async function semaphoresShareTheirPlaces() {
@@ -134,7 +144,11 @@ async function semaphoresShareTheirPlaces() {
 }
 
 const tests = [sitesShareSessions, limitersShareOneLimit, socketsAreReachedThroughOtherNodes];
-for (const test of [...tests, keyvClearsItsNamespace, semaphoresShareTheirPlaces]) {
+const parts = {
+  Libraries: [...tests, keyvClearsItsNamespace, semaphoresShareTheirPlaces],
+  Hiding: [keyvHidesARefusal],
+};
+for (const test of parts[part]) {
   await test();
   process.stdout.write(`passed: ${test.name}\n`);
 }

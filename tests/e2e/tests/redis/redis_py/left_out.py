@@ -12,7 +12,6 @@ ERRORS = {
     r"unknown command": "Chordite does not have this command",
     r"unknown subcommand .* Try (CLIENT|COMMAND|CONFIG) HELP": "Chordite does not have this subcommand",
     r"MEMORY has only the subcommand": "Chordite does not have this subcommand",
-    r"hash to the same slot": "its keys have different slots",
     r"settings are in the node's configuration file": "clients cannot change settings",
     r"slowlog-log-slower-than": "clients cannot change settings",
 }
@@ -20,6 +19,7 @@ ERRORS = {
 LEFT_OUT = {
     "the client has no password to log in with": ["test_auth"],
     "CONFIG GET shows only a few settings": ["test_config_get", "test_config_get_multi_params"],
+    "database 16 has a slot of its own": ["test_copy_to_another_database"],
     "there are fewer commands": ["test_command_list"],
     "there is no CLIENT KILL": ["test_client_kill_filter_by_laddr"],
     "its value has 5 MB": ["test_large_responses"],
