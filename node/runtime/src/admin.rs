@@ -32,7 +32,6 @@ mod conditions;
 mod doubt;
 mod flush;
 mod forget;
-pub(crate) mod format_1;
 mod found;
 mod in_sync;
 mod info;

@@ -453,7 +453,7 @@ impl Acceptor for Links {
         if self.offers_shard_links() {
             machine = machine.with_shard_links();
         }
-        if crate::admin::format_1::may_exist(&self.shell) == Some(false) {
+        if crate::shell::format_1::may_exist(&self.shell) == Some(false) {
             machine = machine.without_format_1();
         }
         self.start_accepted(stream, from, machine);

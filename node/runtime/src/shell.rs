@@ -5,6 +5,7 @@
 //! leave in one send. The clock is read for each input.
 
 pub(crate) mod busy_poll;
+pub(crate) mod format_1;
 pub(crate) mod long_answers;
 mod persistence;
 pub(crate) mod pulses;

@@ -27,13 +27,14 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::conditions::{Conditions, exactly};
 use super::places::Place;
 use super::room::{self, Kind, Lease};
-use super::{Query, Refusal, bad, format_1, is_on, name_in, parse_key, watch};
+use super::{Query, Refusal, bad, is_on, name_in, parse_key, watch};
 use crate::limits::{
     ADMIN_DEADLINE, ADMIN_PEER_DEADLINE, HTTP_CALLS_MAX, PLACE_PAUSE, UPLOAD_BYTES_PER_S_MIN,
     time_earned,
 };
 use crate::node::control::Call;
 use crate::node::{NoAnswer, Node};
+use crate::shell::format_1;
 
 /// The methods of `/kv/{key}`. HEAD is answered like GET, without the value.
 pub(super) fn methods() -> MethodRouter<Arc<Node>> {
@@ -427,8 +428,17 @@ tokio::task_local! {
 
 /// A request for a value of format 1 finds none in a ring that has never had that format.
 async fn check_format(node: &Node, query: &KeyQuery) -> Result<(), Refusal> {
-    let is_excluded = is_on(query.format_1.as_deref()) && !format_1::ask(node).await?;
-    if is_excluded { Err(absent()) } else { Ok(()) }
+    if !is_on(query.format_1.as_deref()) {
+        return Ok(());
+    }
+    match node.run(0, |it| format_1::may_exist(&it.shell)).await? {
+        Some(true) => Ok(()),
+        Some(false) => Err(absent()),
+        None => Err(Refusal(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "this node has not joined a ring yet".into(),
+        )),
+    }
 }
 
 fn absent() -> Refusal {

@@ -39,10 +39,6 @@ impl Shell {
         }
     }
 
-    pub(crate) const fn has_folder(&self) -> bool {
-        self.data_dir.is_some()
-    }
-
     /// No message may leave before a new format is durable, so that blocks the core for two syncs. It
     /// happens when a host first joins, and at an upgrade. Making a format final changes no message.
     #[cold]

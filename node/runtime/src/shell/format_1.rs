@@ -1,20 +1,10 @@
 //! Tells whether a ring may have records of format 1, in which a long name had its SHA-256 as key. No record shows its
 //! origin, and in a ring without such records that key belongs to another value.
 
-use axum::http::StatusCode;
 use proto::founding_id::{FoundingId, Told};
 use proto::message::level::FormatLevel;
 
-use super::Refusal;
-use crate::node::Node;
-use crate::shell::Shell;
-
-/// The answer for requests over HTTP.
-pub(super) async fn ask(node: &Node) -> Result<bool, Refusal> {
-    let known = node.run(0, |it| may_exist(&it.shell)).await?;
-    let why = "this node has not joined a ring yet";
-    known.ok_or_else(|| Refusal(StatusCode::SERVICE_UNAVAILABLE, why.into()))
-}
+use super::Shell;
 
 /// `None` while the node knows no ring. A migration leads to format 2, and only an upgrade leads on from there.
 pub(crate) fn may_exist(shell: &Shell) -> Option<bool> {
@@ -26,7 +16,7 @@ pub(crate) fn may_exist(shell: &Shell) -> Option<bool> {
         // a number, and a migration needs a data folder.
         FormatLevel::Upgraded => {
             let founding = shell.founding.for_link()(Told::Blank).ok().flatten();
-            Some(shell.has_folder() && founding.is_none_or(|it| it == FoundingId::NONE))
+            Some(shell.data_dir.is_some() && founding.is_none_or(|it| it == FoundingId::NONE))
         }
     }
 }
