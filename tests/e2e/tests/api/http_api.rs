@@ -88,7 +88,7 @@ fn every_page_is_described() {
 
 #[test]
 fn answers_to_writes_name_the_number_of_hosts() {
-    let ring = RingBuilder::new(2).dev();
+    let ring = RingBuilder::new(2).set(&["minority = serve"]).dev();
     let hosts = |request: &str| {
         let body = "Content-Length: 5\r\n\r\napple";
         let reply = http::send(ring.nodes[0].admin, request, body);

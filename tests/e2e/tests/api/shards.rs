@@ -35,8 +35,9 @@ async fn put_keys(client: &Client, count: usize) {
 
 #[tokio::test]
 async fn clients_of_a_ring_reach_the_shards_of_their_keys_without_mail() {
+    // A read visits another shard only if it waits for no other host.
     let ring = RingBuilder::new(3)
-        .set(&["shards = 3"])
+        .set(&["shards = 3", "reads = leased"])
         .set(&tls_settings())
         .dev();
     ring.wait_whole(&ring.all());
