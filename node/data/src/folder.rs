@@ -8,7 +8,7 @@ use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
 use files::config::{Config, Minority};
-use files::disk::{inherit_owner, make_folder, make_shard_folder, private_file};
+use files::disk::{inherit_owner, is_full, make_folder, make_shard_folder, private_file};
 use files::exit::Exit;
 use files::killed;
 use proto::chord::Seconding;
@@ -24,7 +24,7 @@ use super::manifest::{
 use super::mode::{self, ModeError};
 use super::rewrite::generation::Generation;
 use super::rewrite::watch::Watch;
-use super::segments::Listing;
+use super::segments::holds_segments;
 use super::survey::{Sample, Survey};
 
 /// A data folder in use.
@@ -371,10 +371,6 @@ pub(super) fn lock(path: &Path) -> Result<File, DataFolderError> {
     }
 }
 
-pub(super) fn is_full(error: &io::Error) -> bool {
-    [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded].contains(&error.kind())
-}
-
 /// Locks the folder for reading. A copy of a folder may have no lock file.
 fn lock_shared(path: &Path) -> Result<Option<File>, DataFolderError> {
     match File::open(path.join(LOCK_FILE)) {
@@ -442,7 +438,7 @@ fn read_manifest(path: &Path, owner: &Owner) -> Result<Option<Manifest>, DataFol
 
 /// Refuses a folder that has segments but no manifest. Empty shard folders are accepted: a first
 /// start that was interrupted leaves them behind.
-pub(super) fn refuse_segments(path: &Path) -> Result<(), DataFolderError> {
+fn refuse_segments(path: &Path) -> Result<(), DataFolderError> {
     for number in generations(path).map_err(failed("list it"))? {
         let generation = generation_path(path, number);
         let what = format!("list {}", generation.display());
@@ -452,16 +448,6 @@ pub(super) fn refuse_segments(path: &Path) -> Result<(), DataFolderError> {
         }
     }
     Ok(())
-}
-
-pub(super) fn holds_segments(generation: &Path) -> io::Result<bool> {
-    for entry in fs::read_dir(generation)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() && !Listing::read(&entry.path())?.files.is_empty() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// Creates the folders of an empty generation before the manifest. So if a shard's folder is

@@ -19,8 +19,8 @@ use files::whole_file;
 use proto::message::level::FormatLevel;
 use thiserror::Error;
 
-use super::folder;
 use super::manifest::{self, Manifest};
+use super::segments::holds_segments;
 
 /// Why a folder does not tell its mode. The operator has to name it.
 #[derive(Debug, Error)]
@@ -99,7 +99,7 @@ pub(super) fn record(dir: &Path, minority: Minority) -> io::Result<()> {
     }
     match write(dir, text) {
         // A node has to start on a full disk too, and an older folder has done without the file.
-        Err(error) if folder::is_full(&error) && matches!(old, Ok(None)) && !is_blank(dir) => {
+        Err(error) if files::disk::is_full(&error) && matches!(old, Ok(None)) && !is_blank(dir) => {
             Ok(())
         }
         written => written,
@@ -121,10 +121,16 @@ fn write(dir: &Path, text: &str) -> io::Result<()> {
 fn is_blank(dir: &Path) -> bool {
     match Manifest::read(dir) {
         Ok(Some(manifest)) => manifest.level == FormatLevel::Joining,
-        Ok(None) => !dir.exists() || folder::refuse_segments(dir).is_ok(),
+        Ok(None) => !dir.exists() || has_no_log(dir),
         // The folder cannot be opened, and that error says more than one about its mode.
         Err(_) => dir.metadata().is_ok_and(|it| !it.is_dir()),
     }
+}
+
+fn has_no_log(dir: &Path) -> bool {
+    let is_empty =
+        |number| holds_segments(&manifest::generation_path(dir, number)).is_ok_and(|it| !it);
+    manifest::generations(dir).is_ok_and(|all| all.into_iter().all(is_empty))
 }
 
 fn read(dir: &Path) -> io::Result<Option<String>> {

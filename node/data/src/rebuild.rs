@@ -22,7 +22,7 @@ use super::rewrite::RewriteError;
 use super::rewrite::generation::Generation;
 use super::rewrite::watch::Watch;
 use super::survey::{Sample, Survey};
-use super::{distrust, mode};
+use super::{distrust, mode, segments};
 
 /// The operator's choices.
 #[derive(Clone, Copy, Debug, Default)]
@@ -201,7 +201,7 @@ fn choose_generation(
 ) -> Result<(Generation, Vec<u64>), RebuildError> {
     let mut found = Vec::new();
     for number in manifest::generations(dir)? {
-        if folder::holds_segments(&manifest::generation_path(dir, number))? {
+        if segments::holds_segments(&manifest::generation_path(dir, number))? {
             found.push(number);
         }
     }

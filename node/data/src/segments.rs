@@ -85,6 +85,17 @@ impl Listing {
     }
 }
 
+/// Whether a shard of this generation has a segment.
+pub(super) fn holds_segments(generation: &Path) -> io::Result<bool> {
+    for entry in fs::read_dir(generation)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() && !Listing::read(&entry.path())?.files.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 impl DiskFolder {
     /// The folder at `path`, which must exist.
     #[must_use]

@@ -109,6 +109,11 @@ fn open_after(pause: Duration, mut open: impl FnMut() -> io::Result<File>) -> io
     }
 }
 
+/// Whether the disk, or the quota of this user, has no room.
+pub fn is_full(error: &io::Error) -> bool {
+    [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded].contains(&error.kind())
+}
+
 fn is_exhausted(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     matches!(errno, Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))

@@ -59,6 +59,7 @@ pub(crate) mod reload;
 mod reshard;
 mod ring_log;
 pub(crate) mod roster;
+mod second_ring;
 mod stalls;
 pub(crate) mod standstill;
 pub(crate) mod start;

@@ -26,12 +26,14 @@ use tokio::time::{sleep, timeout};
 use super::control::Call;
 use super::reload::Reloader;
 use super::start::Startup;
-use super::{Node, Started, aliases, certificate_watch, prepare, roster, standstill, store_watch};
+use super::{
+    Node, Started, aliases, certificate_watch, prepare, roster, second_ring, standstill,
+    store_watch,
+};
 use crate::admission::rate_limits::Service;
 use crate::error::ServeError;
 use crate::limits::{DRAIN_DEADLINE, FINISH_DEADLINE, HAND_OVER_DEADLINE, LEAVE_DEADLINE};
 use crate::link::Drain;
-use crate::mode;
 
 /// Prepares and starts the node, serves HTTP on this thread, waits for a signal and
 /// stops the node. Signals are caught before the node writes anything or starts a thread, so that
@@ -134,7 +136,7 @@ async fn live(
                 tokio::select! {
                     name = signals.next() => name,
                     error = store_watch::run(node) => return Err(error),
-                    error = mode::watch(node) => return Err(error),
+                    error = second_ring::watch(node) => return Err(error),
                     never = roster::watch(node) => match never {},
                     never = standstill::watch(node) => match never {},
                     () = node.retirement.begun.notified() => {

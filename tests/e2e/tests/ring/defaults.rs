@@ -177,6 +177,24 @@ fn a_first_host_that_has_lost_its_mode_does_not_stay_a_second_ring() {
 }
 
 #[test]
+fn a_first_host_with_an_empty_folder_does_not_stay_a_second_ring() {
+    let _permit = Permit::take(2);
+    let [mut plan, mut second] = plans();
+    plan.bootstrapper.clear();
+    second.bootstrapper.truncate(1);
+    let [first, second] = ready([plan.clone(), second]);
+    assert_eq!(answer(&first, &["SET", "fruit", "apple"]), text("OK"));
+    first.end(Signal::TERM);
+    fs::remove_dir_all(folder(&plan)).unwrap();
+    let ended = start(plan.clone()).process.wait(secs(60));
+    assert_eq!(ended.code, Some(3), "{ended:?}");
+    assert!(ended.stderr.contains("list those hosts in bootstrapper"));
+    fs::remove_dir_all(folder(&plan)).unwrap();
+    plan.bootstrapper = vec![second.plan.at(1)];
+    assert_eq!(answer(&start(plan), &["GET", "fruit"]), text("apple"));
+}
+
+#[test]
 fn the_doctor_warns_of_more_memory_than_the_host_has() {
     let [plan] = plans();
     let plan = plan.set("memory_max = 16TiB").set("fsync = never");
