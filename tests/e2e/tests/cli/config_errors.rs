@@ -66,7 +66,7 @@ fn wrong_lines_are_named_with_file_and_line() {
 
 #[test]
 fn a_key_set_twice_names_both_lines() {
-    let plan = written_plan().set("finger_bits = 1").set("finger_bits = 2");
+    let plan = written_plan().set("finger_bits = 1\nfinger_bits = 2");
     fs::write(plan.ini_path(), plan.ini()).expect("the work folder is writable");
     let place = |value| {
         let line = format!("finger_bits = {value}");
@@ -282,7 +282,7 @@ fn a_data_folder_that_cannot_be_made_is_named() {
     fs::write(plan.dir.join("file"), "no folder\n").expect("the work folder is writable");
     for value in ["file", "file/data", "file/data/below"] {
         // The file ends in section `[dht]`, where the new line belongs.
-        let text = format!("{}\ndata_dir = {value}\n", plan.ini().trim_end());
+        let text = plan.clone().set(&format!("data_dir = {value}")).ini();
         let number = text.lines().count();
         fs::write(plan.ini_path(), text).expect("the work folder is writable");
         let place = format!("node.ini:{number}");

@@ -36,7 +36,9 @@ fn the_number_of_copies_is_told_and_can_be_looked_up() {
 /// Without the command, the two copies would next be compared hours later.
 #[test]
 fn repair_finds_a_value_that_only_a_copy_has() {
-    let ring = RingBuilder::new(2).set(&["compare_interval=1d"]).dev();
+    let ring = RingBuilder::new(2)
+        .set(&["compare_interval=1d", "minority=serve"])
+        .dev();
     let key = dht::key("fruit");
     let owner = ring.owner(&ring.all(), &key);
     let [owner, other] = [owner, 1 - owner].map(|index| &ring.nodes[index]);

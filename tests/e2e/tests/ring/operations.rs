@@ -119,6 +119,12 @@ fn two_emptied_hosts_wait_for_the_third(hosts: &mut Hosts, stock: &mut Stock) {
     let answer = pipe(hosts.resp(0), 1, |_| "INCR counter0".into());
     assert!(answer[0].starts_with('-'), "{answer:?}");
     hosts.start([2]);
+    // The third host cannot tell whether the lost majority had later writes.
+    for host in 0..3 {
+        hosts.wait_page(host, "/readyz", 200, "");
+    }
+    stock.wait_doubt(hosts.resp(2));
+    hosts.command(2, &["accept-loss", "--yes"]);
     stock.wait_whole(hosts.resp(0));
 }
 
@@ -128,7 +134,7 @@ fn an_emptied_host_that_lists_only_itself_is_found_by_its_grown_ring() {
     let mut stock = Stock::fill(hosts.resp(0));
     hosts.kill([0]);
     empty(&hosts, 0);
-    hosts.wait_in_sync();
+    hosts.running[&1].wait_log(&["is down"]);
     hosts.start([0]);
     stock.wait_whole(hosts.resp(0));
     assert!(!manifest(&hosts, 0).is_founder());

@@ -37,7 +37,8 @@ impl Rig {
     fn dial(&self) -> Native {
         let name = self.attacker.name();
         let pems = self.authority.issue(&Subject::node(RING, name));
-        let own = Own::new(pems, RING, name, Role::Node);
+        let mut own = Own::new(pems, RING, name, Role::Node);
+        own.hello.features |= proto::message::level::FEATURE_MAJORITY;
         let victim = self.node.plan.name();
         let addr = victim.as_str().parse().expect("an address");
         Native::dial(addr, &own, Some(&victim)).expect("the node accepts a valid member")

@@ -10,7 +10,8 @@ use harness::serve::{Plan, Serve};
 fn pair(ring: &str) -> (Serve, Authority, Plan) {
     let authority = Authority::create(ring);
     let first = RingBuilder::new(1).named(ring).single_signed_by(&authority);
-    let mut second = Plan::local(ring);
+    let mut second = Plan::local(ring).set("segment_bytes = 2MiB");
+    second.is_in_memory = false;
     second.bootstrapper = vec![first.plan.name().to_string()];
     (first, authority, second)
 }
