@@ -688,6 +688,11 @@ fn take_copies(
         evidence.set_rank(cx.host.name(), cx.rank());
     }
     match evidence.choice(cx.host.name()) {
+        // A mirror would remove this host's own records of another origin. A merge with the chosen copy has the same result
+        // as a mirror into which they are merged.
+        Some(Choice::Mirror(source, _)) if evidence.has_foreign_records(cx.host.name()) => {
+            repair.pass_over(|it| it == source || evidence.is_foreign(it), cx);
+        }
         Some(Choice::Mirror(source, rank)) => match repair.mirror(source, rank, cx) {
             // The mirror is complete. Only copies of another origin are merged into it, and only now, because a mirror
             // would remove their records again.

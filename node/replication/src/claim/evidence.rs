@@ -16,6 +16,7 @@ use proto::message::group::Holding;
 use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
 
+use crate::message::CopyInfo;
 use crate::rules::known::{Criteria, Verdict, Votes};
 use crate::rules::ranked::{self, Choice};
 
@@ -88,6 +89,17 @@ impl Evidence {
         self.answer(host).is_some()
     }
 
+    /// Whether a host's offer shows a copy that its answer has lacked, because its real data folder is back.
+    pub(crate) fn lacks_copy(&self, host: &NodeName, offer: &CopyInfo) -> bool {
+        let origin = |holding: &Holding, rank: Option<Rank>| {
+            let is_whole = has_copy(holding) && rank.is_none_or(|it| it.state != RankState::Lost);
+            Some(holding.standing.mark.as_ref().filter(|_| is_whole)?.origin)
+        };
+        let offered = origin(&offer.holding, offer.rank);
+        let answered = self.answer(host).and_then(|it| origin(it, self.rank(host)));
+        offered.is_some() && offered != answered
+    }
+
     pub(crate) fn is_skipped(&self, host: &NodeName) -> bool {
         self.find(host).is_some_and(|it| it.is_skipped)
     }
@@ -111,6 +123,12 @@ impl Evidence {
     /// Whether a host's copy does not stem from the founding that the group goes back to.
     pub(crate) fn is_foreign(&self, host: &NodeName) -> bool {
         self.is_foreign_to(self.origin(), host)
+    }
+
+    /// Whether a host has the records of another origin, and they are recent enough to be merged.
+    pub(crate) fn has_foreign_records(&self, host: &NodeName) -> bool {
+        let is_recent = |it: &Holding| has_copy(it) && !it.standing.is_stale;
+        self.is_foreign(host) && self.answer(host).is_some_and(is_recent)
     }
 
     /// Whether a host's copy does not stem from this origin.

@@ -484,7 +484,7 @@ impl SlotState {
         let is_unheard = self
             .leadership
             .doubtful()
-            .is_some_and(|it| !it.has_answered(from));
+            .is_some_and(|it| !it.has_answered(from) || it.lacks_copy(from, copy));
         if is_unheard || self.leadership.is_leading() && term > own {
             self.claim_again(cx);
         }

@@ -29,6 +29,8 @@ pub(super) fn setup(seed: u64) -> Setup {
     let mut dice = Dice::new(seed ^ 0x3047);
     let mut setup = Setup::new(seed, [1, 2, 3, 3, 3, 3, 4, 5][dice.index(8)]);
     setup.doubt.needs_majority = true;
+    // The claim at the end of that time would hide that a doubt has overlooked a real folder.
+    setup.doubt.doubt_wait = None;
     setup.cores = [1, 1, 2, 4][dice.index(4)];
     setup.virtual_nodes = 4;
     setup.repair_delay = Duration::from_secs(600);
@@ -106,7 +108,12 @@ impl<'a> Mounts<'a> {
         for node in 0..self.world.setup().nodes {
             self.world.tell_all(node, || Input::AcceptLoss);
         }
-        await_in_sync(self.world, "an operator has accepted the loss")
+        // In a larger ring, a slot may now lie only in folders that the real ones will hide.
+        if self.world.setup().nodes <= 3 {
+            await_in_sync(self.world, "an operator has accepted the loss")?;
+            self.stock.add_keys(self.world, KEYS)?;
+        }
+        await_in_sync(self.world, "the ring goes on after the loss")
     }
 
     /// Gives the hosts their real folders back, at once or one at a time.
