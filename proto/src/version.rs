@@ -119,6 +119,8 @@ pub const fn stamp_at(wall_ms: u64) -> u64 {
 /// Gives versions that always ascend, even if the wall clock is set back.
 #[derive(Clone, Debug)]
 pub struct VersionClock {
+    /// The least stamp that this clock has given.
+    first: u64,
     last: u64,
     host: u64,
 }
@@ -128,7 +130,11 @@ impl VersionClock {
     #[must_use]
     pub const fn new(id_high: u64) -> Self {
         let host = id_high & !WRITE_MASK;
-        Self { last: 0, host }
+        Self {
+            first: u64::MAX,
+            last: 0,
+            host,
+        }
     }
 
     /// The version of a write at wall time `wall_ms`: higher than every version given or seen
@@ -136,16 +142,17 @@ impl VersionClock {
     #[inline]
     pub fn next(&mut self, wall_ms: u64, write: WriteId) -> Version {
         self.last = stamp_at(wall_ms).max(self.last.saturating_add(1));
+        self.first = self.first.min(self.last);
         Version {
             stamp: self.last,
             source: self.host | write.0 & WRITE_MASK,
         }
     }
 
-    /// Whether this host has served the write with that version.
+    /// Whether this clock has given that version, and not one of an earlier process.
     #[must_use]
     pub const fn has_given(&self, version: Version) -> bool {
-        version.source & !WRITE_MASK == self.host
+        version.source & !WRITE_MASK == self.host && version.stamp >= self.first
     }
 
     /// The greatest stamp given or seen; 0 before the first.

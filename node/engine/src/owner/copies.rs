@@ -278,8 +278,8 @@ impl Owner {
         self.update_is_alone();
     }
 
-    /// A write that an owner has served just before it was replaced may be on its own disk alone, and was then never
-    /// acknowledged. But a value of another owner has reached two hosts, so this one cannot tell.
+    /// An owner that is replaced keeps the writes which it could not confirm, and those were never acknowledged. Of a
+    /// value from another owner, or from before its own start, it cannot tell that.
     fn take_set_aside(&mut self, records: Vec<Copied>) {
         if self.replica.protocol().mirrors() {
             let copies = records
