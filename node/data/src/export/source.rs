@@ -5,6 +5,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use files::config::Minority;
+use proto::founding_id::FoundingId;
 use proto::message::level::FormatLevel;
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
@@ -20,10 +22,12 @@ use crate::rewrite::generation::Generation;
 use crate::rewrite::survivors::Survivors;
 use crate::rewrite::watch::{Phase, Watch};
 use crate::rewrite::{RewriteError, reading};
-use crate::{distrust, folder, keys};
+use crate::{distrust, folder, keys, mode};
 
 pub(super) struct Source {
     pub(super) manifest: Manifest,
+    /// `None` if the folder is blank, or if its ring merges any foundings.
+    pub(super) founding: Option<FoundingId>,
     pub(super) hard_states: HardStates,
     /// The greatest stamp in the log, which tells about when the node last ran.
     pub(super) stamp: u64,
@@ -50,6 +54,10 @@ impl Source {
             .shards()
             .all(|(_, path)| reading::segment_bytes(&path).is_ok_and(|bytes| bytes > 0));
         let mut source = Self {
+            founding: match mode::presumed(dir) {
+                Some(Minority::Refuse) => folder::founding_of(dir, &manifest).map_err(unusable)?,
+                _ => None,
+            },
             hard_states: HardStates::default(),
             is_distrusted: distrust::is_declared(dir),
             stamp: 0,

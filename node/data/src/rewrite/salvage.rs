@@ -5,10 +5,11 @@
 //! may come back. In a ring with ranks, the folder is distrusted, so the other copies replace its own.
 
 use std::fmt::Write as _;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use files::disk::copy_owner;
+use files::disk::{copy_owner, inherit_owner};
+use files::whole_file;
 use storage::wal::cipher::MasterKey;
 use storage::wal::names::{FileName, Lsn};
 use storage::wal::recovery::{DamagedRange, RecoveryError};
@@ -18,8 +19,8 @@ use super::reading::{self, ShardRead};
 use super::survivors::Survivors;
 use super::watch::Watch;
 use super::{Layout, RewriteError, Rewritten};
-use crate::distrust;
-use crate::manifest::{FORMAT_UPGRADED, Manifest};
+use crate::manifest::{self, FORMAT_UPGRADED, Manifest};
+use crate::{distrust, founding, mode};
 
 /// A generation that was read for a salvage.
 pub struct Salvage {
@@ -146,7 +147,7 @@ impl Salvage {
         let failed = |error| RewriteError::folder("making", out, error);
         fs::create_dir_all(out).map_err(failed)?;
         if fs::read_dir(out).map_err(failed)?.next().is_some() {
-            let error = std::io::ErrorKind::DirectoryNotEmpty.into();
+            let error = io::ErrorKind::DirectoryNotEmpty.into();
             return Err(RewriteError::folder("writing to", out, error));
         }
         let source = fs::metadata(self.old.path());
@@ -156,6 +157,10 @@ impl Salvage {
         let next = manifest.generation + 1;
         let new = super::write(out, next, self.old.key, &self.survivors, layout, watch)?;
         declare_loss(out, manifest)?;
+        let old = self.old.path();
+        let dir = old.parent().expect("a generation lies in a data folder");
+        copy_ring_files(dir, out)
+            .map_err(|error| RewriteError::folder("writing to", out, error))?;
         super::switch(out, manifest, &new, watch)?;
         Ok(Salvaged {
             rewritten: Rewritten::of(&new, &self.survivors, &self.shards),
@@ -197,6 +202,19 @@ fn declare_loss(dir: &Path, manifest: &Manifest) -> Result<(), RewriteError> {
         return Ok(());
     }
     distrust::declare(dir).map_err(|error| RewriteError::folder("writing to", dir, error))
+}
+
+/// Copies the files that tie a folder to its ring. The switch keeps the levels of the copied manifest.
+fn copy_ring_files(dir: &Path, out: &Path) -> io::Result<()> {
+    for name in [founding::FILE, mode::FILE, manifest::FILE] {
+        let bytes = match input::bytes(&dir.join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            bytes => bytes?,
+        };
+        whole_file::replace(&out.join(name), &bytes, whole_file::PRIVATE)?;
+        inherit_owner(&out.join(name))?;
+    }
+    Ok(())
 }
 
 /// An empty range in `file`, because it is not known which records are missing.

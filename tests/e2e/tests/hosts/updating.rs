@@ -53,7 +53,7 @@ fn update(count: usize, mode: &str) {
 
     site.run(
         "cp changes.log before.log
-         fails 2 'init --update --set cross_slot_multi=' chordite deploy --yes --package new.tar.gz
+         fails 2 '--update --set cross_slot_multi=refuse' chordite deploy --yes --package new.tar.gz
          cmp changes.log before.log",
     );
     let steps = &blocks(&document("CHANGELOG.md"), "### Bundles of chordite init")[0];

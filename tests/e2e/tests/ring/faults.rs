@@ -96,6 +96,7 @@ table! {
     lost_disks {
         gate  none  a_restored_folder_removes_no_acknowledged_write
         long  none  a_salvaged_folder_removes_no_acknowledged_write
+        long  none  a_salvaged_copy_stays_a_folder_of_its_ring
         long  none  an_emptied_folder_removes_no_acknowledged_write
         long  none  the_values_that_an_undeclared_restore_removes_count_as_possibly_lost
     }

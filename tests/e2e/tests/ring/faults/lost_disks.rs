@@ -21,21 +21,20 @@ pub(super) fn a_restored_folder_removes_no_acknowledged_write(mode: Mode) {
 
 pub(super) fn a_salvaged_folder_removes_no_acknowledged_write(mode: Mode) {
     lose_writes(mode, |dir| {
-        for path in tree(&dir.join("data")).iter().filter(|it| it.is_file()) {
-            let mut bytes = fs::read(path).expect("readable");
-            for at in 0..bytes.len() {
-                if bytes[at..].starts_with(NEW.as_bytes()) {
-                    bytes[at] = 0;
-                }
-            }
-            fs::write(path, bytes).expect("writable");
-        }
-        rescue::expect_command(
-            dir,
-            "wal salvage -c node.ini",
-            0,
-            "the damaged files are in",
-        );
+        damage(dir);
+        let salvage = "wal salvage -c node.ini";
+        rescue::expect_command(dir, salvage, 0, "the damaged files are in");
+    });
+}
+
+/// Regression: the copy lacked the ring's founding and its levels.
+pub(super) fn a_salvaged_copy_stays_a_folder_of_its_ring(mode: Mode) {
+    lose_writes(mode, |dir| {
+        damage(dir);
+        let salvage = "wal salvage -c node.ini --out copy";
+        rescue::expect_command(dir, salvage, 0, "written to");
+        fs::remove_dir_all(dir.join("data")).expect("it is there");
+        fs::rename(dir.join("copy"), dir.join("data")).expect("it is there");
     });
 }
 
@@ -105,6 +104,18 @@ fn lose_writes(mode: Mode, lose: impl FnOnce(&Path)) {
     deadline::until("the node has removed the note", secs(10), || {
         (!dir.join("data/DISTRUSTED.txt").exists()).then_some(())
     });
+}
+
+fn damage(dir: &Path) {
+    for path in tree(&dir.join("data")).iter().filter(|it| it.is_file()) {
+        let mut bytes = fs::read(path).expect("readable");
+        for at in 0..bytes.len() {
+            if bytes[at..].starts_with(NEW.as_bytes()) {
+                bytes[at] = 0;
+            }
+        }
+        fs::write(path, bytes).expect("writable");
+    }
 }
 
 fn copy(from: &Path, to: &Path) {

@@ -194,6 +194,20 @@ fn copies_outside_the_group_bring_back_no_deleted_value() {
     assert_eq!(names(dir, all), ["{t}kept"]);
 }
 
+#[test]
+fn the_folders_of_two_foundings_are_merged_only_for_a_ring_that_merges() {
+    let dir = &workdir::create("foundings");
+    for (host, founding) in [("a", "00000000000000aa"), ("b", "none")] {
+        write(dir, host, 1, &group("ab", 1), &[put(host, 1, 0)]);
+        fs::write(dir.join(host).join("founding"), founding).expect("writable");
+    }
+    assert_eq!(names(dir, "--from a --from b"), ["a", "b"]);
+    for host in ["a", "b"] {
+        fs::write(dir.join(host).join("minority"), "refuse").expect("writable");
+    }
+    expect_command(dir, "backup other --from a --from b", 2, "two foundings");
+}
+
 /// The names in a complete backup with these arguments.
 fn names(dir: &Path, args: &str) -> Vec<String> {
     expect_command(dir, &format!("backup file --force {args}"), 0, "in file\n");
