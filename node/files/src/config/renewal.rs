@@ -176,7 +176,10 @@ mod tests {
         ]);
         let renewal = old.renewed(&new).unwrap();
         assert_eq!(renewal.changed, ["memory_max", "log_level"]);
-        assert_eq!(renewal.waiting, ["p2p_address", "shards", "advertise"]);
+        assert_eq!(
+            renewal.waiting,
+            ["p2p_address", "data_dir", "shards", "advertise"]
+        );
         let local = old.renewed(&config(&["shards=2", "reads=local"])).unwrap();
         assert_eq!(local.waiting, ["reads"]);
         let now = &renewal.config;
