@@ -97,7 +97,7 @@ fn the_dht_api_address_is_enough_to_put_and_get() {
     .unwrap();
     let mut node = plan.start_in(&switch.name(0));
     switch.inside(0, || node.wait_ready());
-    let api = format!("-a {}:7401", switch.address(0));
+    let api = format!("--dht-api -a {}:7401", switch.address(0));
     let program = binaries::chordite().display().to_string();
     for (host, line, code, said) in [
         (1, format!("put k pear {api}"), 0, "stored 4 bytes"),
@@ -106,7 +106,7 @@ fn the_dht_api_address_is_enough_to_put_and_get() {
         (1, format!("del k {api}"), 2, "admin address"),
         (1, format!("put k v --ttl 1d {api}"), 2, "65535"),
         (1, format!("get k -a {}", node.plan.at(1)), 5, "--identity"),
-        (0, "get k".to_owned(), 0, "pear"),
+        (0, "get k --dht-api".to_owned(), 0, "pear"),
     ] {
         let name = switch.name(host);
         let args = ["netns", "exec", &name, &program]
