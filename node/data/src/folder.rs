@@ -2,7 +2,7 @@
 //! folder that belongs to another node, or that cannot be read, is refused and its data left as it
 //! is.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
@@ -491,6 +491,7 @@ const LOCK_FILE: &str = "lock";
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
