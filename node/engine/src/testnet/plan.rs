@@ -7,6 +7,7 @@ use proto::chord::{ChordConfig, FoundingRule, Pace, RouterConfig};
 use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::request_batch::FEATURE_REQUEST_BATCHES;
 use proto::copy_rules::{CopyRules, Zone};
+use proto::founding_id::FEATURE_FOUNDING_ID;
 use proto::key::Key;
 use proto::message::level::{
     FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FEATURE_MAJORITY,
@@ -243,6 +244,7 @@ const FEATURES: u64 = FEATURE_FORMAT_3
     | FEATURE_PEERS
     | FEATURE_PROBATION
     | FEATURE_LOANS
+    | FEATURE_FOUNDING_ID
     | FEATURE_ROUNDS
     | FEATURE_BATCHES
     | FEATURE_REQUEST_BATCHES;

@@ -25,7 +25,7 @@ fn all_hosts_of_a_full_ring_take_writes_that_free_memory() {
 fn so_does_a_node_without_a_log() {
     free_when_full(
         &RingBuilder::new(1)
-            .set(&["memory_max = 8MiB", "data_dir = none"])
+            .set(&["memory_max = 8MiB", "data_dir = none", "minority = serve"])
             .start(),
     );
 }

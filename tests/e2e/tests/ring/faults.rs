@@ -83,7 +83,7 @@ table! {
         long  long  any_node_of_eight_may_crash_and_come_back
         none  long  two_neighbours_may_crash_at_once_and_come_back
         long  long  one_ring_after_a_node_was_paused_for_twenty_seconds
-        gate  none  a_ring_of_two_survives_the_crash_of_one
+        none  gate  a_ring_of_two_survives_the_crash_of_one
     }
     losses {
         long  long  slots_without_a_copy_in_reach_fail_until_their_hosts_are_back
@@ -118,7 +118,7 @@ table! {
         long  gate  a_node_that_is_retired_leaves_its_values_to_others
         none  long  values_outlive_a_zone
         long  long  a_restart_moves_no_values
-        gate  none  too_few_hosts_refuse_writes
+        none  gate  too_few_hosts_refuse_writes
         long  gate  a_node_that_was_paused_shows_no_old_value
     }
     reads {

@@ -67,7 +67,7 @@ fn nothing_is_lost_when_a_node_that_does_not_sync_is_killed() {
 fn a_node_without_a_log_is_found_out() {
     let _permit = Permit::take(UNITS);
     let mut node = RingBuilder::new(1)
-        .set(&["fsync = always"])
+        .set(&["fsync = always", "minority = serve"])
         .durable("".as_ref());
     node.start();
     let mut writers = writers(1);

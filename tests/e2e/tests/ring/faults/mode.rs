@@ -10,9 +10,9 @@ use super::stock::Stock;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Mode {
     /// The ring of `chordite init`, on hosts with two cores. It has 32 virtual nodes a host, a synced
-    /// log and TLS for clients, and from three hosts on ranks and leases.
+    /// log and TLS for clients, ranks and confirmed reads.
     Init,
-    /// The defaults of the program, with `minority = serve`.
+    /// A ring that names `minority = serve`.
     Serve,
 }
 
