@@ -1,6 +1,7 @@
 """Python's caches and locks, with the settings of their READMEs.
 
-Usage: caches.py Libraries|Hiding PORT PORT PORT, with the Redis ports of three nodes.
+Usage: caches.py Libraries|Hiding PORT PORT PORT
+The ports are the Redis ports of three nodes.
 """
 
 import asyncio
@@ -84,10 +85,12 @@ class Libraries(unittest.TestCase):
         self.assertTrue(cache.lock("job").acquire(blocking=False))
 
     def test_redis_py_runs_its_default_pipeline(self):
-        self.check_pipeline(redis.from_url(f"{URLS[0]}/16").pipeline(), self.db16)
+        pipeline = redis.from_url(f"{URLS[0]}/16").pipeline()
+        self.check_pipeline(pipeline, self.db16)
 
     def test_redis_py_runs_a_plain_pipeline_over_many_slots(self):
-        self.check_pipeline(redis.from_url(URLS[0]).pipeline(transaction=False), self.db0)
+        pipeline = redis.from_url(URLS[0]).pipeline(transaction=False)
+        self.check_pipeline(pipeline, self.db0)
 
     def check_pipeline(self, pipeline, reader):
         for key, number in MANY.items():
