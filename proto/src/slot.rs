@@ -101,6 +101,12 @@ impl SlotSet {
         self.0.contains(usize::from(slot.0))
     }
 
+    /// Whether `other` has all slots of this set.
+    #[must_use]
+    pub fn is_subset(&self, other: &Self) -> bool {
+        self.0.is_subset(&other.0)
+    }
+
     /// The slots of the set, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Slot> {
         self.0.ones().map(|number| Slot(number as u16))

@@ -45,7 +45,7 @@ use proto::message::health::ClockState;
 use proto::message::scan::Tally;
 use proto::peer::{NodeName, Peer};
 use proto::roster::Remembered;
-use proto::slot::Slot;
+use proto::slot::{Slot, SlotSet};
 use proto::time::{Now, earliest};
 use replication::{CopiesReport, DoubtReport, Replica, ReplicaConfig, SharedView};
 use storage::pool::Lender;
@@ -107,6 +107,10 @@ pub struct Core {
     view: SharedView,
     /// When the neighbours of this node in the ring have last changed, in monotonic time.
     pub ring_changed_at: Duration,
+    /// When another node has last taken slots from this one, in monotonic time.
+    pub slots_lost_at: Duration,
+    /// The own slots of the last view in which each own member knew its arc, and whether that is the present view.
+    own_slots: (SlotSet, bool),
     /// Requests that other cores have not answered yet: those of clients, and all.
     handed_over: (usize, usize),
     /// For each core, the number of its last parcel that this one has handled.
@@ -132,17 +136,16 @@ impl Core {
         self.owner.note_full_disk();
     }
 
+    /// Lets a new core share `repair_rate` with the other cores of its node.
+    #[doc(hidden)]
+    pub fn share_rate(&mut self, booker: replication::Booker) {
+        self.owner.replica.share_rate(booker);
+    }
+
     /// Lets a new core borrow memory from the other cores of its node.
     #[doc(hidden)]
     pub fn join_pool(&mut self, lender: Lender) {
         self.owner.join_pool(Some(lender));
-    }
-
-    /// Tells the pool what the roster knows about the versions of the hosts around this one.
-    fn judge_replicas(&mut self) {
-        if let Some(roster) = &self.roster {
-            self.owner.tell_replicas(roster.replicas());
-        }
     }
 
     /// Tells the log its share of the host's disk. Call this before [`Core::poll_effect`].
@@ -218,6 +221,8 @@ impl Core {
             outbox: Outbox::new(core),
             view: SharedView::default(),
             ring_changed_at: Duration::ZERO,
+            slots_lost_at: Duration::ZERO,
+            own_slots: Default::default(),
             handed_over: (0, 0),
             parcels_handled: vec![0; config.cores.into()],
             visit_outcomes: Vec::new(),
@@ -275,7 +280,6 @@ impl Core {
             remembered,
             self.formats.is_open(),
         )));
-        self.judge_replicas();
     }
 
     /// The hosts in the groups that this one belongs to, whether they run or not.
@@ -350,18 +354,15 @@ impl Core {
     }
 
     /// Handles a step of a scan, which gets an answer in `Effect::Admin`.
-    pub fn handle_scan(&mut self, ticket: Ticket, request: ScanRequest, now: Now) {
+    pub fn handle_scan(&mut self, ticket: Ticket, mut request: ScanRequest, now: Now) {
         self.now = now;
         if !self.view.is_serving() {
             self.outbox
                 .answer_admin(ticket, AdminAnswer::Keys(Err(ScanError::NotMember)));
             return;
         }
-        let slots = if request.is_own {
-            self.view.own_slots()
-        } else {
-            self.config.slots.iter().copied().collect()
-        };
+        let all = || self.config.slots.iter().copied().collect();
+        let slots = request.slots.take().unwrap_or_else(all);
         let slots = match slot_of_database(request.filter().database) {
             Some(slot) => slots.iter().filter(|it| *it == slot).collect(),
             None => slots,
@@ -383,10 +384,11 @@ impl Core {
         self.drain_peers();
     }
 
-    /// The slots for which the ring names this node.
+    /// The slots for which the ring names this node. They are not known while it joins, leaves or lacks a predecessor.
     #[must_use]
-    pub fn own_slots(&self) -> proto::slot::SlotSet {
-        self.view.own_slots()
+    pub fn own_slots(&self) -> Option<&SlotSet> {
+        let (slots, are_known) = &self.own_slots;
+        are_known.then_some(slots)
     }
 
     /// The link to a peer broke, if it `was_up`, or could not be made: requests to the peer are not
@@ -451,6 +453,12 @@ impl Core {
         self.owner.probe_disk(now);
     }
 
+    /// See [`storage::store::Store::mark_tombstones`].
+    #[doc(hidden)]
+    pub fn mark_tombstones(&mut self) -> u64 {
+        self.owner.mark_tombstones()
+    }
+
     /// When the oldest unfinished job of the disk began, in monotonic time.
     #[doc(hidden)]
     #[must_use]
@@ -483,10 +491,6 @@ impl Core {
         }
         if let Some(roster) = &mut self.roster {
             roster.handle_timeout(now);
-            // The host that keeps the shards from borrowing may have been forgotten or replaced.
-            if !self.shard().may_all_borrow() {
-                self.judge_replicas();
-            }
         }
         self.operators.handle_timeout(now);
         self.scans.handle_timeout(now);

@@ -34,8 +34,8 @@ pub struct ScanRequest {
     pub pattern: Vec<u8>,
     /// About how many names are wanted. With 0, all keys are counted in one step.
     pub count: u32,
-    /// Whether only the slots count for which the ring names this node.
-    pub is_own: bool,
+    /// The slots that count, if not all do.
+    pub slots: Option<SlotSet>,
     /// The database.
     pub database: u8,
     /// Only values of this type are listed.

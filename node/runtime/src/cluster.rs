@@ -1,7 +1,9 @@
 //! Which host serves which slots, as clients of Redis Cluster ask for it.
 //!
-//! The admin thread makes a map from the list of the ring's members, at most once a second. The
-//! cores read it to tell clients where a key is.
+//! The admin thread makes a map from the list of the ring's members. A map is renewed when it is a second
+//! old, or this node's neighbours have changed. The cores read it to tell clients where a key is.
+
+pub(crate) mod redirects;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -11,7 +13,7 @@ use std::time::Duration;
 use engine::operators::member::RingMember;
 use files::config::Config;
 use proto::peer::{NodeName, Peer, RingParams};
-use proto::slot::{SLOTS, Slot};
+use proto::slot::{SLOTS, Slot, SlotSet};
 use tokio::sync::{Mutex, Notify};
 
 use super::aside::Aside;
@@ -29,12 +31,15 @@ pub(crate) struct Cluster {
 
 #[derive(Debug)]
 pub(crate) struct SlotMap {
-    /// When it was made, in monotonic time.
+    /// When the search for the members began and ended, in monotonic time.
+    begun: Duration,
     made: Duration,
     /// This host is the first one.
     pub(crate) hosts: Vec<Host>,
     /// All slots in ascending order.
     pub(crate) ranges: Vec<Range>,
+    /// The slots that this host covers for hosts that clients cannot reach.
+    adopted: SlotSet,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,6 +64,7 @@ struct Place {
     host: usize,
     last: u16,
     is_reliable: bool,
+    is_adopted: bool,
 }
 
 impl Cluster {
@@ -66,6 +72,13 @@ impl Cluster {
     pub(crate) fn last(&self) -> Option<Arc<SlotMap>> {
         let map = self.map.read().unwrap_or_else(PoisonError::into_inner);
         map.as_ref().map(Arc::clone)
+    }
+
+    /// The slots that commands such as SCAN cover at the cluster port, given the `own` ones in the ring.
+    pub(crate) fn covered(&self, own: &SlotSet) -> SlotSet {
+        let map = self.last();
+        let adopted = map.iter().flat_map(|it| it.adopted.iter());
+        own.iter().chain(adopted).collect()
     }
 
     pub(crate) fn renew(&self, map: SlotMap) -> Arc<SlotMap> {
@@ -81,35 +94,22 @@ impl SlotMap {
     /// Makes a map for this host from the members of the ring in ascending order.
     ///
     /// The slots of a host `on_probation` go to its deputies, all but one. A client scans and flushes only the
-    /// hosts in its map, and each of them covers the slots for which the ring names it.
+    /// hosts in its map, and each of them covers the slots for which the ring names it. The next host adopts
+    /// the slots of a host without a port for others. In its own map, such a host has all slots.
     pub(crate) fn new(
         members: &[RingMember],
         on_probation: &BTreeSet<NodeName>,
         config: &Config,
-        now: Duration,
+        [begun, made]: [Duration; 2],
     ) -> Self {
         let mut map = Self {
-            made: now,
+            begun,
+            made,
             hosts: vec![own_host(config, config.cluster_address)],
             ranges: Vec::new(),
+            adopted: SlotSet::up_to(Slot::new(SLOTS - 1)),
         };
-        let mut known = BTreeMap::from([(config.advertise.as_str(), 0)]);
-        let mut places = Vec::new();
-        for member in members.iter().filter(|member| member.phase == "member") {
-            // A host that has no port for others is served by this one, which passes requests on.
-            let host = *known.entry(&member.node).or_insert_with(|| {
-                host_of(member, config).map_or(0, |host| {
-                    map.hosts.push(host);
-                    map.hosts.len() - 1
-                })
-            });
-            let is_reliable = on_probation.iter().all(|it| it.as_str() != member.node);
-            places.extend(last_slot(&member.id).map(|last| Place {
-                host,
-                last,
-                is_reliable,
-            }));
-        }
+        let places = map.places(members, on_probation, config);
         // The positions after the last member belong to the first one.
         let wrapped = places.first().map(|first| Place {
             last: SLOTS - 1,
@@ -117,6 +117,9 @@ impl SlotMap {
         });
         let (mut next, mut listed) = (0, BTreeSet::new());
         for (index, place) in places.iter().chain(&wrapped).enumerate() {
+            if place.is_adopted && place.host == 0 {
+                (next..=place.last).for_each(|slot| map.adopted.set(Slot::new(slot), true));
+            }
             if next <= place.last && listed.insert(place.host) {
                 map.add(next, next, place.host);
                 next += 1;
@@ -131,8 +134,55 @@ impl SlotMap {
         map
     }
 
-    pub(crate) fn is_old(&self, now: Duration) -> bool {
-        self.ranges.is_empty() || self.made + RENEWED_EVERY <= now
+    /// Whether the map has the ring as it is since its last change at this node.
+    pub(crate) fn knows(&self, ring_changed_at: Duration) -> bool {
+        ring_changed_at <= self.begun
+    }
+
+    pub(crate) fn is_old(&self, ring_changed_at: Duration, now: Duration) -> bool {
+        self.ranges.is_empty() || !self.knows(ring_changed_at) || self.made + RENEWED_EVERY <= now
+    }
+
+    /// Whether clients may be redirected by it.
+    fn is_useful(&self, ring_changed_at: Duration, now: Duration) -> bool {
+        self.knows(ring_changed_at) && now < self.made + USEFUL_FOR
+    }
+
+    /// Adds the hosts of the members, and returns their places.
+    fn places(
+        &mut self,
+        members: &[RingMember],
+        on_probation: &BTreeSet<NodeName>,
+        config: &Config,
+    ) -> Vec<Place> {
+        let mut known = BTreeMap::from([(config.advertise.as_str(), Some(0))]);
+        let (mut arcs, is_hidden) = (Vec::new(), port_for_others(config) == 0);
+        for member in members.iter().filter(|member| member.phase == "member") {
+            let host = *known.entry(&member.node).or_insert_with(|| {
+                self.hosts.push(host_of(member, config)?);
+                Some(self.hosts.len() - 1)
+            });
+            let is_reliable = on_probation.iter().all(|it| it.as_str() != member.node);
+            let server = host.filter(|host| *host == 0 || !is_hidden);
+            arcs.extend(
+                last_slot(&member.id).map(|last| (last, server.map(|it| (it, is_reliable)))),
+            );
+        }
+        let mut heir = arcs
+            .iter()
+            .find_map(|(_, server)| *server)
+            .unwrap_or((0, true));
+        let mut places = Vec::from_iter(arcs.iter().rev().map(|&(last, server)| {
+            heir = server.unwrap_or(heir);
+            Place {
+                host: heir.0,
+                last,
+                is_reliable: heir.1,
+                is_adopted: server.is_none(),
+            }
+        }));
+        places.reverse();
+        places
     }
 
     fn add(&mut self, first: u16, last: u16, host: usize) {
@@ -148,61 +198,6 @@ impl SlotMap {
         let number = slot.number();
         let at = self.ranges.partition_point(|range| range.last < number);
         self.ranges.get(at).map(|range| range.host)
-    }
-}
-
-/// Sends a client of Redis Cluster to the host of a key, at most once a second. Otherwise this host
-/// passes the request on.
-#[derive(Debug, Default)]
-pub(crate) struct Redirects {
-    next: Duration,
-    /// Only for redis-rs and go-redis: when the client last renewed its map. They do that soon
-    /// only after `MOVED`. A dead host cannot send this answer, so the others have to.
-    renewed_at: Option<Duration>,
-}
-
-impl Redirects {
-    /// Notes the name of the client's library, which it tells when it connects.
-    pub(crate) fn note_library(&mut self, name: &[u8], now: Duration) {
-        self.renewed_at =
-            (name.starts_with(b"redis-rs") || name.starts_with(b"go-redis")).then_some(now);
-    }
-
-    /// Whether the client is redirected even for a key of this host, so that it renews its map. The
-    /// maps of the hosts may still be from before the last change of the ring for a second.
-    #[inline]
-    pub(crate) fn is_outdated(&self, ring_changed_at: Duration, now: Duration) -> bool {
-        let is_outdated = |at| (at..now).contains(&(ring_changed_at + RENEWED_EVERY));
-        self.renewed_at.is_some_and(is_outdated)
-    }
-
-    /// The slot and the address to which the client is sent, if it is, and whether the admin thread
-    /// has to make a new map.
-    pub(crate) fn judge(
-        &mut self,
-        slot: Slot,
-        is_outdated: bool,
-        cluster: &Cluster,
-        now: Duration,
-    ) -> (Option<String>, bool) {
-        if now < self.next {
-            return (None, false);
-        }
-        self.next = now + MAP_PAUSE;
-        let Some(map) = cluster.last() else {
-            return (None, true);
-        };
-        let is_useful = now < map.made + USEFUL_FOR;
-        let other = map.host(slot).filter(|host| *host > 0 && is_useful);
-        // The map may name the dead host, too. This one passes on any request.
-        let host = if is_outdated { Some(0) } else { other };
-        let place = host.map(|host| {
-            self.next = now + PAUSE;
-            self.renewed_at = self.renewed_at.and(Some(now));
-            let Host { address, port, .. } = &map.hosts[host];
-            format!("{} {address}:{port}", slot.number())
-        });
-        (place, map.is_old(now))
     }
 }
 
@@ -269,17 +264,11 @@ const RENEWED_EVERY: Duration = Duration::from_secs(1);
 /// How long clients are redirected by a map if there is no newer one.
 const USEFUL_FOR: Duration = Duration::from_secs(10);
 
-/// The pause between two redirections on one connection.
-const PAUSE: Duration = Duration::from_secs(1);
-
-/// The pause until a connection looks for the new map that it has asked for.
-const MAP_PAUSE: Duration = Duration::from_millis(20);
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn member(id: &str, node: &str, cluster_port: u16) -> RingMember {
+    pub(super) fn member(id: &str, node: &str, cluster_port: u16) -> RingMember {
         RingMember {
             id: id.repeat(32),
             node: node.into(),
@@ -293,12 +282,12 @@ mod tests {
         }
     }
 
-    fn map(members: &[RingMember]) -> SlotMap {
+    pub(super) fn map(members: &[RingMember]) -> SlotMap {
         SlotMap::new(
             members,
             &BTreeSet::new(),
             &Config::defaults(),
-            Duration::ZERO,
+            [Duration::ZERO; 2],
         )
     }
 
@@ -313,8 +302,8 @@ mod tests {
         let map = map(&members);
         let ports: Vec<_> = map.hosts.iter().map(|host| host.port).collect();
         assert_eq!(ports, [7701, 7702]);
-        // The third node has no port for others: this host serves its slots.
-        let owners = [0, 1, 0, 1];
+        // The third node has no port for others: the next host serves its slots.
+        let owners = [0, 1, 1, 1];
         for slot in Slot::all() {
             let position = slot.position().to_string();
             let owner = members.iter().position(|member| member.id >= position);
@@ -323,6 +312,36 @@ mod tests {
         let ends = map.ranges.windows(2);
         assert!(ends.clone().all(|pair| pair[0].last + 1 == pair[1].first));
         assert_eq!((map.ranges[0].first, ends.len()), (0, 4));
+    }
+
+    /// Regression: the map gave such slots to this host, and its SCAN left them out.
+    #[test]
+    fn a_host_covers_the_slots_that_it_has_in_the_map_for_hosts_without_a_port() {
+        let members = [
+            member("20", "127.0.0.1:7503", 0),
+            member("40", "127.0.0.1:7501", 7701),
+            member("80", "127.0.0.1:7503", 0),
+            member("c0", "127.0.0.1:7502", 7702),
+        ];
+        let own = 0x0809..=0x1010;
+        let mut hidden = Config::defaults();
+        hidden.cluster_address = "127.0.0.2:7701".parse().unwrap();
+        for (config, count) in [(Config::defaults(), 0x1fe0), (hidden, 0x4000)] {
+            let cluster = Cluster::default();
+            let map = cluster.renew(SlotMap::new(
+                &members,
+                &BTreeSet::new(),
+                &config,
+                [Duration::ZERO; 2],
+            ));
+            let covered = cluster.covered(&own.clone().map(Slot::new).collect());
+            assert!(
+                covered
+                    .iter()
+                    .eq(Slot::all().filter(|it| map.host(*it) == Some(0)))
+            );
+            assert_eq!(covered.iter().count(), count);
+        }
     }
 
     #[test]
@@ -335,50 +354,11 @@ mod tests {
                 .iter()
                 .map(|it| NodeName::parse(it).unwrap())
                 .collect();
-            SlotMap::new(&members, &hosts, &Config::defaults(), Duration::ZERO).ranges
+            SlotMap::new(&members, &hosts, &Config::defaults(), [Duration::ZERO; 2]).ranges
         };
         let ends = Vec::from_iter(ranges(&names[1..2]).iter().map(|it| (it.last, it.host)));
         assert_eq!(ends, [(0, 1), (0x1010, 0), (0x3030, 2), (SLOTS - 1, 0)]);
         assert_eq!(ranges(&names), ranges(&[]));
-    }
-
-    #[test]
-    fn a_client_is_redirected_at_most_once_a_second() {
-        let (cluster, mut redirects) = (Cluster::default(), Redirects::default());
-        let slot = Slot::new(0x2000);
-        let mut judge = |ms| redirects.judge(slot, false, &cluster, Duration::from_millis(ms));
-        assert_eq!(judge(0), (None, true));
-        assert_eq!(judge(19), (None, false));
-        cluster.renew(map(&[
-            member("40", "127.0.0.1:7501", 0),
-            member("f0", "127.0.0.1:7502", 7702),
-        ]));
-        for ms in [20, 1_020, 9_000] {
-            let place = Some("8192 127.0.0.1:7702".into());
-            assert_eq!(judge(ms), (place, ms > 1_000));
-            assert_eq!(judge(ms + 999), (None, false));
-        }
-        assert_eq!(judge(10_000), (None, true));
-    }
-
-    #[test]
-    fn only_slow_libraries_are_redirected_to_this_host_and_once_for_a_change_of_the_ring() {
-        let (cluster, mut redirects) = (Cluster::default(), Redirects::default());
-        let at = Duration::from_millis;
-        redirects.note_library(b"redis-py", at(0));
-        assert!(!redirects.is_outdated(at(100), at(2_000)));
-        redirects.note_library(b"go-redis(,go1.24)", at(0));
-        assert!(redirects.is_outdated(at(100), at(2_000)));
-        redirects.note_library(b"redis-rs", at(0));
-        assert!(
-            !redirects.is_outdated(at(100), at(1_000)),
-            "maps may be old"
-        );
-        assert!(redirects.is_outdated(at(100), at(2_000)));
-        cluster.renew(map(&[member("40", "127.0.0.1:7502", 7702)]));
-        let (place, _) = redirects.judge(Slot::new(5), true, &cluster, at(2_000));
-        assert_eq!(place.as_deref(), Some("5 127.0.0.1:7701"));
-        assert!(!redirects.is_outdated(at(100), at(9_000)));
     }
 
     #[test]

@@ -223,7 +223,6 @@ impl Core {
         if let Some(roster) = &mut self.roster {
             let listed = view.is_serving().then(|| hosts.clone().cloned().collect());
             roster.handle_listed(listed, self.now);
-            self.judge_replicas();
         }
         if view.is_serving() {
             self.steer_clock(|clock, now| clock.handle_hosts(hosts, now));
@@ -274,6 +273,14 @@ impl Core {
             .steer_copies(|it, shard| it.handle_gone(hosts, shard, now));
     }
 
+    fn note_own_slots(&mut self, view: &SharedView) {
+        let (slots, are_known) = &mut self.own_slots;
+        *are_known = view.is_serving() && view.own.iter().all(|it| it.arc().is_some());
+        if *are_known && !std::mem::replace(slots, view.own_slots()).is_subset(slots) {
+            self.slots_lost_at = self.now.mono;
+        }
+    }
+
     /// Takes over a new routing view, unless it is older than the present one.
     pub(super) fn take_view(&mut self, view: &SharedView) {
         if view.epoch >= self.view.epoch {
@@ -285,6 +292,7 @@ impl Core {
                 self.gateway.handle_view(self.now);
                 self.pager.forget();
                 self.ring_changed_at = self.now.mono;
+                self.note_own_slots(view);
             }
             if self.clock.state() != ClockState::Comparing {
                 self.owner.handle_view(view, self.now);

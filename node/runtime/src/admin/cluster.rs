@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use engine::operators::AdminAnswer;
 use engine::operators::member::RingMember;
-use proto::slot::SLOTS;
+use proto::slot::{SLOTS, SlotSet};
 use redis_commands::reply;
 use tokio::time::timeout;
 
@@ -19,34 +19,66 @@ use crate::io::clock;
 use crate::node::control::Call;
 use crate::node::{NoAnswer, Node};
 
-/// The map of the ring. If a silent node holds up a new one, the last one has to do.
-pub(super) async fn current(node: &Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
+/// The map of the ring since it last changed. If a silent node holds up a new one, the last one has to do.
+pub(super) async fn current(
+    node: &Arc<Node>,
+    ring_changed_at: Duration,
+) -> Result<Arc<SlotMap>, NoAnswer> {
     if serving::is_aside(node).await {
         let map = SlotMap::new(
             &[],
             &BTreeSet::new(),
             &node.current().config,
-            clock::monotonic(),
+            [clock::monotonic(); 2],
         );
         return Ok(Arc::new(map));
     }
     let last = match node.cluster.last() {
-        None => return renew(Arc::clone(node)).await,
-        Some(map) if !map.is_old(clock::monotonic()) => return Ok(map),
+        None => return renew(Arc::clone(node), ring_changed_at).await,
+        Some(map) if !map.is_old(ring_changed_at, clock::monotonic()) => return Ok(map),
         Some(map) => map,
     };
-    let renewed = node.cluster.renewed.notified();
-    if node.cluster.renewal.try_lock().is_ok() {
-        tokio::spawn(renew(Arc::clone(node)));
-    }
-    let _ = timeout(PATIENCE, renewed).await;
+    let _ = timeout(PATIENCE, await_renewal(node, ring_changed_at)).await;
     Ok(node.cluster.last().unwrap_or(last))
+}
+
+/// A renewal that is in progress may have begun before the change.
+async fn await_renewal(node: &Arc<Node>, ring_changed_at: Duration) {
+    loop {
+        let renewed = node.cluster.renewed.notified();
+        if node.cluster.renewal.try_lock().is_ok() {
+            tokio::spawn(renew(Arc::clone(node), ring_changed_at));
+        }
+        renewed.await;
+        if node
+            .cluster
+            .last()
+            .is_some_and(|it| it.knows(ring_changed_at))
+        {
+            return;
+        }
+    }
+}
+
+/// The slots that this node covers for clients of Redis Cluster. They change only with its neighbours.
+pub(super) async fn covered(
+    node: &Arc<Node>,
+    own: &SlotSet,
+    ring_changed_at: Duration,
+) -> Result<SlotSet, NoAnswer> {
+    let is_good = |map: Arc<SlotMap>| map.knows(ring_changed_at) && !map.ranges.is_empty();
+    if !node.cluster.last().is_some_and(is_good)
+        && current(node, ring_changed_at).await?.ranges.is_empty()
+    {
+        return Err(NoAnswer::Late);
+    }
+    Ok(node.cluster.covered(own))
 }
 
 /// The same, for callers that can do without a map, and whose clients wait for a failover.
 pub(super) async fn at_hand(node: &Arc<Node>) -> Option<Arc<SlotMap>> {
     let own = Arc::clone(node);
-    let current = tokio::spawn(async move { current(&own).await });
+    let current = tokio::spawn(async move { current(&own, Duration::ZERO).await });
     match timeout(SHORT_PATIENCE, current).await {
         Ok(Ok(Ok(map))) => Some(map),
         _ => node.cluster.last(),
@@ -54,10 +86,14 @@ pub(super) async fn at_hand(node: &Arc<Node>) -> Option<Arc<SlotMap>> {
 }
 
 /// Makes a new map, unless there is one.
-async fn renew(node: Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
+async fn renew(node: Arc<Node>, ring_changed_at: Duration) -> Result<Arc<SlotMap>, NoAnswer> {
     let _one_at_a_time = node.cluster.renewal.lock().await;
     let now = clock::monotonic();
-    if let Some(map) = node.cluster.last().filter(|map| !map.is_old(now)) {
+    if let Some(map) = node
+        .cluster
+        .last()
+        .filter(|map| !map.is_old(ring_changed_at, now))
+    {
         return Ok(map);
     }
     let AdminAnswer::Ring(mut members) = node.ask(0, Call::Census).await? else {
@@ -71,7 +107,7 @@ async fn renew(node: Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
         &members,
         &on_probation,
         &node.current().config,
-        clock::monotonic(),
+        [now, clock::monotonic()],
     );
     Ok(node.cluster.renew(map))
 }

@@ -47,8 +47,12 @@ async fn write_answer(
     out: &mut Vec<u8>,
 ) -> Result<(), Refusal> {
     // A client of Redis Cluster asks every node itself.
+    let slots = match &question.own_slots {
+        Some(own) => Some(cluster::covered(node, own, question.ring_changed_at).await?),
+        None => None,
+    };
     let scope = ScanRequest {
-        is_own: question.is_cluster,
+        slots,
         database: question.database,
         pattern: b"*".into(),
         ..ScanRequest::default()
@@ -104,7 +108,7 @@ async fn write_answer(
             names(out, &found.names);
         }
         About::Cluster(part) => {
-            let map = cluster::current(node).await?;
+            let map = cluster::current(node, question.ring_changed_at).await?;
             cluster::write(&map, *part, question.is_resp3, out);
         }
         About::Sentinel(part, service) => {

@@ -14,6 +14,7 @@ mod dispatch;
 mod flush;
 mod intake;
 mod keys;
+mod old_maps;
 mod oversize;
 pub(super) mod programs;
 mod pubsub;
@@ -27,7 +28,8 @@ mod server;
 mod session;
 mod task;
 mod transaction;
-pub(super) mod wait;
+mod wait;
+pub(super) mod written;
 
 use std::io::Write as _;
 use std::net::TcpStream;

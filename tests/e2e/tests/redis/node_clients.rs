@@ -16,7 +16,7 @@ use harness::skip;
 use harness::{binaries, workdir};
 
 /// They ask for Node.js 20, but work with version 18 of Debian 12 as well.
-const PACKAGES: [&str; 2] = ["redis@6.4.0", "ioredis@6.2.0"];
+pub(super) const PACKAGES: [&str; 2] = ["redis@6.4.0", "ioredis@6.2.0"];
 
 /// Fetches the clients.
 pub(crate) fn fetch(folder: &Path, packages: &[&str]) -> bool {

@@ -23,7 +23,7 @@ use crate::redis::{connect, run};
 /// The first and the last slot of each range, with the port of its node.
 type Ranges = Vec<(u16, u16, u16)>;
 
-fn ranges(connection: &mut Connection) -> Ranges {
+pub(super) fn ranges(connection: &mut Connection) -> Ranges {
     type Node = (String, u16, String, Vec<String>);
     let slots: Vec<(u16, u16, Node)> = redis::cmd("CLUSTER")
         .arg("SLOTS")
@@ -96,7 +96,11 @@ pub(super) fn a_client_is_sent_to_the_owner_at_most_once_a_second(ring: &Ring) {
         .expect("two of three nodes are others");
     let (read, write) = (format!("GET {name}"), format!("SET {name} x"));
     let moved = format!("MOVED {slot} 127.0.0.1:{port}");
-    assert_eq!(run(&mut connection, &write), "OK", "writes are passed on");
+    assert_eq!(
+        run(&mut connection, &write),
+        "OK",
+        "the first write is passed on"
+    );
     // The node may have to look up the owner first, and serves the client meanwhile.
     let begun = Instant::now();
     deadline::until("the client is sent to the owner", secs(10), || {

@@ -62,7 +62,7 @@ pub(super) fn request(cursor: u64) -> ScanRequest {
         cursor,
         pattern: b"*".to_vec(),
         count: 10,
-        is_own: false,
+        slots: None,
     }
 }
 

@@ -1,16 +1,14 @@
 //! Finds a command, checks that the client may run it here and now, and starts it.
 
 use engine::cluster::format_levels::FormatLevels;
-use engine::owner::Prepared;
 use proto::cause::Cause;
 use proto::message::level::FormatLevel;
 use redis_commands::args::wrong_count;
 use redis_commands::{reply, table};
 
 use super::commands::{self, Access, Command};
-use super::{Done, Stop, Turn, dismissal, keys, transaction};
+use super::{Done, Stop, Turn, dismissal, keys, old_maps, transaction};
 use crate::front::connection::Served;
-use crate::front::users::Role;
 
 impl Turn<'_> {
     /// Carries out the command. The error says why it has to wait, or that the session ends.
@@ -46,6 +44,9 @@ impl Turn<'_> {
                 self.connections.counts.refusals.note(&text);
                 drop(self.answer(|out| reply::error(out, &text)));
             }
+        }
+        if let Some(redirects) = &mut self.session.redirects {
+            redirects.end_command(self.is_last);
         }
         if let Some(meter) = &self.queue.meter {
             meter.count(self.first_key, || self.queue.next_asked() == asked);
@@ -105,49 +106,21 @@ impl Turn<'_> {
         if self.connections.cluster.aside.is_on() && dismissal::refuse(self, command) {
             return Ok(());
         }
+        if self.session.redirects.is_some()
+            && let Some(error) = old_maps::check(self, command)
+        {
+            return transaction::refuse(self, &error);
+        }
         if self.session.transaction.is_some() {
             return match (command.on_keys, command.run) {
                 (None, Some(run)) => run(self),
                 _ => transaction::queue_command(self, command),
             };
         }
-        let is_read = command.access == Access::Role(Role::Read);
-        let begins = self.session.next_word == 0
-            && self.session.attempt.is_none()
-            && command.on_keys.is_some();
-        if self.session.redirects.is_some() && is_read && begins && self.is_last {
-            self.redirect(command)?;
-        }
         match command.run {
             Some(run) => run(self),
             None => keys::run(self, command),
         }
-    }
-
-    /// Tells a client of Redis Cluster if another node has the first key of its command.
-    ///
-    /// The client then sends the command again, after all that it has sent meanwhile. So this is
-    /// only for reads, and not for those in the middle of a pipeline.
-    fn redirect(&mut self, command: &Command) -> Done {
-        let Some(index) = command.keys(self.words.len()).next() else {
-            return Ok(());
-        };
-        let ((key, located), now) = (self.locate(index), self.now.mono);
-        let Some(redirects) = &mut self.session.redirects else {
-            return Ok(());
-        };
-        let is_outdated = redirects.is_outdated(self.core.ring_changed_at, now);
-        let slot = match located.prepared {
-            Prepared::Elsewhere(slot) => slot,
-            _ if is_outdated => key.slot(),
-            _ => return Ok(()),
-        };
-        let cluster = &self.connections.cluster;
-        let (place, is_old) = redirects.judge(slot, is_outdated, cluster, now);
-        if is_old {
-            self.connections.ask_for_new_map();
-        }
-        place.map_or(Ok(()), |place| Err(Stop::Error(format!("MOVED {place}"))))
     }
 
     /// The error for an unknown command, as Redis words it.

@@ -21,12 +21,7 @@ pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
     } else {
         turn.session.database
     };
-    // A client of Redis Cluster asks every node.
-    let slots = match slot_of_database(database).filter(|_| !is_all) {
-        Some(slot) => vec![slot],
-        None if turn.session.redirects.is_some() => turn.core.own_slots().iter().collect(),
-        None => Slot::all().collect(),
-    };
+    let own_slots = turn.own_slots()?;
     turn.question_then(
         About::Flush {
             is_all,
@@ -39,6 +34,11 @@ pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
                     .refusals
                     .note(&String::from_utf8_lossy(why));
             } else if has_tombstones {
+                let slots = match (slot_of_database(database).filter(|_| !is_all), own_slots) {
+                    (Some(slot), _) => vec![slot],
+                    (None, Some(own)) => task.connections.cluster.covered(&own).iter().collect(),
+                    (None, None) => Slot::all().collect(),
+                };
                 let slices = stream::iter(slots.chunks(TOMBSTONES_PER_SLICE)).then(async |slots| {
                     task.connections.shell.give_way().await;
                     stream::iter(slots)

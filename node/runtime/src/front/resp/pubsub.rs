@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use engine::broker::Topic;
+use proto::slot::{Slot, SlotSet};
 use redis_commands::bulks::Bulks;
 use redis_commands::{bulks, reply};
 
+use super::question::{About, Part};
 use super::server::unknown_part;
 use super::task::Task;
 use super::transaction::{self, Step};
@@ -128,6 +130,8 @@ pub(super) fn subscribe(turn: &mut Turn<'_>) -> Done {
         write(Some(topic), own);
         is_change
     });
+    // Libraries expect no message of a topic before its confirmation.
+    turn.queue.defer_messages(turn.queue.next_asked());
     turn.alone(
         async move |task, out| match subscribers::confirm(&task.connections).await {
             Err(why) if is_in => {
@@ -186,10 +190,21 @@ pub(super) fn pubsub(turn: &mut Turn<'_>) -> Done {
         }
         (b"NUMSUB" | b"SHARDNUMSUB", _) => {
             let topics = topics(turn, 2, sign)?;
-            turn.alone(async move |task, out| match count(task, &topics).await {
-                Ok(reply) => out.extend(reply),
-                Err(why) => reply::error(out, &why),
-            })
+            match turn.own_slots()?.filter(|_| sign == Topic::SHARD) {
+                // The question renews the map.
+                Some(own) => {
+                    turn.question_then(About::Cluster(Part::MyId), async move |task, said| {
+                        if !said.starts_with(b"-") {
+                            *said =
+                                count(task, &topics, Some(task.connections.cluster.covered(&own)))
+                                    .await;
+                        }
+                    })
+                }
+                None => {
+                    turn.alone(async move |task, out| out.extend(count(task, &topics, None).await))
+                }
+            }
         }
         (other, _) => Err(unknown_part("PUBSUB", other)),
     }
@@ -210,9 +225,10 @@ fn list(turn: &mut Turn<'_>, pattern: Vec<u8>) -> Done {
     )
 }
 
-async fn count(task: &Task, topics: &[Topic]) -> Result<Vec<u8>, String> {
-    // A client of Redis Cluster adds up the answers of all nodes.
-    let host = if task.connection.session().redirects.is_some() {
+/// A client of Redis Cluster adds up the answers of all nodes, so each counts its own subscribers. For a sharded
+/// channel the client may ask only the host of its slot, so the node counts all subscribers in its `slots` instead.
+async fn count(task: &Task, topics: &[Topic], slots: Option<SlotSet>) -> Vec<u8> {
+    let host = if slots.is_none() && task.connection.session().redirects.is_some() {
         task.connections.name.as_str()
     } else {
         ""
@@ -220,19 +236,34 @@ async fn count(task: &Task, topics: &[Topic]) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
     reply::array(&mut out, 2 * topics.len());
     for some in topics.chunks(TOPICS_PER_CALL) {
-        let counts = task
-            .call_broker(
-                [b"count", host.as_bytes()]
-                    .into_iter()
-                    .chain(some.iter().map(Topic::as_bytes)),
-            )
-            .await?;
+        let call = [b"count", host.as_bytes()].into_iter();
+        let counts = match task
+            .call_broker(call.chain(some.iter().map(Topic::as_bytes)))
+            .await
+        {
+            Ok(counts) => counts,
+            Err(why) => {
+                out.clear();
+                reply::error(&mut out, &why);
+                break;
+            }
+        };
         for (topic, count) in some.iter().zip(counts.chunks(8)) {
+            let is_own = slots
+                .as_ref()
+                .is_none_or(|it| it.contains(Slot::of_name(topic.name())));
             reply::bulk(&mut out, topic.name());
-            reply::integer(&mut out, bulks::number(count).cast_signed());
+            reply::integer(
+                &mut out,
+                if is_own {
+                    bulks::number(count).cast_signed()
+                } else {
+                    0
+                },
+            );
         }
     }
-    Ok(out)
+    out
 }
 
 fn topics(turn: &Turn<'_>, first: usize, sign: u8) -> Result<Vec<Topic>, String> {

@@ -1,11 +1,13 @@
 //! Questions about the whole node. A core cannot answer them alone, so the admin thread does.
 
-use proto::slot::Slot;
+use std::time::Duration;
+
+use proto::slot::{Slot, SlotSet};
 use redis_commands::reply;
 use tokio::sync::oneshot;
 
 use super::task::Job;
-use super::{Done, Turn};
+use super::{Done, Turn, old_maps};
 use crate::front::connections::ApiConnections;
 
 #[derive(Debug)]
@@ -14,6 +16,9 @@ pub(crate) struct Question {
     pub(crate) is_resp3: bool,
     pub(crate) database: u8,
     pub(crate) is_cluster: bool,
+    /// For a question of a Redis Cluster client about keys: the node's slots when its map was checked.
+    pub(crate) own_slots: Option<SlotSet>,
+    pub(crate) ring_changed_at: Duration,
     pub(crate) reply: oneshot::Sender<Vec<u8>>,
 }
 
@@ -97,6 +102,17 @@ pub(crate) enum Discovery {
 }
 
 impl Turn<'_> {
+    /// The slots that the ring names this node for, if the client asks each node for its own.
+    pub(super) fn own_slots(&self) -> Result<Option<SlotSet>, String> {
+        let own = || {
+            self.core
+                .own_slots()
+                .cloned()
+                .ok_or_else(|| old_maps::MOVING.into())
+        };
+        self.session.redirects.as_ref().map(|_| own()).transpose()
+    }
+
     /// Passes a question to the admin thread. Its answer keeps its place among the others.
     pub(super) fn question(&mut self, about: About) -> Done {
         self.question_then(about, async |_, _| {})
@@ -108,6 +124,12 @@ impl Turn<'_> {
         let asks_about_keys = about.touches_keys();
         let question = Question {
             about,
+            own_slots: if asks_about_keys {
+                self.own_slots()?
+            } else {
+                None
+            },
+            ring_changed_at: self.core.ring_changed_at,
             is_resp3: self.session.is_resp3,
             is_cluster: self.session.redirects.is_some(),
             reply: sender,
@@ -129,7 +151,7 @@ impl Turn<'_> {
 
 impl ApiConnections {
     /// Lets the admin thread look up who has which slots now, without waiting for it.
-    pub(super) fn ask_for_new_map(&self) {
+    pub(super) fn ask_for_new_map(&self, ring_changed_at: Duration) {
         if self.cluster.renewal.try_lock().is_err() {
             return;
         }
@@ -138,6 +160,8 @@ impl ApiConnections {
             is_resp3: false,
             database: 0,
             is_cluster: true,
+            own_slots: None,
+            ring_changed_at,
             reply: oneshot::channel().0,
         };
         // If the queue is full, the client asks again.

@@ -8,7 +8,7 @@ use proto::resp::Words;
 use super::oversize::Oversize;
 use super::pubsub::Subscriptions;
 use super::transaction::{Transaction, Watches};
-use crate::cluster::Redirects;
+use crate::cluster::redirects::Redirects;
 use crate::front::backlog::Chunk;
 use crate::front::connection::{ApiConnection, Protocol};
 use crate::front::users::{Role, User, Users};
@@ -34,8 +34,6 @@ pub(crate) struct Session {
     pub(super) transaction: Option<Box<Transaction>>,
     pub(super) watches: Watches,
     pub(super) subscriptions: Subscriptions,
-    /// Messages that have come in the middle of an answer.
-    pub(super) pushes: Vec<u8>,
     pub(super) awaits_task: bool,
     /// Whether the present command is answered, if it was tried as one step.
     pub(super) attempt: Option<bool>,
@@ -66,12 +64,11 @@ impl Session {
             role: users.initial_role(is_local),
             login: None,
             is_local,
-            redirects: is_cluster.then(Redirects::default),
+            redirects: is_cluster.then(|| Redirects::new(since)),
             refused_at: None,
             transaction: None,
             watches: Watches::None,
             subscriptions: Subscriptions::default(),
-            pushes: Vec::new(),
             awaits_task: false,
             attempt: None,
             next_word: 0,
@@ -132,15 +129,9 @@ impl ApiConnection {
         self.session().is_resp3
     }
 
-    /// Sends a message to a subscriber, after the answers to its commands so far.
     pub(in crate::front) fn push(&self, message: &Rc<Chunk>) {
-        let mut session = self.session();
-        if session.next_word > 0 && session.group.is_none() {
-            session.pushes.extend_from_slice(message.bytes());
-            self.kept_bytes.set(session.pushes.len());
-        } else {
-            self.queue.borrow_mut().add_message(message);
-        }
+        let is_resp3 = self.speaks_resp3();
+        self.queue.borrow_mut().add_message(message, is_resp3);
         self.account();
         self.wake_writer();
     }

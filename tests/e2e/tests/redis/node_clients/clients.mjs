@@ -70,7 +70,6 @@ async function work(name, connect) {
     try {
       const answers = await send(commands);
       commands.forEach((command, at) => check(command, answers[at], expected[at]));
-      // A node tells a client about another owner only if it waits for the answer to a read.
       for (const key of keys.slice(0, 100)) {
         check(["get", key], await client.get(key), `value of ${key}`);
       }
