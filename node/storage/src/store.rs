@@ -29,6 +29,7 @@ mod slab;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod tombstone_times;
 mod wheel;
 
 use proto::key::{KEY_BYTES, Key};
@@ -60,6 +61,7 @@ use self::replay::Replay;
 pub(crate) use self::slab::SlabCursor;
 use self::slab::{Handle, Slab};
 use self::slots::{LIST_RECORDS_MAX, Slots};
+pub use self::tombstone_times::TombstoneTimes;
 use self::wheel::Wheel;
 use crate::pool::Terms;
 use crate::slice::Slice;
@@ -113,6 +115,7 @@ pub struct Store {
     dropped_stamp: u64,
     /// The same for each slot. Only a cache has this table, and keeps fewer tombstones.
     dropped_stamps: Vec<u64>,
+    tombstone_times: TombstoneTimes,
     /// Only a cache with a volatile policy has them. They do not count towards the cap.
     pins: Option<Box<Pins>>,
     #[doc(hidden)]
@@ -266,6 +269,7 @@ impl Store {
             tallies: vec![Vec::new(); usize::from(proto::key::ALL_DATABASES)],
             dropped_stamp: 0,
             dropped_stamps: Vec::new(),
+            tombstone_times: TombstoneTimes::NONE,
             pins: None,
             flushes: Flushes::default(),
             replay: None,
@@ -531,6 +535,7 @@ impl Store {
             }
             if leaves_tombstone {
                 let origin = Origin::new(None, u64::from(segment));
+                self.tombstone_times.note_new(end_ms);
                 self.bury(&Record::tombstone(key, version, end_ms), origin, now);
             }
         }
@@ -707,6 +712,17 @@ impl Store {
     #[must_use]
     pub fn dropped_tombstones(&self) -> u64 {
         self.dropped_tombstones
+    }
+
+    /// The bounds on the times of new and of dropped tombstones.
+    #[must_use]
+    pub const fn tombstone_times(&self) -> TombstoneTimes {
+        self.tombstone_times
+    }
+
+    /// The tombstones so far are no longer new. Returns their [`TombstoneTimes::new_end_ms`].
+    pub const fn mark_tombstones(&mut self) -> u64 {
+        std::mem::replace(&mut self.tombstone_times.new_end_ms, u64::MAX)
     }
 
     /// All memory in use, in bytes: the pages of records, the index and the lists.

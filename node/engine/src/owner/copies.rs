@@ -107,6 +107,10 @@ impl Owner {
         }
     }
 
+    pub(crate) const fn mark_tombstones(&mut self) -> u64 {
+        self.shard.mark_tombstones()
+    }
+
     /// A host has a path again. It `is_back` from behind a partition.
     pub(crate) fn handle_up(&mut self, host: &NodeName, is_back: bool, now: Now) {
         if is_back && self.replica.begin_merge(&mut self.shard, now) {

@@ -25,6 +25,7 @@ use proto::message::{Answer, LookupMode, Request};
 use proto::peer::NodeName;
 use replication::{CopiesReport, DiskState, DoubtReport, Protocol, WorkCounts};
 use storage::shard::{Phase, ShardCounters, ShardMemory};
+use storage::store::TombstoneTimes;
 use storage::wal::log::{AppendError, LogReport};
 use storage::wal::recovery::RecoveryReport;
 use tokio::sync::oneshot;
@@ -95,6 +96,7 @@ pub(crate) struct Health {
     pub(crate) has_met_others: bool,
     pub(crate) protocol: Protocol,
     pub(crate) memory: ShardMemory,
+    pub(crate) tombstone_times: TombstoneTimes,
     /// Writes refused at `memory_max` since the start.
     pub(crate) refused_full: u64,
     /// Whether the ring was founded with a format that is not final yet.
@@ -130,6 +132,7 @@ impl Health {
             has_met_others: core.replica().places().has_others() || core.shard().has_memberships(),
             protocol: core.replica().protocol(),
             memory: core.shard().memory(),
+            tombstone_times: core.shard().store().tombstone_times(),
             refused_full: core.shard().counters().refused_full,
             has_distrusted: core.has_distrusted(),
             has_new_format: core.levels().own() == FormatLevel::New

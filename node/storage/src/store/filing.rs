@@ -218,8 +218,13 @@ impl Store {
     pub(crate) fn bury(&mut self, record: &Record<'_>, origin: Origin, now: Now) -> PutOutcome {
         flushes::obey_tombstone(self, record);
         let probe = self.probe(&record.key);
-        if self.has_newer(&self.place(probe, &record.key), record, now) {
+        let place = self.place(probe, &record.key);
+        if self.has_newer(&place, record, now) {
             return PutOutcome::Stale;
+        }
+        // A comparison brings back tombstones that this host has dropped. They hide nothing here, and are not new.
+        if place.handle.is_some() || record.end_ms > self.tombstone_times.dropped_end_ms {
+            self.tombstone_times.note_new(record.end_ms);
         }
         while self.tombstone_bytes() + TOMBSTONE_BYTES > self.tombstones_max()
             && self.drop_tombstone()
@@ -236,7 +241,7 @@ impl Store {
         if let Some(handle) = place.handle {
             self.unfile(place.hash, handle);
         }
-        self.note_dropped(&record.key, record.version.stamp);
+        self.note_dropped(record);
         PutOutcome::Replaced
     }
 
@@ -320,7 +325,9 @@ impl Store {
         self.dropped_stamps.resize(slots.into(), 0);
     }
 
-    fn note_dropped(&mut self, key: &Key, stamp: u64) {
+    fn note_dropped(&mut self, tombstone: &Record<'_>) {
+        let (key, stamp) = (tombstone.key, tombstone.version.stamp);
+        self.tombstone_times.note_dropped(tombstone);
         self.dropped_tombstones += 1;
         self.dropped_stamp = self.dropped_stamp.max(stamp);
         if let Some(greatest) = self
@@ -377,8 +384,8 @@ impl Store {
             return false;
         };
         let hash = self.hash(self.slab.slot(first).key());
-        let Record { key, version, .. } = self.slab.slot(first).record();
-        self.note_dropped(&key, version.stamp);
+        let held = self.slab.slot(first).record();
+        self.note_dropped(&Record::tombstone(held.key, held.version, held.end_ms));
         self.unfile(hash, first);
         true
     }

@@ -320,6 +320,26 @@ fn at_most_a_quarter_of_the_memory_is_tombstones() {
     );
 }
 
+/// Regression: tombstones that end within the same hour were dropped in the reverse order of their writes.
+#[test]
+fn the_oldest_tombstones_go_first_and_the_times_tell_when_a_new_one_has_gone() {
+    let mut store = store(MEMORY_MAX);
+    let bury = |store: &mut Store, number: u64| {
+        let record = tombstone(number, 1, 86_400_000 + number);
+        store.put(&record, Now::at_ms(1)).unwrap();
+        let times = store.tombstone_times();
+        times.dropped_end_ms >= times.new_end_ms
+    };
+    (0..10_000).for_each(|number| _ = bury(&mut store, number));
+    let (kept, dropped) = (store.tombstones(), store.dropped_tombstones());
+    assert!((0..10_000).all(|it| store.record(&key(it)).is_some() == (it >= dropped)));
+
+    assert_eq!(store.mark_tombstones(), 86_400_000);
+    assert!(!bury(&mut store, 0), "a comparison has brought it back");
+    let first_loss = (10_000..20_000).find(|number| bury(&mut store, *number));
+    assert_eq!(first_loss, Some(10_000 + kept));
+}
+
 #[test]
 fn a_delete_in_a_full_store_makes_room() {
     let mut store = store(MEMORY_MAX);

@@ -6,7 +6,8 @@
 //! once for each level. The wheel turns with the monotonic clock and never back. It only finds
 //! records that may have expired: the expiry time in the record decides.
 //!
-//! A link is a handle. The first record of a list points back at the list.
+//! A bucket keeps its records in the order of their arrival. One for tomorrow is over an hour wide, and a
+//! store that has to drop a tombstone must not take the newest, which other copies are most likely to lack.
 
 use super::lists::Lists;
 use super::record::{TIME_MS_MAX, WHEEL_LINKS};
@@ -14,7 +15,7 @@ use super::slab::{Handle, Slab};
 
 /// Lists of records by the second in which they are due.
 pub(crate) struct Wheel {
-    lists: Lists<WHEEL_LINKS>,
+    lists: Lists<WHEEL_LINKS, true>,
     /// One bit for each bucket of a level that has records.
     occupied: [u64; LEVELS],
     /// The second up to which buckets have been emptied into the pending list.
@@ -46,7 +47,7 @@ impl Wheel {
         self.next_bucket().map(|(_, due_s)| due_s)
     }
 
-    /// A record of the earliest bucket.
+    /// The record that has been in the earliest bucket for the longest time.
     pub(crate) fn first(&self) -> Option<Handle> {
         let pending = self.lists.first(PENDING);
         pending.or_else(|| self.lists.first(self.next_bucket()?.0))
@@ -57,13 +58,13 @@ impl Wheel {
     pub(crate) fn link(&mut self, slab: &mut Slab, handle: Handle, due_s: u64) {
         let due_s = due_s.min(DUE_S_MAX);
         if due_s <= self.now_s {
-            self.lists.push(slab, PENDING, handle);
+            self.lists.push_back(slab, PENDING, handle);
             return;
         }
         let level = ((due_s ^ self.now_s).ilog2() / LEVEL_BITS) as usize;
         let bucket = (due_s >> (level as u32 * LEVEL_BITS)) as usize % BUCKETS;
         self.occupied[level] |= 1 << bucket;
-        self.lists.push(slab, level * BUCKETS + bucket, handle);
+        self.lists.push_back(slab, level * BUCKETS + bucket, handle);
     }
 
     pub(crate) fn unlink(&mut self, slab: &mut Slab, handle: Handle) {

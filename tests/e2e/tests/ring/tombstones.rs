@@ -16,9 +16,9 @@ fn a_healthy_ring_is_silent_and_warns_while_a_host_is_away() {
     delete(hosts.resp(0), 0..20_000);
     (0..3).for_each(|host| expect_silence(&hosts, host));
 
-    hosts.end([2], Signal::TERM);
-    hosts.wait_in_sync();
-    delete(hosts.resp(0), 20_000..40_000);
+    // Regression: the newest tombstones were dropped first, and every drop counted while a host was down.
+    stop_in_silence(&mut hosts, |it| delete(it, 20_000..21_000));
+    delete(hosts.resp(0), 21_000..40_000);
     (0..2).for_each(|host| expect_warning(&hosts, host));
 
     // The host drops tombstones while it reads its log, and then mirrors the others.
@@ -66,13 +66,41 @@ fn a_limiter_of_ten_times_the_size_raises_no_alarm() {
     limit(1_200_000);
 }
 
-/// Each window leaves a tombstone when it expires, because its counter once had no expiry.
+#[test]
+#[ignore = "long: 200,000 windows"]
+fn a_restart_beside_a_limiter_raises_no_alarm() {
+    let mut hosts = RingBuilder::new(3).set(&["memory_max = 32MiB"]).start();
+    hosts.wait_in_sync();
+    count(hosts.resp(0), 0..200_000);
+    stop_in_silence(&mut hosts, |it| count(it, 200_000..203_000));
+    hosts.start([2]);
+    hosts.wait_in_sync();
+    (0..3).for_each(|host| expect_silence(&hosts, host));
+
+    hosts.end([2], Signal::KILL);
+    hosts.wait_in_sync();
+    count(hosts.resp(0), 203_000..403_000);
+    (0..2).for_each(|host| expect_warning(&hosts, host));
+}
+
+/// Stops the last host, and gives the first one these writes.
+fn stop_in_silence(hosts: &mut Hosts, write: impl FnOnce(SocketAddr)) {
+    hosts.end([2], Signal::TERM);
+    hosts.wait_in_sync();
+    write(hosts.resp(0));
+    hosts.wait_page(0, "/metrics", 200, "chordite_store_records 0.0");
+    // The outage lasts for more than one look at the drops.
+    std::thread::sleep(secs(3));
+    for host in 0..2 {
+        assert!(!hosts.running[&host].log().contains(WARNING));
+        assert_eq!(hosts.metric(host, COUNTER), 0);
+    }
+}
+
 fn limit(windows: usize) {
     let hosts = RingBuilder::new(3).set(&["memory_max = 32MiB"]).start();
     hosts.wait_in_sync();
-    send(hosts.resp(0), 0..windows, |pipeline, window| {
-        pipeline.incr(window, 1).expire(window, 1);
-    });
+    count(hosts.resp(0), 0..windows);
     for host in 0..3 {
         hosts.wait_page(host, "/metrics", 200, "chordite_store_records 0.0");
         expect_silence(&hosts, host);
@@ -93,6 +121,13 @@ fn expect_silence(hosts: &Hosts, host: usize) {
 fn expect_warning(hosts: &Hosts, host: usize) {
     hosts.running[&host].wait_log(&["WARN", WARNING]);
     assert!(hosts.metric(host, COUNTER) > 0);
+}
+
+/// Each window leaves a tombstone when it expires, because its counter once had no expiry.
+fn count(address: SocketAddr, windows: Range<usize>) {
+    send(address, windows, |pipeline, window| {
+        pipeline.incr(window, 1).expire(window, 1);
+    });
 }
 
 fn delete(address: SocketAddr, keys: Range<usize>) {

@@ -44,6 +44,10 @@ impl Missing {
         self.fault.as_ref()
     }
 
+    pub(super) fn down_since(&self) -> Option<Duration> {
+        self.fault.as_ref().map(|_| self.since)
+    }
+
     /// Whether it has been missing for `delay`, and shows no sign of running outside the ring.
     pub(super) fn may_be_dropped(&self, delay: Duration, now: Duration) -> bool {
         let may_be_outside = match self.fault {
