@@ -38,7 +38,7 @@ pub(crate) struct ApiConnection {
     pub(super) tls: RefCell<Weak<RefCell<proto::server_tls::Session>>>,
     /// Keeps the answers in order.
     pub(crate) queue: RefCell<ApiQueue>,
-    pub(super) written: resp::wait::Written,
+    pub(super) written: resp::written::Written,
     /// Notified when there may be something to write.
     pub(crate) writer: Notify,
     /// Ends the connection when a deadline passes.
@@ -47,7 +47,7 @@ pub(crate) struct ApiConnection {
     client: Option<Client>,
     pub(super) account: Account,
     received_bytes: Cell<usize>,
-    /// Bytes of its open transaction, and of messages that wait for the end of an answer.
+    /// Bytes of its open transaction.
     pub(super) kept_bytes: Cell<usize>,
     /// `None` if the connection is not encrypted.
     tls_bytes: Cell<Option<usize>>,
@@ -382,7 +382,7 @@ impl ApiConnection {
         }
         if served == Served::Full && self.account.awaits_allowance() {
             match self.queue.borrow().started() {
-                // The load consists of messages behind an open group, so no answer would end a pause.
+                // No answer would end a pause.
                 0 => self.account.unpark(),
                 _ => served = Served::Paused,
             }

@@ -8,6 +8,7 @@
 //! The DHT API does not answer PUTs. Such a PUT and other requests of its key never overtake each
 //! other: the later one waits, unless a shard of this node keeps their order.
 
+mod deferred;
 mod known;
 
 use std::cell::Cell;
@@ -23,6 +24,7 @@ use proto::slot::Slot;
 use redis_commands::reply::Reply;
 use storage::rewind::pop_and_rewind;
 
+use self::deferred::DeferredMessages;
 use self::known::{KnownAnswers, ReadyAnswers};
 use super::answer_bytes::AnswerBytes;
 use super::backlog::{Backlog, Chunk};
@@ -44,6 +46,7 @@ pub(crate) struct ApiQueue {
     first_asked: u32,
     /// Answers that were known at once, but wait for an earlier one.
     known: KnownAnswers,
+    deferred: DeferredMessages,
     waiting: usize,
     /// The plain reads and the writes among those that wait.
     reads_waiting: usize,
@@ -362,11 +365,31 @@ impl ApiQueue {
         }
     }
 
-    /// Adds a message for a subscriber, after all answers so far. It is copied only if it has to wait for one.
-    pub(super) fn add_message(&mut self, message: &Rc<Chunk>) {
-        if !self.asked.is_empty() {
-            return self.answer_now(|out| out.extend_from_slice(message.bytes()));
+    /// Adds a message for a subscriber. In RESP3 it passes the requests in progress, except that of
+    /// [`Self::defer_messages`]. In RESP2 it looks like an answer, so it follows all of them.
+    pub(super) fn add_message(&mut self, message: &Rc<Chunk>, is_resp3: bool) {
+        if !is_resp3 && !self.asked.is_empty() {
+            self.answer_now(|out| out.extend_from_slice(message.bytes()));
+        } else if !self.deferred.defer(message) {
+            self.send_message(message);
         }
+    }
+
+    /// Further messages wait for the answer with this number. No later request may have asked for that.
+    pub(super) const fn defer_messages(&mut self, number: u32) {
+        self.deferred.behind = Some(number);
+    }
+
+    #[cold]
+    fn release_messages(&mut self, number: u32) {
+        while let Some(message) = self.deferred.pop(number) {
+            if !self.is_broken {
+                self.send_message(&message);
+            }
+        }
+    }
+
+    fn send_message(&mut self, message: &Rc<Chunk>) {
         if !self.output.is_empty() {
             self.backlog.add_answers(self.output.clone());
             self.output.clear();
@@ -381,7 +404,7 @@ impl ApiQueue {
 
     /// The bytes of the unsent messages that it shares with other subscribers.
     pub(super) const fn message_bytes(&self) -> usize {
-        self.backlog.message_bytes()
+        self.backlog.message_bytes() + self.deferred.bytes()
     }
 
     /// Adds a plain read that is about to start.
@@ -440,6 +463,17 @@ impl ApiQueue {
                 .get(number.wrapping_sub(self.first_asked) as usize)?
                 .form,
         )
+    }
+
+    /// Whether a request in progress may be a write.
+    pub(crate) fn may_write(&self, number: Number) -> bool {
+        let Number::Asked(number) = number else {
+            return true;
+        };
+        let asked = self
+            .asked
+            .get(number.wrapping_sub(self.first_asked) as usize);
+        asked.is_none_or(|it| it.access == Access::Write)
     }
 
     /// The number of the next request whose answer is sent in order.
@@ -701,11 +735,14 @@ impl ApiQueue {
         }
     }
 
-    /// Removes the first request, whose answer is in the output. The known answers that follow it
-    /// go there too.
+    /// Removes the first request, whose answer is in the output. The messages and the known answers
+    /// that follow it go there too.
     fn pop_asked(&mut self) {
         let ready =
             pop_and_rewind(&mut self.asked).map_or_else(ReadyAnswers::default, |it| it.known);
+        if self.deferred.behind.is_some() {
+            self.release_messages(self.first_asked);
+        }
         self.first_asked = self.first_asked.wrapping_add(1);
         self.known.release(ready, |answers| {
             if !self.is_broken {

@@ -2,12 +2,14 @@
 
 use std::net::Shutdown;
 
+use engine::broker::HUB;
 use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::hosts::Hosts;
 use harness::resp::{Client, OK, Pipeline, Reply};
 use harness::serve::Plan;
 use harness::{open_files, process, skip};
+use rustix::process::Signal;
 
 use super::bulk::{KEY, insist, names, text};
 use super::{client, start};
@@ -19,7 +21,10 @@ fn clients_in_wait_hold_up_no_others() {
         half_close(&hosts, "SET a 1\r\nWAIT 2 0\r\nGET a\r\n"),
         "+OK\r\n:2\r\n$1\r\n1\r\n"
     );
+    let (mut writer, written) = (client(&hosts, 1), names("early", 0..2_000));
+    insist(&mut writer, &written, &["SET", KEY, "1"], &text("OK"));
     lose_a_host(&mut hosts);
+    waits_cost_little(&hosts, &mut writer);
     assert_eq!(
         half_close(
             &hosts,
@@ -35,6 +40,75 @@ fn clients_in_wait_hold_up_no_others() {
     patient.expect(OK.as_bytes());
     hosts.start([2]);
     patient.expect(b":2\r\n");
+    writer.send(b"WAIT 2 0\r\n").expect("it runs");
+    writer.expect(b":2\r\n");
+}
+
+/// Regression: while a host was down, each WAIT asked about all slots that its connection had ever written.
+/// `writer` is a client of host 1.
+fn waits_cost_little(hosts: &Hosts, writer: &mut Client) {
+    let requests = || hosts.metric(1, "chordite_gateway_requests_total");
+    let before = requests();
+    let mut round = Pipeline::default();
+    round.add(&["SET", "late", "1"], OK);
+    round.add(&["WAIT", "1", "0"], ":1\r\n");
+    round.add(&["WAIT", "2", "1"], ":1\r\n");
+    (0..10).for_each(|_| writer.check(&round));
+    let cost = requests() - before;
+    assert!(cost < 200, "{cost} requests for other hosts");
+}
+
+/// Regression: messages waited behind the reply to any command in progress.
+#[test]
+fn a_subscriber_of_resp3_gets_messages_while_its_command_waits() {
+    let (hosts, _) = start(&["reach_timeout = 30s", "request_deadline = 5m"]);
+    let keys = names("absent", 0..60).join(" ");
+    let keys = keys.as_str();
+    let commands = [
+        ("wait", "3 0", String::new()),
+        ("mget", keys, format!("*60\r\n{}", "_\r\n".repeat(60))),
+        ("exists", keys, ":0\r\n".into()),
+        ("del", keys, ":0\r\n".into()),
+        ("keys", "*", String::new()),
+    ];
+    let mut subscribers = commands.each_ref().map(|_| subscriber(&hosts));
+    let message = ">3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\nx\r\n";
+    // As in Valkey, a client's own message follows its reply.
+    subscribers[0].send(b"PUBLISH news x\r\n").expect("it runs");
+    subscribers[0].expect(b":5\r\n");
+    (subscribers.iter_mut()).for_each(|it| it.expect(message.as_bytes()));
+
+    let broker = hosts.circle().owner(&[0, 1, 2], HUB.as_bytes());
+    let paused = hosts.running[&if broker == 1 { 2 } else { 1 }]
+        .process
+        .pid();
+    process::pause(paused);
+    let mut publisher = client(&hosts, 0);
+    for (subscriber, (name, words, _)) in subscribers.iter_mut().zip(&commands) {
+        (subscriber.send(format!("{name} {words}\r\n").as_bytes())).expect("it runs");
+        deadline::until("the command has begun", secs(30), || {
+            let list = publisher.ask(&[&["CLIENT", "LIST"]]).ok()?;
+            matches!(list, Reply::Text(it) if it.contains(&format!("cmd={name}"))).then_some(())
+        });
+    }
+    let published = publisher.ask(&[&["PUBLISH", "news", "x"]]);
+    assert_eq!(published.expect("a reply"), Reply::Integer(5));
+    (subscribers.iter_mut()).for_each(|it| it.expect(message.as_bytes()));
+    process::signal(paused, Signal::CONT);
+    for (subscriber, (.., reply)) in subscribers.iter_mut().zip(&commands) {
+        subscriber.expect(reply.as_bytes());
+    }
+}
+
+/// A client of RESP3 that has subscribed to `news`.
+fn subscriber(hosts: &Hosts) -> Client {
+    let mut client = client(hosts, 0);
+    client.send(b"HELLO 3\r\nPING\r\n").expect("it runs");
+    client.expect(b"%7\r\n");
+    while client.receive().expect("a field of HELLO") != text("PONG") {}
+    client.send(b"SUBSCRIBE news\r\n").expect("it runs");
+    client.expect(b">3\r\n$9\r\nsubscribe\r\n$4\r\nnews\r\n:1\r\n");
+    client
 }
 
 #[test]

@@ -5,12 +5,13 @@
 use std::future::ready;
 use std::rc::Rc;
 
+use engine::core::room::SHORT_ANSWER_BYTES;
 use futures_util::{StreamExt as _, stream};
 use proto::cause::Cause;
 use proto::key::Key;
 use proto::message::{Action, Answer, Request};
-use redis_commands::bulks::Bulks;
-use redis_commands::program::{Outcome, only_command};
+use redis_commands::bulks::{self, Bulks};
+use redis_commands::program::{Mode, Outcome, only_command};
 use redis_commands::reply::{self, Reply, Shape};
 
 use super::keys::may_split;
@@ -48,6 +49,13 @@ pub(super) fn start_mget(turn: &mut Turn<'_>, request: Request<Vec<u8>>) -> Done
     Ok(())
 }
 
+/// Runs an MGET key by key, as one request.
+pub(super) fn mget_alone(turn: &mut Turn<'_>) -> Done {
+    turn.await_earlier()?;
+    let (mode, words) = (turn.mode(false), bulks::pack(turn.all_words()));
+    turn.alone_with_values(async move |task, out| read_each(task, mode, Bulks(&words), out).await)
+}
+
 /// Handles the answer to a program. The caller lets the connection go on.
 #[inline(never)]
 pub(crate) fn answer(
@@ -74,7 +82,10 @@ pub(crate) fn answer(
         // The writer must not wait for the end of this reply, which may be longer than all buffers.
         connection.queue.borrow_mut().wait(number);
         let task = Task::new(connections, connection, number);
-        return task.spawn(async move |task, _| read_each(task, &mget).await);
+        return task.spawn(async move |task, out| {
+            let (mode, words) = only_command(&mget).expect("this node has encoded it");
+            read_each(task, mode, words, out).await;
+        });
     }
     refusals.note_answer(answer);
     if messages(&outcome).all(<[u8]>::is_empty) {
@@ -108,24 +119,27 @@ fn write_replies(mut replies: Bulks<'_>, form: Replies, out: &mut Vec<u8>) {
     }
 }
 
-/// Reads the keys in the program of an MGET one by one, and sends their values as they arrive.
-async fn read_each(task: &Task, program: &[u8]) {
-    let (mode, mut names) = only_command(program).expect("this node has encoded it");
-    names.next();
+/// Reads the keys of an MGET one by one, and sends their values as they arrive. A short reply stays in one piece,
+/// because no message can pass one that has begun.
+async fn read_each(task: &Task, mode: Mode, words: Bulks<'_>, out: &mut Vec<u8>) {
     let listed = Reply {
         shape: Shape::Listed,
         is_resp3: mode.is_resp3,
     };
-    task.send_part(|out| reply::array(out, names.clone().count()))
-        .await;
+    let names = words.skip(1);
+    reply::array(out, names.clone().count());
     let keys = names.map(|name| Key::in_database(mode.database, name));
     let reads = stream::iter(keys).map(|key| task.ask(Request::get(key)));
     let reads = reads.take_while(|_| ready(!task.connection.has_ended()));
     let mut answers = reads.buffered(REQUESTS_PER_SLICE);
     while let Some(answer) = answers.next().await {
         let wall_ms = task.connections.shell.now().wall_ms;
-        task.send_part(move |out| listed.write(&answer.borrowed(), wall_ms, out))
-            .await;
+        listed.write(&answer.borrowed(), wall_ms, out);
+        drop(answer);
+        if out.len() >= SHORT_ANSWER_BYTES {
+            let part = std::mem::take(out);
+            task.send_part(move |output| output.extend(part)).await;
+        }
     }
 }
 

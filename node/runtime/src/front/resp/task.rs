@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use engine::broker;
 use engine::broker::Topic;
+use futures_util::FutureExt as _;
 use monoio::time;
 use proto::message::{Answer, Request};
 use proto::slot::Slot;
@@ -78,7 +79,9 @@ impl Turn<'_> {
     ) -> impl Future<Output = Answer<Vec<u8>>> + use<> {
         self.connection.written.note(request);
         let (asks, place) = (&self.connections.asks, self.connection.place);
-        asks.start(self.core, place, request.borrowed(), self.now)
+        let answer = asks.start(self.core, place, request.borrowed(), self.now);
+        let (connection, is_write) = (self.task().connection, request.is_write());
+        answer.inspect(move |it| connection.written.note_answer(it, || is_write))
     }
 
     /// Runs a job beside the other commands. It may have started a write of the slot `written`.
@@ -154,6 +157,7 @@ impl Task {
     pub(super) async fn send_part(&self, write: impl FnOnce(&mut Vec<u8>)) {
         let queue = &self.connection.queue;
         poll_fn(|context| queue.borrow_mut().poll_first(self.number, context)).await;
+        queue.borrow_mut().defer_messages(self.number);
         let bytes = queue.borrow_mut().add_part(write);
         let reserved = &self.connection.account.reserved;
         reserved.set(reserved.held().saturating_sub(bytes));
@@ -250,6 +254,8 @@ impl Task {
         }
         let queue = &self.connection.queue;
         poll_fn(|context| queue.borrow_mut().poll_publisher(self.number, context)).await;
+        // As in Valkey, a client gets its own message after the reply.
+        queue.borrow_mut().defer_messages(self.number);
         let call = broker::call([b"publish", topic.as_bytes(), text]);
         let answer = asks.start_soon(shell, self.connection.place, call).await;
         if is_last {
@@ -267,11 +273,13 @@ impl Task {
 
     pub(super) async fn ask(&self, request: Request<Vec<u8>>) -> Answer<Vec<u8>> {
         let _permit = self.connections.asks.permit(&self.width).await;
-        self.connection.written.note(&request);
-        self.connections
-            .asks
-            .ask(&self.connections.shell, self.connection.place, request)
-            .await
+        let (ApiConnections { asks, shell, .. }, written) =
+            (&*self.connections, &self.connection.written);
+        let is_write = request.is_write();
+        written.note(&request);
+        let answer = asks.ask(shell, self.connection.place, request).await;
+        written.note_answer(&answer, || is_write);
+        answer
     }
 }
 

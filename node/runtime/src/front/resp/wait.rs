@@ -1,14 +1,14 @@
-//! WAIT: the number of other hosts that have all writes of a connection. It asks the owner of each
-//! slot that the connection has written.
+//! WAIT: the number of other hosts that have all writes of a connection. It asks the owners of the latest few slots
+//! that the connection has written. For the others it relies on what it knows, unless they may raise the answer.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use monoio::time;
 use proto::key::Key;
-use proto::message::{Answer, Request};
-use proto::slot::{Slot, SlotSet};
+use proto::message::Answer;
+use proto::slot::Slot;
 use redis_commands::bulks::Bulks;
 use redis_commands::{bulks, program, reply};
 
@@ -16,37 +16,6 @@ use super::task::Task;
 use super::{Done, Turn, error};
 use crate::io::notify::{First, race};
 use crate::io::socket::HangUp;
-
-/// The slots that a connection has written since a WAIT last found all their copies.
-#[derive(Default)]
-pub(crate) struct Written(RefCell<(Vec<Slot>, Option<Box<SlotSet>>)>);
-
-impl Written {
-    #[inline]
-    pub(crate) fn note<V>(&self, request: &Request<V>) {
-        if !request.is_write() {
-            return;
-        }
-        let (slot, (few, many)) = (
-            request.slot.unwrap_or_else(|| request.key.slot()),
-            &mut *self.0.borrow_mut(),
-        );
-        if !few.contains(&slot) {
-            if few.len() == FEW_MAX {
-                // The set is seldom in the processor's cache, and misses in a row overlap.
-                let many = many.get_or_insert_with(|| Box::new(SlotSet::from_iter([])));
-                few.drain(..).for_each(|it| many.set(it, true));
-            }
-            few.push(slot);
-        }
-    }
-
-    fn slots(&self) -> SlotSet {
-        let (few, many) = &*self.0.borrow();
-        let older = many.iter().flat_map(|it| it.iter());
-        older.chain(few.iter().copied()).collect()
-    }
-}
 
 pub(super) fn wait(turn: &mut Turn<'_>) -> Done {
     let wanted = u64::try_from(turn.number(1)?).unwrap_or(0);
@@ -59,7 +28,7 @@ pub(super) fn wait(turn: &mut Turn<'_>) -> Done {
     // As in Redis, it does not wait in a transaction.
     if turn.session.transaction.is_some() {
         return turn.alone(async move |task, out| {
-            let count = count_copies(task, wanted, &Cell::default()).await;
+            let count = count_copies(task, wanted, None).await;
             reply::integer(out, count.into());
         });
     }
@@ -78,7 +47,7 @@ pub(super) fn wait(turn: &mut Turn<'_>) -> Done {
         };
         task.connection.awaits_copies.set(true);
         let first = race(
-            count_copies(task, wanted, &end),
+            count_copies(task, wanted, Some(&end)),
             await_close(task, on_finish),
         )
         .await;
@@ -119,61 +88,114 @@ async fn await_close(task: &Task, on_finish: impl FnOnce()) {
     }
 }
 
-/// The number of other hosts that have all writes, as soon as it reaches `wanted`, or at `end`.
-async fn count_copies(task: &Task, wanted: u64, end: &Cell<Duration>) -> u8 {
-    let (connections, written) = (&task.connections, &task.connection.written);
-    let mut slots = Vec::from_iter(written.slots().iter().map(Copies::of));
+/// The number of other hosts that have all writes, as soon as it reaches `wanted`, or at `end`. Without an end it
+/// does not wait.
+async fn count_copies(task: &Task, wanted: u64, end: Option<&Cell<Duration>>) -> u8 {
+    let (shell, written) = (&task.connections.shell, &task.connection.written);
+    // These slots are always asked, so that the answer falls when hosts fail.
+    let first = [written.take_latest(), written.take_worst(1)].concat();
+    let complete = shell.look(|core| core.replica().replication()) - 1;
+    let complete = u8::try_from(complete).unwrap_or(u8::MAX);
+    written.forget_from(complete);
+    let has_written = !first.is_empty();
+    let mut slots = Vec::from_iter(first.into_iter().map(|it| Copies::of(it, 0)));
     // Without writes, the answer is the number of copies that any write would get.
-    slots.extend(slots.is_empty().then_some(Copies::of(Slot::new(0))));
-    let mut pause = PAUSE_MIN;
-    let count = 'all: loop {
-        ask_lacking(task, &mut slots, wanted.max(1)).await;
-        // The count rises only if that of the worst slot does, so a long wait costs one request at a time.
-        let worst = slots.iter_mut().min_by_key(|it| it.hosts);
-        let worst = worst.expect("there is a slot");
-        let count = worst.hosts;
-        while worst.hosts <= count {
-            let left = end.get().saturating_sub(connections.shell.read_clock());
-            if u64::from(count) >= wanted || left.is_zero() || connections.closing.is_open() {
-                break 'all count;
-            }
-            time::sleep(pause.min(left)).await;
-            pause = PAUSE_MAX.min(pause * 2);
-            worst.ask(task).await;
-        }
-    };
-    if usize::from(count) + 1 >= connections.shell.look(|core| core.replica().replication()) {
-        written.0.take();
+    slots.extend((!has_written).then_some(Copies::of(Slot::new(0), 0)));
+    let count = Inquiry { task, wanted, end }.run(&mut slots).await;
+    for copies in slots.iter().filter(|it| has_written && it.hosts < complete) {
+        written.keep(copies.slot, copies.hosts);
     }
     count
 }
 
-/// Stops at the first failure, because each further one may take `request_deadline`.
-async fn ask_lacking(task: &Task, slots: &mut [Copies], wanted: u64) {
-    let has_failed = Cell::new(false);
-    let lacking = slots.iter_mut().filter(|it| u64::from(it.hosts) < wanted);
-    stream::iter(lacking.take_while(|_| !has_failed.get()))
-        .for_each_concurrent(SLOTS_AT_ONCE, async |it| {
-            if !it.ask(task).await {
-                has_failed.set(true);
+struct Inquiry<'a> {
+    task: &'a Task,
+    wanted: u64,
+    end: Option<&'a Cell<Duration>>,
+}
+
+impl Inquiry<'_> {
+    /// Asks about `slots`, and adds those of the kept ones that it asks about too.
+    async fn run(&self, slots: &mut Vec<Copies>) -> u8 {
+        let (written, mut pause) = (&self.task.connection.written, PAUSE_MIN);
+        self.ask_all(slots.iter_mut(), || false).await;
+        loop {
+            let worst = slots.iter_mut().min_by_key(|it| it.hosts);
+            let worst = worst.expect("there is a slot");
+            let asked = worst.hosts;
+            if let Some(known) = written.fewest_hosts().filter(|it| *it < asked) {
+                // The kept slots have probably got more copies too. A client that has enough does not wait for all.
+                let is_enough = (1..=u64::from(known)).contains(&self.wanted);
+                let more = written.take_worst(if is_enough { SLOTS_AT_ONCE } else { usize::MAX });
+                let start = slots.len();
+                slots.extend(more.into_iter().map(|it| Copies::of(it, known)));
+                let added = slots[start..].iter_mut();
+                self.ask_all(added, || self.is_late()).await;
+                if is_enough && written.fewest_hosts() == Some(known) {
+                    return known;
+                }
+                continue;
             }
-        })
-        .await;
+            // The count rises only if that of the worst slot does, so a long wait costs one request at a time.
+            while worst.hosts <= asked {
+                let left = self.time_left().unwrap_or_default();
+                let is_closing = self.task.connections.closing.is_open();
+                if u64::from(asked) >= self.wanted || left.is_zero() || is_closing {
+                    return asked;
+                }
+                time::sleep(pause.min(left)).await;
+                pause = PAUSE_MAX.min(pause * 2);
+                worst.ask(self.task).await;
+            }
+            let lacking = slots
+                .iter_mut()
+                .filter(|it| u64::from(it.hosts) < self.wanted);
+            self.ask_all(lacking, || self.is_late()).await;
+        }
+    }
+
+    /// Also stops at the first failure, because each further one may take `request_deadline`.
+    async fn ask_all(
+        &self,
+        slots: impl Iterator<Item = &mut Copies>,
+        must_stop: impl Fn() -> bool,
+    ) {
+        let has_failed = Cell::new(false);
+        stream::iter(slots.take_while(|_| !has_failed.get() && !must_stop()))
+            .for_each_concurrent(SLOTS_AT_ONCE, async |it| {
+                if !it.ask(self.task).await {
+                    has_failed.set(true);
+                }
+            })
+            .await;
+    }
+
+    fn time_left(&self) -> Option<Duration> {
+        let now = self.task.connections.shell.read_clock();
+        self.end.map(|it| it.get().saturating_sub(now))
+    }
+
+    fn is_late(&self) -> bool {
+        self.time_left() == Some(Duration::ZERO)
+    }
 }
 
 /// The other hosts that have the writes of a slot.
 struct Copies {
     slot: Slot,
     hosts: u8,
+    /// The count never falls below this. An owner also leaves out a replica that lacks only writes of other clients.
+    known: u8,
     /// The last write that counts, which the first answer tells.
     upto: Option<u64>,
 }
 
 impl Copies {
-    const fn of(slot: Slot) -> Self {
+    const fn of(slot: Slot, known: u8) -> Self {
         Self {
             slot,
-            hosts: 0,
+            hosts: known,
+            known,
             upto: None,
         }
     }
@@ -187,12 +209,12 @@ impl Copies {
         let [last, hosts] = Bulks(changed.value.as_deref().unwrap_or_default())
             .array()
             .map(bulks::number);
-        (self.upto, self.hosts) = (Some(last), u8::try_from(hosts).unwrap_or(u8::MAX));
+        self.upto = Some(last);
+        self.hosts = u8::try_from(hosts).unwrap_or(u8::MAX).max(self.known);
         true
     }
 }
 
-const FEW_MAX: usize = 16;
 const SLOTS_AT_ONCE: usize = 256;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
@@ -202,17 +224,3 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The time for a WAIT without a timeout, if its client has half-closed. A later close could not be noticed.
 const HALF_CLOSED_MAX: Duration = Duration::from_secs(2);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_written_slot_is_named_once() {
-        let written = Written::default();
-        for slot in Slot::all().chain(Slot::all()) {
-            written.note(&Request::<&[u8]>::delete(Key::flush_tombstone(slot, 0)));
-        }
-        assert!(written.slots().iter().eq(Slot::all()));
-    }
-}
