@@ -103,7 +103,10 @@ fn state_after(steps: &[Step<'_>], place: usize) -> Option<State> {
     let first = match (steps[place].entry.call, steps[place].answer?) {
         (Call::GetAll, values) => return values.try_into().ok(),
         (Call::Get | Call::Increment, [value]) => *value,
-        (Call::Set(value), []) | (Call::SetIfAbsent(value), [Some(1)]) => Some(value),
+        (Call::Set(value), [])
+        | (Call::SetIfAbsent(value) | Call::SetIfEqual { new: value, .. }, [Some(1)]) => {
+            Some(value)
+        }
         (Call::Delete, [_]) | (Call::DeleteIfEqual(_), [Some(1)]) => None,
         _ => return None,
     };
@@ -118,7 +121,7 @@ fn state_after(steps: &[Step<'_>], place: usize) -> Option<State> {
 
 fn may_change(step: &Step<'_>) -> bool {
     match step.entry.call {
-        Call::SetIfAbsent(_) | Call::Delete | Call::DeleteIfEqual(_) => {
+        Call::SetIfAbsent(_) | Call::SetIfEqual { .. } | Call::Delete | Call::DeleteIfEqual(_) => {
             step.answer != Some(&[Some(0)])
         }
         call => call.is_write(),

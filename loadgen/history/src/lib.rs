@@ -81,6 +81,12 @@ pub enum Call {
     /// Answers with 1 if the first key has a value, and otherwise with 0.
     #[doc(hidden)]
     Exists,
+    /// Replaces the value `old` of the first key. Answers like [`Call::SetIfAbsent`].
+    #[doc(hidden)]
+    SetIfEqual {
+        old: i64,
+        new: i64,
+    },
 }
 
 /// The end of a call.
@@ -126,6 +132,7 @@ impl Call {
             Self::Get => vec![first],
             Self::Exists => vec![Some(first.is_some().into())],
             Self::SetIfAbsent(value) => set_if(first.is_none(), Some(value)),
+            Self::SetIfEqual { old, new } => set_if(first == Some(old), Some(new)),
             Self::Delete => set_if(first.is_some(), None),
             Self::DeleteIfEqual(value) => set_if(first == Some(value), None),
             Self::GetAll => state.to_vec(),
@@ -169,6 +176,7 @@ impl fmt::Display for Call {
             Self::Exists => write!(f, "EXISTS"),
             Self::Set(value) => write!(f, "SET {value}"),
             Self::SetIfAbsent(value) => write!(f, "SET {value} NX"),
+            Self::SetIfEqual { old, new } => write!(f, "SET {new} IFEQ {old}"),
             Self::Delete => write!(f, "DEL"),
             Self::DeleteIfEqual(value) => write!(f, "DEL if {value}"),
             Self::Increment => write!(f, "INCR"),

@@ -10,9 +10,17 @@ use super::outcome::whole_number;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Options {
     pub(super) expiry: Option<Expiry>,
-    pub(super) only_if_absent: bool,
-    pub(super) only_if_present: bool,
+    pub(super) only_if: Option<OnlyIf>,
     pub(super) returns_old: bool,
+}
+
+/// The condition of a SET.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OnlyIf {
+    Absent,
+    Present,
+    /// The value equals the word with this index.
+    Equal(usize),
 }
 
 /// The words of a command, its name first.
@@ -105,8 +113,16 @@ impl<'a> Args<'a> {
                 b"PERSIST" if !is_set && is_free => {
                     (options.expiry, chosen) = (Some(Expiry::Never), Some(option));
                 }
-                b"NX" if is_set && !options.only_if_present => options.only_if_absent = true,
-                b"XX" if is_set && !options.only_if_absent => options.only_if_present = true,
+                b"NX" if is_set && matches!(options.only_if, None | Some(OnlyIf::Absent)) => {
+                    options.only_if = Some(OnlyIf::Absent);
+                }
+                b"XX" if is_set && matches!(options.only_if, None | Some(OnlyIf::Present)) => {
+                    options.only_if = Some(OnlyIf::Present);
+                }
+                b"IFEQ" if is_set && options.only_if.is_none() && index + 1 < self.words.len() => {
+                    index += 1;
+                    options.only_if = Some(OnlyIf::Equal(index));
+                }
                 b"GET" if is_set => options.returns_old = true,
                 _ => return Err(syntax()),
             }

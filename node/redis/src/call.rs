@@ -1,7 +1,7 @@
 //! One command of a program, with its access to the view.
 
 use proto::key::ALL_DATABASES;
-use proto::message::{Change, Returned};
+use proto::message::{Change, Condition, Returned};
 use storage::patched::Patched;
 
 use super::abort::Abort;
@@ -261,6 +261,16 @@ impl<'s> Call<'_, 's> {
         match simple {
             Simple::Read(shape) => self.read(1, shape),
             Simple::Change(change, shape) => self.change(&change, shape),
+            Simple::IfEqual(index, mut change, shape) => {
+                let expected = self.args.word(index);
+                let differs =
+                    |it: Patched<'_>| it.len() != expected.len() || it.whole() != expected;
+                if self.string(1)?.is_some_and(differs) {
+                    // The key has a value, so this condition fails, and the reply is that of any failed one.
+                    change.condition = Condition::IsAbsent;
+                }
+                self.change(&change, shape)
+            }
             Simple::Add(number) => {
                 let mut digits = itoa::Buffer::new();
                 self.change(&increment(digits.format(number).as_bytes()), Shape::Integer)

@@ -2,7 +2,7 @@
 
 use proto::message::{Change, Condition, Edit, Expiry, Returned};
 
-use super::args::Args;
+use super::args::{Args, OnlyIf};
 use super::reply::Shape;
 
 /// A simple command, parsed.
@@ -12,6 +12,9 @@ pub enum Simple<'a> {
     Read(Shape),
     /// A change, and the form of its reply.
     Change(Change<&'a [u8]>, Shape),
+    /// The same if the key has a string that equals the word with this index. A change has only one operand, so a
+    /// gateway sends this command as a program.
+    IfEqual(usize, Change<&'a [u8]>, Shape),
     /// The [`increment`] by a number that is no word of the command.
     Add(i64),
 }
@@ -62,26 +65,29 @@ pub(super) fn append(args: Args<'_>) -> Parsed<'_> {
 
 pub(super) fn set(args: Args<'_>) -> Parsed<'_> {
     let options = args.options(3, "set")?;
-    let condition = match (options.only_if_absent, options.only_if_present) {
-        (true, _) => Condition::IsAbsent,
-        (_, true) => Condition::IsPresent,
-        _ => Condition::Always,
+    let (returned, shape) = match options.returns_old {
+        true => (Returned::Old, Shape::Value),
+        false => (Returned::Nothing, Shape::Done),
     };
-    let put = Change::put(
-        condition,
-        options.expiry.unwrap_or(Expiry::Never),
-        args.word(2),
-    );
-    Ok(match options.returns_old {
-        true => Simple::Change(
-            Change {
-                returned: Returned::Old,
-                ..put
-            },
-            Shape::Value,
-        ),
-        false => Simple::Change(put, Shape::Done),
+    let expiry = options.expiry.unwrap_or(Expiry::Never);
+    let put = |condition| Change {
+        returned,
+        ..Change::put(condition, expiry, args.word(2))
+    };
+    Ok(match options.only_if {
+        None => Simple::Change(put(Condition::Always), shape),
+        Some(OnlyIf::Absent) => Simple::Change(put(Condition::IsAbsent), shape),
+        Some(OnlyIf::Present) => Simple::Change(put(Condition::IsPresent), shape),
+        Some(OnlyIf::Equal(index)) => Simple::IfEqual(index, put(Condition::IsPresent), shape),
     })
+}
+
+pub(super) const fn delifeq(_: Args<'_>) -> Parsed<'_> {
+    let delete = Change {
+        edit: Edit::Delete,
+        ..Change::put(Condition::IsPresent, Expiry::Keep, b"".as_slice())
+    };
+    Ok(Simple::IfEqual(2, delete, Shape::Count))
 }
 
 pub(super) fn setex<'a>(args: Args<'a>, unit_ms: i64, name: &str) -> Parsed<'a> {

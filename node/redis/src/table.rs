@@ -104,6 +104,7 @@ pub const KEY_COMMANDS: &[KeyCommand] = &[
     simple("getex", -2, WRITES, simple::getex),
     simple("getset", 3, WRITES, |it| simple::get_and(Edit::Put, Expiry::Never, it.word(2))),
     simple("getdel", 2, WRITES, |_| simple::get_and(Edit::Delete, Expiry::Keep, &[])),
+    simple("delifeq", 3, WRITES, simple::delifeq),
     simple("append", 3, WRITES, simple::append),
     simple("incr", 2, WRITES, |_| simple::add(b"1")),
     simple("decr", 2, WRITES, |_| simple::add(b"-1")),

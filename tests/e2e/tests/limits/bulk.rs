@@ -36,7 +36,7 @@ pub(super) fn insist(client: &mut Client, keys: &[String], command: &[&str], rig
 }
 
 /// Repeats a command for each key as long as it fails. Any other reply has to be right.
-fn repeat(
+pub(super) fn repeat(
     client: &mut Client,
     keys: &[String],
     command: &[&str],

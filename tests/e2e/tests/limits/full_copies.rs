@@ -5,7 +5,7 @@ use harness::endpoint;
 use harness::mounts::{self, Mount};
 use harness::resp::Reply;
 
-use super::bulk::{KEY, ask, delete, fill, insist, names, says, set_memory_max, text};
+use super::bulk::{KEY, ask, delete, fill, insist, names, repeat, says, set_memory_max, text};
 use super::{client, start};
 
 /// Regression: the lifetimes took the memory above the cap for copies, so the host never caught up.
@@ -35,7 +35,10 @@ fn copies_that_have_no_memory_for_a_repair_stay_whole() {
     let (mut hosts, _) = start(&["memory_max = 8MiB"]);
     let (mut first, value) = (client(&hosts, 0), "v".repeat(1_000));
     let keys = fill(&mut first, "", &value);
-    set_memory_max(&mut hosts, 0, "64MiB");
+    // The replicas are beyond all limits at once, and get no chance to warn the owner in time.
+    for (host, size) in [(0, "64MiB"), (1, "3MiB"), (2, "3MiB")] {
+        set_memory_max(&mut hosts, host, size);
+    }
     let long = "l".repeat(200_000);
     let mut refusals = 0;
     for keys in names("long", 0..600).chunks(20) {
@@ -96,7 +99,11 @@ fn fill_disks(settings: &[&str], sizes: [&str; 3]) {
     insist(&mut first, &keys, &["GET", KEY], &text(&value));
     // Each of these takes a block of the log, and together they take more than a segment.
     let (single, rest) = keys.split_at(1_000);
-    for key in single.chunks(1) {
+    repeat(&mut first, &single[..10], &["DELIFEQ", KEY, &value], |it| {
+        matches!(it, Reply::Integer(_))
+    });
+    insist(&mut first, &single[..10], &["GET", KEY], &Reply::Nil);
+    for key in single[10..].chunks(1) {
         delete(&mut first, key);
     }
     insist(&mut first, rest, &["GET", KEY], &text(&value));

@@ -56,7 +56,9 @@ fn free_when_full(hosts: &Hosts) {
         }
     }
     let (mut first, value) = (Pipeline::default(), "v".repeat(900_000));
-    fill.add(&["MSET", "value", &value, "word", "short"], OK);
+    fill.add(&["MSET", "value", &value, "word", "short", "lock", "a"], OK);
+    first.add(&["SET", "lock", "b", "IFEQ", "a"], OK);
+    first.add(&["DELIFEQ", "lock", "b"], ONE);
     first.add(&["GETEX", "word", "EX", "999"], &bulk("short"));
     first.add(&["RENAME", "value", "renamed"], OK);
     first.add(&["RENAME", "renamed", LONG_NAME], OK);

@@ -401,6 +401,10 @@ fn a_password_gives_a_role() {
         ("AUTH ann ann's", "OK"),
         ("GET a", "nil"),
         ("SET a 1", "NOPERM this user may not run the 'set' command"),
+        (
+            "DELIFEQ a 1",
+            "NOPERM this user may not run the 'delifeq' command",
+        ),
         ("AUTH secret", "OK"),
         ("SET a 1", "OK"),
         ("RESET", "RESET"),

@@ -36,6 +36,7 @@ fn parse_and_run(turn: &mut Turn<'_>, command: &Command) -> Done {
     let words = turn.all_words();
     match on_keys.parse(turn.args(&words)).expect("it is simple")? {
         Simple::Read(shape) => turn.read(1, shape, !is_write),
+        Simple::IfEqual(..) => run_at_owner(turn, turn.key(1), is_write),
         Simple::Add(number) => change(
             turn,
             increment(number.to_string().as_bytes()),
@@ -170,6 +171,10 @@ pub(super) fn mget(turn: &mut Turn<'_>) -> Done {
     if in_one_step(turn, 1, false)? {
         return Ok(());
     }
+    // Below, each value is an answer of its own, and a message could get between them.
+    if !turn.session.subscriptions.is_empty() {
+        return programs::mget_alone(turn);
+    }
     let count = turn.words.len();
     if turn.session.next_word == 0 {
         turn.queue.answer_now(|out| reply::array(out, count - 1));
@@ -179,11 +184,6 @@ pub(super) fn mget(turn: &mut Turn<'_>) -> Done {
         turn.next_key()?;
         turn.read(turn.session.next_word, Shape::Listed, false)?;
         turn.session.next_word += 1;
-    }
-    if !turn.session.pushes.is_empty() {
-        turn.queue
-            .answer_now(|out| out.extend(std::mem::take(&mut turn.session.pushes)));
-        turn.connection.kept_bytes.set(0);
     }
     turn.session.next_word = 0;
     Ok(())

@@ -22,6 +22,8 @@ WORDS = {
     "value": ["", "a", "0", "7", "-12", "007", " 1", "1.5", "\0\xff\r\n",
               "hello world", "\xff\xff", "v" * 300, "w" * 2500, 2**63 - 1,
               -2**63],
+    # So few that a comparison often finds its value.
+    "token": ["a", "7"],
     "int": [0, 1, -1, 5, 100, -200, 2**31, 2**63 - 1, -2**63, 2**63],
     "index": [0, 0, 1, 2, 7, 8, 21, 400, -1, -1, -2, -9, -400],
     # Their sums are exact in binary too; only `sum` and SUM hold them.
@@ -52,7 +54,9 @@ EXPIRY = "EX,secs|PX,ms|EXAT,at|PXAT,atms"
 # All `key` of a command share a slot. `any` may be of another one.
 ON_KEYS = f"""SET key value; SET key value; HSET key field,value+
     SET key value NX|XX? GET? {EXPIRY}|KEEPTTL?; GETEX key {EXPIRY}|PERSIST?
-    SET key value NX|XX|GET|KEEPTTL|{EXPIRY}+; SETEX key secs value
+    SET key value NX|XX|IFEQ,value|GET|KEEPTTL|{EXPIRY}+; SETEX key secs value
+    SET key token; SET key token|value IFEQ token GET? {EXPIRY}|KEEPTTL?
+    DELIFEQ key token|token|value
     PSETEX key ms value; GET|STRLEN|TYPE|GETDEL|PERSIST|INCR|DECR key
     SETNX|GETSET|APPEND key value; INCRBY|DECRBY key int; GET key
     INCRBYFLOAT sum float; SET,sum,float|HSET,sum,F,1|DEL,sum

@@ -10,6 +10,7 @@ use harness::{binaries, released};
 use rustix::process::Signal;
 
 use super::{Counts, Upgrade, expect_served, start};
+use crate::redis::{connect, run};
 
 /// Each mix of the two programs also gets a kill, after which they have to agree on new owners.
 #[test]
@@ -35,6 +36,31 @@ fn a_ring_with_a_majority_counts_exactly_with_every_mix_of_programs() {
     }
     roll(&mut hosts, &clients, &old, &[]);
     assert_mode(&hosts, "refuse");
+}
+
+/// The release knows neither `SET … IFEQ` nor `DELIFEQ`.
+#[test]
+#[ignore = "long: builds the release"]
+fn an_owner_of_the_release_refuses_a_comparison_and_changes_nothing() {
+    let Some(old) = released::chordite() else {
+        return;
+    };
+    let mut hosts = start(&old, RingBuilder::new(3));
+    hosts.replace(0, &binaries::chordite());
+    let client = &mut connect(hosts.resp(0));
+    let mut counts = [0, 0];
+    for key in 0..60 {
+        let lines = ["SET @ a", "SET @ b IFEQ a", "GET @", "DELIFEQ @ b", "GET @"];
+        let said = lines.map(|it| run(client, &it.replace('@', &key.to_string())));
+        match said.each_ref().map(String::as_str) {
+            ["OK", "OK", "'b'", "1", "nil"] => counts[0] += 1,
+            ["OK", "ERR syntax error", "'a'", error, "'a'"] if error.starts_with("ERR Unknown") => {
+                counts[1] += 1;
+            }
+            _ => panic!("key {key}: {said:?}"),
+        }
+    }
+    assert!(!counts.contains(&0), "both programs own keys: {counts:?}");
 }
 
 /// The founding number of this version must not stand in the way back.

@@ -91,6 +91,10 @@ impl Object {
             (Kind::Flushed(_), 2 | 3) => Call::Set(0),
             (Kind::Register | Kind::Flushed(_), _) => Call::Set(value),
             (Kind::Lock, 3) => Call::DeleteIfEqual(self.token),
+            (Kind::Lock, 4) if value % 2 == 0 => Call::SetIfEqual {
+                old: self.token,
+                new: value,
+            },
             (Kind::Lock, _) => Call::SetIfAbsent(value),
             (Kind::Counter, _) => Call::Increment,
         }
@@ -132,7 +136,10 @@ impl Object {
             }
         }
         match (entry.call, &entry.outcome) {
-            (Call::SetIfAbsent(value), Outcome::Answer(it)) if *it == [Some(1)] => {
+            (
+                Call::SetIfAbsent(value) | Call::SetIfEqual { new: value, .. },
+                Outcome::Answer(it),
+            ) if *it == [Some(1)] => {
                 self.token = value;
             }
             (call, Outcome::Unknown(_)) => self.unknown += usize::from(call.is_write()),

@@ -8,8 +8,8 @@ use redis_commands::{program, reply};
 
 use super::object::{Kind, Object};
 
-/// The request for a call. A transfer is a script if `prefers_script`, and otherwise a transaction,
-/// which `watches` guard.
+/// The request for a call. A transfer or the release of a lock is a script if `prefers_script`. Otherwise a transfer
+/// is a transaction, which `watches` guard.
 pub(super) fn of(
     object: &Object,
     call: Call,
@@ -71,6 +71,15 @@ pub(super) fn of(
             });
         }
         Call::GetAll => program.push(mode, &[b"mget", names[0], names[1], names[2]]),
+        Call::SetIfEqual { old, new } => {
+            program.push(
+                mode,
+                &[b"set", names[0], &digits(new), b"ifeq", &digits(old)],
+            );
+        }
+        Call::DeleteIfEqual(value) if !prefers_script => {
+            program.push(mode, &[b"delifeq", names[0], &digits(value)]);
+        }
         Call::DeleteIfEqual(value) => {
             program.scripts.insert("unlock".into(), UNLOCK.into());
             program.push(
@@ -129,7 +138,11 @@ pub(super) fn outcome(call: Call, answer: Option<&Answer<Vec<u8>>>) -> Outcome {
             of_digits(it.value.as_deref().unwrap_or_default())
         }
         (_, Answer::Changed(_)) => match program::Outcome::of(&answer.borrowed()) {
-            program::Outcome::Done { replies, .. } => of_replies(&replies),
+            program::Outcome::Done { replies, .. } => match (call, Bulks(&replies).next()) {
+                (Call::SetIfEqual { .. }, Some(b"+OK\r\n")) => flag(true),
+                (Call::SetIfEqual { .. }, Some(b"$-1\r\n")) => flag(false),
+                _ => of_replies(&replies),
+            },
             program::Outcome::Conflict => Outcome::Refused(CONFLICT.into()),
             program::Outcome::Failed(text) => of_error(&text),
         },
