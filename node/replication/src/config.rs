@@ -23,7 +23,7 @@ pub struct ReplicaConfig {
     pub reach_timeout: Duration,
     /// The time that a lost host has to come back before another one gets copies in its place.
     pub repair_delay: Duration,
-    /// The most bytes of records that a core sends or takes in a second to make copies equal.
+    /// The most bytes of records that the cores of a host send or take in a second to make copies equal.
     pub repair_rate: u64,
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod hang;
 pub(crate) mod pace;
 pub(crate) mod placement;
 pub(crate) mod probation;
+pub(crate) mod rate;
 pub(crate) mod reach;
 mod refusals;
 pub(crate) mod room;

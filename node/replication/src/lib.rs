@@ -121,6 +121,7 @@ pub use self::host::hang::DiskState;
 pub use self::host::placement::{Placement, choose_hosts};
 #[doc(hidden)]
 pub use self::host::probation::PROBATION;
+pub use self::host::rate::{Booker, Booking, Ledger};
 pub use self::output::Output;
 pub use self::replica::Replica;
 pub use self::report::{CopiesReport, DoubtReport};

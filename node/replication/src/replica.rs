@@ -106,6 +106,11 @@ impl Replica {
         self.host.rules.set_doubt(rules);
     }
 
+    /// Shares `repair_rate` with the other cores of this host. Call this before any input.
+    pub fn share_rate(&mut self, booker: crate::Booker) {
+        self.host.scheduler.booker.0 = Some(booker);
+    }
+
     /// Keeps memberships from now on. `tie` is a random number of this core and process. The slots that this host
     /// serves get their first memberships, and all slots if it `founds` the ring.
     #[doc(hidden)]
@@ -336,6 +341,9 @@ impl Replica {
         // lost host back.
         if let Response::Room(has_room) = response {
             return self.take_room(from, has_room, copies, now);
+        }
+        if let Response::Overfull(is_overfull) = response {
+            return self.take_overfull(from, slot, is_overfull, now);
         }
         let is_refusal = response == Response::Failed && state.leadership.is_leading();
         if is_refusal {

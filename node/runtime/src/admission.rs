@@ -3,7 +3,7 @@
 //! | limit | counted in | who pays |
 //! |---|---|---|
 //! | time in a turn | `ready_queue` | Connections and links take turns, a slice at a time. The one that was served most comes last. |
-//! | `requests_max` | a `share` | Pipelines wait in the same order. A client that sends little at a time has an allowance. A client whose requests only wait is parked. |
+//! | `requests_max` | a `share`, sized by `request_pool` | Pipelines wait in the same order. A client that sends little at a time has an allowance. A client whose requests only wait is parked. |
 //! | `buffers_max`: requests and long answers | a `share`, sized by `buffer_pool` | Long requests wait, and so do long answers (`shell::long_answers`). One client at a time gets a `loan`, or all would wait for each other. |
 //! | `buffers_max`: long answers on their way | the `window` | Further long answers wait. That of a stuck owner leaves the window after half a second. |
 //! | `buffers_max`: unread replies | the same `share` | Their client has to read before it is served again. They leave an eighth to the others. |
@@ -47,10 +47,12 @@ pub(crate) mod fair_queue;
 pub(crate) mod loan;
 pub(crate) mod rate_limits;
 pub(crate) mod ready_queue;
+pub(crate) mod request_pool;
 pub(crate) mod share;
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use files::config::Config;
 
@@ -58,13 +60,16 @@ use self::buffer_pool::{BufferPool, Claims};
 use self::fair_queue::Supply;
 use self::rate_limits::RateLimits;
 use self::ready_queue::ReadyQueue;
-use self::share::{Share, requests_of_core};
+use self::request_pool::RequestPool;
+use self::share::Share;
 use crate::io::notify::Notify;
 use crate::limits::{SLICES_PER_PASS, WINDOW_BYTES};
 
 pub(crate) struct Admission {
     /// The limit of clients' requests in progress.
     pub(crate) requests: Rc<Share>,
+    /// Sets that limit.
+    request_pool: RequestPool,
     /// The limit of memory for the buffers of clients' connections, in bytes.
     pub(crate) memory: Rc<Share>,
     /// Sets that limit.
@@ -79,10 +84,17 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    pub(crate) fn new(config: &Config, claims: Claims, rate_limits: Arc<RateLimits>) -> Self {
+    pub(crate) fn new(
+        config: &Config,
+        claims: Claims,
+        lent_requests: Arc<AtomicUsize>,
+        rate_limits: Arc<RateLimits>,
+    ) -> Self {
+        let request_pool = RequestPool::new(lent_requests, config.shards, config.requests_max);
         let buffers = BufferPool::new(claims, config.shards, config.buffers_max);
         Self {
-            requests: Share::new(requests_of_core(config)),
+            requests: Rc::clone(&request_pool.share),
+            request_pool,
             memory: Rc::clone(&buffers.share),
             buffers,
             window: Share::new(WINDOW_BYTES),
@@ -93,8 +105,14 @@ impl Admission {
     }
 
     pub(crate) fn renew(&self, config: &Config) {
-        self.requests.set_max(requests_of_core(config));
+        self.request_pool.set_max(config.requests_max);
         self.buffers.set_max(config.buffers_max);
+    }
+
+    /// Settles with the other cores, at the end of a turn.
+    pub(crate) fn balance(&self) {
+        self.request_pool.balance(self.ready.clients().requests > 0);
+        self.buffers.balance();
     }
 
     /// The free requests that no client waits for.

@@ -18,7 +18,7 @@ use proto::peer::Peer;
 use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::ReplicaConfig;
+use replication::{Booker, Ledger, ReplicaConfig};
 use storage::shard::ShardConfig;
 use storage::wal::settings::LogConfig;
 use tokio::sync::{Notify, oneshot, watch};
@@ -186,6 +186,7 @@ impl Node {
             0
         });
         let (disk_queue, lender) = (Arc::default(), data::pool::lender(config.shards));
+        let (booker, lent_requests) = (booker(config.shards), Arc::default());
         let (claims, homes) = (Claims::default(), Homes::new(config.shards));
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
         for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(prepared.listeners) {
@@ -196,6 +197,7 @@ impl Node {
                     number: plan.core.core,
                     mail,
                     claims: claims.clone(),
+                    lent_requests: Arc::clone(&lent_requests),
                     pulses: pulses.clone(),
                     seats: seats.clone(),
                     founding: founding.clone(),
@@ -207,6 +209,7 @@ impl Node {
                 homes: homes.clone(),
                 core: plan.core,
                 lender: lender.clone(),
+                booker: booker.clone(),
                 choice: prepared.choice.clone(),
                 cpu: plan.cpu,
                 busy_poll: plan.busy_poll,
@@ -416,6 +419,12 @@ fn core_memory(config: &Config) -> u64 {
     config.memory_max / u64::from(config.shards)
 }
 
+/// Locks the ledger in which the shards divide `repair_rate`.
+fn booker(shards: u8) -> Booker {
+    let ledger = Mutex::new(Ledger::new(shards));
+    Booker::new(move |it| (ledger.lock().unwrap_or_else(PoisonError::into_inner)).book(it))
+}
+
 /// The settings that a running core takes over at a reload.
 pub(super) fn renewal(config: &Config) -> CoreRenewal {
     CoreRenewal {
@@ -457,7 +466,7 @@ fn core_config(config: &Config, core: u8, seed: u64, hash_seed: u64) -> CoreConf
             compare_interval: config.compare_interval,
             reach_timeout: config.reach_timeout,
             repair_delay: config.repair_delay,
-            repair_rate: config.repair_rate / u64::from(config.shards),
+            repair_rate: config.repair_rate,
         },
         slots: Slot::all().collect(),
         request_deadline: config.request_deadline,

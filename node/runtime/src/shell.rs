@@ -21,6 +21,7 @@ use std::iter;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use engine::core::effect::Effect;
@@ -133,6 +134,8 @@ pub(crate) struct Ports {
     pub(crate) number: u8,
     pub(crate) mail: MailPort<Parcel>,
     pub(crate) claims: Claims,
+    /// The part of `requests_max` that the cores have borrowed.
+    pub(crate) lent_requests: Arc<AtomicUsize>,
     pub(crate) pulses: Pulses,
     pub(crate) seats: Seats,
     pub(crate) founding: SharedFounding,
@@ -186,7 +189,7 @@ impl Shell {
             pulses: ports.pulses,
             standstill: RefCell::default(),
             deadlines: Deadlines::default(),
-            admission: Admission::new(config, ports.claims, ports.rate_limits),
+            admission: Admission::new(config, ports.claims, ports.lent_requests, ports.rate_limits),
             first_sends: Rc::default(),
             connections_max: ports.connections_max,
             sessions: Rc::default(),
@@ -509,7 +512,7 @@ impl Shell {
         self.clock.end_turn();
         self.mail.may_sleep();
         self.mails_taken.set(0);
-        self.admission.buffers.balance();
+        self.admission.balance();
         // All cores offer the same memory, each to its shard and to other nodes.
         let offer = self.admission.spare_bytes() / (2 * self.admission.buffers.cores);
         self.core

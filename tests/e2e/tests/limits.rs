@@ -6,8 +6,10 @@ mod files;
 mod full_copies;
 mod full_ring;
 mod handshakes;
+mod large_tags;
 mod pools;
 mod shared_memory;
+mod shared_rates;
 mod subscribers;
 mod waiting;
 

@@ -16,6 +16,7 @@ use proto::slot::{Slot, SlotSet};
 
 use super::credit::{Credit, Queue};
 use super::pace::Pace;
+use super::rate::{Booker, Booking};
 use super::window::Windows;
 use crate::unhashed::Unhashed;
 
@@ -24,6 +25,8 @@ pub(crate) struct Scheduler {
     pub(crate) pace: Unhashed<Pace>,
     pub(crate) credit: Unhashed<Credit>,
     pub(crate) windows: Unhashed<Windows>,
+    /// A core without one has the whole `repair_rate`.
+    pub(crate) booker: Unhashed<Option<Booker>>,
     /// The slots that wait for the pace. An entry counts only while its slot is `outdated` or `overdue`.
     /// Slots that this host has yet to serve go before `backlog`: clients and deputies depend on their steps.
     unserved: VecDeque<Slot>,
@@ -227,10 +230,18 @@ impl Scheduler {
     }
 
     /// Notes the bytes of records that were sent or taken to make copies equal. `rate` is the most
-    /// bytes in a second.
+    /// bytes of the host in a second.
     pub(crate) fn throttle(&mut self, bytes: usize, rate: u64, now: Duration) {
         let nanos = (bytes as u64).saturating_mul(1_000_000_000) / rate.max(1);
-        self.throttled_until = self.throttled_until.max(now) + Duration::from_nanos(nanos);
+        let booking = Booking {
+            now,
+            cost: Duration::from_nanos(nanos),
+            paid_at: self.throttled_until,
+        };
+        self.throttled_until = match &self.booker.0 {
+            Some(booker) => booker.book(booking),
+            None => booking.paid_with_part(1),
+        };
     }
 
     /// The time until which no more records may be sent to make copies equal.

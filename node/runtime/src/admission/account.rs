@@ -279,7 +279,12 @@ mod tests {
     #[test]
     fn a_stalled_client_gives_its_room_back_and_takes_no_more() {
         let config = Config::defaults();
-        let admission = Admission::new(&config, Claims::default(), RateLimits::new(&config));
+        let admission = Admission::new(
+            &config,
+            Claims::default(),
+            Default::default(),
+            RateLimits::new(&config),
+        );
         let account = Account::new(&admission);
         account.set_load(500);
         assert!(!account.park_if_stalled(|| 1) && !account.park_if_stalled(|| 2));

@@ -3,15 +3,6 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use files::config::Config;
-
-use crate::limits::REQUESTS_PER_SLICE;
-
-/// One core's part of `requests_max`. It has room for a request of any size.
-pub(crate) fn requests_of_core(config: &Config) -> usize {
-    (config.requests_max / usize::from(config.shards)).max(REQUESTS_PER_SLICE)
-}
-
 #[derive(Default)]
 pub(crate) struct Share {
     max: Cell<usize>,

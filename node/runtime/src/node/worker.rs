@@ -16,6 +16,7 @@ use engine::operators::layout;
 use files::config::{Config, Routing};
 use monoio::{FusionRuntime, time};
 use proto::chord::Seconding;
+use replication::Booker;
 use storage::pool::Lender;
 use storage::shard::Phase;
 use storage::wal::cipher::Encryption;
@@ -45,6 +46,7 @@ pub(crate) struct Worker {
     pub(crate) core: CoreConfig,
     /// The node's pool of memory, if it has several shards.
     pub(crate) lender: Option<Lender>,
+    pub(crate) booker: Booker,
     /// The I/O driver that the probe found.
     pub(crate) choice: DriverChoice,
     /// The CPU to pin the thread to if it polls, which needs io_uring.
@@ -146,6 +148,7 @@ impl Worker {
             ..builder(self.core, &self.current.config)
         }
         .build();
+        core.share_rate(self.booker);
         if let Some(lender) = self.lender {
             core.join_pool(lender);
         }

@@ -11,6 +11,7 @@ use engine::operators::{AdminAnswer, AdminRequest};
 use engine::request::Ticket;
 use harness::random::Dice;
 use proto::founding_id::HostFounding;
+use replication::{Booker, Ledger};
 use storage::pool::{Lender, Pool};
 use storage::wal::sharing::BackgroundPlace;
 
@@ -51,17 +52,21 @@ impl World {
             Variant::ConfirmedReads | Variant::LocalReads | Variant::Open => {
                 (Leases::Granted, Rate::TRUE)
             }
-            Variant::Usual | Variant::Restored | Variant::Filling | Variant::Mounting => {
-                match dice.one_in(4) {
-                    true => (Leases::Granted, Rate::TRUE),
-                    false => (Leases::Used, Rate::TRUE),
-                }
-            }
+            Variant::Usual
+            | Variant::Restored
+            | Variant::Filling
+            | Variant::Mounting
+            | Variant::Isolating => match dice.one_in(4) {
+                true => (Leases::Granted, Rate::TRUE),
+                false => (Leases::Used, Rate::TRUE),
+            },
         };
         self.hosts[node].rate = rate;
         let pool = Mutex::new(Pool::new(cores));
         let lender: Lender =
             Arc::new(move |usage| pool.lock().expect("no core has panicked").settle(usage));
+        let ledger = Mutex::new(Ledger::new(cores));
+        let booker = Booker::new(move |it| ledger.lock().expect("no core has panicked").book(it));
         let mut seats = Vec::new();
         for core in 0..cores {
             let seed = self.dice.roll();
@@ -95,6 +100,7 @@ impl World {
                 builder.short_answer_bytes = super::room::SHORT_BYTES;
             }
             let mut core = builder.build();
+            core.share_rate(booker.clone());
             if cores > 1 {
                 core.join_pool(Arc::clone(&lender));
             }
