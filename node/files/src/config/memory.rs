@@ -58,10 +58,9 @@ pub(super) fn buffers_within(limit: u64, memory_max: u64, shards: u8) -> u64 {
 
 /// The RAM of the host in bytes. Swap does not count, because a node that swaps misses its deadlines.
 pub(super) fn ram() -> Option<u64> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let total = text.lines().find_map(|it| it.strip_prefix("MemTotal:"))?;
-    let kib: u64 = total.strip_suffix("kB")?.trim().parse().ok()?;
-    kib.checked_mul(1024)
+    // The service cannot read /proc/meminfo (`ProcSubset=pid`).
+    let host = rustix::system::sysinfo();
+    host.totalram.checked_mul(host.mem_unit.into())
 }
 
 /// The lowest memory limit of this process's cgroup and those above it. `memory.high` counts too,
