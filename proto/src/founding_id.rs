@@ -103,10 +103,10 @@ impl FoundingId {
     /// The founding of all rings that merge, and of all that version 0.4.0 has founded.
     pub const NONE: Self = Self(NonZeroU64::MIN);
 
-    /// A new founding, from random bits.
+    /// A new founding. It begins with the time, so a later founding has a larger number.
     #[must_use]
-    pub fn draw(random: u64) -> Self {
-        Self(random | Self::NONE.0 | 2)
+    pub fn draw(unix_ms: u64, random: u16) -> Self {
+        Self(unix_ms << 18 | u64::from(random) << 2 | Self::NONE.0 | 2)
     }
 
     /// The request id of a Hello that tells this founding.
@@ -184,6 +184,12 @@ pub struct OtherFounding {
 }
 
 impl OtherFounding {
+    /// Whether this host's ring was founded after that of the peer.
+    #[must_use]
+    pub fn is_ours_later(self) -> bool {
+        self.ours.0 > self.theirs.0
+    }
+
     /// The same error as the peer sees it.
     #[must_use]
     pub const fn reversed(self) -> Self {
@@ -201,7 +207,7 @@ mod tests {
     use super::*;
 
     fn ids() -> [FoundingId; 2] {
-        [0x10, 0x20].map(FoundingId::draw)
+        [1, 2].map(|ms| FoundingId::draw(ms, 0))
     }
 
     #[test]
@@ -238,6 +244,15 @@ mod tests {
     }
 
     #[test]
+    fn the_numbers_tell_which_founding_is_later() {
+        let ours = FoundingId::draw(1_800_000_000_001, 0);
+        for theirs in [FoundingId::draw(1_800_000_000_000, !0), FoundingId::NONE] {
+            let error = OtherFounding { ours, theirs };
+            assert!(error.is_ours_later() && !error.reversed().is_ours_later());
+        }
+    }
+
+    #[test]
     fn a_ring_that_merges_admits_any_founding() {
         let [ours, theirs] = ids();
         let mut host = HostFounding::new(Some(ours), false);
@@ -246,13 +261,17 @@ mod tests {
 
     #[test]
     fn a_founding_survives_its_text_and_its_hello() {
-        for id in [FoundingId::NONE, FoundingId::draw(0), FoundingId::draw(!0)] {
+        for id in [
+            FoundingId::NONE,
+            FoundingId::draw(0, 0),
+            FoundingId::draw(!0, !0),
+        ] {
             assert_eq!(id.to_string().parse(), Ok(id));
             let request = FoundingId::request_id(Some(id));
             assert_eq!(Told::of(FEATURE_FOUNDING_ID, request), Told::Founding(id));
             assert_eq!(Told::of(0, request), Told::Unaware);
         }
-        assert_ne!(FoundingId::draw(0), FoundingId::NONE);
+        assert_ne!(FoundingId::draw(0, 0), FoundingId::NONE);
         for text in ["", "12", "0000000000000000", "zzzzzzzzzzzzzzzz"] {
             assert_eq!(text.parse::<FoundingId>(), Err(NoFoundingId));
         }

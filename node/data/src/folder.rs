@@ -129,6 +129,21 @@ pub enum DataFolderError {
     /// A member of an open ring could give the command to upgrade.
     #[error("admission = work needs an upgraded ring: run `chordite upgrade` first")]
     OpenBeforeUpgrade,
+    /// Hosts of an earlier founding have dialled the node, which was alone in its ring.
+    #[error(
+        "its node has founded a second ring beside an older one that other hosts run: mount its \
+         real folder; or move this one away, and list those hosts in bootstrapper; to keep this \
+         ring instead, stop those hosts and delete the file `{}`",
+        founding::CONTESTED
+    )]
+    SecondRing,
+    /// The default folder is new, because `p2p_address` has another port than before.
+    #[error(
+        "it does not exist, but {} has the data of this node: name that folder in data_dir, or \
+         move it away to start without its values",
+        found.display()
+    )]
+    Elsewhere { found: PathBuf },
     #[error(transparent)]
     Key(#[from] KeyError),
     #[error(transparent)]
@@ -157,6 +172,15 @@ impl DataFolder {
         // Taking the lock writes a file, and a wrong key changes none.
         if let Ok(Some(manifest)) = read_manifest(path, &owner) {
             keys.fit(path, &manifest)?;
+        }
+        if path.join(founding::CONTESTED).exists() {
+            return Err(DataFolderError::SecondRing);
+        }
+        if !config.is_named("data_dir")
+            && !path.exists()
+            && let Some(found) = earlier_default(path, &owner)
+        {
+            return Err(DataFolderError::Elsewhere { found });
         }
         let folder = Self::open_with(path, &owner, places, keys)?;
         mode::check(path, config)?;
@@ -434,6 +458,16 @@ fn read_manifest(path: &Path, owner: &Owner) -> Result<Option<Manifest>, DataFol
         });
     }
     Ok(Some(manifest))
+}
+
+/// The default folder beside `path` that `owner` has used with another peer port.
+fn earlier_default(path: &Path, owner: &Owner) -> Option<PathBuf> {
+    let siblings = std::path::absolute(path).ok()?.parent()?.read_dir().ok()?;
+    siblings
+        .flatten()
+        .filter(|it| it.file_name().as_encoded_bytes().starts_with(b"data-"))
+        .map(|it| it.path())
+        .find(|it| matches!(read_manifest(it, owner), Ok(Some(_))))
 }
 
 /// Refuses a folder that has segments but no manifest. Empty shard folders are accepted: a first

@@ -9,6 +9,8 @@ use files::whole_file;
 use proto::founding_id::FoundingId;
 
 pub const FILE: &str = "founding";
+/// An empty file, which keeps the node of a second ring from starting again.
+pub const CONTESTED: &str = "second-ring";
 
 /// Reads the file of the data folder `dir`, whose node has been in a ring.
 pub(crate) fn read(dir: &Path) -> io::Result<FoundingId> {
@@ -23,8 +25,16 @@ pub(crate) fn read(dir: &Path) -> io::Result<FoundingId> {
 }
 
 pub fn write(dir: &Path, founding: FoundingId) -> io::Result<()> {
-    let path = dir.join(FILE);
-    let line = format!("{founding}\n");
-    whole_file::replace(&path, line.as_bytes(), whole_file::PRIVATE)?;
-    files::disk::inherit_owner(&path)
+    replace(&dir.join(FILE), &format!("{founding}\n"))
+}
+
+/// Marks the folder `dir` as that of a second ring. Its node would otherwise serve after each restart, until the first
+/// ring dials it.
+pub fn contest(dir: &Path) -> io::Result<()> {
+    replace(&dir.join(CONTESTED), "")
+}
+
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    whole_file::replace(path, text.as_bytes(), whole_file::PRIVATE)?;
+    files::disk::inherit_owner(path)
 }

@@ -105,12 +105,6 @@ pub enum ServeError {
          the default, refuse. To join them, {0}. To keep its own ring, add `minority = refuse`"
     )]
     SecondRing(&'static str),
-    /// The same with a ring of its own mode.
-    #[error(
-        "other hosts run this ring, but this node has founded a second one on an empty data folder: \
-         mount its real folder; or move this one away, and list those hosts in bootstrapper"
-    )]
-    SecondFounding,
     /// A worker thread ended by itself.
     #[error("a worker thread ended unexpectedly; this is a bug")]
     WorkerLost,
@@ -130,7 +124,6 @@ impl ServeError {
             | Self::Driver { .. }
             | Self::Memory { .. }
             | Self::SecondRing(_) => Exit::Usage,
-            Self::SecondFounding => Exit::Data,
             Self::LogFailed { .. } => Exit::Storage,
             Self::Bind { .. } => Exit::Network,
             Self::System { .. } | Self::WorkerLost => Exit::Bug,

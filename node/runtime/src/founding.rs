@@ -19,9 +19,10 @@ pub(crate) struct SharedFounding {
 impl SharedFounding {
     pub(crate) fn new(data: Option<&DataFolder>, config: &Config) -> io::Result<Self> {
         let host = HostFounding::new(data.and_then(|it| it.founding), config.allows_ranks());
+        let now_ms = u64::try_from(files::utc::wall_clock().as_millis()).unwrap_or(u64::MAX);
         Ok(Self {
             host: Arc::new(Mutex::new(host)),
-            drawn: FoundingId::draw(u64::from_le_bytes(files::random::bytes()?)),
+            drawn: FoundingId::draw(now_ms, u16::from_le_bytes(files::random::bytes()?)),
         })
     }
 

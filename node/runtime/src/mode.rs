@@ -13,7 +13,7 @@ pub(crate) struct OtherMode {
     pub(crate) remedy: &'static str,
     /// Notified when a member of such a ring has dialled this node.
     pub(crate) member_called: Arc<Notify>,
-    /// Notified when a member of another founding has dialled this node.
+    /// Notified when a member of an earlier founding has dialled this node.
     pub(crate) founding_called: Arc<Notify>,
 }
 
@@ -38,7 +38,9 @@ impl OtherMode {
                 is_peer_blank: false,
                 ..
             } => self.member_called.notify_one(),
-            LinkError::OtherFounding(_) => self.founding_called.notify_one(),
+            LinkError::OtherFounding(error) if error.is_ours_later() => {
+                self.founding_called.notify_one()
+            }
             _ => {}
         }
     }

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
 
-use data::folder::DataFolder;
+use data::folder::{DataFolder, DataFolderError};
 use files::config::Config;
 use files::trust::Identity;
 
@@ -106,9 +106,11 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
 
 fn data(config: &Config, path: &Path) -> Result<DataFolder, ServeError> {
     DataFolder::open_for(path, config).map_err(|error| {
-        let error = ServeError::data(config, error);
         // An existing folder may have values, which another one would lack.
-        match config.is_named("data_dir") || path.try_exists().unwrap_or(true) {
+        let exists =
+            matches!(error, DataFolderError::Elsewhere { .. }) || path.try_exists().unwrap_or(true);
+        let error = ServeError::data(config, error);
+        match config.is_named("data_dir") || exists {
             true => error,
             false => ServeError::DefaultDataDir(Box::new(error)),
         }

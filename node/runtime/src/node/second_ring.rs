@@ -3,8 +3,10 @@
 //! A blank node that lists no other host founds its ring at once. If it was the first host of a larger
 //! ring, the other hosts dial it, but only rings with `serve` merge.
 
-use data::mode;
+use data::folder::DataFolderError;
+use data::{founding, mode};
 use files::config::Minority;
+use proto::chord::FoundingRule;
 
 use super::{Node, roster};
 use crate::disk::blocking;
@@ -22,9 +24,19 @@ async fn watch_founding(node: &Node) -> ServeError {
     loop {
         node.other_mode.founding_called.notified().await;
         let config = &node.current().config;
-        if config.bootstrapper.iter().all(|it| *it == config.advertise) && is_alone(node).await {
-            return ServeError::SecondFounding;
+        // With any other rule, an operator or the other hosts have agreed to the founding.
+        let founds_at_once = config.founding_rule() == FoundingRule::Votes(1)
+            && config.bootstrapper.iter().all(|it| *it == config.advertise);
+        let Some(dir) = config.data_dir.clone().filter(|_| founds_at_once) else {
+            continue;
+        };
+        if !is_alone(node).await {
+            continue;
         }
+        if let Err(error) = blocking::run(move || founding::contest(&dir)).await {
+            tracing::warn!("cannot write the file `{}`: {error}", founding::CONTESTED);
+        }
+        return ServeError::data(config, DataFolderError::SecondRing);
     }
 }
 

@@ -44,7 +44,7 @@ fn pair(features: u64) -> Pair {
 }
 
 fn ids() -> [FoundingId; 2] {
-    [0x10, 0x20].map(FoundingId::draw)
+    [1, 2].map(|ms| FoundingId::draw(ms, 0))
 }
 
 #[test]

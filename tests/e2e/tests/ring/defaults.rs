@@ -189,9 +189,47 @@ fn a_first_host_with_an_empty_folder_does_not_stay_a_second_ring() {
     let ended = start(plan.clone()).process.wait(secs(60));
     assert_eq!(ended.code, Some(3), "{ended:?}");
     assert!(ended.stderr.contains("list those hosts in bootstrapper"));
+    // The next start must not serve until a host dials it again.
+    let second = second.end(Signal::TERM);
+    let again = run(&plan, &["serve"]);
+    assert_eq!(again.code, Some(3), "{again:?}");
+    assert!(again.stderr.contains("delete the file `second-ring`"));
+    let second = start(second);
     fs::remove_dir_all(folder(&plan)).unwrap();
     plan.bootstrapper = vec![second.plan.at(1)];
     assert_eq!(answer(&start(plan), &["GET", "fruit"]), text("apple"));
+}
+
+#[test]
+fn a_lone_node_keeps_serving_when_a_later_ring_dials_it() {
+    let _permit = Permit::take(2);
+    let [first, mut second] = plans().map(|mut plan| {
+        plan.bootstrapper.clear();
+        plan
+    });
+    let first = start(first);
+    assert_eq!(answer(&first, &["SET", "fruit", "apple"]), text("OK"));
+    let mistaken = start(second);
+    assert_eq!(answer(&mistaken, &["SET", "fruit", "pear"]), text("OK"));
+    second = mistaken.end(Signal::TERM);
+    second.bootstrapper = vec![first.plan.at(1)];
+    let second = start(second);
+    for node in [&first, &second] {
+        node.wait_log(&["another founding"]);
+    }
+    let first = start(first.end(Signal::TERM));
+    assert_eq!(answer(&first, &["GET", "fruit"]), text("apple"));
+}
+
+#[test]
+fn another_peer_port_gives_a_node_no_empty_folder() {
+    let _permit = Permit::take(1);
+    let [plan] = plans();
+    let plan = plan.start_ready().end(Signal::TERM);
+    let refused = run(&plan, &["serve", "--set", "p2p_address=127.0.0.1:1"]);
+    assert_eq!(refused.code, Some(3), "{refused:?}");
+    let found = format!("{} has the data of this node", folder(&plan).display());
+    assert!(refused.stderr.contains(&found), "{refused:?}");
 }
 
 #[test]
@@ -202,6 +240,20 @@ fn the_doctor_warns_of_more_memory_than_the_host_has() {
     let said = run(&plan, &["doctor"]).stdout;
     let is_warning = |line: &str| line.starts_with("warn") && line.contains("a full node takes");
     assert!(said.lines().any(is_warning), "{said}");
+
+    // The unit of the service hides the rest of /proc.
+    if mounts::is_skipped() {
+        return;
+    }
+    let hidden = r#"mount -t proc -o subset=pid proc /proc && exec "$0" serve --check -c "$1""#;
+    let mut check = std::process::Command::new("unshare");
+    check.args(["--mount", "sh", "-c", hidden]);
+    let done = check
+        .args([binaries::chordite(), plan.ini_path()])
+        .output()
+        .unwrap();
+    let said = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
+    assert!(said.contains("a full node takes"), "{said}");
 }
 
 /// Hosts that list each other. Their files are written.

@@ -207,8 +207,7 @@ impl World {
                 let seconding = self.seat(from).map(|it| it.core.seconding());
                 let host = &mut self.hosts[usize::from(from.node)];
                 // Each process of each host would draw another number.
-                let drawn =
-                    FoundingId::draw(u64::from(from.node) << 32 | u64::from(from.boot) << 8);
+                let drawn = FoundingId::draw(from.boot.into(), from.node);
                 let process = host.process.as_mut();
                 let founding = process.and_then(|it| it.founding.handle_level(level, drawn));
                 host.founding = host.founding.or(founding);
