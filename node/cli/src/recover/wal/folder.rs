@@ -153,7 +153,7 @@ fn data_dir(config: &Config) -> Result<PathBuf, Failure> {
     config.data_dir.clone().ok_or_else(|| {
         let place = config.place_of("data_dir");
         Failure::usage(format!(
-            "{place}: data_dir is not set: the node keeps nothing on disk"
+            "{place}: data_dir is none: the node keeps nothing on disk"
         ))
     })
 }

@@ -71,10 +71,7 @@ impl Modes<'_> {
         }
         let is_in_memory = self.installed.iter().any(|it| it.data_dir.is_none());
         if is_in_memory && !self.running.is_empty() {
-            return Some((
-                "a stop would lose the values of nodes without data_dir".into(),
-                "",
-            ));
+            return Some(("a stop would lose the values of nodes in memory".into(), ""));
         }
         let is_old = |it: &Value| it["format"].as_u64().is_none_or(|format| format < 3);
         (self.running.iter().any(is_old)).then(|| {
