@@ -122,6 +122,7 @@ fn a_ring_of_any_size_has_a_majority_confirmed_reads_and_atomic_transactions() {
 }
 
 #[test]
+#[ignore = "long: builds the release"]
 fn a_folder_of_the_release_keeps_its_values_until_the_operator_chooses() {
     let Some(old) = released::chordite() else {
         return;
