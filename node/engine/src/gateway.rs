@@ -17,6 +17,7 @@ mod clocks;
 mod demands;
 mod fallback;
 mod fences;
+pub(crate) mod majority;
 mod operation;
 mod order;
 mod outcome;
@@ -45,6 +46,7 @@ use proto::version::WriteId;
 
 use self::clocks::Clocks;
 use self::fences::Fences;
+use self::majority::Majority;
 pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Length, Operation, Operations, Stage, Task};
 use self::order::{Access, Order, OrderingKey};
@@ -79,6 +81,7 @@ pub(super) struct Gateway {
     order: Order,
     stragglers: Stragglers,
     pub(crate) fences: Fences,
+    pub(super) majority: Majority,
     pub(super) slot_map: SlotMap,
     /// Until when there may be operations on keys that this node serves.
     own_until: Duration,
@@ -134,6 +137,7 @@ impl Gateway {
             order: Order::new(config.shard.seed),
             stragglers: Stragglers::default(),
             fences: Fences::new(),
+            majority: Majority::default(),
             own_until: Duration::ZERO,
             slot_map: SlotMap::default(),
             steps: VecDeque::new(),
@@ -252,8 +256,15 @@ impl Gateway {
         if operation.stage != Stage::Lookup {
             return;
         }
+        let (is_lookup, now) = (matches!(operation.task, Task::Lookup(_)), cx.now.mono);
         match result {
-            Ok(mut found) if matches!(operation.task, Task::Lookup(_)) => {
+            Ok(_) if is_lookup && self.majority.is_outnumbered(&self.name, cx.owner, now) => {
+                match cx.owner.replica().has_lasting_doubts() {
+                    true => self.end(index, Answer::Failed(majority::refusal()), cx),
+                    false => self.pause(index, cx),
+                }
+            }
+            Ok(mut found) if is_lookup => {
                 found.route.cached = operation.route.cached && found.route.rpcs <= 1;
                 let elapsed_us = elapsed_us(operation.terms.since, cx.now);
                 let answer = LookupAnswer {

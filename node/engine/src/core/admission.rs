@@ -149,6 +149,14 @@ impl Core {
         self.steer_gateway(|it, cx| it.handle_lookup(asker, Lookup { target, mode }, cx));
     }
 
+    /// The reason why this node names no owners now, for lookups that do not pass the gateway.
+    #[doc(hidden)]
+    pub fn refusal_of_lookups(&mut self, now: Now) -> Option<proto::message::Failed> {
+        let majority = &mut self.gateway.majority;
+        let is_outnumbered = majority.is_outnumbered(&self.config.name, &self.owner, now.mono);
+        is_outnumbered.then(crate::gateway::majority::refusal)
+    }
+
     const fn front(&self, ticket: Ticket) -> Asker {
         let core = self.config.core;
         Asker::Front { core, ticket }

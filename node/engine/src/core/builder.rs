@@ -182,6 +182,7 @@ impl Core {
     pub(super) const fn choose_open(&mut self, is_open: bool) {
         self.formats.set_open(is_open);
         self.peers.is_open = is_open;
+        self.gateway.majority.is_open = is_open;
     }
 
     pub(super) fn choose_doubt_rules(&mut self, rules: DoubtRules) {

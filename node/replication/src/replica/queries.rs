@@ -110,6 +110,12 @@ impl Replica {
         !self.slots.doubtful.is_empty()
     }
 
+    /// Whether any doubt has lasted so long that clients hear of it.
+    #[doc(hidden)]
+    pub const fn has_lasting_doubts(&self) -> bool {
+        !self.slots.in_doubt.is_empty()
+    }
+
     /// The hosts that a slot in doubt waits for.
     #[must_use]
     pub fn awaited(&self, slot: Slot) -> &[NodeName] {
@@ -434,8 +440,24 @@ impl Replica {
     /// The state of all copies.
     #[must_use]
     pub fn report(&self, copies: &impl Copies) -> CopiesReport {
+        self.report_on(self.slots.iter(), copies)
+    }
+
+    /// Whether the report counts a slot as unserved or incomplete.
+    #[doc(hidden)]
+    pub fn is_incomplete(&self, slot: Slot, copies: &impl Copies) -> bool {
+        let state = self.slots.get(slot).map(|it| (slot, it));
+        let report = self.report_on(state.into_iter(), copies);
+        report.unserved + report.incomplete() > 0
+    }
+
+    fn report_on<'a>(
+        &self,
+        slots: impl Iterator<Item = (Slot, &'a SlotState)>,
+        copies: &impl Copies,
+    ) -> CopiesReport {
         let mut report = CopiesReport::default();
-        for (slot, state) in self.slots.iter() {
+        for (slot, state) in slots {
             // The first two cases spare most slots a look at their states. `in_sync` dates from a slot's last step, so
             // it does not count for a slot with news in the backlog.
             if self.slots.in_sync.contains(slot) && !self.host.scheduler.is_outdated(slot) {

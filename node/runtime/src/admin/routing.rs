@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use axum::http::StatusCode;
+use engine::core::Core;
 use engine::operators::member::MemberName;
 use engine::operators::{AdminAnswer, AdminRequest};
 use files::config::{Config, Routing};
@@ -115,6 +116,9 @@ pub(super) async fn trace(
     else {
         return Err(NoAnswer::Late.into());
     };
+    if let Some(failed) = node.input(Core::refusal_of_lookups).await? {
+        return Err(failed.into());
+    }
     let LookupFound {
         owner,
         predecessor,

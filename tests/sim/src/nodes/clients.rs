@@ -59,6 +59,8 @@ struct Asked {
     slot: Option<Slot>,
     /// Whether the node that was asked owned the key.
     is_own: bool,
+    /// The core of a lookup that had to fail when it was sent.
+    doomed_at: Option<u8>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -106,7 +108,9 @@ impl Clients {
         } else if roll < load.puts + load.deletes {
             self.delete(world, history, node, key);
         } else if roll < load.puts + load.deletes + load.lookups {
-            let target = Id::from_high(self.dice.roll());
+            let anywhere = Id::from_high(self.dice.roll());
+            // Only the slots of the keys exist, so only these can be in doubt.
+            let target = [anywhere, name(key).position()][key % 2];
             let mode = [
                 LookupMode::Cached,
                 LookupMode::Recursive,
@@ -231,8 +235,13 @@ impl Clients {
             Question::Key(request) => (Some(request.key.slot()), owns(world, node, request)),
             Question::Lookup(..) => (None, false),
         };
+        let is_doomed =
+            matches!(what, What::Lookup(target) if must_fail(world, (node, core), target));
         let ticket = world.ask(node, core, request)?;
         self.note_asked(world, ticket, (node, slot, is_own), what, sent);
+        if let Some(asked) = self.asked.get_mut(&ticket) {
+            asked.doomed_at = is_doomed.then_some(core);
+        }
         Some(ticket)
     }
 
@@ -253,6 +262,7 @@ impl Clients {
             sent,
             slot,
             is_own,
+            doomed_at: None,
         };
         self.asked.insert(ticket, asked);
     }
@@ -302,6 +312,16 @@ impl Clients {
         let is_promised = self.needs_two_disks && history.disks_lost == 0;
         if let Some((slot, version)) = asked.slot.zip(written).filter(|_| is_promised) {
             check_two_disks(world, slot, version)?;
+        }
+        // A doubt that has ended shows again only after a longer time, so this one has lasted throughout.
+        if let (What::Lookup(target), Some(core), Answer::Owner(_)) =
+            (asked.what, asked.doomed_at, &answer)
+            && world.now() < asked.sent.at + world.setup().reach_timeout
+            && must_fail(world, (node, core), target)
+        {
+            return Err(format!(
+                "node {node} has no majority, and names an owner of {target:?}"
+            ));
         }
         let key = asked.sent.key;
         let now = sight(world, history, key);
@@ -449,6 +469,20 @@ impl Asked {
 fn owns(world: &World, node: usize, request: &Request<Vec<u8>>) -> bool {
     let ring = world.core(node, 0).and_then(|core| core.ring());
     ring.is_some_and(|ring| ring.view().owner_of(&request.key.position()).is_some())
+}
+
+/// Whether a core has to refuse a lookup: its host is alone in its ring, needs a majority, and refuses reads there.
+fn must_fail(world: &World, (node, core): (usize, u8), target: Id) -> bool {
+    let Some(core) = world.core(node, core) else {
+        return false;
+    };
+    let mut slots = world.setup().slots.iter();
+    core.replica().protocol().confirms_reads()
+        && !core.replica().has_neighbours()
+        && world
+            .core(node, 0)
+            .is_some_and(|it| it.members_known() == 0)
+        && slots.any(|it| it.position() == target && core.is_in_doubt(*it))
 }
 
 /// Checks that the position lies in the arc of the owner that was found.

@@ -6,6 +6,7 @@ mod census;
 mod forget;
 mod joins;
 mod merge;
+mod minority;
 mod overlaps;
 mod rest;
 mod roster;
