@@ -546,12 +546,8 @@ impl Repair {
             .sessions
             .iter()
             .position(|it| it.stage == Stage::Done)?;
-        let session = self.sessions.remove(place);
+        let session = self.remove(place);
         floors::inherit(session.floor, cx);
-        // This frees the memory, because a core has thousands of slots, and most have no session.
-        if self.sessions.is_empty() {
-            self.sessions = Vec::new();
-        }
         let host = &session.host;
         // `end_claim` compares the digest again. A push has changed that copy, so its digest is out of date then.
         let at_ms = (self.is_claim && !session.pushes).then_some(session.at_ms);
@@ -586,7 +582,8 @@ impl Repair {
 
     pub(crate) fn abort(&mut self, host: &NodeName) -> Option<SyncSession> {
         self.source.take_if(|it| it == host);
-        self.sessions.extract_if(.., |it| it.host == *host).next()
+        let place = self.sessions.iter().position(|it| it.host == *host)?;
+        Some(self.remove(place))
     }
 
     /// The log has dropped the records after `kept`, and with them writes if `has_lost_writes`.
@@ -613,11 +610,22 @@ impl Repair {
         } else {
             Way::Merge
         };
+        // After a fault, thousands of slots wait for credit with a session each. A vector would make room for four.
+        self.sessions.reserve_exact(1);
         self.sessions.insert(
             place,
             SyncSession::new(host, self.begun.0 | 1, covers, pushes, way),
         );
         &mut self.sessions[place]
+    }
+
+    fn remove(&mut self, place: usize) -> SyncSession {
+        let session = self.sessions.remove(place);
+        // This frees the memory, because a core has thousands of slots, and most have no session.
+        if self.sessions.is_empty() {
+            self.sessions = Vec::new();
+        }
+        session
     }
 }
 
@@ -625,3 +633,23 @@ impl Repair {
 /// one, up to 1.3 s at `MISMATCHES_MAX`.
 const MISMATCH_PAUSE: Duration = Duration::from_millis(5);
 const MISMATCHES_MAX: u32 = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression: each slot took room for four sessions, and kept it after the loss of their hosts.
+    #[test]
+    fn a_slot_has_memory_only_for_the_sessions_that_it_has_begun() {
+        let hosts = ["a:1", "b:1"].map(|it| NodeName::parse(it).unwrap());
+        let mut repair = Repair::default();
+        for (host, sessions) in [(&hosts[0], 1), (&hosts[1], 2), (&hosts[0], 2)] {
+            repair.begin(host, Lsn(0), true);
+            assert_eq!(repair.sessions.capacity(), sessions);
+        }
+        for host in &hosts {
+            assert_eq!(repair.abort(host).unwrap().host, *host);
+        }
+        assert_eq!(repair.sessions.capacity(), 0);
+    }
+}
