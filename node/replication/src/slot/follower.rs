@@ -594,17 +594,25 @@ impl Follower {
             || self.has_led && hard_state.mark.is_some() && !cx.host.departure.is_leaving
     }
 
-    /// Plans the next offer, unless there is one.
+    /// Plans the next offer, unless there is one in time.
     pub(crate) fn plan(&mut self, will_claim: bool, cx: &mut Context<'_>) {
         if std::mem::take(&mut self.next_offer.is_queued) && !will_claim {
             self.offer(cx);
         }
-        if self.next_offer.at.is_some()
-            || !cx.host.placement.has_others()
-            || self.next_offer.is_queued
-        {
+        if !cx.host.placement.has_others() || self.next_offer.is_queued {
             return;
         }
+        if self.next_offer.at.is_none() {
+            self.next_offer.at = Some(self.usual_offer_time(cx));
+        }
+        // An owner tells only the hosts of its group when it needs their copies no more, so any other host keeps asking.
+        if !will_claim && has_copy_outside_group(cx) {
+            let doublings = self.next_offer.repeats.min(OUTSIDE_DOUBLINGS);
+            self.offer_by(cx.now.mono + RETRY * (1 << doublings));
+        }
+    }
+
+    fn usual_offer_time(&self, cx: &Context<'_>) -> Duration {
         let has_copy = || {
             !self.deferred.is_empty()
                 || cx.copies.has_records(cx.slot)
@@ -612,7 +620,7 @@ impl Follower {
                 || cx.copies.is_storing(cx.slot)
         };
         let is_awaited = self.debt.to_owner || self.debt.to_group && cx.host.departure.is_gone;
-        self.next_offer.at = Some(if is_awaited && !self.open.offer {
+        if is_awaited && !self.open.offer {
             cx.now.mono + HAND_OVER_PAUSE
         } else if self.debt.to_group || (self.followed.is_none() || self.has_led) && has_copy() {
             // No host has asked for this copy, which may have what the others lack.
@@ -620,7 +628,7 @@ impl Follower {
         } else {
             // Each comparison of the owner puts this off, so a copy is offered only if the owner has forgotten it.
             cx.next_comparison(SILENT_INTERVALS)
-        });
+        }
     }
 
     fn send_offer(&mut self, cx: &mut Context<'_>) {
@@ -668,6 +676,7 @@ impl Follower {
                     hard_state.floor = 0;
                 });
                 cx.host.floors.0.exact.remove(&cx.slot);
+                self.next_offer.repeats = 0;
                 self.drop_records(cx);
             }
             Response::Keep {
@@ -681,7 +690,7 @@ impl Follower {
                     self.unfollow();
                 } else if self.debt.to_group {
                     self.next_offer.at = None;
-                } else if has_all {
+                } else if has_all && !has_copy_outside_group(cx) {
                     self.next_offer.repeats = 0;
                 } else {
                     self.offer_again(cx.now.mono);
@@ -718,6 +727,15 @@ impl Follower {
             |peer: &Peer| !cx.host.departure.is_leaving || !cx.host.reach.is_lost(peer.name());
         told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name()))
     }
+}
+
+/// Whether this host stays in the ring, and has records of a slot whose group it is not in. It may have stood in for
+/// another host, or have been replaced.
+fn has_copy_outside_group(cx: &Context<'_>) -> bool {
+    cx.protocol().logs_memberships()
+        && !cx.host.departure.is_leaving
+        && !cx.hard_state().is_member()
+        && (cx.copies.has_records(cx.slot) || cx.copies.is_storing(cx.slot))
 }
 
 /// Whether the copy may take a write of an owner that expects this rank.
@@ -773,5 +791,7 @@ fn log_whole(rank: Rank, cx: &mut Context<'_>) {
 const SILENT_INTERVALS: u32 = 3;
 /// The pause before the next offer of a copy doubles up to this many times.
 const OFFER_DOUBLINGS: u32 = 7;
+/// The same for a copy outside the group. Its offers then cost about as much as the comparisons of the slot.
+const OUTSIDE_DOUBLINGS: u32 = 5;
 /// The exchange ids of offers stay below those that `wire` reserves.
 const EXCHANGE_IDS: u32 = 1 << 31;

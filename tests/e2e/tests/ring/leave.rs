@@ -3,10 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::path::Path;
+use std::time::Instant;
 
 use harness::builder::RingBuilder;
 use harness::certs::{Subject, issue_from};
 use harness::deadline::{self, secs};
+use harness::namespace::{self, Switch};
 use harness::native::{Native, Own};
 use harness::process;
 use harness::ring::Ring;
@@ -15,6 +18,8 @@ use proto::key::Key;
 use proto::message::{Message, Request, RequestId, Role};
 use proto::peer::NodeName;
 use rustix::process::Signal;
+
+use super::faults::stock::{expect, pipe, write};
 
 #[test]
 fn a_node_told_to_stop_leaves_and_exits_with_0() {
@@ -110,6 +115,62 @@ fn leave_tells_its_progress_and_fails_at_its_limit_while_no_node_takes_the_value
     ring.wait_end(0, secs(30));
     let read = ring.client(1).try_read(&key, secs(10)).expect("an answer");
     assert_eq!(read.as_deref(), Some(&b"there"[..]));
+}
+
+/// Regression: the hosts that had stood in for the isolated one kept its values for minutes.
+#[test]
+#[ignore = "long: five hosts, and the simulator has the same story"]
+fn a_leave_beside_an_isolated_host_ends_in_sync_and_without_surplus_copies() {
+    const KEYS: usize = 2_000;
+    const LEAVER: usize = 3;
+    const ISOLATED: usize = 4;
+    if !namespace::are_available() {
+        return;
+    }
+    let mut hosts = RingBuilder::new(5).in_namespaces().start();
+    let address = hosts.resp(0);
+    let set = |value| move |key| format!("SET key{key} {value}");
+    hosts.at(0, || write(address, KEYS, set("old")));
+    let change = |change| {
+        hosts
+            .switch()
+            .between(&[0, 1, 2, LEAVER], &[ISOLATED], change)
+    };
+    // The command refuses to begin while a host is down, and reaches the node only from within its namespace.
+    let (namespace, chordite) = (hosts.switch().name(LEAVER), harness::binaries::chordite());
+    let (program, admin) = (chordite.display().to_string(), hosts.plans[LEAVER].at(2));
+    let args = ["netns", "exec", &namespace, &program, "leave", "-a", &admin];
+    let leave = process::Process::start(Path::new("ip"), &args);
+    hosts.running[&LEAVER].wait_log(&["left the ring"]);
+    change(Switch::mute);
+    let healing = Instant::now() + secs(4);
+    deadline::until("the others have taken writes for 4 s", secs(60), || {
+        let answers = hosts.at(0, || pipe(address, KEYS, set("meanwhile")));
+        (answers.contains(&"OK".into()) && Instant::now() > healing).then_some(())
+    });
+    change(Switch::unmute);
+    let left = leave.wait(secs(90));
+    assert_eq!(left.code, Some(0), "{left:?}");
+    hosts
+        .running
+        .remove(&LEAVER)
+        .unwrap()
+        .process
+        .wait(secs(60));
+    hosts.wait_in_sync();
+    hosts.at(0, || write(address, KEYS, set("new")));
+    let records = || -> u64 {
+        let running = hosts.running.keys();
+        running
+            .map(|it| hosts.metric(*it, "chordite_store_records"))
+            .sum()
+    };
+    let has_three_copies = || (records() == 3 * KEYS as u64).then_some(());
+    let ended = deadline::slowly(secs(90), has_three_copies);
+    assert!(ended.is_some(), "{} records for {KEYS} keys", records());
+    hosts.wait_in_sync();
+    let (address, get) = (hosts.resp(ISOLATED), |key| format!("GET key{key}"));
+    hosts.at(ISOLATED, || expect(address, KEYS, get, "new"));
 }
 
 #[test]
