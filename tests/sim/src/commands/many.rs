@@ -20,9 +20,7 @@ use crate::nodes::tally::FaultKind;
 pub(super) struct Many {
     /// Number of seeds.
     seeds: u64,
-    /// The first seed. Those from 500000000 on have confirmed reads on all hosts, those from 600000000 on
-    /// leased reads, those from 700000000 on open rings, those from 800000000 on local reads,
-    /// and those from 900000000 on hosts with restored and distrusted disks.
+    /// The first seed. docs/SIMULATOR.md lists the kinds of ring that have seeds of their own.
     #[arg(long, default_value_t = 0)]
     from: u64,
     /// Route with Kademlia: this adds 1,000,000,000 to the seeds.

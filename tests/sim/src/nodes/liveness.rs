@@ -52,7 +52,7 @@ impl Run {
             scans::check(self, &core)?;
         }
         self.check_detour(&core)?;
-        if !self.is_tight() && self.dice.one_in(4) {
+        if !self.is_tight() {
             self.check_rest(&core)?;
         }
         if self.swarm.profile == Profile::Log || self.dice.one_in(4) {
@@ -149,7 +149,10 @@ impl Run {
         !self.is_tight()
             && self.world.cores().any(|core| {
                 let mut slots = slots.clone();
-                slots.any(|slot| core.replica().lacks_room(|| slot))
+                let replica = core.replica();
+                slots.any(|it| {
+                    replica.lacks_room(|| it) || replica.overfull_replica(|| it).is_some()
+                })
             })
     }
 
@@ -282,7 +285,8 @@ impl Run {
         let keys = 0..self.swarm.load.keys;
         let is_meant = |key: &usize| {
             // With `minority = refuse`, the owner may need the node for its majority.
-            let has_third = || self.placement()(name(*key).slot()).len() >= 3 && !self.is_tight();
+            let has_third =
+                || self.world.placement()(name(*key).slot()).len() >= 3 && !self.is_tight();
             self.owns(owner, *key)
                 && self.serves(owner, *key)
                 && (!self.swarm.setup.doubt.needs_majority || has_third())

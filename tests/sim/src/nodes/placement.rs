@@ -15,6 +15,7 @@ use super::held::held_in;
 use super::node_events::NodeState;
 use super::run::Run;
 use super::setup::{COMPARE_INTERVAL, Setup};
+use super::world::World;
 
 /// The records in the stores of nodes.
 pub(super) struct Copies {
@@ -83,7 +84,7 @@ impl Run {
 
     /// A key of which the hosts that should have it have different versions.
     fn find_difference(&self, core: &[usize]) -> Option<String> {
-        let (copies, hosts_of) = (self.copies(core), self.placement());
+        let (copies, hosts_of) = (self.copies(core), self.world.placement());
         copies.keys().into_iter().find_map(|key| {
             let version = |node: &usize| copies.entry(*node, &key).map(|entry| entry.version);
             let hosts = hosts_of(key.slot());
@@ -95,7 +96,7 @@ impl Run {
 
     /// A record with a wrong end, or one on a host that should not have it.
     fn find_misplaced(&self, core: &[usize]) -> Option<String> {
-        let (copies, hosts_of) = (self.copies(core), self.placement());
+        let (copies, hosts_of) = (self.copies(core), self.world.placement());
         copies.keys().into_iter().find_map(|key| {
             let hosts = hosts_of(key.slot());
             let entry = |node: &usize| copies.entry(*node, &key);
@@ -130,12 +131,15 @@ impl Run {
         let is_repaired = core.iter().any(has_new);
         self.coverage.hit_if(RarePath::CopyReplaced, is_repaired);
     }
+}
 
+impl World {
     /// Tells the nodes that should have a slot, the serving one first: the next ones on the ring,
     /// as far as the successor list of the first one reaches. A zone gets a second copy only when
     /// all other zones have one.
     pub(super) fn placement(&self) -> impl Fn(Slot) -> Vec<usize> + '_ {
-        let (setup, members) = (&self.swarm.setup, self.members());
+        let (setup, mut members) = (self.setup(), self.member_states());
+        members.retain(|member| member.live);
         let all = (0..setup.nodes)
             .flat_map(|node| (0..setup.virtual_nodes).map(move |number| (node, number)));
         let ids = all.filter_map(|(node, number)| {
@@ -154,7 +158,6 @@ impl Run {
             let mut hosts: Vec<usize> = Vec::new();
             // The view also has the further hosts behind a list that names few.
             let ring = self
-                .world
                 .core(ids[&first.id], 0)
                 .and_then(engine::core::Core::ring);
             let own = ring.and_then(|ring| ring.view().member_after(&first.id));

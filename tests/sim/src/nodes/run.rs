@@ -27,6 +27,7 @@ use super::filling::Filling;
 use super::held::{Excuse, Held, held_in};
 use super::history::{self, History, number_of};
 use super::host::Input;
+use super::isolation::Isolation;
 use super::ledger::Ledger;
 use super::mounts::Mounts;
 use super::net::nanos;
@@ -255,6 +256,7 @@ impl Run {
         match self.swarm.variant() {
             Variant::Filling => return Filling::new(&mut self.world).run(),
             Variant::Mounting => return Mounts::new(&mut self.world).run(),
+            Variant::Isolating => return Isolation::new(&mut self.world).run(),
             _ => {}
         }
         self.skew_clocks();

@@ -123,6 +123,12 @@ pub enum Act {
     Replace,
 }
 
+/// In a hundred million seeds from this one on, the ring changes while a host is cut off.
+pub const ISOLATING_SEEDS: u64 = 200_000_000;
+
+/// The last ten million of them have all slots, and 32 virtual nodes for each host.
+pub const FULL_SCALE_ISOLATING_SEEDS: u64 = 290_000_000;
+
 /// In a hundred million seeds from this one on, hosts start with empty folders and later get their real ones back.
 pub const MOUNTING_SEEDS: u64 = 300_000_000;
 
@@ -152,6 +158,8 @@ pub(super) enum Variant {
     Filling,
     /// The ring of `init`, whose volumes are mounted late. Every 32nd of the first seeds has it too.
     Mounting,
+    /// The ring of `init`, which changes while a host is cut off. Every 32nd of the first seeds has it too.
+    Isolating,
 }
 
 impl Variant {
@@ -159,6 +167,8 @@ impl Variant {
         match seed {
             FILLING_SEEDS..500_000_000 => Self::Filling,
             MOUNTING_SEEDS..FILLING_SEEDS => Self::Mounting,
+            ISOLATING_SEEDS..MOUNTING_SEEDS => Self::Isolating,
+            ..MOUNTING_SEEDS if seed % 32 == 7 => Self::Isolating,
             ..MOUNTING_SEEDS if seed % 32 == 29 => Self::Filling,
             ..MOUNTING_SEEDS if seed % 32 == 14 => Self::Mounting,
             500_000_000..600_000_000 => Self::ConfirmedReads,
@@ -213,6 +223,7 @@ impl Swarm {
         match variant {
             Variant::Filling => setup = super::filling::setup(seed),
             Variant::Mounting => setup = super::mounts::setup(seed),
+            Variant::Isolating => setup = super::isolation::setup(seed),
             _ => {}
         }
         let serves = !setup.doubt.needs_majority;
