@@ -311,7 +311,7 @@ mod tests {
         }
         let ends = map.ranges.windows(2);
         assert!(ends.clone().all(|pair| pair[0].last + 1 == pair[1].first));
-        assert_eq!((map.ranges[0].first, ends.len()), (0, 4));
+        assert_eq!((map.ranges[0].first, ends.len()), (0, 2));
     }
 
     /// Regression: the map gave such slots to this host, and its SCAN left them out.

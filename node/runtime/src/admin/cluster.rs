@@ -5,13 +5,14 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use engine::operators::AdminAnswer;
 use engine::operators::member::RingMember;
 use proto::slot::{SLOTS, SlotSet};
 use redis_commands::reply;
 use tokio::time::timeout;
 
-use super::serving;
+use super::{Refusal, serving};
 use crate::aside::CLUSTER_DOWN;
 use crate::cluster::{Host, Range, SlotMap};
 use crate::front::resp::question::Part;
@@ -65,12 +66,13 @@ pub(super) async fn covered(
     node: &Arc<Node>,
     own: &SlotSet,
     ring_changed_at: Duration,
-) -> Result<SlotSet, NoAnswer> {
+) -> Result<SlotSet, Refusal> {
     let is_good = |map: Arc<SlotMap>| map.knows(ring_changed_at) && !map.ranges.is_empty();
     if !node.cluster.last().is_some_and(is_good)
         && current(node, ring_changed_at).await?.ranges.is_empty()
     {
-        return Err(NoAnswer::Late);
+        let why = "this node reaches no majority, so it does not know its slots";
+        return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why.into()));
     }
     Ok(node.cluster.covered(own))
 }

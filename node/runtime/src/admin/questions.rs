@@ -48,8 +48,10 @@ async fn write_answer(
 ) -> Result<(), Refusal> {
     // A client of Redis Cluster asks every node itself.
     let slots = match &question.own_slots {
-        Some(own) => Some(cluster::covered(node, own, question.ring_changed_at).await?),
-        None => None,
+        Some(own) if !matches!(question.about, About::SlotSize(_)) => {
+            Some(cluster::covered(node, own, question.ring_changed_at).await?)
+        }
+        _ => None,
     };
     let scope = ScanRequest {
         slots,

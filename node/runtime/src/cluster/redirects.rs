@@ -143,13 +143,13 @@ impl Redirects {
             true => Some(0),
             false => host.filter(|host| *host > 0),
         };
-        let Some((map, host)) = map.zip(host).filter(|_| is_read || is_write) else {
-            // The commands that follow in a pipeline may get the error instead.
-            if host.is_none() {
-                self.next = now + MAP_PAUSE;
-            }
-            return (None, needs_map && host.is_none());
+        let Some((map, host)) = map.zip(host) else {
+            self.next = now + MAP_PAUSE;
+            return (None, needs_map);
         };
+        if !is_read && !is_write {
+            return (None, false);
+        }
         let Host { address, port, .. } = &map.hosts[host];
         let error = format!("MOVED {} {address}:{port}", slot.number());
         self.next = now + PAUSE;
@@ -298,6 +298,14 @@ mod tests {
             ring_changed_at: at(100),
             ..case(Resend::Freely, 5, 2_000)
         };
+        let without_map = Case {
+            now: at(1_500),
+            ..read
+        };
+        assert_eq!(
+            redirects.judge(without_map, &Cluster::default()),
+            (None, true)
+        );
         let error = send(&mut redirects, &cluster, read);
         assert_eq!(error.as_deref(), Some("MOVED 5 127.0.0.1:7701"));
         assert!(!redirects.is_outdated(at(100), at(9_000)));

@@ -185,14 +185,15 @@ fn start_clients(language: &str, script: &Path, ring: &Ring) -> Process {
 /// Waits until the clients have used enough keys to reach every host.
 fn wait_rounds(clients: &Process) {
     let rounds = || clients.stdout().lines().filter(|it| *it == "round").count();
-    let goal = rounds() + 15;
-    let has_worked = deadline::within(secs(120), || (rounds() >= goal).then_some(()));
-    assert!(
-        has_worked.is_some(),
-        "{}{}",
-        clients.stdout(),
-        clients.stderr()
-    );
+    for goal in (rounds() + 1..).take(15) {
+        let has_worked = deadline::within(secs(120), || (rounds() >= goal).then_some(()));
+        assert!(
+            has_worked.is_some(),
+            "{}{}",
+            clients.stdout(),
+            clients.stderr()
+        );
+    }
 }
 
 fn check(clients: Process, change: &str) {

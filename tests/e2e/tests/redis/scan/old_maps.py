@@ -1,8 +1,8 @@
 """Cluster clients of redis-py work while the hosts change.
 
 Usage: old_maps.py PORT. Each round of work prints "round", and each error or
-wrong result another line. SIGUSR1 ends the work. Each client then sends one
-command that covers all keys.
+wrong result another line. SIGUSR1 ends the work. Each client then lists or
+flushes all keys.
 """
 
 import signal
@@ -40,6 +40,13 @@ def publish(client, channels):
         client.spublish(channel, 1)
 
 
+def list_keys(client):
+    count = len(list(client.scan_iter(count=500)))
+    assert len(client.keys(target_nodes=client.PRIMARIES)) == count
+    assert client.dbsize(target_nodes=client.PRIMARIES) == count
+    return count
+
+
 def flush(client):
     client.flushdb()
     other = connect()
@@ -58,12 +65,7 @@ WORK = {
     "publishes": publish,
     "is idle": lambda client, keys: None,
 }
-QUESTIONS = {
-    "SCAN": lambda client: len(list(client.scan_iter(count=500))),
-    "KEYS": lambda client: len(client.keys(target_nodes=client.PRIMARIES)),
-    "DBSIZE": lambda client: client.dbsize(target_nodes=client.PRIMARIES),
-    "FLUSHDB": flush,
-}
+QUESTIONS = {"SCAN": list_keys, "FLUSHDB": flush}
 
 
 def attempt(what, call, *arguments):
@@ -91,6 +93,9 @@ def check_messages(subscriber, publisher, channels):
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
 store(connect(), KEYS)
 clients = {(kind, it): connect() for it in QUESTIONS for kind in WORK}
+for client in clients.values():
+    # No node can tell the age of a map until the client has a connection.
+    store(client, KEYS[:50])
 CHANNELS = [f"channel{number}" for number in range(12)]
 subscriber, publisher = connect().pubsub(), connect()
 for channel in CHANNELS:
