@@ -108,7 +108,12 @@ mod tests {
     #[test]
     fn the_busy_cores_divide_the_whole_rate() {
         for busy in [1, 2, 5, 16] {
-            assert_eq!(shares(&vec![10; busy]), vec![100_000 / busy as u64; busy]);
+            let (shares, part) = (shares(&vec![10; busy]), 100_000 / busy as u64);
+            // A core may be one message ahead.
+            assert!(
+                shares.iter().all(|it| (part..=part + 10).contains(it)),
+                "{shares:?}"
+            );
         }
     }
 

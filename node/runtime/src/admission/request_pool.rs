@@ -88,7 +88,7 @@ mod tests {
 
     /// Lets the first `busy` cores take all that they get, in each of many turns. Returns their last requests.
     fn compete(cores: &[(RequestPool, Part)], busy: usize, requests_max: usize) -> Vec<usize> {
-        for _ in 0..50 {
+        for _ in 0..1_000 {
             for (number, (pool, part)) in cores.iter().enumerate() {
                 pool.balance(number < busy);
                 part.set(if number < busy { pool.share.max() } else { 0 });
