@@ -46,7 +46,7 @@ use proto::version::VersionClock;
 pub use redis_commands::outcome::whole_number;
 use replication::{Replica, SharedView};
 use storage::ShortValue;
-use storage::pool::{Lender, Replicas};
+use storage::pool::Lender;
 use storage::shard::{Phase, Shard, ShardConfig, WriteError};
 use storage::slice::Slice;
 use storage::store::delta::Delta;
@@ -294,10 +294,6 @@ impl Owner {
             );
         }
         self.lender = lender;
-    }
-
-    pub(crate) fn tell_replicas(&mut self, replicas: Replicas) {
-        self.shard.tell_replicas(replicas);
     }
 
     pub(crate) fn set_eviction(&mut self, policy: Eviction) {

@@ -241,6 +241,16 @@ pub trait Copies {
         false
     }
 
+    /// Whether the values exceed the limit of this host, so that other owners must add no data.
+    #[doc(hidden)]
+    fn is_overfull(&self) -> bool {
+        false
+    }
+
+    /// The owner says that the slot's group has this host, which may therefore take as much as a member.
+    #[doc(hidden)]
+    fn note_in_group(&mut self, _: Slot) {}
+
     /// Whether the log takes no hard states, for a reason that lasts.
     fn is_stuck(&self) -> bool {
         false
@@ -395,6 +405,15 @@ impl Copies for Shard {
 
     fn lacks_memory(&self) -> bool {
         self.lacks_memory()
+    }
+
+    #[inline]
+    fn is_overfull(&self) -> bool {
+        self.is_overfull()
+    }
+
+    fn note_in_group(&mut self, slot: Slot) {
+        self.note_in_group(slot);
     }
 
     fn is_stuck(&self) -> bool {

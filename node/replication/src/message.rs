@@ -107,6 +107,10 @@ pub enum Request {
     /// Say whether the disk works and there is room, because the sender's disk is full or late, or its records
     /// were refused.
     HasRoom,
+    /// Say whether the values still exceed the limit of memory.
+    IsOverfull,
+    /// The slot's group has the receiver, which has refused records. It gets no answer.
+    InGroup,
 }
 
 /// The answer to a [`Request`].
@@ -154,6 +158,8 @@ pub enum Response {
     Pong,
     /// The answer to `HasRoom`.
     Room(bool),
+    /// The answer to `IsOverfull`. An overfull host also answers each frame of a stream so.
+    Overfull(bool),
 }
 
 /// The right of an owner or claimant to change or compare another host's copy.

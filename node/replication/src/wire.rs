@@ -6,7 +6,7 @@
 //!
 //! | message | form on the wire |
 //! |---|---|
-//! | `Ping`, `HasRoom` | a `Fetch` of no keys, which every release answers, with a reserved exchange id |
+//! | `Ping`, `HasRoom`, `IsOverfull`, `InGroup` | a `Fetch` of no keys, which every release answers, with a reserved exchange id |
 //! | `Store` of a repair | a `Store` with a reserved number in place of the write's |
 //! | `CatchUp` without room | a `CatchUp` with a reserved digest |
 //! | `Claim` that wants a rank | a `Claim` with any rank beside it |
@@ -77,6 +77,8 @@ impl Request {
                 source,
             },
             Ask::Fetch { .. } if exchange == ROOM_EXCHANGE => Self::HasRoom,
+            Ask::Fetch { .. } if exchange == OVERFULL_EXCHANGE => Self::IsOverfull,
+            Ask::Fetch { .. } if exchange == GROUP_EXCHANGE => Self::InGroup,
             Ask::Fetch { .. } if exchange == PING_EXCHANGE => Self::Ping,
             Ask::Fetch { keys } => Self::Fetch { keys, source },
             Ask::Remind => Self::Remind,
@@ -141,6 +143,8 @@ impl Request {
         let exchange = match self {
             Self::Ping => PING_EXCHANGE,
             Self::HasRoom => ROOM_EXCHANGE,
+            Self::IsOverfull => OVERFULL_EXCHANGE,
+            Self::InGroup => GROUP_EXCHANGE,
             _ => exchange.unwrap_or(NO_EXCHANGE),
         };
         let (ask, rank) = match self {
@@ -202,7 +206,9 @@ impl Request {
                 source,
             } => (Ask::List { after, at_ms }, source),
             Self::Fetch { keys, source } => (Ask::Fetch { keys }, source),
-            Self::Ping | Self::HasRoom => (Ask::Fetch { keys: Vec::new() }, None),
+            Self::Ping | Self::HasRoom | Self::IsOverfull | Self::InGroup => {
+                (Ask::Fetch { keys: Vec::new() }, None)
+            }
             Self::Remind => (Ask::Remind, None),
             Self::Offer {
                 copy,
@@ -264,7 +270,10 @@ impl Response {
     pub fn from_wire(exchange: u32, reply: Reply, rank: Option<Rank>) -> (ExchangeId, Self) {
         let response = match reply {
             // This is first, because a no comes as `Failed` or `Fetched`, and must not count as a refusal of records.
-            _ if exchange == ROOM_EXCHANGE => Self::Room(reply == HAS_ROOM),
+            _ if exchange == ROOM_EXCHANGE => Self::Room(reply == YES),
+            _ if exchange == OVERFULL_EXCHANGE => Self::Overfull(reply == YES),
+            // `InGroup` follows each refusal of records, so a refusal of it must not count as one.
+            _ if exchange == GROUP_EXCHANGE => Self::Fetched { records: vec![] },
             Reply::Fetched { .. } if exchange == PING_EXCHANGE => Self::Pong,
             Reply::Fetched { records } => Self::Fetched { records },
             Reply::Held { digest, clock } => Self::Held {
@@ -324,8 +333,8 @@ impl Response {
             Self::Follows { host } => Reply::Follows { host },
             Self::Elsewhere { host } => Reply::Elsewhere { host },
             Self::Failed | Self::Room(false) => Reply::Failed,
-            Self::Room(true) => HAS_ROOM,
-            Self::Pong => Reply::Fetched { records: vec![] },
+            Self::Room(true) | Self::Overfull(true) => YES,
+            Self::Pong | Self::Overfull(false) => Reply::Fetched { records: vec![] },
             Self::Fetched { records } => Reply::Fetched { records },
             Self::Stored { write } => Reply::Stored {
                 number: write.unwrap_or(PUSHED),
@@ -356,12 +365,16 @@ impl Response {
 
 /// The address at which the sender of a frame with many slots takes an answer about one of them.
 pub(crate) fn about_slot(to: ReplyTo, slot: Slot) -> ReplyTo {
-    let request = RequestId::of(
-        to.request.core(),
-        to.request.tag(),
-        slot.number(),
-        NO_EXCHANGE,
-    );
+    readdress(to, slot, NO_EXCHANGE)
+}
+
+/// The address at which that sender takes [`Response::Overfull`] without having asked.
+pub(crate) fn about_memory(to: ReplyTo, slot: Slot) -> ReplyTo {
+    readdress(to, slot, OVERFULL_EXCHANGE)
+}
+
+fn readdress(to: ReplyTo, slot: Slot, exchange: u32) -> ReplyTo {
+    let request = RequestId::of(to.request.core(), to.request.tag(), slot.number(), exchange);
     ReplyTo { request, ..to }
 }
 
@@ -406,9 +419,11 @@ const fn with_hard_state(holding: Box<Holding>, rank: Option<Rank>) -> CopyInfo 
 pub const NO_EXCHANGE: u32 = u32::MAX - 1;
 const PING_EXCHANGE: u32 = u32::MAX - 3;
 const ROOM_EXCHANGE: u32 = u32::MAX - 5;
-/// The yes to `HasRoom`, which no `Fetch` gets otherwise. Earlier releases cannot serve in place of a full host. They
-/// answer `Fetched`, which means no.
-const HAS_ROOM: Reply = Reply::Compared { is_same: true };
+const OVERFULL_EXCHANGE: u32 = u32::MAX - 7;
+const GROUP_EXCHANGE: u32 = u32::MAX - 9;
+/// The yes to `HasRoom` and `IsOverfull`, which no `Fetch` gets otherwise. A release that does not know the question
+/// answers `Fetched`, which means no. It ignores this yes, because it has no session with such an id.
+const YES: Reply = Reply::Compared { is_same: true };
 /// The number of a `Store` with the records of a repair.
 const PUSHED: u64 = 0;
 /// The digest of a host that declines a slot, because it is full, hangs or is on probation.

@@ -13,7 +13,6 @@ pub type Lender = Arc<dyn Fn(&Usage) -> Terms + Send + Sync + RefUnwindSafe>;
 #[derive(Debug)]
 pub struct Pool {
     accounts: Vec<Account>,
-    replicas: Replicas,
 }
 
 /// The memory of one shard, or a sum of such.
@@ -25,18 +24,6 @@ pub(crate) struct Account {
     pub(crate) tombstones: u64,
     /// The number of logs that are still being read.
     pub(crate) recovering: u8,
-}
-
-/// Whether the hosts that keep copies for this one can borrow too. An older host would never catch up with a shard
-/// above its equal part.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Replicas {
-    /// All of them can.
-    Borrow,
-    /// One of them has not been seen since the start. Only a shard that has borrowed already goes on.
-    Unknown,
-    /// One of them cannot.
-    Older,
 }
 
 /// The report of one shard, in bytes.
@@ -55,8 +42,6 @@ pub struct Usage {
     pub(crate) is_cache: bool,
     /// The length of the longest value.
     pub(crate) value_max: u64,
-    /// Only the shard with the ring knows this.
-    pub(crate) replicas: Option<Replicas>,
 }
 
 /// The answer to a shard.
@@ -69,7 +54,6 @@ pub struct Terms {
     pub(crate) ceiling: u64,
     /// A cache evicts as if this were its limit.
     pub(crate) cache_limit: u64,
-    pub(crate) may_borrow: bool,
     /// Whether a shard with a lower number still reads its log.
     pub(crate) follows_recovery: bool,
     /// The sum of the other accounts.
@@ -84,7 +68,6 @@ impl Terms {
             cap: memory_max,
             ceiling: memory_max,
             cache_limit: memory_max,
-            may_borrow: true,
             follows_recovery: false,
             others: Account::default(),
         }
@@ -97,25 +80,15 @@ impl Pool {
     pub fn new(shards: u8) -> Self {
         Self {
             accounts: vec![Account::default(); shards.into()],
-            replicas: Replicas::Unknown,
         }
     }
 
     /// Replaces the account of a shard, and gives it the cap that it wants if the host has room for that.
     pub fn settle(&mut self, usage: &Usage) -> Terms {
         let (shard, part) = (usize::from(usage.shard), usage.part);
-        self.replicas = usage.replicas.unwrap_or(self.replicas);
         self.accounts[shard] = Account::default();
         let (shards, others) = (self.accounts.len() as u64, self.sum());
-        let room = part.saturating_mul(shards).saturating_sub(others.held);
-        let may_borrow = match self.replicas {
-            _ if usage.is_recovering => true,
-            Replicas::Borrow => true,
-            // A full shard that has never borrowed can be slightly above its part too.
-            Replicas::Unknown => usage.used > part.saturating_add(part / 8),
-            Replicas::Older => false,
-        };
-        let ceiling = if may_borrow { room } else { room.min(part) };
+        let ceiling = part.saturating_mul(shards).saturating_sub(others.held);
         // A request that cannot be met takes nothing, or it would keep the last room from shorter writes.
         let wanted = if usage.wanted <= ceiling {
             usage.wanted
@@ -124,7 +97,7 @@ impl Pool {
         };
         let (cap, held) = match usage.is_recovering {
             // Every log opens that fits into its part. The last shard judges the sum.
-            true => (room.max(part), usage.used),
+            true => (ceiling.max(part), usage.used),
             false => {
                 let cap = wanted
                     .max(usage.used)
@@ -148,7 +121,6 @@ impl Pool {
             cap,
             ceiling,
             cache_limit,
-            may_borrow,
             follows_recovery: self.accounts[..shard].iter().any(|it| it.recovering > 0),
             others,
         }
@@ -214,14 +186,12 @@ mod tests {
             is_recovering: false,
             is_cache: true,
             value_max: 0,
-            replicas: None,
         }
     }
 
     /// A pool whose shards use so many parts each, in per cent.
     fn pool(percents: &[u64]) -> Pool {
         let mut pool = Pool::new(percents.len() as u8);
-        pool.replicas = Replicas::Borrow;
         for (shard, percent) in (0..).zip(percents) {
             pool.settle(&usage(shard, PART / 100 * percent, 0));
         }
@@ -237,23 +207,6 @@ mod tests {
         assert_eq!(pool.settle(&usage(6, 0, PART)).cap, step(PART));
         pool.settle(&usage(5, PART, 0));
         assert_eq!(pool.settle(&usage(6, 0, PART)).cap, PART + step(PART));
-    }
-
-    #[test]
-    fn a_shard_exceeds_its_part_only_if_no_replica_may_be_older() {
-        let ceiling = |replicas, used| {
-            let replicas = Some(replicas);
-            Pool::new(4)
-                .settle(&Usage {
-                    replicas,
-                    ..usage(0, used, 0)
-                })
-                .ceiling
-                / PART
-        };
-        let all = [Replicas::Borrow, Replicas::Unknown, Replicas::Older];
-        assert_eq!(all.map(|it| ceiling(it, PART / 16 * 17)), [4, 1, 1]);
-        assert_eq!(all.map(|it| ceiling(it, PART / 4 * 5)), [4, 4, 1]);
     }
 
     #[test]

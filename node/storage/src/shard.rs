@@ -20,7 +20,7 @@ pub mod replay_limit;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use proto::key::Key;
@@ -39,7 +39,7 @@ use self::pending::Pending;
 pub use self::replay::{end_replay, restore};
 #[doc(hidden)]
 pub use self::replay_limit::extended;
-use super::pool::{Lender, Replicas};
+use super::pool::Lender;
 use super::slice::Slice;
 use super::store::record::RecordRef;
 #[doc(hidden)]
@@ -84,6 +84,8 @@ pub struct Shard {
     keeps_expired: bool,
     /// Why the records come that are being applied.
     cause: Cause,
+    /// The slots whose groups have this host, although its log has no membership for them yet.
+    lost_memberships: BTreeSet<Slot>,
 }
 
 /// The log of a shard, and its state.
@@ -206,6 +208,7 @@ impl Shard {
             has_compacted: false,
             keeps_expired: false,
             cause: Cause::Write,
+            lost_memberships: BTreeSet::new(),
         }
     }
 
@@ -479,20 +482,6 @@ impl Shard {
             .join_pool(shard, lender, value_max, is_recovering);
     }
 
-    /// Tells the pool whether the other hosts can borrow.
-    #[doc(hidden)]
-    pub fn tell_replicas(&mut self, replicas: Replicas) {
-        self.store.tell_replicas(replicas);
-    }
-
-    /// Whether this shard has told the pool of no host that may be older.
-    #[doc(hidden)]
-    pub fn may_all_borrow(&self) -> bool {
-        self.store
-            .told_replicas()
-            .is_none_or(|it| it == Replicas::Borrow)
-    }
-
     /// See [`Store::tend_loan`].
     #[inline]
     #[doc(hidden)]
@@ -641,6 +630,11 @@ impl Shard {
             overhead_bytes: self.store.overhead_bytes(),
             memory_max: self.store.memory_max(),
         }
+    }
+
+    /// See [`Store::mark_tombstones`].
+    pub const fn mark_tombstones(&mut self) -> u64 {
+        self.store.mark_tombstones()
     }
 
     /// The store, for scans.

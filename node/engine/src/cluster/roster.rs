@@ -19,12 +19,10 @@ use proto::chord::Ring;
 use proto::copy_rules::Zone;
 use proto::limits::PEERS_IN_MESSAGE_MAX;
 use proto::message::Message;
-use proto::message::peers::FEATURE_LOANS;
 use proto::message::report::{FEATURE_HANG_REPORTS, FEATURE_REPORTS, Report, Vitals};
 use proto::peer::NodeName;
 pub use proto::roster::Remembered;
 use proto::time::Now;
-use storage::pool::Replicas;
 
 use self::membership::is_in_ring;
 pub use self::missing::Fault;
@@ -45,8 +43,6 @@ pub struct Roster {
     reports: BTreeMap<NodeName, Option<(Duration, Report)>>,
     /// Those of them that can be told of a hanging disk.
     hang_readers: BTreeSet<NodeName>,
-    /// The hosts that this process has dialled, and whether their shards can borrow memory.
-    borrowers: BTreeMap<NodeName, bool>,
     /// The last peer that has reported this node as down, and since when all answers have done so.
     unreached_by: Option<(NodeName, Duration)>,
     vitals: Vitals,
@@ -79,7 +75,6 @@ impl Roster {
             missing: BTreeMap::new(),
             reports: BTreeMap::new(),
             hang_readers: BTreeSet::new(),
-            borrowers: BTreeMap::new(),
             unreached_by: None,
             vitals: Vitals::default(),
             is_in_doubt: false,
@@ -104,6 +99,12 @@ impl Roster {
         self.missing
             .iter()
             .filter_map(|(host, it)| Some((host, it.fault()?)))
+    }
+
+    /// Since when the first of them has been missing, in monotonic time.
+    #[must_use]
+    pub fn down_since(&self) -> Option<Duration> {
+        self.missing.values().filter_map(Missing::down_since).min()
     }
 
     /// The missing hosts that do not count as down, such as a bootstrapper that is about to join.
@@ -132,25 +133,6 @@ impl Roster {
     pub fn expects(&self, host: &NodeName) -> bool {
         let is_listed = self.listed.as_ref().is_none_or(|it| it.contains(host));
         !self.is_gone(host) && (is_listed || self.remembered.members.contains_key(host))
-    }
-
-    /// Whether all hosts that may keep copies for this one can borrow memory, also those that are down.
-    pub(crate) fn replicas(&self) -> Replicas {
-        let all = || self.neighbours().map(|it| self.borrowers.get(it));
-        if all().any(|it| it == Some(&false)) {
-            Replicas::Older
-        } else if all().any(|it| it.is_none()) {
-            Replicas::Unknown
-        } else {
-            Replicas::Borrow
-        }
-    }
-
-    fn neighbours(&self) -> impl Iterator<Item = &NodeName> {
-        self.listed
-            .iter()
-            .flatten()
-            .chain(self.remembered.members.keys())
     }
 
     /// The reason why hosts that run may serve without this one.
@@ -239,12 +221,6 @@ impl Roster {
 
     /// A link that this core has dialled is up.
     pub(crate) fn handle_hello(&mut self, host: &NodeName, features: u64) {
-        if self.borrowers.len() >= 4 * HOSTS_MAX {
-            let neighbours = BTreeSet::from_iter(self.neighbours().cloned());
-            self.borrowers.retain(|it, _| neighbours.contains(it));
-        }
-        self.borrowers
-            .insert(host.clone(), features & FEATURE_LOANS != 0);
         match features & FEATURE_HANG_REPORTS {
             0 => self.hang_readers.remove(host),
             _ => self.hang_readers.insert(host.clone()),
@@ -413,18 +389,9 @@ impl Roster {
             .iter()
             .flatten()
             .filter(|it| !members.contains_key(*it) && !self.missing.contains_key(*it));
-        // A far successor may have no other reason for a link, whose Hello tells whether it borrows. An older
-        // one whose link has ended may have been updated.
-        let unmet = self.listed.iter().flatten().filter(|it| {
-            members.contains_key(*it)
-                && self.borrowers.get(*it) != Some(&true)
-                && !self.reports.contains_key(*it)
-                && !self.missing.contains_key(*it)
-        });
         self.missing
             .keys()
             .chain(new.take(HOSTS_MAX - members.len()))
-            .chain(unmet)
     }
 
     fn miss(&mut self, host: &NodeName, now: Now) -> Option<&mut Missing> {
@@ -512,26 +479,5 @@ mod tests {
             other => panic!("{other:?}"),
         });
         assert_eq!(Vec::from_iter(told), [vec![old.clone()], vec![old, dead]]);
-    }
-
-    #[test]
-    fn loans_wait_for_the_hello_of_every_remembered_host_and_the_roster_asks_for_it() {
-        let [own, near, far] = ["a:1", "b:1", "c:1"].map(|it| NodeName::parse(it).unwrap());
-        let mut remembered = Remembered::default();
-        remembered
-            .members
-            .extend([(near.clone(), 0), (far.clone(), 0)]);
-        let mut roster = Roster::new(own, remembered, false);
-        roster.handle_listed(Some([near.clone(), far.clone()].into()), Now::default());
-        let state = |roster: &Roster| (roster.replicas(), roster.probed().count());
-        roster.handle_hello(&near, FEATURE_REPORTS | FEATURE_LOANS);
-        assert_eq!(state(&roster), (Replicas::Unknown, 1));
-        roster.handle_hello(&far, FEATURE_REPORTS);
-        assert_eq!(state(&roster), (Replicas::Older, 0));
-        roster.handle_unreachable(&far);
-        assert_eq!(state(&roster), (Replicas::Older, 1));
-        roster.handle_hello(&far, FEATURE_REPORTS | FEATURE_LOANS);
-        roster.handle_unreachable(&near);
-        assert_eq!(state(&roster), (Replicas::Borrow, 0));
     }
 }

@@ -316,7 +316,6 @@ impl Core {
             {
                 roster.handle_bootstrapper(host, self.now);
             }
-            self.judge_replicas();
         }
     }
 

@@ -2,6 +2,7 @@
 
 use proto::label::Kind;
 use proto::message::{Answer, Failed, FailureCode, Route, Value};
+use proto::peer::NodeName;
 use proto::slot::Slot;
 use storage::shard::WriteError;
 use storage::store::PutError;
@@ -97,6 +98,16 @@ pub(super) fn copies_full() -> Failed {
         reason:
             "too many hosts that copy this key have no room in memory or on a working disk: nothing was changed"
                 .to_owned(),
+    }
+}
+
+#[cold]
+pub(super) fn replica_overfull(host: &NodeName) -> Failed {
+    Failed {
+        code: FailureCode::MemoryFull,
+        reason: format!(
+            "{host} copies this key, and has reached its memory_max: nothing was changed"
+        ),
     }
 }
 

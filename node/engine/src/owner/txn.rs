@@ -19,7 +19,7 @@ use storage::store::record::Record;
 use storage::store::{Newest, Probe};
 
 use super::Owner;
-use super::answers::{copies_full, expiry_ms, refusal};
+use super::answers::{copies_full, expiry_ms, refusal, replica_overfull};
 use super::replies::Until;
 use crate::request::failure;
 
@@ -239,6 +239,11 @@ impl<'a> Txn<'a> {
             && records.iter().any(|it| it.value.is_some())
         {
             return Err(copies_full());
+        }
+        if let Some(host) = self.owner.replica.overfull_replica(|| self.slot())
+            && self.owner.shard.adds_data(records)
+        {
+            return Err(replica_overfull(host));
         }
         if !self.owner.replica.may_write(|| self.slot()) {
             return Err(failure(FailureCode::TooFewHosts));

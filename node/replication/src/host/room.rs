@@ -2,6 +2,7 @@
 //!
 //! `writable` keeps a host with a full or hung disk from giving up its slots while too few others can write. `refusers`
 //! keeps an owner from taking a value that no majority can store, which would block the slot's reads and deletes.
+//! `overfull` keeps it from adding data long before a replica has to refuse any.
 //! `node/replication/src/replica/disk.rs` asks the other hosts, and acts on their answers.
 
 use std::collections::BTreeMap;
@@ -20,6 +21,8 @@ pub(crate) struct Room {
     writable: BTreeMap<NodeName, Unhashed<Duration>>,
     /// The hosts that have refused records, until they say that they have room.
     refusers: BTreeMap<NodeName, Refuser>,
+    /// The hosts whose values exceed their limit of memory, each with a slot about which it can be asked again.
+    pub(crate) overfull: BTreeMap<NodeName, Slot>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

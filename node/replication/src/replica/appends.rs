@@ -22,7 +22,7 @@ use storage::wal::names::Lsn;
 
 use super::Replica;
 use crate::copies::Copies;
-use crate::message::Authority;
+use crate::message::{Authority, Response};
 use crate::slot::follower::Requester;
 use crate::stream::route::PeerId;
 use crate::wire::{self, unstreamed};
@@ -46,6 +46,11 @@ impl Replica {
             self.host.outbox.senders.id(from),
             self.host.reach.hear(from),
         );
+        // This precedes the acknowledgement, so the sender knows it before its clients send their next writes.
+        if copies.is_overfull() && self.protocol().writes_need_majority() {
+            let to = wire::about_memory(to, read(0, copies).0.slot);
+            self.host.outbox.reply(to, Response::Overfull(true));
+        }
         let (mut at, count) = (0, span.count as usize);
         let mut ack = Ack {
             span: Span { count: 0, ..span },

@@ -7,6 +7,8 @@
 //!
 //! A *refuser* is a host that has refused records. A refusal can have other reasons than a full disk, so the refuser
 //! counts as full only when it says so. `Request::HasRoom` serves both questions.
+//!
+//! An *overfull* replica refuses nothing yet. It tells its owners in time that its values exceed `memory_max`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,6 +18,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::Replica;
+use crate::claim::group::Group;
 use crate::copies::Copies;
 use crate::host::Host;
 use crate::host::hang::DiskState;
@@ -51,6 +54,15 @@ impl Replica {
         self.host.room.has_refusers() && self.is_group_full(slot())
     }
 
+    /// A host of a slot's group whose values exceed its limit, so that the slot must take no more data.
+    #[inline]
+    pub fn overfull_replica(&self, slot: impl FnOnce() -> Slot) -> Option<&NodeName> {
+        match self.host.room.overfull.is_empty() {
+            true => None,
+            false => self.find_overfull(slot()),
+        }
+    }
+
     /// Leaves this host's slots to others until its log has had room for a while.
     ///
     /// Call this also at a start on a full file system. The log may reuse its segments, and so notice nothing. But if
@@ -77,8 +89,7 @@ impl Replica {
     #[cold]
     fn is_group_full(&self, slot: Slot) -> bool {
         let Host { room, reach, .. } = &self.host;
-        let group = self.slots.get(slot).and_then(|it| it.leadership.group());
-        group.is_some_and(|group| {
+        self.group_of(slot).is_some_and(|group| {
             let can_store = |it: &NodeName| !room.is_full(it) && !reach.is_away(slot, it);
             // Hosts that are only away are no lack of room, so at least one replica has to be full.
             self.places()
@@ -89,14 +100,53 @@ impl Replica {
         })
     }
 
+    /// Only the group counts. Another host refuses the records that do not fit, and no majority needs it.
+    #[cold]
+    fn find_overfull(&self, slot: Slot) -> Option<&NodeName> {
+        let mut hosts = self.group_of(slot)?.groups().flatten();
+        hosts.find(|it| self.host.room.overfull.contains_key(*it))
+    }
+
+    fn group_of(&self, slot: Slot) -> Option<&Group> {
+        self.slots.get(slot)?.leadership.group()
+    }
+
     /// Asks a host that has refused records whether it is full. Only its first refusal does so, and `recheck_disk`
     /// repeats the question.
     pub(super) fn note_refusal(&mut self, host: &NodeName, slot: Slot, now: Now) {
-        if self.protocol().writes_need_majority() && self.host.room.note_refusal(host, slot) {
-            self.host.ask(host, slot, None, Request::HasRoom);
-            self.recheck_at.get_or_insert(now.mono + RECHECK_PAUSE);
-            self.wake_by(self.recheck_at);
+        if !self.protocol().writes_need_majority() {
+            return;
         }
+        // The host may have a new disk, and then takes its own slots for new ones, which get less memory.
+        let is_missed = |group: &Group| group.membership.names(host) && !group.counts(host);
+        if self.group_of(slot).is_some_and(is_missed) {
+            self.host.ask(host, slot, None, Request::InGroup);
+        }
+        if self.host.room.note_refusal(host, slot) {
+            self.host.ask(host, slot, None, Request::HasRoom);
+            self.plan_recheck(now);
+        }
+    }
+
+    /// Takes [`Response::Overfull`](crate::message::Response::Overfull).
+    pub(super) fn take_overfull(
+        &mut self,
+        from: &NodeName,
+        slot: Slot,
+        is_overfull: bool,
+        now: Now,
+    ) {
+        if is_overfull {
+            self.host.room.overfull.insert(from.clone(), slot);
+            self.plan_recheck(now);
+        } else {
+            self.host.room.overfull.remove(from);
+        }
+    }
+
+    fn plan_recheck(&mut self, now: Now) {
+        self.recheck_at.get_or_insert(now.mono + RECHECK_PAUSE);
+        self.wake_by(self.recheck_at);
     }
 
     /// Makes the periodic check of hosts and disks due, and runs it.
@@ -107,7 +157,7 @@ impl Replica {
     }
 
     /// Notices that the disk has recovered. Until then, asks the neighbours about their disks. It also asks the
-    /// refusers again.
+    /// refusers and the overfull hosts again.
     pub(super) fn recheck_disk(&mut self, copies: &dyn Copies, now: Now) {
         let host = &mut self.host;
         // A recovery takes time without trouble, and no event marks its end. So the own disk is noted again first, and
@@ -116,8 +166,14 @@ impl Replica {
             host.room.note_own(copies.is_full(), now.mono);
         }
         host.hang.note(host.hang.disk(), now.mono);
-        if host.room.is_lacking() || host.hang.has_incident() || host.room.has_refusers() {
+        // A host that is down must not stop the writes. It tells again when it is back.
+        host.room.overfull.retain(|it, _| !host.reach.is_lost(it));
+        let has_questions = host.room.has_refusers() || !host.room.overfull.is_empty();
+        if host.room.is_lacking() || host.hang.has_incident() || has_questions {
             self.recheck_at = Some(now.mono + RECHECK_PAUSE);
+        }
+        for (replica, slot) in host.room.overfull.clone() {
+            host.ask(&replica, slot, None, Request::IsOverfull);
         }
         for (refuser, slot) in host.room.refusers() {
             host.ask(&refuser, slot, None, Request::HasRoom);

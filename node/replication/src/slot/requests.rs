@@ -146,6 +146,9 @@ impl SlotState {
             }
             Request::Ping => cx.reply(to, Response::Pong),
             Request::HasRoom => cx.reply(to, Response::Room(cx.has_room_to_deputise())),
+            Request::IsOverfull => cx.reply(to, Response::Overfull(cx.copies.is_overfull())),
+            Request::InGroup if self.followed() == Some(from) => cx.copies.note_in_group(cx.slot),
+            Request::InGroup => {}
         }
     }
 

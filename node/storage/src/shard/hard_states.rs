@@ -94,6 +94,9 @@ impl Shard {
     }
 
     fn set_ranked(&mut self, slot: Slot, hard_state: Ranked) -> u64 {
+        if hard_state.0.is_member() {
+            self.lost_memberships.remove(&slot);
+        }
         self.hard_states.table.set(slot, hard_state);
         self.hard_states.ticket += 1;
         if self.has_log() {

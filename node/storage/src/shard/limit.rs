@@ -21,7 +21,7 @@ pub(super) enum Cause {
     Write,
     /// A client moves a value to it.
     Move,
-    /// Another host sends it for a slot that is new here.
+    /// Another host sends it for a slot whose group does not have this host.
     NewSlot,
     /// An owner streams it to this host of its group.
     Stream,
@@ -50,6 +50,28 @@ impl Shard {
         self.cause = if is_moving { Cause::Move } else { Cause::Write };
     }
 
+    /// The owner of a slot says that its group has this host. A new disk has no membership that would show it.
+    #[doc(hidden)]
+    pub fn note_in_group(&mut self, slot: Slot) {
+        if !self.is_in_group(slot) {
+            self.lost_memberships.insert(slot);
+        }
+    }
+
+    /// Whether the values exceed `memory_max`, so that other owners must add no data. A cache has them evict instead.
+    #[inline]
+    #[doc(hidden)]
+    pub fn is_overfull(&self) -> bool {
+        let store = &self.store;
+        store.host_value_bytes() > store.for_host(store.memory_max()) && !store.is_cache()
+    }
+
+    /// Whether a client's records add to the values, other than by a move.
+    #[doc(hidden)]
+    pub fn adds_data(&self, records: &[Record<'_>]) -> bool {
+        self.cause == Cause::Write && self.added_bytes(records) > 0
+    }
+
     /// Whether the values are so near their limit that the writes of other owners should stop.
     #[doc(hidden)]
     pub fn lacks_memory(&self) -> bool {
@@ -73,10 +95,14 @@ impl Shard {
     pub(super) fn cause_of(&self, slot: Slot, intake: Intake) -> Cause {
         match intake {
             Intake::Claim => Cause::Repair,
-            _ if !self.hard_state(slot).is_member() => Cause::NewSlot,
+            _ if !self.is_in_group(slot) => Cause::NewSlot,
             Intake::Stream => Cause::Stream,
             Intake::Repair => Cause::Repair,
         }
+    }
+
+    fn is_in_group(&self, slot: Slot) -> bool {
+        self.hard_state(slot).is_member() || self.lost_memberships.contains(&slot)
     }
 
     /// Runs a `write` of records with this cause.
@@ -128,6 +154,24 @@ impl Shard {
             Cause::Streamed(slot) => self.cause_of(slot, Intake::Stream),
             cause => cause,
         };
+        let needed = self.added_bytes(records);
+        // The values do not include the writes in flight. Each may add as much, within the memory that they hold.
+        let in_flight = (needed * self.in_flight.len() as u64).min(self.store.promised_growth());
+        let counts_pages = cause != Cause::Write && planted::takes(Shortcut::CopiesCountPages);
+        let store = &self.store;
+        let (bytes_used, values_max) = match counts_pages {
+            true => (store.host_bytes(), self.values_max(Cause::Move)),
+            false => (store.host_value_bytes(), self.values_max(cause)),
+        };
+        let memory_max = store.for_host(values_max);
+        if needed == 0 && !counts_pages || bytes_used + in_flight + needed <= memory_max {
+            return Ok(());
+        }
+        Err(store.full(store.bytes_used(), needed))
+    }
+
+    /// The growth of the values by these records.
+    fn added_bytes(&self, records: &[Record<'_>]) -> u64 {
         let (mut new_bytes, mut old_bytes) = (0, 0);
         for record in records {
             old_bytes += self.newest_bytes(&record.key).unwrap_or(0);
@@ -135,24 +179,7 @@ impl Shard {
                 HEAD_BYTES + record.stored_bytes() - record.end_bytes()
             });
         }
-        let needed = new_bytes.saturating_sub(old_bytes) as u64;
-        // The values do not include the writes in flight. Each may add as much, within the memory that they hold.
-        let in_flight = (needed * self.in_flight.len() as u64).min(self.store.promised_growth());
-        let counts_pages = cause != Cause::Write && planted::takes(Shortcut::CopiesCountPages);
-        let (store, values_max) = (&self.store, self.values_max(cause));
-        let (bytes_used, memory_max) = match cause {
-            _ if counts_pages => (
-                store.host_bytes(),
-                store.for_host(self.values_max(Cause::Move)),
-            ),
-            // An older replica holds each of its shards to its part.
-            Cause::Move if !store.terms.may_borrow => (store.value_bytes(), values_max),
-            _ => (store.host_value_bytes(), store.for_host(values_max)),
-        };
-        if needed == 0 && !counts_pages || bytes_used + in_flight + needed <= memory_max {
-            return Ok(());
-        }
-        Err(store.full(store.bytes_used(), needed))
+        new_bytes.saturating_sub(old_bytes) as u64
     }
 
     /// The part of the values' memory that the newest value of a key has.

@@ -245,7 +245,7 @@ impl Store {
         PutOutcome::Replaced
     }
 
-    pub(super) const fn is_cache(&self) -> bool {
+    pub(crate) const fn is_cache(&self) -> bool {
         !self.dropped_stamps.is_empty()
     }
 

@@ -7,7 +7,7 @@ use proto::key::KEY_BYTES;
 
 use super::record::HEAD_BYTES;
 use super::{PutError, Store};
-use crate::pool::{self, Lender, Replicas, Terms, Usage};
+use crate::pool::{self, Lender, Terms, Usage};
 
 pub(super) struct Loan {
     lender: Lender,
@@ -36,7 +36,6 @@ impl Store {
                 is_recovering,
                 is_cache: false,
                 value_max: value_max.into(),
-                replicas: None,
             },
             report_at: Duration::ZERO,
             due: None,
@@ -52,18 +51,6 @@ impl Store {
         }
         self.set_memory_max(memory_max);
         self.terms.others.recovering == 0
-    }
-
-    pub(crate) fn tell_replicas(&mut self, replicas: Replicas) {
-        if let Some(loan) = &mut self.loan
-            && loan.usage.replicas.replace(replicas) != Some(replicas)
-        {
-            self.settle(0);
-        }
-    }
-
-    pub(crate) fn told_replicas(&self) -> Option<Replicas> {
-        self.loan.as_ref()?.usage.replicas
     }
 
     /// Raises the cap to this size, if the pool has the room.
@@ -145,16 +132,12 @@ impl Store {
         self.loan = Some(loan);
     }
 
-    /// The error for a record that does not fit, with the figures of the limit that has refused it.
-    pub(crate) fn full(&self, bytes_used: u64, needed: u64) -> PutError {
-        let (others, memory_max) = match self.terms.may_borrow {
-            true => (self.terms.others.held, self.for_host(self.memory_max)),
-            false => (0, self.memory_max),
-        };
+    /// The error for a record that does not fit, with the figures of the host.
+    pub(crate) const fn full(&self, bytes_used: u64, needed: u64) -> PutError {
         PutError::Full {
-            bytes_used: bytes_used.saturating_add(others),
+            bytes_used: bytes_used.saturating_add(self.terms.others.held),
             needed,
-            memory_max,
+            memory_max: self.for_host(self.memory_max),
         }
     }
 

@@ -10,9 +10,19 @@ use super::bulk::{KEY, ask, delete, fill, insist, names, says, set, text};
 use super::{client, start};
 
 #[test]
-fn one_tag_fills_a_host_of_16_shards_and_its_replicas_take_it_with_any_number() {
+fn one_tag_fills_16_shards_beside_a_dead_host_and_its_replicas_take_it_with_any_number() {
     let (mut hosts, _) = start(&["memory_max = 32MiB", "shards = 16"]);
+    // Regression: after a restart, no shard borrowed until its host had met all others.
+    hosts.kill(0..3);
+    hosts.start(0..2);
+    hosts.wait_page(0, "/readyz", 200, "");
     let (mut first, value) = (client(&hosts, 0), "v".repeat(VALUE_BYTES));
+    insist(
+        &mut first,
+        &names("{a}", 0..1),
+        &["SET", KEY, ""],
+        &text("OK"),
+    );
     let keys = fill(&mut first, "{a}", &value);
     // No write has failed on the way because a loan was late.
     let unbroken = keys
@@ -33,6 +43,8 @@ fn one_tag_fills_a_host_of_16_shards_and_its_replicas_take_it_with_any_number() 
         replies.iter().all(|it| says(it, "OOM")),
         "the sum is the limit"
     );
+    hosts.start([2]);
+    hosts.wait_in_sync();
 
     // One host gets all values by repair, and one by a resharding of its own.
     hosts.kill([1, 2]);

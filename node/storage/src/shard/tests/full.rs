@@ -37,10 +37,12 @@ fn the_values_have_a_limit_for_each_cause() {
         it.apply(record, None, now()).map(drop)
     });
     assert!(written < 1.0 && shard.memory().bytes_used <= CONFIG.memory_max);
+    assert!(!shard.is_overfull());
     let of_new_slot = fill(&mut shard, copy);
-    assert!(!shard.lacks_memory());
-    shard.set_hard_state(name(0).slot(), with_membership(0));
+    assert!(shard.is_overfull() && !shard.lacks_memory());
+    shard.note_in_group(name(0).slot());
     let streamed = fill(&mut shard, copy);
+    shard.set_hard_state(name(0).slot(), with_membership(0));
     let repaired = fill(&mut shard, |it, record, slot| {
         it.replace_record(record, slot, false, now())
     });

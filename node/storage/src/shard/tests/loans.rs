@@ -8,14 +8,12 @@ use crate::pool::Pool;
 const SHARDS: usize = 8;
 const HOST_BYTES: u64 = SHARDS as u64 * CONFIG.memory_max;
 
-/// The shards of a host in whose ring all hosts borrow.
 fn host(shard: impl FnMut(usize) -> Shard) -> [Shard; SHARDS] {
     let pool = Mutex::new(Pool::new(SHARDS as u8));
     let lender: Lender = Arc::new(move |usage| pool.lock().unwrap().settle(usage));
     let mut shards = std::array::from_fn(shard);
     for (number, shard) in (0..).zip(&mut shards) {
         shard.join_pool(number, Arc::clone(&lender), 0);
-        shard.tell_replicas(Replicas::Borrow);
     }
     shards
 }
