@@ -1,8 +1,9 @@
 //! The seeds whose ring becomes full: its memory or its disks, with equal or unequal limits. Clients go on
-//! writing, shortening, deleting and giving lifetimes, while hosts miss these changes and have to catch up.
+//! writing, shortening, deleting and giving lifetimes, while hosts miss these changes or lose their disks.
 //!
 //! The other seeds have too few keys to fill a ring, and judge no availability while it is full.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use harness::random::Dice;
@@ -10,6 +11,8 @@ use proto::chord::FoundingRule;
 use proto::planted::Shortcut;
 
 use super::campaign::run_caught;
+use super::node_events::NodeState;
+use super::rest::await_rest;
 use super::setup::{LogSetup, Setup};
 use super::stock::{self, Edit, Stock, await_in_sync};
 use super::swarm::FILLING_SEEDS;
@@ -32,13 +35,13 @@ pub(super) struct Filling<'a> {
 /// The ring of `init` for such a seed.
 pub(super) fn setup(seed: u64) -> Setup {
     let mut dice = Dice::new(seed ^ 0xf111);
-    let mut setup = Setup::new(seed, [3, 3, 4, 5][dice.index(4)]);
+    let mut setup = Setup::new(seed, [3, 3, 4, 4, 5, 6][dice.index(6)]);
     setup.doubt.needs_majority = true;
     setup.cores = [1, 1, 1, 2, 2, 4][dice.index(6)];
     setup.virtual_nodes = 4;
     setup.params.value_max = LONG_VALUES.1 as _;
     setup.repair_delay = Duration::from_secs(600);
-    setup.slots = stock::slots([1, 6, 60][dice.index(3)]);
+    setup.slots = stock::slots([1, 3, LARGE_TAGS_MAX, 60][dice.index(4)]);
     if dice.one_in(2) {
         setup.memory_max = MEMORY_BYTES;
     }
@@ -70,6 +73,14 @@ impl<'a> Filling<'a> {
             self.start(node);
         }
         await_in_sync(self.world, "the founding")?;
+        if self.scarce == Scarce::Memory && self.tags() <= LARGE_TAGS_MAX {
+            match self.dice.index(3) {
+                0 => self.grow_tags()?,
+                1 => self.grow_beside_dead_host()?,
+                _ => self.grow_and_lower_limits()?,
+            }
+            self.replace_fullest_disk()?;
+        }
         self.stock.fill(self.world)?;
         self.expect_service("the ring is full")?;
         self.expect_shared_memory()?;
@@ -80,36 +91,99 @@ impl<'a> Filling<'a> {
         self.raise_one_limit()
     }
 
+    /// Each tag fits into its owner, but a replica may have several of them.
+    fn grow_tags(&mut self) -> Result<(), String> {
+        (0..self.tags()).try_for_each(|tag| self.grow(tag))?;
+        // The writes that are on their way when a replica becomes full still pass.
+        self.expect_fullest("tags have grown", 0..=self.host_limit() / 2 * 3)
+    }
+
+    /// A dead host stops no write, not even at hosts that have never met it. It has to take them all when it returns.
+    fn grow_beside_dead_host(&mut self) -> Result<(), String> {
+        let dead = self.any_node();
+        self.world.kill(dead);
+        if self.dice.one_in(2) {
+            let others = Vec::from_iter(self.nodes().filter(|it| *it != dead));
+            for &node in &others {
+                self.world.kill(node);
+                self.start(node);
+            }
+            self.await_serving(&others)?;
+        }
+        self.stock.add_keys(self.world, self.tags())?;
+        self.grow(0)?;
+        let least = self.host_limit() / 8 * 5;
+        self.expect_fullest("a tag has grown beside a dead host", least..=u64::MAX)?;
+        self.grow(self.tags() - 1)?;
+        self.start(dead);
+        await_in_sync(self.world, "a host has missed large tags")
+    }
+
+    /// Leaves hosts above their limits, as owners of 0.4.0 do.
+    fn grow_and_lower_limits(&mut self) -> Result<(), String> {
+        self.limit_all(2);
+        (0..self.tags().min(2)).try_for_each(|tag| self.grow(tag))?;
+        self.limit_all(1);
+        Ok(())
+    }
+
+    fn grow(&mut self, tag: usize) -> Result<(), String> {
+        self.stock.grow(self.world, tag, self.host_limit() / 10 * 7)
+    }
+
+    fn replace_fullest_disk(&mut self) -> Result<(), String> {
+        let fullest = self.fullest();
+        self.world.kill(fullest);
+        self.world.wipe(fullest);
+        self.return_and_stand_in(fullest, "the fullest host has a new disk")
+    }
+
     /// However few cores have the slots, they fill their host, and no more than that.
     fn expect_shared_memory(&self) -> Result<(), String> {
-        let limit = MEMORY_BYTES * u64::from(self.world.setup().cores);
-        let used = self.nodes().map(|node| self.world.memory_used(node));
-        let most = used.max().unwrap_or(0);
+        let limit = self.host_limit();
         // Copies may exceed the limit, unless one owner has written all records.
-        let is_within = self.world.setup().slots.len() > 1 || most <= limit / 16 * 17;
-        match self.scarce == Scarce::Disk || most >= limit / 4 * 3 && is_within {
-            true => Ok(()),
-            false => Err(format!("the fullest host has {most} bytes of {limit}")),
+        let most = match self.tags() {
+            1 => limit / 16 * 17,
+            _ => u64::MAX,
+        };
+        match self.scarce {
+            Scarce::Memory => self.expect_fullest("the ring is full", limit / 4 * 3..=most),
+            Scarce::Disk => Ok(()),
         }
     }
 
-    /// A host misses changes of the full ring, or loses its disks. It has to catch up, and then to stand in.
+    fn expect_fullest(&self, event: &str, bytes: RangeInclusive<u64>) -> Result<(), String> {
+        let (used, limit) = (self.world.memory_used(self.fullest()), self.host_limit());
+        match bytes.contains(&used) {
+            true => Ok(()),
+            false => Err(format!(
+                "{event}, and the fullest host has {used} bytes of {limit}"
+            )),
+        }
+    }
+
+    /// A host misses changes of the full ring, or loses its disks.
     fn miss_changes(&mut self) -> Result<(), String> {
-        let (nodes, absent) = (self.nodes().len(), self.any_node());
+        let absent = self.any_node();
         self.change_values()?;
         self.world.kill(absent);
         self.change_values()?;
-        // In a larger ring, the host has other records than any owner, and these need not fit.
-        if nodes == 3 && self.dice.one_in(4) {
+        if self.dice.one_in(4) {
             self.world.wipe(absent);
         }
+        self.return_and_stand_in(absent, "a host has missed changes")
+    }
+
+    /// Starts a host. It has to catch up, and then to stand in for another one.
+    fn return_and_stand_in(&mut self, absent: usize, event: &str) -> Result<(), String> {
         self.start(absent);
-        await_in_sync(self.world, "a host has missed changes")?;
+        await_in_sync(self.world, event)?;
+        let nodes = self.nodes().len();
         let other = (absent + 1 + self.dice.index(nodes - 1)) % nodes;
         self.world.kill(other);
         self.expect_service("another host is down")?;
         self.start(other);
-        await_in_sync(self.world, "that host is back")
+        await_rest(self.world, "that host is back")
     }
 
     fn change_values(&mut self) -> Result<(), String> {
@@ -139,15 +213,19 @@ impl<'a> Filling<'a> {
             self.stock.fill(self.world)?;
             self.expect_service("one host has more room")?;
         } else {
+            if self.scarce == Scarce::Memory {
+                // The others get no chance to warn the owner in time.
+                for node in self.nodes().filter(|it| *it != large) {
+                    self.world.set_memory_max(node, MEMORY_BYTES / 4);
+                }
+            }
             // The owner tries in vain to repair the copies that have refused its last writes.
             // With one write at a time, that repair is one message, which changes a copy wholly or not at all.
             self.stock.fill_singly(self.world, LONG_VALUES)?;
             self.world.run_for(Duration::from_secs(3));
         }
         self.world.kill(large);
-        for node in self.nodes() {
-            self.limit(node, 8);
-        }
+        self.limit_all(8);
         self.expect_service("the host with more room is down")
     }
 
@@ -165,8 +243,36 @@ impl<'a> Filling<'a> {
         }
     }
 
+    fn limit_all(&mut self, factor: u64) {
+        self.nodes().for_each(|node| self.limit(node, factor));
+    }
+
     fn start(&mut self, node: usize) {
         self.world.start(node, &Vec::from_iter(self.nodes()));
+    }
+
+    fn await_serving(&mut self, nodes: &[usize]) -> Result<(), String> {
+        let bound = self.world.now() + START_MAX;
+        while (nodes.iter()).any(|it| self.world.state(*it) != NodeState::Serving) {
+            if self.world.now() > bound {
+                return Err(format!("nodes {nodes:?} do not all start"));
+            }
+            self.world.run_for(Duration::from_millis(100));
+        }
+        Ok(())
+    }
+
+    fn fullest(&self) -> usize {
+        let fullest = self.nodes().max_by_key(|it| self.world.memory_used(*it));
+        fullest.expect("a ring has hosts")
+    }
+
+    fn host_limit(&self) -> u64 {
+        MEMORY_BYTES * u64::from(self.world.setup().cores)
+    }
+
+    fn tags(&self) -> usize {
+        self.world.setup().slots.len()
     }
 
     fn nodes(&self) -> std::ops::Range<usize> {
@@ -192,6 +298,9 @@ fn run_filling_seeds() -> Outcome {
 /// The usual room of one core.
 const MEMORY_BYTES: u64 = 1 << 20;
 const DISK_BYTES: u64 = 4 << 20;
+/// In a ring with more tags, all grow at the same pace.
+const LARGE_TAGS_MAX: usize = 6;
+const START_MAX: Duration = Duration::from_secs(60);
 /// Most of these values exceed the room for repairs.
 const LONG_VALUES: (u64, u64) = (100_000, 120_000);
 /// Their batches fill several segments.

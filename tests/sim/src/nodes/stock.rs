@@ -78,6 +78,18 @@ impl Stock {
         Err("the ring does not become full".into())
     }
 
+    /// Adds keys of one tag until they take so much memory, or the ring refuses all of a burst.
+    pub(super) fn grow(&mut self, world: &mut World, tag: usize, bytes: u64) -> Result<(), String> {
+        let record_bytes = u64::midpoint(self.lengths.0, self.lengths.1) + RECORD_BYTES;
+        for _ in 0..bytes / record_bytes / GROWING_BURST as u64 {
+            let burst = Vec::from_iter((0..GROWING_BURST).map(|_| self.add_to(tag)));
+            if self.write(world, burst)?.len() == GROWING_BURST {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds keys with values of these lengths one by one, until the ring refuses a burst's worth in a row.
     pub(super) fn fill_singly(
         &mut self,
@@ -252,6 +264,14 @@ impl Stock {
             .collect()
     }
 
+    /// Skips the numbers of the other tags.
+    fn add_to(&mut self, tag: usize) -> Write {
+        while self.values.len() % self.tags != tag {
+            self.values.push([None].into());
+        }
+        self.add()
+    }
+
     fn add(&mut self) -> Write {
         let (least, most) = self.lengths;
         let bytes = least + self.dice.below(most - least + 1);
@@ -299,6 +319,9 @@ pub(super) fn await_in_sync(world: &mut World, event: &str) -> Result<(), String
 
 const SYNC_MAX: Duration = Duration::from_secs(60);
 const BURST: usize = 32;
+const GROWING_BURST: usize = 8;
+/// About the memory of a record besides its value.
+const RECORD_BYTES: u64 = 90;
 const FILLING_BURSTS_MAX: usize = 20_000;
 /// The time in which a request has to succeed, however often it is repeated.
 const PATIENCE: Duration = Duration::from_secs(20);
