@@ -134,7 +134,7 @@ fn a_leave_beside_an_isolated_host_ends_in_sync_and_without_surplus_copies() {
     let change = |change| {
         hosts
             .switch()
-            .between(&[0, 1, 2, LEAVER], &[ISOLATED], change)
+            .between(&[0, 1, 2, LEAVER], &[ISOLATED], change);
     };
     // The command refuses to begin while a host is down, and reaches the node only from within its namespace.
     let (namespace, chordite) = (hosts.switch().name(LEAVER), harness::binaries::chordite());
