@@ -72,12 +72,15 @@ impl Redirects {
 
     /// Call it before each command, with the time at which this host last lost slots.
     #[inline]
-    pub(crate) fn begin_command(&mut self, lost_at: Duration, now: Duration) {
+    pub(crate) fn begin_command(&mut self, lost_at: Duration, awaits_answers: bool, now: Duration) {
         if self.checked_at <= lost_at {
             (self.checked_at, self.doubt) = (now, Some(0));
         }
-        if self.moved.is_some() && self.next <= now && !self.is_in_pipeline {
-            self.moved = None;
+        // A read from the socket may end between two commands of a pipeline.
+        self.is_in_pipeline |= awaits_answers;
+        if !self.is_in_pipeline {
+            self.last_slot = None;
+            self.moved.take_if(|_| self.next <= now);
         }
     }
 
@@ -91,9 +94,6 @@ impl Redirects {
     #[inline]
     pub(crate) const fn end_command(&mut self, is_last: bool) {
         self.is_in_pipeline = !is_last;
-        if is_last {
-            self.last_slot = None;
-        }
     }
 
     /// The client gets a new map, or is told to get one. Returns whether its map was in doubt.
@@ -206,7 +206,7 @@ mod tests {
     }
 
     fn send(redirects: &mut Redirects, cluster: &Cluster, case: Case) -> Option<String> {
-        redirects.begin_command(Duration::ZERO, case.now);
+        redirects.begin_command(Duration::ZERO, false, case.now);
         let (error, _) = redirects.judge(case, cluster);
         redirects.note_slot(Some(case.slot));
         redirects.end_command(case.is_last);
@@ -264,12 +264,12 @@ mod tests {
         let is_in_doubt = |lost_ms, slots: &[u16]| {
             let mut redirects = Redirects::new(at(10));
             for slot in slots {
-                redirects.begin_command(at(lost_ms), at(30));
+                redirects.begin_command(at(lost_ms), false, at(30));
                 send(&mut redirects, &cluster, case(Resend::InOrder, *slot, 30));
             }
-            redirects.begin_command(at(lost_ms), at(40));
+            redirects.begin_command(at(lost_ms), false, at(40));
             let was_in_doubt = redirects.end_doubt();
-            redirects.begin_command(at(lost_ms), at(50));
+            redirects.begin_command(at(lost_ms), false, at(50));
             assert!(!redirects.end_doubt());
             was_in_doubt
         };

@@ -13,7 +13,8 @@ use crate::front::users::Role;
 #[inline]
 pub(super) fn check(turn: &mut Turn<'_>, command: &Command) -> Option<String> {
     let redirects = turn.session.redirects.as_mut()?;
-    redirects.begin_command(turn.core.slots_lost_at, turn.now.mono);
+    let awaits_answers = turn.queue.in_flight() > 0;
+    redirects.begin_command(turn.core.slots_lost_at, awaits_answers, turn.now.mono);
     let is_wary = redirects.is_wary(turn.is_last);
     // A command that has begun has to end.
     if turn.session.next_word > 0 || turn.session.attempt.is_some() {
