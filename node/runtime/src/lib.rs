@@ -31,7 +31,7 @@ mod shell;
 use files::config::Config;
 
 pub use admin::kv::stored_line;
-pub use admin::own_hosts::OwnHosts;
+pub use admin::own_hosts::{OwnHosts, check_host_count};
 pub use admin::page;
 pub use admin::readiness::{CORES_ANSWER, NOT_STOPPING};
 pub use error::ServeError;

@@ -129,7 +129,7 @@ pub(crate) const FRAME_DEADLINE: Duration = Duration::from_secs(10);
 /// A client gets one more second for so many bytes that have arrived.
 pub(crate) const UPLOAD_BYTES_PER_S_MIN: u32 = 8 * 1024;
 
-/// The time that a client earns by sending `bytes`.
+/// The time that a client earns by sending or reading `bytes`.
 pub(crate) fn time_earned(bytes: usize) -> Duration {
     Duration::from_secs(bytes as u64) / UPLOAD_BYTES_PER_S_MIN
 }
@@ -250,8 +250,10 @@ pub(crate) const HTTPS_SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Time after which a full HTTP server looks again for a connection whose grace is over.
 pub(crate) const PLACE_PAUSE: Duration = Duration::from_millis(20);
 
-/// Time for an admin client to send its first request, and longest time for which an HTTP client may read
-/// nothing of an answer.
+/// The most time beyond [`API_USER_TIMEOUT`] that an HTTP client earns for a pause, by the bytes that it has read.
+pub(crate) const HTTP_READ_PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// Time for an admin client to send its first request, and for a step of an HTTP client while others wait for places.
 pub(crate) const ADMIN_PEER_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Client addresses that have an allowance of their own; all further addresses share one.

@@ -13,4 +13,5 @@ mod native_api;
 mod old_client;
 mod page;
 mod shards;
+mod slow_readers;
 mod targets;

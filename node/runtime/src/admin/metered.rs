@@ -1,5 +1,5 @@
-//! The stream of an HTTP connection and the bodies of its requests. They note the client's progress, and keep the
-//! buffer of hyper small.
+//! The stream of an HTTP connection and the bodies of its requests. They note the client's progress, give it
+//! time to read, and keep the buffer of hyper small.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -7,24 +7,50 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use hyper::body::{Frame, Incoming, SizeHint};
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::server::TlsStream;
 
 use super::Refusal;
 use super::places::Place;
 use super::room::{self, Kind, Lease};
+use crate::io::socket::STALLED;
+use crate::limits::{API_USER_TIMEOUT, HTTP_READ_PAUSE_MAX, time_earned};
 
 pub(super) struct Metered<'a, S> {
-    stream: S,
+    stream: &'a mut S,
     place: &'a Arc<Place>,
     head: &'a HeadMeter,
     waiting: Option<BoxFuture<'static, Result<Lease, Refusal>>>,
     /// The room for a long head. The buffer does not shrink, so the connection ends after the answer.
     lease: Option<Lease>,
+    /// When the slowest allowed client has read all that was sent, and the extra time that the kernel gives it.
+    read_by: Instant,
+    granted: Duration,
+}
+
+/// A connection with or without TLS.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {
+    fn socket(&self) -> &TcpStream;
+}
+
+impl Stream for TcpStream {
+    fn socket(&self) -> &TcpStream {
+        self
+    }
+}
+
+impl Stream for TlsStream<TcpStream> {
+    fn socket(&self) -> &TcpStream {
+        self.get_ref().0
+    }
 }
 
 /// The bytes of the next request's head that have arrived. It does not count during a request.
@@ -51,14 +77,16 @@ fn is_long(head_bytes: usize) -> bool {
     (SHORT_HEAD_BYTES_MAX + 1..STOPPED).contains(&head_bytes)
 }
 
-impl<'a, S> Metered<'a, S> {
-    pub(super) fn new(stream: S, place: &'a Arc<Place>, head: &'a HeadMeter) -> Self {
+impl<'a, S: Stream> Metered<'a, S> {
+    pub(super) fn new(stream: &'a mut S, place: &'a Arc<Place>, head: &'a HeadMeter) -> Self {
         Self {
             stream,
             place,
             head,
             waiting: None,
             lease: None,
+            read_by: Instant::now(),
+            granted: Duration::ZERO,
         }
     }
 
@@ -73,15 +101,38 @@ impl<'a, S> Metered<'a, S> {
         Poll::Ready(Ok(()))
     }
 
-    fn sent(&self, sent: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        sent.map_ok(|bytes| {
-            self.place.note_progress();
-            bytes
-        })
+    fn sent(&mut self, sent: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        let bytes = ready!(self.watch(sent))?;
+        self.place.note_progress();
+        self.give_time(bytes);
+        Poll::Ready(Ok(bytes))
+    }
+
+    /// A client that limits its rate, as curl does, takes megabytes at once and then pauses. The kernel cannot tell
+    /// that from a stall, so the client earns time with the bytes that it takes.
+    fn give_time(&mut self, bytes: usize) {
+        let now = Instant::now();
+        let earned = self.read_by.saturating_duration_since(now) + time_earned(bytes);
+        let earned = earned.min(HTTP_READ_PAUSE_MAX);
+        self.read_by = now + earned;
+        // Short answers cost no system call.
+        if earned.abs_diff(self.granted) > API_USER_TIMEOUT / 2 {
+            self.granted = earned;
+            let socket = SockRef::from(self.stream.socket());
+            let _ = socket.set_tcp_user_timeout(Some(API_USER_TIMEOUT + earned));
+        }
+    }
+
+    /// Logs it if the kernel has given the client up.
+    fn watch<T>(&self, result: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+        if matches!(&result, Poll::Ready(Err(it)) if it.kind() == io::ErrorKind::TimedOut) {
+            self.place.warn("giving up an HTTP client", STALLED);
+        }
+        result
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Metered<'_, S> {
+impl<S: Stream> AsyncRead for Metered<'_, S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -90,7 +141,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<'_, S> {
         ready!(self.poll_room(cx))?;
         let length = buffer.remaining().min(READ_BYTES_MAX);
         let mut part = ReadBuf::new(buffer.initialize_unfilled_to(length));
-        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut part))?;
+        let read = Pin::new(&mut self.stream).poll_read(cx, &mut part);
+        ready!(self.watch(read))?;
+        // The client has had its earlier answers.
+        self.read_by = Instant::now();
         let bytes = part.filled().len();
         buffer.advance(bytes);
         self.head.add(bytes);
@@ -99,7 +153,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<'_, S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<'_, S> {
+impl<S: Stream> AsyncWrite for Metered<'_, S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -124,7 +178,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<'_, S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        self.watch(flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

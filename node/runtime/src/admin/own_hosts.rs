@@ -5,8 +5,8 @@
 
 use std::net::IpAddr;
 
-use axum::http::HeaderMap;
 use axum::http::header::HOST;
+use axum::http::{HeaderMap, Version};
 use files::config::Config;
 
 /// The names under which a node answers HTTP requests.
@@ -52,6 +52,16 @@ impl OwnHosts {
         }
         let host = host.strip_suffix('.').unwrap_or(host);
         self.0.iter().any(|own| own.eq_ignore_ascii_case(host))
+    }
+}
+
+/// Checks that a request names one host, as RFC 9112 demands in section 3.2. Otherwise a proxy and the node could take
+/// it for different hosts. HTTP/1.0 may name none.
+pub fn check_host_count(version: Version, headers: &HeaderMap) -> Result<(), &'static str> {
+    match headers.get_all(HOST).iter().count() {
+        0 if version >= Version::HTTP_11 => Err("a request of HTTP/1.1 needs a `Host` header"),
+        0 | 1 => Ok(()),
+        _ => Err("a request has at most one `Host` header"),
     }
 }
 

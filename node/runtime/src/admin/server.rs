@@ -30,14 +30,14 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::access::{self, Asked, Grant};
-use super::metered::{HeadMeter, Metered, noting_end};
+use super::metered::{HeadMeter, Metered, Stream, noting_end};
 use super::places::{Place, Places, Verdict};
-use super::{kv, questions, room, router, serving, values_router};
+use super::{bad, kv, own_hosts, questions, room, router, serving, values_router};
 use crate::admission::rate_limits::{Client, RateLimits, Service};
 use crate::io::socket;
 use crate::limits::{
-    ACCEPT_PAUSE, ADMIN_PEER_DEADLINE, API_UNSENT_BYTES_MAX, HTTP_KEEP_ALIVE, HTTPS_SILENCE_MAX,
-    LINGER_DEADLINE, PLACE_PAUSE, RECEIVE_BYTES_MIN, REST_MIN, time_earned,
+    ACCEPT_PAUSE, ADMIN_PEER_DEADLINE, API_UNSENT_BYTES_MAX, API_USER_TIMEOUT, HTTP_KEEP_ALIVE,
+    HTTPS_SILENCE_MAX, LINGER_DEADLINE, PLACE_PAUSE, RECEIVE_BYTES_MIN, REST_MIN, time_earned,
 };
 use crate::node::Node;
 
@@ -122,7 +122,7 @@ impl Server {
         client: Option<Client>,
         place: Arc<Place>,
     ) -> io::Result<()> {
-        SockRef::from(&stream).set_tcp_user_timeout(Some(ADMIN_PEER_DEADLINE))?;
+        SockRef::from(&stream).set_tcp_user_timeout(Some(API_USER_TIMEOUT))?;
         SockRef::from(&stream).set_tcp_notsent_lowat(API_UNSENT_BYTES_MAX)?;
         stream.set_nodelay(true)?;
         let own = stream.local_addr()?.ip();
@@ -209,12 +209,7 @@ impl Server {
         }
     }
 
-    async fn converse(
-        &self,
-        mut stream: impl AsyncRead + AsyncWrite + Unpin,
-        visitor: &Visitor,
-        place: &Arc<Place>,
-    ) {
+    async fn converse(&self, mut stream: impl Stream, visitor: &Visitor, place: &Arc<Place>) {
         let (head, has_asked) = (&HeadMeter::default(), &AtomicBool::new(false));
         let answer = service_fn(|request| {
             has_asked.store(true, Relaxed);
@@ -299,6 +294,9 @@ impl Server {
             let head = [(header::RETRY_AFTER, seconds.to_string())];
             let why = "your address sends more requests than `requests_per_second` allows\n";
             return Ok((StatusCode::TOO_MANY_REQUESTS, head, why).into_response());
+        }
+        if let Err(why) = own_hosts::check_host_count(request.version(), request.headers()) {
+            return Ok(([(header::CONNECTION, "close")], bad(why)).into_response());
         }
         let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();
         if codings.any(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked")) {

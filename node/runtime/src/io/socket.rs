@@ -60,7 +60,7 @@ pub(crate) enum HangUp {
 pub(crate) enum Purpose {
     /// A client of the DHT API.
     Client,
-    /// Another node or a native client. Dead ones have to be noticed soon.
+    /// Another node, or a native client until it has said so. Dead nodes have to be noticed soon.
     Link,
 }
 
@@ -320,6 +320,9 @@ fn tcp_info(socket: impl AsFd) -> libc::tcp_info {
         info
     }
 }
+
+/// The reason why the kernel ends a client's connection with [`io::ErrorKind::TimedOut`].
+pub(crate) const STALLED: &str = "it has stopped reading its answers, or cannot be reached";
 
 /// The most bytes in one send. The kernel takes some tens of microseconds to copy them, and the
 /// core can do nothing else meanwhile.

@@ -359,6 +359,10 @@ impl PeerLink {
             return;
         }
         self.heard_at.set(links.shell.now().mono);
+        if let Some(watchdog) = &*self.watchdog.borrow() {
+            // It has as long to read its answers as any other client.
+            watchdog.closer().extend_timeout(Duration::ZERO);
+        }
         if !links.make_room_for_client() {
             return self.refuse(
                 "this shard has all the busy links that the node's limit of open files allows",

@@ -11,7 +11,7 @@ use harness::dht::{self, Client, End, KeyBytes};
 use harness::serve::Plan;
 
 use crate::api::targets::Target;
-use crate::api::{bad_inputs, http_semantics};
+use crate::api::{bad_inputs, http_semantics, slow_readers};
 
 /// Each case waits for seconds beside its own node, so they run at the same time.
 #[test]
@@ -22,6 +22,7 @@ fn lifetimes_and_the_deadlines_for_slow_and_bad_clients_hold() {
         scope.spawn(a_stalled_message_is_closed_after_one_deadline);
         scope.spawn(bad_inputs::bad_input_disturbs_no_other_client);
         scope.spawn(http_semantics::a_megabyte_may_arrive_at_150_kilobytes_a_second);
+        scope.spawn(slow_readers::a_reader_of_any_protocol_may_pause_for_ten_seconds);
     });
 }
 

@@ -421,6 +421,10 @@ const HEADS: Rows = &[
             b"GET /li vez HTTP/1.1\r\n\r\n",
             b"GET /li\0vez HTTP/1.1\r\n\r\n",
             b"G{T /livez HTTP/1.1\r\n\r\n",
+            b"GET /livez HTTP/1.1\r\n\r\n",
+            b"GET http://localhost/livez HTTP/1.1\r\n\r\n",
+            b"GET /livez HTTP/1.1\r\nHost: localhost\r\nHost: localhost\r\n\r\n",
+            b"GET /livez HTTP/1.1\r\nHost: localhost\r\nHost: evil.example\r\n\r\n",
             b"GET /livez HTTP/1.1\r\n Host: localhost\r\n\r\n",
             b"GET /livez HTTP/1.1\r\nHost\r\n\r\n",
             b"GET /livez HTTP/1.1\r\n: localhost\r\n\r\n",
@@ -432,6 +436,10 @@ const HEADS: Rows = &[
             b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0",
             b"*1\r\n$4\r\nPING\r\n",
         ],
+    ),
+    (
+        "HTTP/1.0 400",
+        &[b"GET /livez HTTP/1.0\r\nHost: localhost\r\nhost: localhost\r\n\r\n"],
     ),
     // The next request is a part of the announced body.
     (
@@ -451,7 +459,7 @@ const REFUSED_REQUESTS: Rows = &[
     ),
     (
         "HTTP/1.1 403",
-        &[b"GET /livez HTTP/1.1\r\nHost: localhost\r\nHost: evil.example\r\n\r\n"],
+        &[b"GET /livez HTTP/1.1\r\nHost: evil.example\r\n\r\n"],
     ),
     (
         "HTTP/1.1 404",
@@ -479,9 +487,12 @@ const LONG_REQUESTS: &[(&str, &str, &str, usize)] = &[
     ("HTTP/1.1 4", LAST_CHUNK, "X: a\r\n", 20_000),
 ];
 
-const CHUNKED: &str = "PUT /kv/bad HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
-const CHUNK_EXTENSION: &str = "PUT /kv/bad HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n1;";
-const LAST_CHUNK: &str = "PUT /kv/bad HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n";
+const CHUNKED: &str =
+    "PUT /kv/bad HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n";
+const CHUNK_EXTENSION: &str =
+    "PUT /kv/bad HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n1;";
+const LAST_CHUNK: &str =
+    "PUT /kv/bad HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n";
 
 /// The beginning of the answer, and an input that ends too early. If the first is empty, the node
 /// closes the connection without an answer.
@@ -498,15 +509,15 @@ const UNFINISHED_REQUESTS: &[(&str, &str)] = &[
     ("", "GET /livez HTTP/1.1\r\nX: "),
     (
         "HTTP/1.1 408",
-        "PUT /kv/bad HTTP/1.1\r\nContent-Length: 9999\r\n\r\na",
+        "PUT /kv/bad HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999\r\n\r\na",
     ),
     (
         "HTTP/1.1 413",
-        "PUT /kv/bad HTTP/1.1\r\nContent-Length: 536870912\r\n\r\na",
+        "PUT /kv/bad HTTP/1.1\r\nHost: localhost\r\nContent-Length: 536870912\r\n\r\na",
     ),
     (
         "HTTP/1.1 4",
-        "PUT /kv/bad HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n20000000\r\na",
+        "PUT /kv/bad HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n20000000\r\na",
     ),
 ];
 

@@ -92,16 +92,16 @@ fn a_client_that_closes_its_sending_side_gets_the_answer() {
     let node = RingBuilder::new(1).single();
     for (request, status, end) in [
         (
-            "PUT /kv/a HTTP/1.1\r\nContent-Length: 3\r\n\r\none",
+            "PUT /kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\none",
             200,
             "deleted\n",
         ),
         (
-            "PUT /kv/a HTTP/1.1\r\nContent-Length: 3\r\n\r\ntw",
+            "PUT /kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\ntw",
             400,
             "form\n",
         ),
-        ("GET /kv/a HTTP/1.1\r\n\r\n", 200, "one"),
+        ("GET /kv/a HTTP/1.1\r\nHost: localhost\r\n\r\n", 200, "one"),
     ] {
         let answer = finish(begin(&node, request));
         assert!(
@@ -115,7 +115,7 @@ pub(super) fn a_megabyte_may_arrive_at_150_kilobytes_a_second() {
     let node = RingBuilder::new(1).single();
     let mut stream = begin(
         &node,
-        "PUT /kv/a HTTP/1.1\r\nContent-Length: 1000000\r\n\r\n",
+        "PUT /kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n",
     );
     stream
         .set_read_timeout(Some(Duration::from_millis(333)))

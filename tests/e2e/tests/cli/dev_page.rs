@@ -59,9 +59,15 @@ fn programs_start_pause_and_end_nodes_over_http() {
 #[test]
 fn pages_of_other_sites_end_no_node_of_dev() {
     let ring = RingBuilder::new(1).dev();
-    for line in ["Origin: http://evil.example", "Host: evil.example"] {
-        let reply = send(&ring, "POST /fleet/0/kill", &format!("{line}\r\n\r\n"));
-        assert_eq!(reply.status, 403, "{line}");
+    for (lines, status) in [
+        ("Host: localhost\r\nOrigin: http://evil.example", 403),
+        ("Host: evil.example", 403),
+        ("Host: localhost\r\nHost: evil.example", 400),
+        ("Accept: */*", 400),
+    ] {
+        let request = format!("POST /fleet/0/kill HTTP/1.1\r\n{lines}\r\n\r\n");
+        let reply = http::ask(ring.page(), &request, secs(60)).expect("an answer");
+        assert_eq!(reply.status, status, "{lines}");
     }
     let fleet = http::get(ring.page(), "/fleet", secs(10)).expect("an answer");
     assert_eq!(fleet.json()[0]["state"], "running");

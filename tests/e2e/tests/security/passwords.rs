@@ -126,7 +126,9 @@ fn a_reload_closes_the_connections_that_have_lost_rights_and_no_others() {
     };
     let connect = |login: &str| {
         let (_, password) = login.split_once(' ').unwrap();
-        let watch = format!("GET /kv/k/watch HTTP/1.1\r\nAuthorization: Bearer {password}\r\n\r\n");
+        let watch = format!(
+            "GET /kv/k/watch HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {password}\r\n\r\n"
+        );
         [
             Connection::open(plan.resp(), &format!("AUTH {login}\r\n"), "+OK"),
             Connection::open(

@@ -10,6 +10,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request, State as Shared};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::map_request;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use files::config::Config;
@@ -44,6 +45,7 @@ pub(super) fn serve(
         .route("/fleet", get(list).post(add))
         .route("/fleet/{index}/{action}", post(act))
         .fallback(pass_on)
+        .layer(map_request(check_head))
         .with_state(Site { events, hosts });
     background::run("page", move || {
         listener.set_nonblocking(true)?;
@@ -54,6 +56,12 @@ pub(super) fn serve(
             }
         })
     })
+}
+
+async fn check_head(request: Request) -> Result<Request, Refusal> {
+    runtime::check_host_count(request.version(), request.headers())
+        .map_err(|why| (StatusCode::BAD_REQUEST, format!("{why}\n")))?;
+    Ok(request)
 }
 
 async fn list(Shared(site): Shared<Site>, headers: HeaderMap) -> Result<Response, Refusal> {

@@ -61,27 +61,34 @@ fn clients_that_stall_pay_for_the_memory_of_values() {
 fn a_port_takes_many_watchers_and_announces_each_end() {
     let port = Port::start(&[], None);
     all_watchers_get_a_long_value(&port, 50);
-    let long = format!("GET /livez HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(100_000));
+    let long = format!(
+        "GET /livez HTTP/1.1\r\nHost: localhost\r\nX: {}\r\n\r\n",
+        "x".repeat(100_000)
+    );
     for (request, status, is_kept) in [
-        ("GET /kv/absent HTTP/1.1\r\n\r\n", 404, true),
+        (
+            "GET /kv/absent HTTP/1.1\r\nHost: localhost\r\n\r\n",
+            404,
+            true,
+        ),
         (
             "GET /livez HTTP/1.0\r\nConnection: Keep-Alive\r\n\r\n",
             200,
             true,
         ),
         (
-            "PUT /kv/a?ttl=x HTTP/1.1\r\nContent-Length: 1\r\n\r\nx",
+            "PUT /kv/a?ttl=x HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx",
             400,
             true,
         ),
         ("GET /livez HTTP/1.0\r\n\r\n", 200, false),
         (
-            "GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n",
+            "GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n",
             200,
             false,
         ),
         (
-            "PUT /none HTTP/1.1\r\nContent-Length: 1\r\n\r\n",
+            "PUT /none HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n",
             404,
             false,
         ),
@@ -174,7 +181,10 @@ fn a_full_port_serves_all(port: &Port, clients: usize, stalls: usize, limit: &st
 fn values_share_their_room(count: usize) {
     let port = Port::start(&["buffers_max = 16MiB"], None);
     let value = "x".repeat(1_000_000);
-    let (write, read) = (&put("long", &value), "GET /kv/long HTTP/1.1\r\n\r\n");
+    let (write, read) = (
+        &put("long", &value),
+        "GET /kv/long HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    );
     let exchange = |from| {
         let mut client = port.connect(from);
         assert_eq!(client.ask(write).status, 200);
@@ -193,7 +203,10 @@ fn values_share_their_room(count: usize) {
     assert!(used <= (count as u64 + 1) * (32 << 10), "{used} bytes");
     drop(announced);
 
-    let long_head = format!("GET /livez HTTP/1.1\r\nX: {}", &value[..30_000]);
+    let long_head = format!(
+        "GET /livez HTTP/1.1\r\nHost: localhost\r\nX: {}",
+        &value[..30_000]
+    );
     for stalled in [&write[..10_000], read, &long_head] {
         let flood = begin(stalled);
         exchange(BYSTANDER);
@@ -410,7 +423,7 @@ fn is_open_after(reply: &Reply) -> bool {
 
 fn put(key: &str, value: &str) -> String {
     let length = value.len();
-    format!("PUT /kv/{key} HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{value}")
+    format!("PUT /kv/{key} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{value}")
 }
 
 /// Connects from 127.0.0.`host`.
@@ -439,4 +452,4 @@ const APPLICATION: u8 = 1;
 const BYSTANDER: u8 = 2;
 const FLOOD: u8 = 3;
 
-const PROBE: &str = "GET /livez HTTP/1.1\r\n\r\n";
+const PROBE: &str = "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n";
