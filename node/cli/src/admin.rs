@@ -172,6 +172,10 @@ pub(crate) struct Parameters {
     /// The first release does not tell it.
     #[serde(default)]
     pub(crate) replication: u8,
+    #[serde(default)]
+    pub(crate) minority: String,
+    /// Only an open ring has one.
+    pub(crate) difficulty: Option<u8>,
 }
 
 /// Finds the admin server of a node on this host by `asked`, another address of the same node.

@@ -7,6 +7,7 @@ use axum::Router;
 use axum::extract::{FromRequestParts, Path, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::middleware::map_request_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use engine::core::Core;
@@ -77,6 +78,7 @@ pub(super) fn router(node: Arc<Node>) -> Router {
         .route("/log-level/{level}", post(log_level))
         .route("/keys", get(keys::get))
         .route("/openapi.json", get(openapi))
+        .route_layer(map_request_with_state(Arc::clone(&node), serving::guard))
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
         .with_state(node)
@@ -89,6 +91,7 @@ pub(super) fn values_router(node: Arc<Node>) -> Router {
         .route("/kv/{*key}", kv::methods())
         .route("/keys", get(keys::get))
         .route("/openapi.json", get(openapi))
+        .route_layer(map_request_with_state(Arc::clone(&node), serving::guard))
         .fallback(async || no_page(VALUES_PAGES))
         .method_not_allowed_fallback(wrong_method)
         .with_state(node)

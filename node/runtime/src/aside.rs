@@ -1,7 +1,8 @@
 //! Whether the node has stepped aside: it can neither serve nor relay any slot, and sends its
-//! clients elsewhere. The admin thread decides that, and the cores tell it when to look.
+//! clients elsewhere, by one [`rule`]. The admin thread decides that, and the cores tell it when to look.
 
 pub(crate) mod judge;
+pub(crate) mod rule;
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,6 +17,8 @@ use self::judge::Judge;
 #[derive(Debug, Default)]
 pub(crate) struct Aside {
     is_on: AtomicBool,
+    /// Whether the ring needs a majority and is not open. Other rings answer pages and the DHT API as well as they can.
+    is_strict: AtomicBool,
     /// Notified when the decision may be out of date.
     pub(crate) news: Notify,
     /// Notified when the disk of a core is late, hangs or works again.
@@ -30,8 +33,14 @@ impl Aside {
         self.is_on.load(Ordering::Relaxed)
     }
 
+    #[inline]
+    pub(crate) fn is_strict(&self) -> bool {
+        self.is_strict.load(Ordering::Relaxed)
+    }
+
     /// Returns whether that is a change.
-    pub(crate) fn set(&self, is_on: bool) -> bool {
+    pub(crate) fn set(&self, is_on: bool, is_strict: bool) -> bool {
+        self.is_strict.store(is_strict, Ordering::Relaxed);
         self.is_on.swap(is_on, Ordering::Relaxed) != is_on
     }
 }
@@ -71,5 +80,4 @@ impl Lookout {
 }
 
 /// The error for clients of Redis Cluster, which then ask another node for its map.
-pub(crate) const CLUSTER_DOWN: &str =
-    "CLUSTERDOWN this node reaches no majority, and nothing was changed: use another node";
+pub(crate) const CLUSTER_DOWN: &str = "CLUSTERDOWN this node reaches no majority, so its slots are in doubt, and nothing was changed: use another node";

@@ -11,6 +11,7 @@ mod known;
 mod leave;
 mod linearizable;
 mod link_homes;
+mod minority;
 mod operations;
 mod papers;
 mod proximity;

@@ -60,7 +60,10 @@ impl Ring {
         let (members, reports) = survey(&self.admin)?;
         if self.check {
             let parameters = self.admin.parameters()?;
-            let verdict = check(&members, parameters.successors)?;
+            let mut verdict = check(&members, parameters.successors)?;
+            if parameters.minority == "refuse" && parameters.difficulty.is_none() {
+                verdict.doubt_if_isolated(&members);
+            }
             let tolerance = render_tolerance(&members, &reports, &parameters);
             print::text(&format!(
                 "{}{verdict}{tolerance}",

@@ -82,7 +82,7 @@ async fn read(
     let key = key_of(watched.unwrap_or(uri.path()), &query)?;
     check_format(&node, &query).await?;
     if watched.is_some() || is_on(query.watch.as_deref()) {
-        return watch::follow(node, PLACE.get(), key, &headers);
+        return watch::follow(node, PLACE.get(), key, &headers).await;
     }
     match ask_in_order(&node, Request::get(key)).await? {
         Answer::Value(found) => {

@@ -9,6 +9,7 @@ use redis_commands::channels::SWITCH_MASTER;
 use redis_commands::{bulks, reply};
 
 use super::{cluster, serving};
+use crate::aside::rule;
 use crate::cluster::{Host, SlotMap, own_host};
 use crate::front::resp::question::Discovery;
 use crate::node::Node;
@@ -42,6 +43,9 @@ pub(super) async fn write(
         ),
         (Discovery::Master, Some(name)) => Master::of(node, own).await.write(name, is_resp3, out),
         (Discovery::Replicas, Some(_)) => reply::array(out, 0),
+        (Discovery::Sentinels, Some(_)) if serving::is_aside(node).await => {
+            reply::error(out, &format!("NOREPLICAS {}", rule::REFUSAL));
+        }
         (Discovery::Sentinels, Some(_)) => {
             let map = cluster::at_hand(node).await;
             reply::array(out, others(map.as_deref()).len());

@@ -1,18 +1,22 @@
 //! The check of `/readyz?serving`: whether the node can serve or relay any slot. If it is cut off,
-//! it steps aside.
+//! it steps aside, and refuses the pages about the ring.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use files::config::Minority;
 use proto::peer::NodeName;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::readiness::{self, CORES_ANSWER, Check, NOT_STOPPING};
 use super::survey::Survey;
-use super::{doubt, sentinel};
+use super::{Refusal, doubt, sentinel};
 use crate::aside::judge::Sight;
+use crate::aside::rule;
 use crate::front::resp::dismissal;
 use crate::io::clock;
 use crate::limits::ADMIN_DEADLINE;
@@ -50,6 +54,27 @@ pub(super) async fn is_aside(node: &Node) -> bool {
     node.cluster.aside.is_on()
 }
 
+/// Whether the ring needs a majority, and is not open.
+pub(super) fn is_strict(node: &Node) -> bool {
+    let config = &node.current().config;
+    config.minority == Minority::Refuse && config.work().is_none()
+}
+
+/// Applies the [`rule`] to a request for a page.
+pub(super) async fn guard(
+    State(node): State<Arc<Node>>,
+    request: Request,
+) -> Result<Request, Refusal> {
+    let aside = &node.cluster.aside;
+    let is_refused =
+        aside.is_on() && aside.is_strict() && !rule::admits_page(request.method(), request.uri());
+    if is_refused && is_aside(&node).await {
+        let why = rule::REFUSAL.into();
+        return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why));
+    }
+    Ok(request)
+}
+
 /// Looks whenever a core has news, and regularly while the node may be cut off.
 pub(super) async fn watch(node: Arc<Node>) {
     let mut survey: Option<JoinHandle<()>> = None;
@@ -82,7 +107,7 @@ async fn look(node: &Node) -> Result<Sight, NoAnswer> {
     let cores = node.run_all(move |it| it.shell.look(|core| Sight::of(core, was_aside)));
     let sight = Sight::of_node(&cores.await?);
     let is_aside = judge.is_aside(sight, clock::monotonic());
-    let is_change = node.cluster.aside.set(is_aside);
+    let is_change = node.cluster.aside.set(is_aside, is_strict(node));
     match (is_change, is_aside) {
         (true, true) => tracing::warn!("sending clients to other nodes: {CUT_OFF}"),
         (true, false) => tracing::info!("serving clients again"),

@@ -1,5 +1,7 @@
 //! `/kv/KEY/watch`: tells a client each new value of a key as a server-sent event. The owner pushes
 //! a notice of each write, and the node then reads the key. A value that is replaced before that is left out.
+//!
+//! If writes need a majority, the stream ends when the key cannot be read, because other hosts may change it meanwhile.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::kv::{ask, tag};
 use super::places::Place;
-use super::{Refusal, room};
+use super::{Refusal, room, serving};
 use crate::front::subscribers;
 use crate::node::Node;
 
@@ -30,22 +32,30 @@ struct Watcher {
     notices: (Option<mpsc::Sender<()>>, mpsc::Receiver<()>),
     /// When the key is read without a notice: at its expiry, after an error, or in case one was lost.
     read_at: Instant,
+    /// Whether a failed read ends the stream.
+    is_strict: bool,
     place: Arc<Place>,
 }
 
 /// Answers with a stream of events. A client that comes back names the last one that it has seen.
-pub(super) fn follow(
+pub(super) async fn follow(
     node: Arc<Node>,
     place: Arc<Place>,
     key: Key,
     headers: &HeaderMap,
 ) -> Result<Response, Refusal> {
-    place.watch()?;
     let told = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let is_strict = serving::is_strict(&node);
+    // A browser gives up for good at an error. So a client that comes back gets a stream that ends, and tries again.
+    if is_strict && told.is_none() {
+        ask(&node, Request::get(key)).await?;
+    }
+    place.watch()?;
     let (sender, notices) = mpsc::channel(1);
     let watcher = Watcher {
         notices: (Some(sender), notices),
         read_at: Instant::now(),
+        is_strict,
         node,
         key,
         told: told.map(str::to_owned),
@@ -58,6 +68,8 @@ pub(super) fn follow(
     let head = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (header::CACHE_CONTROL, "no-cache"),
+        // The connection would keep its place as a watcher after the end of the stream.
+        (header::CONNECTION, "close"),
     ];
     Ok((head, Body::from_stream(events)).into_response())
 }
@@ -79,8 +91,10 @@ impl Watcher {
                 Err(_) if comment_at < self.read_at => break,
                 Err(_) => {}
             }
-            if let Some(event) = self.read().await {
-                return Some(event);
+            match self.read().await {
+                Ok(Some(event)) => return Some(event),
+                Err(_) if self.is_strict => return None,
+                Ok(None) | Err(_) => {}
             }
         }
         // Only a write tells a client that has gone from one that has closed its sending side.
@@ -88,22 +102,22 @@ impl Watcher {
     }
 
     /// The event for the key's value, unless the client knows that value.
-    async fn read(&mut self) -> Option<Bytes> {
+    async fn read(&mut self) -> Result<Option<Bytes>, Refusal> {
         let read = room::produce(&self.place, || self.current()).await;
         self.read_at = Instant::now() + INTERVAL;
-        let (found, event) = read.ok()?;
+        let (found, event) = read?;
         let (id, expiry_ms) = found?;
         let left = Duration::from_millis(expiry_ms.wrapping_sub(1)).saturating_sub(wall_clock());
         self.read_at = Instant::now() + left.clamp(INTERVAL / 10, INTERVAL * 15);
-        (self.told.replace(id) != self.told).then_some(event)
+        Ok((self.told.replace(id) != self.told).then_some(event))
     }
 
     /// The id and the expiry of the value if it can be read, and its event if it is new.
-    async fn current(&self) -> (Option<(String, u64)>, Bytes) {
-        let Ok(answer) = ask(&self.node, Request::get(self.key)).await else {
-            return (None, Bytes::new());
+    async fn current(&self) -> (Result<(String, u64), Refusal>, Bytes) {
+        let found = match ask(&self.node, Request::get(self.key)).await {
+            Ok(answer) => answer.into_found(),
+            Err(refusal) => return (Err(refusal), Bytes::new()),
         };
-        let found = answer.into_found();
         let (id, value, expiry_ms) = match &found {
             Some((_, found)) => (tag(found.version), Some(&found.value[..]), found.expiry_ms),
             _ => ("absent".to_owned(), None, 0),
@@ -113,7 +127,7 @@ impl Watcher {
             Some((proto::label::Kind::Hash, _)) => format!("event: hash\ndata: \nid: {id}\n\n"),
             _ => event(&id, value),
         };
-        (Some((id, expiry_ms)), event.into())
+        (Ok((id, expiry_ms)), event.into())
     }
 }
 

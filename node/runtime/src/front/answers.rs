@@ -10,7 +10,7 @@ use redis_commands::reply;
 
 use super::connection::ApiConnection;
 use super::connections::ApiConnections;
-use super::dht::write_value;
+use super::dht::{end_if_refused, write_value};
 use super::ordered::{Form, Number};
 use super::resp::programs;
 use super::ticket::ApiTicket;
@@ -47,6 +47,10 @@ impl ApiConnections {
             self.figures.set_time(self.shell.now());
             answered.0 = self.get(ticket.place);
         }
+        if let Some(connection) = &answered.0 {
+            let is_write = || connection.queue.borrow().may_write(ticket.number);
+            connection.written.note_answer(answer, is_write);
+        }
         if let (Some(connection), Number::Asked(number)) = (&answered.0, ticket.number)
             && let Answer::Changed(_) | Answer::Failed(_) = answer
             && let Some(Form::Program(replies)) = connection.form(number)
@@ -57,6 +61,7 @@ impl ApiConnections {
         let Some(connection) = &answered.0 else {
             return;
         };
+        end_if_refused(self, connection, answer);
         match ticket.number {
             Number::Asked(number) => {
                 bump(

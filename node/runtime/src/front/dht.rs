@@ -12,7 +12,8 @@ use proto::key::Key;
 use proto::message;
 
 use super::batch::{Dialect, Head, Slice};
-use super::connection::Served;
+use super::connection::{ApiConnection, Served};
+use super::connections::ApiConnections;
 use super::ordered::{Form, Number, load};
 use crate::count::bump;
 use crate::limits::BYTES_PER_WORK;
@@ -99,7 +100,10 @@ fn put(
     request.slot = located.slot;
     let at_once = AtOnce {
         probe: located.probe(),
-        on_answer: &mut |answer| slice.connections.counts.note_put(answer),
+        on_answer: &mut |answer| {
+            slice.connections.counts.note_put(answer);
+            end_if_refused(slice.connections, slice.connection, answer);
+        },
     };
     let ticket = Number::Write(number).ticket(slice.connection.place);
     let taker = core.handle_or_answer(ticket, request, slice.now, at_once);
@@ -142,6 +146,24 @@ fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> 
         }
     }
     Ok(())
+}
+
+/// Closes the connection if its request has failed for lack of a majority. The API has no errors: FAILURE would call the
+/// key absent, and silence would accept a PUT.
+#[inline]
+pub(super) fn end_if_refused(
+    connections: &ApiConnections,
+    connection: &ApiConnection,
+    answer: &message::Answer<&[u8]>,
+) {
+    let aside = &connections.cluster.aside;
+    if let message::Answer::Failed(failed) = answer
+        && (failed.code == message::FailureCode::TooFewHosts || aside.is_on())
+        && aside.is_strict()
+        && !connection.speaks_resp()
+    {
+        connection.end();
+    }
 }
 
 #[cold]

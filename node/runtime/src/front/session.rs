@@ -144,11 +144,11 @@ async fn live(
     shell.spawn(write_answers(
         Rc::clone(shell),
         Rc::clone(&connection),
-        writer,
+        (writer, from),
         Rc::clone(&written),
     ));
     let mut buffer = ReceiveBuffer::default();
-    let end = read_requests(&connections, &connection, &mut reader, &mut buffer).await;
+    let end = read_requests(&connections, &connection, (&mut reader, from), &mut buffer).await;
     connection.watchdog.disarm();
     connection.end_command();
     // The requests in progress may keep the connection for seconds.
@@ -244,7 +244,7 @@ async fn open(
 async fn read_requests(
     connections: &Rc<ApiConnections>,
     connection: &ApiConnection,
-    reader: &mut Incoming,
+    (reader, from): (&mut Incoming, SocketAddr),
     buffer: &mut ReceiveBuffer,
 ) -> End {
     let shell = &connections.shell;
@@ -290,7 +290,10 @@ async fn read_requests(
                 shell.admission.ready.note_room();
                 continue;
             }
-            Err(_) => return End::Broken,
+            Err(error) => {
+                report(shell, from, &error);
+                return End::Broken;
+            }
         }
         connection.queue.borrow_mut().begin_pipeline();
         let received = buffer.unread().len();
@@ -300,6 +303,16 @@ async fn read_requests(
         }
         let unread = buffer.unread().len() + usize::from(reader.is_partial());
         watch_frame(shell, connection, unread, received);
+    }
+}
+
+/// Logs it if the kernel has given a client up. Only the reader or the writer gets this error.
+#[cold]
+fn report(shell: &Shell, from: SocketAddr, error: &std::io::Error) {
+    if error.kind() == std::io::ErrorKind::TimedOut {
+        shell.warn("stalled client", |left_out| {
+            tracing::warn!(%from, left_out, "giving up a client: {}", socket::STALLED);
+        });
     }
 }
 
@@ -406,7 +419,7 @@ fn watch_frame(shell: &Shell, connection: &ApiConnection, unread: usize, receive
 async fn write_answers(
     shell: Rc<Shell>,
     connection: Rc<ApiConnection>,
-    mut writer: Outgoing,
+    (mut writer, from): (Outgoing, SocketAddr),
     written: Rc<Notify>,
 ) {
     let mut buffer = Vec::new();
@@ -451,7 +464,8 @@ async fn write_answers(
                 connection.sending(0);
                 connection.resume();
                 shell.admission.ready.note_room();
-                if result.is_err() {
+                if let Err(error) = result {
+                    report(&shell, from, &error);
                     connection.queue.borrow_mut().abandon();
                     connection.watchdog.closer().end();
                     connection.account.wake();

@@ -6,7 +6,6 @@ mod census;
 mod forget;
 mod joins;
 mod merge;
-mod minority;
 mod overlaps;
 mod rest;
 mod roster;

@@ -38,6 +38,17 @@ impl Verdict {
         self.is_clean() && self.flaws.is_empty()
     }
 
+    /// Hosts without a majority close a flawless ring of their own, which says nothing about the real one.
+    pub(crate) fn doubt_if_isolated(&mut self, members: &[RingMember]) {
+        let hosts = || members.iter().filter_map(|it| it.host.as_ref());
+        if hosts().any(|it| it.slots_in_doubt > 0)
+            && hosts().all(|it| it.slots_served <= it.slots_in_doubt)
+        {
+            let why = "these hosts have no majority, so the ring may go on without them";
+            self.silent.push(why.into());
+        }
+    }
+
     /// The first problem, the most serious kind first.
     pub(crate) fn first_flaw(&self) -> Option<&str> {
         self.violations

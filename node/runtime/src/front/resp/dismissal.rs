@@ -7,24 +7,29 @@ use redis_commands::reply;
 
 use super::commands::Command;
 use super::{Session, Turn};
-use crate::aside::CLUSTER_DOWN;
+use crate::aside::{CLUSTER_DOWN, rule};
 use crate::front::connections::ApiConnections;
 
-/// Refuses a command on a node that is aside, and returns whether it has. A plain client gets the
-/// answer of the engine instead, which names the missing hosts.
+/// Refuses a command on a node that is aside, and returns whether it has. For a key, a plain client gets
+/// the answer of the engine instead, which names the missing hosts.
 #[cold]
 pub(super) fn refuse(turn: &mut Turn<'_>, command: &Command) -> bool {
     let has_begun = turn.session.next_word > 0 || turn.session.attempt.is_some();
-    if has_begun || !needs_ring(command) {
+    if has_begun || rule::is_own_command(command.name, turn.word(1)) {
         return false;
     }
-    if turn.session.redirects.is_none() {
+    let error = if turn.session.redirects.is_some() {
+        CLUSTER_DOWN
+    } else {
         turn.session.refused_at.get_or_insert(turn.now.mono);
-        return false;
-    }
+        if command.on_keys.is_some() {
+            return false;
+        }
+        &format!("NOREPLICAS {}", rule::REFUSAL)
+    };
     turn.session.spoil();
     // In a transaction too, the error must not wait for EXEC.
-    turn.queue.answer_now(|out| reply::error(out, CLUSTER_DOWN));
+    turn.queue.answer_now(|out| reply::error(out, error));
     true
 }
 
@@ -42,11 +47,6 @@ pub(crate) fn close(api: &ApiConnections, has_just: bool) {
             connection.watchdog.closer().stop_reading();
         }
     }
-}
-
-fn needs_ring(command: &Command) -> bool {
-    let name = command.name;
-    command.on_keys.is_some() || name.starts_with("eval") || name.ends_with("publish")
 }
 
 /// The time that a later client has to read its errors. An operator who asks only for the state of

@@ -1,8 +1,8 @@
-//! Lookups on the sides of a partition, and beside hosts that are down.
+//! Simulated lookups on the sides of a partition, and beside hosts that are down.
 
+use harness::deadline::{millis, secs};
 use proto::message::{Answer, FailureCode, LookupMode};
-
-use super::{Asked, Setup, World, answer, seconds};
+use sim::nodes::{Asked, Setup, World};
 
 /// Regression: a host that was cut off named itself the owner of every key.
 #[test]
@@ -15,7 +15,7 @@ fn only_the_larger_side_of_a_partition_names_owners() {
             assert_eq!(owners_named(&mut world, node), wanted, "node {node}");
         }
         world.heal_all();
-        world.run_for(seconds(30));
+        world.run_for(secs(30));
         assert_eq!(owners_named(&mut world, 0), LOOKUPS);
     }
 }
@@ -31,8 +31,9 @@ fn a_host_that_needs_no_majority_names_owners_alone() {
 fn hosts_that_are_down_leave_slots_in_doubt_and_fail_no_lookup() {
     let mut world = five_hosts(true);
     assert!(world.kill(0) && world.kill(1));
-    world.run_for(seconds(10));
-    assert!(world.cores().any(|it| it.doubt_report().in_doubt > 0));
+    world.run_for(secs(10));
+    let has_doubt = |node| world.core(node, 0).unwrap().doubt_report().in_doubt > 0;
+    assert!((2..HOSTS).any(has_doubt));
     for node in 2..HOSTS {
         assert_eq!(owners_named(&mut world, node), LOOKUPS, "node {node}");
     }
@@ -47,7 +48,7 @@ fn five_hosts(needs_majority: bool) -> World {
     for node in 0..HOSTS {
         world.start(node, &[0][..node.min(1)]);
     }
-    world.run_for(seconds(30));
+    world.run_for(secs(30));
     world
 }
 
@@ -56,7 +57,7 @@ fn part(world: &mut World, minority: usize) {
     for near in 0..minority {
         (minority..HOSTS).for_each(|far| assert!(world.partition(near, far)));
     }
-    world.run_for(seconds(15));
+    world.run_for(secs(15));
 }
 
 /// Looks up positions all round the ring, in all modes and on all cores. Returns the number of successes.
@@ -67,7 +68,10 @@ fn owners_named(world: &mut World, node: usize) -> usize {
         let target = slots[number * slots.len() / LOOKUPS].position();
         let lookup = Asked::Lookup(target, [Cached, Recursive, Iterative, Traced][number % 4]);
         let ticket = world.ask(node, u8::from(number % 8 < 4), lookup).unwrap();
-        match answer(world, ticket).unwrap() {
+        world.run_for(millis(500));
+        let (_, answered, answer) = world.poll_answer().expect("an answer");
+        assert_eq!(answered, ticket);
+        match answer {
             Answer::Owner(_) => true,
             Answer::Failed(failed) if failed.code == FailureCode::TooFewHosts => false,
             other => panic!("{other:?}"),
