@@ -68,14 +68,6 @@ impl Inbox {
         self.checked = self.checked.saturating_add(header.frame_len());
     }
 
-    /// Removes the frame with this header, which the link handles itself. It is always the first
-    /// frame of a link, so no other frame waits before it.
-    pub(super) fn swallow(&mut self, header: Header) {
-        assert!(self.start == self.checked, "a frame waits before the Hello");
-        self.checked = self.checked.saturating_add(header.frame_len());
-        self.start = self.checked;
-    }
-
     /// The checked frames that can be polled.
     pub(super) fn frames(&self) -> impl Iterator<Item = Frame<'_>> {
         let checked = self.bytes.get(self.start..self.checked);

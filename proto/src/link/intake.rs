@@ -103,7 +103,8 @@ impl Link {
             let message = codec::decode(&self.config.hello.params, header.kind, frame.body)?;
             match message {
                 Message::Hello(hello) => {
-                    self.inbox.swallow(header);
+                    // Frames may wait before a second Hello, so it is cut out from among them.
+                    self.inbox.replace(header, Vec::new());
                     match self.is_ready() {
                         true => drop(self.take_founding(&hello, header.request)?),
                         false => self.take_hello(hello, header.request)?,

@@ -73,6 +73,22 @@ fn a_founder_tells_its_founding_on_a_link_from_its_blank_time() {
     );
 }
 
+/// Regression: the node panicked if one read had a frame and the second Hello.
+#[test]
+fn a_second_hello_may_arrive_between_other_frames() {
+    for chunk in [1, 100, 5_000] {
+        (0..2).for_each(|host| HOSTS.with(|it| it[host].set(HostFounding::new(None, true))));
+        let (mut pair, [drawn, _]) = (pair(FEATURE_FOUNDING_ID).ready(100), ids());
+        let frames = [7, 8].map(|id| frame(id, &Message::Done));
+        pair.acceptor.seal_frames(&frames[0]);
+        set_founding(1, drawn);
+        pair.acceptor.seal_frames(&frames[1]);
+        assert_eq!(pair.run(chunk), (None, None));
+        assert_eq!(founding(0), Some(drawn));
+        assert_eq!(polled(&mut pair.dialler), frames);
+    }
+}
+
 #[test]
 fn a_link_between_blank_hosts_carries_no_frame_once_they_have_joined_two_foundings() {
     let (mut pair, [theirs, ours]) = (pair(FEATURE_FOUNDING_ID).ready(100), ids());
