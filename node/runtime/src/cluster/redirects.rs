@@ -19,8 +19,8 @@ pub(crate) struct Redirects {
     checked_at: Duration,
     /// Whether more commands had arrived behind the last one.
     is_in_pipeline: bool,
-    /// The slot of the last command on keys in that pipeline.
-    last_slot: Option<Slot>,
+    /// Whether that pipeline has had a command on keys.
+    has_had_keys: bool,
     /// The slot of a redirected write, and the error. The client sends the write again after all that it has sent
     /// meanwhile, so these commands get the same error, or they would overtake it.
     moved: Option<(Slot, String)>,
@@ -50,9 +50,9 @@ pub(crate) struct Case {
 pub(crate) enum Resend {
     /// A plain read.
     Freely,
-    /// Before the later commands on its slot.
+    /// A single write or a transaction: before the later commands on its slot.
     InOrder,
-    /// Only together with an earlier command, or not now.
+    /// Only together with other commands, or not now.
     Never,
 }
 
@@ -79,15 +79,15 @@ impl Redirects {
         // A read from the socket may end between two commands of a pipeline.
         self.is_in_pipeline |= awaits_answers;
         if !self.is_in_pipeline {
-            self.last_slot = None;
+            self.has_had_keys = false;
             self.moved.take_if(|_| self.next <= now);
         }
     }
 
     /// Call it after [`Self::judge`], or instead.
     #[inline]
-    pub(crate) const fn note_slot(&mut self, slot: Option<Slot>) {
-        self.last_slot = slot;
+    pub(crate) const fn note_keys(&mut self) {
+        self.has_had_keys = true;
     }
 
     /// Call it when a command no longer waits for its turn.
@@ -134,10 +134,8 @@ impl Redirects {
         if case.is_foreign && host != Some(0) && !is_adopted {
             self.doubt = Some(0);
         }
-        // Some libraries send a whole pipeline for one slot again, so it is redirected from its start or not at all.
-        let is_first = self.last_slot != Some(slot);
         // A program that connects for a single write is served, whichever library it has.
-        let is_write = case.resend == Resend::InOrder && is_first && was_in_doubt;
+        let is_write = case.resend == Resend::InOrder && !self.has_had_keys && was_in_doubt;
         // The map may name the dead host, too. This one passes on any request.
         let host = match is_outdated {
             true => Some(0),
@@ -208,7 +206,7 @@ mod tests {
     fn send(redirects: &mut Redirects, cluster: &Cluster, case: Case) -> Option<String> {
         redirects.begin_command(Duration::ZERO, false, case.now);
         let (error, _) = redirects.judge(case, cluster);
-        redirects.note_slot(Some(case.slot));
+        redirects.note_keys();
         redirects.end_command(case.is_last);
         error
     }
@@ -247,7 +245,7 @@ mod tests {
             };
             send(&mut redirects, &cluster, case)
         };
-        assert_eq!(send(Resend::InOrder, 0x2000, 0, false), None);
+        assert_eq!(send(Resend::Never, 0x2001, 0, false), None);
         assert_eq!(send(Resend::InOrder, 0x2000, 0, true), None);
         assert_eq!(send(Resend::InOrder, 0x2000, 1, true).as_deref(), MOVED);
         assert_eq!(send(Resend::InOrder, 0x2001, 2, false), None);

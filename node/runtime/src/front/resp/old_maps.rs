@@ -34,7 +34,7 @@ pub(super) fn check(turn: &mut Turn<'_>, command: &Command) -> Option<String> {
         ),
         false => None,
     };
-    turn.session.redirects.as_mut()?.note_slot(located.slot);
+    turn.session.redirects.as_mut()?.note_keys();
     error
 }
 
@@ -63,6 +63,8 @@ fn redirect(
         None if is_read => Resend::Freely,
         Some(transaction) if transaction.len() > 0 => Resend::Never,
         _ if !matches!(session.watches, Watches::None) => Resend::Never,
+        // Libraries such as ioredis 5 pass the error on to the program if other writes of its pipeline succeed.
+        None if !turn.is_last => Resend::Never,
         _ => Resend::InOrder,
     };
     let case = Case {

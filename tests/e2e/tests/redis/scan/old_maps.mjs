@@ -14,6 +14,7 @@ const CHANNELS = Array.from({ length: 12 }, (_, number) => `channel${number}`);
 const print = (line) => process.stdout.write(`${line}\n`);
 const each = (list, call) => Promise.all(list.map(call));
 const store = (client, keys) => each(keys, (key) => client.set(key, 1));
+const inTurn = (list, call) => list.reduce((last, it) => last.then(() => call(it)), Promise.resolve());
 const sum = async (client, ask) => (await each(client.nodes('master'), ask)).reduce((a, b) => a + b);
 const size = (client) => sum(client, (node) => node.dbsize());
 
@@ -37,10 +38,11 @@ async function flush(client) {
 
 const WORK = {
   reads: (client, keys) => each(keys, (key) => client.get(key)),
-  writes: store,
-  'runs transactions': (client, keys) => each(keys, (key) => client.multi().set(key, 1).expire(key, 3600).exec()),
-  'runs scripts': (client, keys) => each(keys, (key) => client.eval("redis.call('set', KEYS[1], 1)", 1, key)),
-  publishes: (client, keys) => each(keys, (key) => client.spublish(key, 1)),
+  writes: (client, keys) => inTurn(keys, (key) => client.set(key, 1)),
+  pipelines: store,
+  'runs transactions': (client, keys) => inTurn(keys, (key) => client.multi().set(key, 1).expire(key, 3600).exec()),
+  'runs scripts': (client, keys) => inTurn(keys, (key) => client.eval("redis.call('set', KEYS[1], 1)", 1, key)),
+  publishes: (client, keys) => inTurn(keys, (key) => client.spublish(key, 1)),
   'is idle': () => {},
 };
 const QUESTIONS = {
@@ -51,7 +53,7 @@ const QUESTIONS = {
 };
 
 // ioredis passes the error of a single node on, so the program has to refresh the map.
-async function askWhenIdle(client, question) {
+async function askAndRefresh(client, question) {
   try {
     return await question(client);
   } catch (error) {
@@ -98,7 +100,8 @@ for (let first = 0; isWorking; first = (first + 20) % KEYS.length) {
 }
 for (const { kind, question, client } of clients) {
   const [what, ask] = [`${question} of a client that ${kind}`, QUESTIONS[question]];
-  const count = await report(what, () => (kind === 'is idle' ? askWhenIdle(client, ask) : ask(client)));
+  const getsNoMoved = kind === 'is idle' || kind === 'pipelines';
+  const count = await report(what, () => (getsNoMoved ? askAndRefresh(client, ask) : ask(client)));
   if (count !== undefined && count !== KEYS.length) print(`${what}: ${count} keys`);
 }
 await report('sharded messages', () => checkMessages(subscriber, publisher));
