@@ -21,4 +21,4 @@ pub(crate) fn command(admin: SocketAddr, args: &[&str]) -> Finished {
     Process::finish(&binaries::chordite(), &args, PATIENCE)
 }
 
-const PATIENCE: Duration = secs(60);
+pub(crate) const PATIENCE: Duration = secs(60);

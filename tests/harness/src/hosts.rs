@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use proto::message::Role;
+use proto::message::level::FEATURE_FORMAT_5;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::admin;
 use crate::certs::{Authority, Subject};
 use crate::circle::{self, Circle};
 use crate::deadline::{self, secs};
@@ -17,9 +17,10 @@ use crate::endpoint::Endpoint;
 use crate::http;
 use crate::namespace::Switch;
 use crate::native::{Native, Own};
-use crate::process;
+use crate::process::{self, Process};
 use crate::serve::{Plan, Serve};
 use crate::test_slots::Permit;
+use crate::{admin, binaries};
 
 pub struct Hosts {
     /// A change of a plan applies from the next start of its host.
@@ -135,7 +136,9 @@ impl Hosts {
     pub fn native(&self, host: usize) -> Native {
         let (ring, name) = (&self.plans[host].ring, self.plans[host].name());
         let pems = self.authority.issue(&Subject::client(ring, &name));
-        let own = Own::new(pems, ring, &name, Role::Client);
+        let mut own = Own::new(pems, ring, &name, Role::Client);
+        // It takes long values.
+        own.hello.features |= FEATURE_FORMAT_5;
         let address = name.as_str().parse().expect("an address");
         Native::dial(address, &own, Some(&name)).expect("the node accepts the client")
     }
@@ -211,7 +214,20 @@ impl Hosts {
 
     /// The same for a command that may fail.
     pub fn attempt(&self, host: usize, args: &[&str]) -> process::Finished {
-        admin::command(self.plans[host].admin(), args)
+        self.begin(host, args).wait(admin::PATIENCE)
+    }
+
+    /// Starts such a command in the host's namespace. A process does not inherit that of [`Self::at`], and would send
+    /// its request into the machine's network.
+    pub fn begin(&self, host: usize, args: &[&str]) -> Process {
+        let (program, admin) = (binaries::chordite(), self.plans[host].admin().to_string());
+        let args = [args, &["-a", &admin]].concat();
+        let Some(switch) = &self.switch else {
+            return Process::start(&program, &args);
+        };
+        let (namespace, program) = (switch.name(host), program.display().to_string());
+        let exec = ["netns", "exec", &namespace, &program];
+        Process::start(Path::new("ip"), &[&exec[..], &args].concat())
     }
 
     pub fn metric(&self, host: usize, name: &str) -> u64 {

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::time::Instant;
 
 use harness::builder::RingBuilder;
@@ -136,11 +135,8 @@ fn a_leave_beside_an_isolated_host_ends_in_sync_and_without_surplus_copies() {
             .switch()
             .between(&[0, 1, 2, LEAVER], &[ISOLATED], change);
     };
-    // The command refuses to begin while a host is down, and reaches the node only from within its namespace.
-    let (namespace, chordite) = (hosts.switch().name(LEAVER), harness::binaries::chordite());
-    let (program, admin) = (chordite.display().to_string(), hosts.plans[LEAVER].at(2));
-    let args = ["netns", "exec", &namespace, &program, "leave", "-a", &admin];
-    let leave = process::Process::start(Path::new("ip"), &args);
+    // The command refuses to begin while a host is down.
+    let leave = hosts.begin(LEAVER, &["leave"]);
     hosts.running[&LEAVER].wait_log(&["left the ring"]);
     change(Switch::mute);
     let healing = Instant::now() + secs(4);
