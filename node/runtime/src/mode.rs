@@ -39,7 +39,7 @@ impl OtherMode {
                 ..
             } => self.member_called.notify_one(),
             LinkError::OtherFounding(error) if error.is_ours_later() => {
-                self.founding_called.notify_one()
+                self.founding_called.notify_one();
             }
             _ => {}
         }

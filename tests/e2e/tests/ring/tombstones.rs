@@ -90,7 +90,7 @@ fn stop_in_silence(hosts: &mut Hosts, write: impl FnOnce(SocketAddr)) {
     write(hosts.resp(0));
     hosts.wait_page(0, "/metrics", 200, "chordite_store_records 0.0");
     // The outage lasts for more than one look at the drops.
-    std::thread::sleep(secs(3));
+    deadline::pass(secs(3));
     for host in 0..2 {
         assert!(!hosts.running[&host].log().contains(WARNING));
         assert_eq!(hosts.metric(host, COUNTER), 0);

@@ -63,7 +63,7 @@ fn each_kind_of_call_gets_answers_that_the_checker_accepts() {
             kinds.push(kind);
         }
     }
-    assert_eq!(kinds.len(), 9);
+    assert_eq!(kinds.len(), 10);
 }
 
 #[test]
