@@ -652,7 +652,7 @@ impl Follower {
 
     /// Takes the followed host's answer to an offer.
     pub(crate) fn take_verdict(&mut self, response: Response, cx: &mut Context<'_>) {
-        self.open = OpenQuestions::default();
+        let was_offered = std::mem::take(&mut self.open).offer;
         self.has_led &= !matches!(
             response,
             Response::Release | Response::Keep { has_all: true, .. }
@@ -692,7 +692,8 @@ impl Follower {
                     self.next_offer.at = None;
                 } else if has_all && !has_copy_outside_group(cx) {
                     self.next_offer.repeats = 0;
-                } else {
+                } else if was_offered || !has_all {
+                    // Checks come at the pace of other hosts' claims, and would soon double the pause to its limit.
                     self.offer_again(cx.now.mono);
                 }
             }

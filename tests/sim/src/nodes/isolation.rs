@@ -329,3 +329,14 @@ const ROUNDS: usize = 3;
 const ISOLATION: Duration = Duration::from_secs(4);
 /// The longest time by which a change precedes the isolation.
 const LEAD_MAX: Duration = Duration::from_millis(600);
+
+#[cfg(test)]
+mod tests {
+    use crate::nodes::campaign::run_caught;
+
+    /// Regression: the claims of the returning host made a stand-in double the pause of its offers to the limit.
+    #[test]
+    fn checks_of_the_owner_do_not_delay_the_release_of_a_copy() {
+        assert_eq!(run_caught(1511, false).unwrap().verdict, Ok(()));
+    }
+}
