@@ -262,6 +262,10 @@ pub enum Shortcut {
     /// A copy becomes partial although it refuses the change.
     #[doc(hidden)]
     RefusalLeavesPartial,
+    /// A replica takes more than its limit, and does not tell its owners.
+    OverfullIsSilent,
+    /// A host with a new disk takes its own slots for new ones, which get less memory.
+    NewDiskGetsLess,
     /// A claimant merges what is left when most hosts of the group have empty folders.
     MergesLostMajority,
     /// A host joins a ring of another founding.

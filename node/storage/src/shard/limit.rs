@@ -53,7 +53,7 @@ impl Shard {
     /// The owner of a slot says that its group has this host. A new disk has no membership that would show it.
     #[doc(hidden)]
     pub fn note_in_group(&mut self, slot: Slot) {
-        if !self.is_in_group(slot) {
+        if !self.is_in_group(slot) && !planted::takes(Shortcut::NewDiskGetsLess) {
             self.lost_memberships.insert(slot);
         }
     }
@@ -63,7 +63,9 @@ impl Shard {
     #[doc(hidden)]
     pub fn is_overfull(&self) -> bool {
         let store = &self.store;
-        store.host_value_bytes() > store.for_host(store.memory_max()) && !store.is_cache()
+        store.host_value_bytes() > store.for_host(store.memory_max())
+            && !store.is_cache()
+            && !planted::takes(Shortcut::OverfullIsSilent)
     }
 
     /// Whether a client's records add to the values, other than by a move.

@@ -286,9 +286,11 @@ impl<'a> Filling<'a> {
 
 type Outcome = Result<(), String>;
 
-pub const STORIES: [(Shortcut, fn() -> Outcome); 2] = [
+pub const STORIES: [(Shortcut, fn() -> Outcome); 4] = [
     (Shortcut::CopiesCountPages, run_filling_seeds),
     (Shortcut::RefusalLeavesPartial, run_filling_seeds),
+    (Shortcut::OverfullIsSilent, run_filling_seeds),
+    (Shortcut::NewDiskGetsLess, run_filling_seeds),
 ];
 
 fn run_filling_seeds() -> Outcome {
