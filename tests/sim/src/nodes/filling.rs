@@ -94,7 +94,7 @@ impl<'a> Filling<'a> {
     /// Each tag fits into its owner, but a replica may have several of them.
     fn grow_tags(&mut self) -> Result<(), String> {
         (0..self.tags()).try_for_each(|tag| self.grow(tag))?;
-        // The writes that are on their way when a replica becomes full still pass.
+        // The limit is for the values, without their pages and the writes on their way.
         self.expect_fullest("tags have grown", 0..=self.host_limit() / 2 * 3)
     }
 
@@ -289,12 +289,18 @@ type Outcome = Result<(), String>;
 pub const STORIES: [(Shortcut, fn() -> Outcome); 4] = [
     (Shortcut::CopiesCountPages, run_filling_seeds),
     (Shortcut::RefusalLeavesPartial, run_filling_seeds),
-    (Shortcut::OverfullIsSilent, run_filling_seeds),
+    (Shortcut::OverfullIsSilent, run_seeds_with_many_large_tags),
     (Shortcut::NewDiskGetsLess, run_filling_seeds),
 ];
 
 fn run_filling_seeds() -> Outcome {
     (FILLING_SEEDS..FILLING_SEEDS + 40).try_for_each(|seed| run_caught(seed, false)?.verdict)
+}
+
+/// One seed in forty lets six tags grow on more than three hosts. These do.
+fn run_seeds_with_many_large_tags() -> Outcome {
+    let mut seeds = [145, 204, 244, 249].into_iter();
+    seeds.try_for_each(|it| run_caught(FILLING_SEEDS + it, false)?.verdict)
 }
 
 /// The usual room of one core.
