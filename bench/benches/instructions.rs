@@ -410,7 +410,7 @@ fn filled(log: Option<LogConfig>) -> (Shard, MemoryDisk) {
     let config = SHARD;
     let mut disk = MemoryDisk::that_forgets();
     let mut shard = match log {
-        Some(log) => Shard::with_log(config, log, &[]),
+        Some(log) => Shard::with_log(config, log, None, &[]),
         None => Shard::new(config),
     };
     serve(&mut shard, &mut disk);

@@ -89,7 +89,7 @@ fn connect(a: &Arc<LinkConfig>, b: &Arc<LinkConfig>) -> (Link, Link) {
     let mut dialled = Link::dial(a, Some(&b.hello().name)).unwrap();
     let mut accepted = Link::accept(b);
     let mut bytes = Vec::new();
-    while dialled.wants_transmit() || accepted.wants_transmit() {
+    while !dialled.is_ready() {
         bytes.clear();
         dialled.transmit(&mut bytes);
         accepted.receive(&bytes).unwrap();
@@ -97,7 +97,7 @@ fn connect(a: &Arc<LinkConfig>, b: &Arc<LinkConfig>) -> (Link, Link) {
         accepted.transmit(&mut bytes);
         dialled.receive(&bytes).unwrap();
     }
-    assert!(dialled.is_ready() && accepted.is_ready());
+    assert!(accepted.is_ready());
     (dialled, accepted)
 }
 

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use runtime::mailbox::{MailPort, Mailboxes};
+use runtime::mailbox::{self, MailPort};
 
 criterion_group! {
     name = benches;
@@ -129,7 +129,7 @@ async fn wait(event: &monoio::fs::File) -> u64 {
 }
 
 fn pair() -> (MailPort<Mail>, MailPort<Mail>) {
-    let mut ports = Mailboxes::new(2);
+    let mut ports = mailbox::ports(2);
     let second = ports.pop().expect("two ports");
     (ports.pop().expect("two ports"), second)
 }

@@ -11,7 +11,6 @@ mod asks;
 mod bounds;
 mod cache;
 mod choices;
-mod compat;
 mod departure;
 pub(crate) mod dice;
 mod essence;
@@ -51,14 +50,12 @@ pub use bounds::ARCS_MAX;
 pub use essence::Essence;
 pub use fingers::FingerTable;
 pub use founding::{FoundingRule, Waiting};
-#[doc(hidden)]
 pub use founding::{Joiners, Seconding};
 pub use member::{Chord, MemberSnapshot, Pointers};
 pub use misbehaviour::Misbehaviour;
 pub use ring::Ring;
 pub use router::{Router, RouterConfig, RouterOutput};
 pub use rtt::{RttBounds, RttTable};
-#[doc(hidden)]
 pub use successors::first_of_hosts;
 pub use view::{OwnMember, RoutingView, Step, StepRule};
 

@@ -16,7 +16,6 @@
 
 pub mod batch;
 mod code;
-mod compat;
 mod copies;
 mod decode;
 mod decoder;
@@ -26,27 +25,18 @@ mod group;
 pub mod kind;
 mod labelled;
 mod peers;
-pub(crate) mod protocol_1;
 mod rank_level;
 mod ranked;
 mod report;
-#[doc(hidden)]
 pub mod request_batch;
-#[doc(hidden)]
 pub mod round;
 mod scan;
 mod slots;
 mod stream;
 
-pub use compat::encode_rank_level;
-#[doc(hidden)]
-pub use compat::run;
 pub use decode::decode;
-#[doc(hidden)]
 pub use decode::decode_success;
-#[doc(hidden)]
 pub use decoder::Decoder;
-#[doc(hidden)]
 pub use encode::encode_answer;
 pub use encode::{encode, encode_flagged};
 pub use error::DecodeError;
@@ -56,12 +46,10 @@ pub use rank_level::{decode_rank_level, encode_level};
 pub use ranked::{
     decode_confirmed, decode_probes, decode_ranked, encode_confirmed, encode_probes, encode_ranked,
 };
-#[doc(hidden)]
 pub use report::decode_hang_report;
 pub use report::{decode_report, encode_report};
 pub use slots::{join_slots, split_slots};
 pub use stream::AppendFrame;
-#[doc(hidden)]
 pub use stream::{Appended, split_append};
 
 use crate::frame::{Frame, FrameError};

@@ -25,11 +25,8 @@
     )
 )]
 
-mod compat;
-
 use thiserror::Error;
 
-pub use self::compat::peek;
 use crate::key::{KEY_BYTES, Key};
 use crate::limits;
 

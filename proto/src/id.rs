@@ -37,7 +37,6 @@ impl Id {
     }
 
     /// A point so close behind this member's id that the next member owns it.
-    #[doc(hidden)]
     #[must_use]
     pub fn just_after(&self) -> Self {
         Self::from_high(self.high().wrapping_add(1))

@@ -110,7 +110,6 @@ impl Key {
     /// The key whose tombstone deletes all older records of a slot: those of one database, or of all
     /// for [`ALL_DATABASES`].
     #[must_use]
-    #[doc(hidden)]
     pub fn flush_tombstone(slot: Slot, database: u8) -> Self {
         let mut bytes = [0; KEY_BYTES];
         bytes[1..3].copy_from_slice(&slot.number().to_be_bytes());
@@ -145,7 +144,7 @@ impl Key {
         if is_other { self.0[10] } else { 0 }
     }
 
-    /// The key of a name in protocol 1 and in data of format 1: up to 32 bytes are padded with NUL,
+    /// The key of a name in data of format 1: up to 32 bytes are padded with NUL,
     /// and a longer name has its SHA-256 as key. New code uses [`Key::from_name`].
     #[must_use]
     pub fn from_text(text: &str) -> Self {

@@ -28,14 +28,11 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-#[doc(hidden)]
 pub mod cause;
 pub mod chord;
 pub mod codec;
-mod compat;
 pub mod copy_rules;
 pub mod dht_api;
-#[doc(hidden)]
 pub mod doubt;
 pub mod founding_id;
 pub mod frame;
@@ -47,17 +44,14 @@ pub mod label;
 pub mod lifetimes;
 pub mod limits;
 pub mod link;
-#[doc(hidden)]
 pub mod membership;
 pub mod message;
-#[doc(hidden)]
 pub mod payload;
 pub mod peer;
 pub mod planted;
 pub mod proximity;
 pub mod rank;
 pub mod resp;
-#[doc(hidden)]
 pub mod roster;
 pub mod server_tls;
 pub mod slot;
@@ -66,5 +60,3 @@ pub mod tls;
 pub mod version;
 mod wire;
 pub mod work;
-
-pub use compat::mark;

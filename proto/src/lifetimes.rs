@@ -1,4 +1,4 @@
-//! Lifetimes of the values that clients of the DHT API and of protocol 1 store. Their PUT may leave
+//! Lifetimes of the values that clients of the DHT API store. Their PUT may leave
 //! the lifetime open, so there are a default and bounds. All other writers choose a lifetime
 //! themselves.
 
@@ -13,13 +13,6 @@ pub struct Lifetimes {
 }
 
 impl Lifetimes {
-    /// Every value gets the lifetime that its PUT asks for.
-    pub(crate) const AS_ASKED: Self = Self {
-        default_s: 0,
-        min_s: 0,
-        max_s: u32::MAX,
-    };
-
     /// `min` must not be above `max`.
     #[must_use]
     pub fn new(default: Duration, min: Duration, max: Duration) -> Self {

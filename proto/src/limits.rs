@@ -2,7 +2,6 @@
 //! time.
 
 /// The most shards of a node, however many cores its host has.
-#[doc(hidden)]
 pub const SHARDS_MAX: usize = 64;
 
 /// Largest value in bytes that every node and client takes. A ring may allow longer ones.

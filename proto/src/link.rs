@@ -20,7 +20,6 @@
 )]
 
 pub mod chunks;
-mod compat;
 mod config;
 mod error;
 mod hello;
@@ -39,11 +38,10 @@ pub use config::LinkConfig;
 pub use error::LinkError;
 pub(crate) use error::tls_reason;
 
-use crate::codec::{self, protocol_1};
+use crate::codec;
 use crate::founding_id::{FoundingId, Meet, Told};
 use crate::frame::{Frame, VERSION_OFFSET};
 use crate::identity::CertIdentity;
-use crate::lifetimes::Lifetimes;
 use crate::limits::REASON_BYTES_MAX;
 use crate::message::stream::{FEATURE_SHARD_LINKS, feature_core};
 use crate::message::{Hello, Message, Refuse, RequestId, Role};
@@ -68,9 +66,6 @@ pub struct Link {
     /// The identity in the peer's certificate; set at the end of the handshake.
     certified: Option<CertIdentity>,
     peer: Option<(PeerIdentity, Hello)>,
-    /// Whether the peer has dialled in protocol 1. The link then translates all frames.
-    is_protocol_1: bool,
-    lifetimes: Lifetimes,
     inbox: Inbox,
     assembly: chunks::Assembly,
     /// Plaintext frames. `transmit` encrypts them in as few TLS records as possible.
@@ -102,14 +97,7 @@ impl Link {
         Self::new(config, Connection::Server(tls), Side::Accepted)
     }
 
-    /// Sets the lifetimes of the values that the peer stores if it speaks protocol 1.
-    #[must_use]
-    pub fn with_lifetimes(self, lifetimes: Lifetimes) -> Self {
-        Self { lifetimes, ..self }
-    }
-
     /// Names a core in the Hello: the one that dials, or the one that a client wants, modulo the number of cores.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_core(self, core: u8) -> Self {
         Self {
@@ -126,7 +114,6 @@ impl Link {
     }
 
     /// Invites the client that has dialled to open a link to each core.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_shard_links(self) -> Self {
         Self {
@@ -154,8 +141,6 @@ impl Link {
             stage: Stage::Handshake,
             certified: None,
             peer: None,
-            is_protocol_1: false,
-            lifetimes: Lifetimes::AS_ASKED,
             inbox: Inbox::default(),
             assembly: chunks::Assembly::default(),
             outbox: Vec::new(),
@@ -168,18 +153,14 @@ impl Link {
     /// polled, but the link sends nothing except the reason.
     pub fn receive(&mut self, ciphertext: &[u8]) -> Result<(), LinkError> {
         self.begin_intake(ciphertext)?;
-        // Short pieces keep the copy short, and the inbox while frames are translated in it.
+        // Short pieces keep the copy short.
         ciphertext
             .chunks(RECORD_BYTES)
             .try_for_each(|piece| self.take_in(|tls, inbox| tls.open_copy(piece, inbox)))
     }
 
     /// Like `receive`, but overwrites the bytes, which saves a copy.
-    #[doc(hidden)]
     pub fn receive_in_place(&mut self, ciphertext: &mut [u8]) -> Result<(), LinkError> {
-        if self.is_protocol_1 {
-            return self.receive(ciphertext);
-        }
         self.begin_intake(ciphertext)?;
         self.take_in(|tls, inbox| tls.open(ciphertext, inbox))
     }
@@ -255,7 +236,6 @@ impl Link {
     }
 
     /// Like `seal_frames` and `transmit`, but encrypts straight into `out`.
-    #[doc(hidden)]
     pub fn transmit_frames(&mut self, frames: &[u8], out: &mut Vec<u8>) {
         out.append(&mut self.tls.sealed);
         self.tls.sealed = std::mem::take(out);
@@ -269,7 +249,6 @@ impl Link {
     }
 
     /// Frees the memory that past frames have needed.
-    #[doc(hidden)]
     pub fn shrink(&mut self) {
         if self.inbox.len() == 0 {
             self.inbox = Inbox::default();
@@ -405,10 +384,7 @@ impl Link {
         if self.was_blank && self.is_ready() && self.own_founding().is_some() {
             self.send_hello();
         }
-        if self.is_protocol_1 {
-            self.tls
-                .seal(&protocol_1::downgrade(&self.config.hello.params, frames));
-        } else if chunks::is_long(frames.len()) {
+        if chunks::is_long(frames.len()) {
             seal_chunked(&mut self.tls, frames);
         } else {
             self.tls.seal(frames);

@@ -13,12 +13,9 @@ pub struct Term {
     pub tie: u64,
 }
 
-#[doc(hidden)]
-pub use self::Mark as Membership;
-
 /// A membership names the hosts that keep a slot. The greater of two memberships is the newer one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Mark {
+pub struct Membership {
     /// The term of the host that made it.
     pub term: Term,
     /// Grows with each change of the group within the term.
@@ -37,17 +34,14 @@ impl Membership {
     }
 }
 
-#[doc(hidden)]
-pub use self::Standing as HardState;
-
 /// The hard state: all that a host keeps in its log about a slot, besides the records and their
 /// rank.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Standing {
+pub struct HardState {
     /// The highest term that the host has accepted.
     pub term: Term,
     /// Its newest membership. It gets the first one when it has all records.
-    pub mark: Option<Membership>,
+    pub membership: Option<Membership>,
     /// Its own name, if it has a membership.
     pub name: Option<NodeName>,
     /// Whether it has dropped the records. The membership then only points to other hosts.
@@ -63,7 +57,7 @@ impl HardState {
     /// The hard state of a host that has never heard of the slot.
     pub const BLANK: Self = Self {
         term: Term { counter: 0, tie: 0 },
-        mark: None,
+        membership: None,
         name: None,
         is_void: false,
         is_stale: false,
@@ -73,7 +67,7 @@ impl HardState {
     /// Whether the host is in the group of its own membership.
     #[must_use]
     pub fn is_member(&self) -> bool {
-        let own = self.mark.as_ref().zip(self.name.as_ref());
+        let own = self.membership.as_ref().zip(self.name.as_ref());
         own.is_some_and(|(membership, name)| membership.names(name))
     }
 }

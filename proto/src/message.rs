@@ -6,7 +6,6 @@
 //! Chord papers use.
 
 mod change;
-mod compat;
 pub mod copies;
 mod data;
 pub mod group;
@@ -15,14 +14,12 @@ pub mod level;
 pub mod peers;
 pub mod probe;
 pub mod report;
-#[doc(hidden)]
 pub mod round;
 pub mod scan;
 pub mod stream;
 mod summary;
 
 pub use self::change::{Change, Changed, Condition, Edit, Expiry, Returned};
-pub use self::compat::{Delete, Get, Put};
 pub use self::data::{
     Action, Answer, Failed, FailureCode, Lookup, LookupAnswer, LookupMode, Request, Route, Stored,
     Value,

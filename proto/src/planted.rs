@@ -82,19 +82,19 @@ pub enum Bug {
     /// A host answers a claim without logging its term.
     TermNotLogged,
     /// A host drops its membership together with the records.
-    MarkDropped,
+    MembershipDropped,
     /// Half of a group make a slot known without `doubt_wait`.
     HalfAtOnce,
     /// Half of a group never make a slot known.
     HalfNever,
     /// A claimant serves before the others have its first membership.
-    ServesBeforeMark,
+    ServesBeforeMembership,
     /// A first membership leaves out the hosts that have not answered.
     AbsentForgotten,
     /// A serving host removes a host in reach without dismissing it.
     NoDismiss,
     /// A host that refuses a record loses its membership.
-    RefusalCostsMark,
+    RefusalCostsMembership,
     /// With `minority = refuse`, a group shrinks without waiting for a majority.
     ChangeUnconfirmed,
     /// With `minority = refuse`, a host stamps by its clock although it may have been replaced.
@@ -152,7 +152,6 @@ impl Bug {
 
 /// A part of the rules for ranks and confirmed reads that can be left out.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-#[non_exhaustive]
 pub enum Shortcut {
     /// A claimant merges the copies instead of choosing one.
     MergesCopies,
@@ -163,7 +162,7 @@ pub enum Shortcut {
     /// A copy ranks by the greatest stamp of its records.
     RankByStamp,
     /// A copy ranks by the term of its membership, even if it is not in sync.
-    RankByMark,
+    RankByMembership,
     /// A partial copy ranks below all others.
     PartialHasNoRank,
     /// A claimant serves before a majority is in sync.
@@ -191,76 +190,52 @@ pub enum Shortcut {
     /// A gateway keeps the order of a connection's requests only for each key.
     OrderByKey,
     /// An answer confirms all slots, whatever its set has.
-    #[doc(hidden)]
     AnyAnswerConfirms,
     /// A peer's own claim does not change its epoch.
-    #[doc(hidden)]
     OwnClaimKeepsEpoch,
     /// The set of an answer replaces that of a later round.
-    #[doc(hidden)]
     LateAnswerReplacesSet,
     /// The epochs of each process begin at 0.
-    #[doc(hidden)]
     EpochRestartsAtZero,
     /// A peer confirms the slots of which it has no membership.
-    #[doc(hidden)]
     EmptyDiskConfirms,
     /// The reads of a slot keep waiting when its term ends.
-    #[doc(hidden)]
     ValueOutlivesTerm,
     /// An owner sends a new claim while reads of its old term still wait.
-    #[doc(hidden)]
     ServesWhileClaiming,
     /// A lease counts from the answer instead of the probe.
-    #[doc(hidden)]
     LeaseFromAnswer,
     /// A read checks the lease by a time from before its arrival.
-    #[doc(hidden)]
     LeaseByOldClock,
     /// A claimant ignores its own promise.
-    #[doc(hidden)]
     ClaimantSkipsPromise,
     /// A process answers claims as soon as it has started.
-    #[doc(hidden)]
     RestartForgetsPromise,
     /// A second claim does not wait for the promise that has delayed the first one.
-    #[doc(hidden)]
     SecondClaimSkipsWait,
     /// A peer confirms reads although it has left the group of their slot.
-    #[doc(hidden)]
     RemovedPeerCounts,
     /// An owner uses a lease whose promise it has given up.
-    #[doc(hidden)]
     ReleaseKeepsLease,
     /// A release ends the promise of a later round.
-    #[doc(hidden)]
     LateReleaseEndsPromise,
     /// A plain read takes its value after its wait for a write, and so after the reads behind it.
-    #[doc(hidden)]
     ReadTakesLaterValue,
     /// A connection goes on as soon as the time limit of its lost write has passed on the gateway's clock.
-    #[doc(hidden)]
     NoWaitForSlowClock,
     /// A read visits a core that has not handled the visitor's earlier mail.
-    #[doc(hidden)]
     VisitOvertakesMail,
     /// A visit goes by the time of the visited core's last input.
-    #[doc(hidden)]
     VisitByOldClock,
     /// A read visits a core that has not noticed its pause.
-    #[doc(hidden)]
     VisitSkipsPause,
     /// The fast path of a query looks for pending writes only of its first key.
-    #[doc(hidden)]
     QueryChecksFirstKey,
     /// The founder of a ring that was voted for serves before its slots have a second host.
-    #[doc(hidden)]
     FounderServesAlone,
     /// A replica judges a copy by all memory in use, which depends on the history of its store.
-    #[doc(hidden)]
     CopiesCountPages,
     /// A copy becomes partial although it refuses the change.
-    #[doc(hidden)]
     RefusalLeavesPartial,
     /// A replica takes more than its limit, and does not tell its owners.
     OverfullIsSilent,

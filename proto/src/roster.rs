@@ -7,7 +7,6 @@ use crate::peer::NodeName;
 
 /// The part of a roster that outlasts the process. Times are milliseconds since 1970.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Remembered {
     /// The other hosts, each with the time since which it is known as a member.
     pub members: BTreeMap<NodeName, u64>,
@@ -15,11 +14,9 @@ pub struct Remembered {
     /// it has left.
     pub gone: BTreeMap<NodeName, u64>,
     /// The zones of the hosts that have told one.
-    #[doc(hidden)]
     pub zones: BTreeMap<NodeName, Zone>,
 }
 
 /// The words for a host that sends requests to this node, and gets none from it.
-#[doc(hidden)]
 pub const CANNOT_DIAL: &str =
     "this node cannot dial it: check the name, and the firewalls of both hosts";

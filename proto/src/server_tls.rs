@@ -150,7 +150,6 @@ impl Session {
     }
 
     /// Frees the memory that long records have needed.
-    #[doc(hidden)]
     pub fn shrink(&mut self) {
         // rustls shrinks its buffer only before a read.
         let _ = self.tls.read_tls(&mut NothingYet);
@@ -175,7 +174,6 @@ impl Session {
     }
 
     /// Encrypts `plaintext`, and keeps the result until it is transmitted.
-    #[doc(hidden)]
     pub fn seal(&mut self, plaintext: &[u8]) {
         // Without a buffer limit writing to memory cannot fail.
         let _ = self.tls.writer().write_all(plaintext);
@@ -183,7 +181,6 @@ impl Session {
 
     /// Offers the bytes for the client to `send`, which returns how many it has taken. Returns whether it
     /// has taken all.
-    #[doc(hidden)]
     pub fn offer(&mut self, send: impl FnMut(&[u8]) -> usize) -> bool {
         let mut sink = Sink(send);
         while self.tls.wants_write() && matches!(self.tls.write_tls(&mut sink), Ok(1..)) {}
@@ -309,7 +306,8 @@ mod tests {
         assert!(session.is_ready() && !session.has_ended());
         let long = vec![7; 100_000];
         let mut answer = Vec::new();
-        session.send(&long, &mut answer);
+        session.seal(&long);
+        session.transmit(&mut answer);
         let (mut answer, mut read) = (&answer[..], 0);
         while !answer.is_empty() {
             client.read_tls(&mut answer).unwrap();

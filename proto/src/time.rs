@@ -26,7 +26,6 @@ impl Now {
     /// The time at `mono`, if both clocks have advanced alike since this reading.
     #[inline]
     #[must_use]
-    #[doc(hidden)]
     pub const fn advanced_to(self, mono: Duration) -> Self {
         let since_ms = mono.saturating_sub(self.mono).as_millis() as u64;
         Self {
@@ -47,7 +46,6 @@ impl Now {
 
 /// The earliest of some timeouts. Each turn asks for dozens of them, and an iterator would not be unrolled.
 #[inline(always)]
-#[doc(hidden)]
 pub const fn earliest<const N: usize>(times: [Option<Duration>; N]) -> Option<Duration> {
     let (mut first, mut at) = (u128::MAX, 0);
     while at < N {

@@ -24,7 +24,7 @@ impl HardStates {
     /// only rises, so records and positions may come before or after it.
     pub(crate) fn apply(&mut self, entry: &Entry<'_>) {
         match entry {
-            Entry::Standing(entry) => {
+            Entry::HardState(entry) => {
                 let ranked = iter::repeat((entry.hard_state(), entry.rank()));
                 self.of_slot.extend(entry.slots().into_iter().zip(ranked));
                 for (slot, stamp) in entry.positions() {
@@ -52,7 +52,7 @@ impl HardStates {
     }
 
     pub(crate) fn has_memberships(&self) -> bool {
-        self.of_slot.values().any(|(it, _)| it.mark.is_some())
+        self.of_slot.values().any(|(it, _)| it.membership.is_some())
     }
 
     /// The entries that give some slots the same hard states and ranks in a new log.

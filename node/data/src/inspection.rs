@@ -99,7 +99,7 @@ impl RecordReport {
                 value_bytes: record.value.map(<[u8]>::len),
                 ..bare
             },
-            Entry::Standing(entry) => Self {
+            Entry::HardState(entry) => Self {
                 kind: "mark",
                 hard_state: Some(HardStateReport::of(*entry)),
                 ..bare

@@ -123,11 +123,11 @@ impl Survey {
                 self.has_format_5 |= record.is_of_format_5();
                 self.shards.insert(record.key.slot(), shard);
             }
-            Entry::Standing(entry) => {
+            Entry::HardState(entry) => {
                 self.has_format_3 = true;
                 self.has_ranks |= entry.rank().is_some() || !entry.positions().is_empty();
                 let hard_state = entry.hard_state();
-                if hard_state.term == Term::default() && hard_state.mark.is_none() {
+                if hard_state.term == Term::default() && hard_state.membership.is_none() {
                     return;
                 }
                 let claimed = self

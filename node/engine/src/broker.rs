@@ -39,7 +39,6 @@ use redis_commands::bulks::Bulks;
 use redis_commands::outcome::invalid;
 use replication::Tenure;
 
-#[doc(hidden)]
 pub use self::feed::Feed;
 use self::granted::{Granted, Holder, LeaseRequest, SHORT_BYTES_MAX};
 use self::handover::Succession;

@@ -2,7 +2,6 @@
 //! clocks, and the formats that all of them can read.
 
 pub mod clock;
-#[doc(hidden)]
 pub mod format_levels;
 pub(crate) mod formats;
 pub mod peers;

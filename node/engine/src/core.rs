@@ -8,7 +8,6 @@
 
 mod admission;
 mod builder;
-mod compat;
 mod copies;
 mod exchange;
 mod formats;
@@ -23,13 +22,11 @@ mod paths;
 mod probation;
 #[cfg(test)]
 mod query_tests;
-#[doc(hidden)]
 pub mod room;
 mod seconding;
 #[cfg(test)]
 mod tests;
 mod time;
-#[doc(hidden)]
 pub mod visits;
 
 use std::collections::BTreeMap;
@@ -38,6 +35,7 @@ use std::time::Duration;
 use proto::chord::{Ring, Router};
 use proto::codec::Decoder;
 use proto::copy_rules::Zone;
+use proto::key::Key;
 use proto::key::slot_of_database;
 use proto::message::RequestIds;
 use proto::message::copies::Copied;
@@ -55,7 +53,6 @@ use storage::wal::disk::DiskDone;
 use storage::wal::recovery::FoundFile;
 use storage::wal::sharing::DiskShare;
 
-#[doc(hidden)]
 pub use self::builder::{Builder, Leases, StoredLevels};
 use self::effect::Effect;
 pub use self::frames::BrokenRule;
@@ -78,7 +75,6 @@ use crate::cluster::roster::Roster;
 pub use crate::config::{CoreConfig, CoreRenewal};
 use crate::ids::{TAG_CRAWL, TAG_HEALTH, TAG_RING, TAG_ROUTER, TAG_SCAN};
 use crate::outbox::Outbox;
-#[doc(hidden)]
 pub use crate::outbox::{effect, mail};
 
 /// One core of a node. The module's documentation has the drain rule.
@@ -118,39 +114,32 @@ pub struct Core {
     /// The buffer for the outcomes of the queries in this core's visits.
     visit_outcomes: Vec<u8>,
     counters: Counters,
-    /// `Counters` is released, and cannot get this field.
-    client_lookup_rpcs: u64,
     now: Now,
 }
 
 impl Core {
     /// The disk has much room, so the open log of a small store may be compacted late.
-    #[doc(hidden)]
     pub fn note_disk_room(&mut self) {
         self.owner.note_disk_room();
     }
 
     /// The file system has no room at the start. Call this before [`Core::start`].
-    #[doc(hidden)]
     pub fn note_full_disk(&mut self) {
         self.owner.note_full_disk();
     }
 
     /// Lets a new core share `repair_rate` with the other cores of its node.
-    #[doc(hidden)]
     pub fn share_rate(&mut self, booker: replication::Booker) {
         self.owner.replica.share_rate(booker);
     }
 
     /// Lets a new core borrow memory from the other cores of its node.
-    #[doc(hidden)]
     pub fn join_pool(&mut self, lender: Lender) {
         self.owner.join_pool(Some(lender));
     }
 
     /// Tells the log its share of the host's disk. Call this before [`Core::poll_effect`].
     #[inline]
-    #[doc(hidden)]
     pub fn share_disk(&mut self, share: DiskShare) {
         // A log that waits for the batches of others has one in flight itself, whose end is an input.
         if self.owner.without_effects().share_disk(share) {
@@ -227,7 +216,6 @@ impl Core {
             parcels_handled: vec![0; config.cores.into()],
             visit_outcomes: Vec::new(),
             counters: Counters::default(),
-            client_lookup_rpcs: 0,
             now: Now::default(),
             config,
         }
@@ -235,9 +223,9 @@ impl Core {
 
     /// Begins to read the log, if there is one. `files` are the files in the folder of this core's
     /// shard. Call [`Core::start`] once [`Core::is_recovered`] is true.
-    pub fn recover_with(&mut self, files: &[FoundFile], encryption: Option<Encryption>, now: Now) {
+    pub fn recover(&mut self, files: &[FoundFile], encryption: Option<Encryption>, now: Now) {
         self.now = now;
-        self.owner.recover_with(files, encryption);
+        self.owner.recover(files, encryption);
         self.owner
             .keep_expired(self.clock.state() == ClockState::Comparing);
     }
@@ -301,7 +289,6 @@ impl Core {
 
     /// Notes that a host is gone for good, so that other hosts get its copies without `repair_delay`.
     /// Only core 0 has the roster, and it tells the other cores.
-    #[doc(hidden)]
     pub fn forget(&mut self, host: &NodeName, now: Now) {
         self.now = now;
         if let Some(roster) = &mut self.roster {
@@ -341,7 +328,6 @@ impl Core {
 
     /// Lists the members of the ring without their pointers, and answers in `Effect::Admin`. This costs
     /// each host about two answers. Only core 0 knows the ring.
-    #[doc(hidden)]
     pub fn handle_census(&mut self, ticket: Ticket, now: Now) {
         self.now = now;
         // A host with few virtual nodes may be in none of the lists that the census gets to see.
@@ -447,20 +433,17 @@ impl Core {
     }
 
     /// Gives an idle disk a small write, because that of another core is late.
-    #[doc(hidden)]
     pub fn probe_disk(&mut self, now: Now) {
         self.now = now;
         self.owner.probe_disk(now);
     }
 
     /// See [`storage::store::Store::mark_tombstones`].
-    #[doc(hidden)]
     pub fn mark_tombstones(&mut self) -> u64 {
         self.owner.mark_tombstones()
     }
 
     /// When the oldest unfinished job of the disk began, in monotonic time.
-    #[doc(hidden)]
     #[must_use]
     pub fn oldest_job_at(&self) -> Option<Duration> {
         self.owner.disk_watch.oldest_at()
@@ -529,14 +512,12 @@ impl Core {
     }
 
     /// The work that [`Core::handle_timeout`] would do now, in words for the diagnostic log.
-    #[doc(hidden)]
     pub fn due_work(&self, now: Now) -> &'static str {
         self.owner.due_work(now).unwrap_or("timers")
     }
 
     /// The next effect. Call this until it returns `None` at the end of a turn: the records that
     /// the turn has appended to the log then become one batch.
-    #[doc(hidden)]
     pub fn poll_effect(&mut self) -> Option<Effect> {
         loop {
             if self.replica().wants_round() {
@@ -565,7 +546,6 @@ impl Core {
 
     /// The next effect in the middle of a turn: like [`Core::poll_effect`], but the log's batch
     /// and the next round stay open.
-    #[doc(hidden)]
     pub fn poll_decided_effect(&mut self) -> Option<Effect> {
         loop {
             if self.outbox.is_empty() {
@@ -696,15 +676,13 @@ impl Core {
         }
     }
 
-    /// The part of [`Counters::lookup_rpcs`] that the lookups for requests have taken.
-    #[doc(hidden)]
+    /// Whether this core serves a key now.
     #[must_use]
-    pub const fn client_lookup_rpcs(&self) -> u64 {
-        self.client_lookup_rpcs
+    pub fn serves(&self, key: &Key) -> bool {
+        self.owner.serves(|| key.slot())
     }
 
     /// The counts of leased and confirmed reads since this core started.
-    #[doc(hidden)]
     pub fn read_counts(&self) -> ReadCounts {
         self.owner.read_counts
     }
@@ -716,14 +694,12 @@ impl Core {
     }
 
     /// The first command of the slowest program, if a slow one has started `since`.
-    #[doc(hidden)]
     pub fn take_slow_command(&mut self, since: Duration) -> Option<&'static str> {
         let (name, at) = self.owner.without_effects().take_slowest_command()?;
         (at >= since).then_some(name)
     }
 
     /// The memory of the indexes of collections.
-    #[doc(hidden)]
     pub fn index_bytes(&self) -> usize {
         self.owner.index_bytes()
     }

@@ -62,6 +62,8 @@ pub struct Counters {
     pub lookups_failed: u64,
     /// RPCs of lookups that found an owner.
     pub lookup_rpcs: u64,
+    /// The part of them that the lookups for requests took.
+    pub lookup_client_rpcs: u64,
     /// Nodes that those lookups found dead on their way.
     pub lookup_timeouts: u64,
     /// Recursive lookups passed on or answered for others.
@@ -188,6 +190,7 @@ impl Counters {
             lookups_ring: self.lookups_ring + other.lookups_ring,
             lookups_failed: self.lookups_failed + other.lookups_failed,
             lookup_rpcs: self.lookup_rpcs + other.lookup_rpcs,
+            lookup_client_rpcs: self.lookup_client_rpcs + other.lookup_client_rpcs,
             lookup_timeouts: self.lookup_timeouts + other.lookup_timeouts,
             lookups_relayed: self.lookups_relayed + other.lookups_relayed,
             stray_answers: self.stray_answers + other.stray_answers,

@@ -64,9 +64,7 @@
 #![warn(missing_docs)]
 
 pub mod broker;
-#[doc(hidden)]
 pub mod cluster;
-mod compat;
 mod config;
 pub mod core;
 pub mod counters;
@@ -78,11 +76,7 @@ mod outbox;
 pub mod owner;
 pub mod request;
 pub mod scan;
-#[doc(hidden)]
 pub mod standstill;
 mod sweep;
-#[doc(hidden)]
 pub mod testnet;
 pub mod values;
-
-pub use compat::*;

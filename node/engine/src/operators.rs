@@ -4,7 +4,6 @@
 mod census;
 mod crawl;
 pub mod inquiries;
-#[doc(hidden)]
 pub mod layout;
 pub mod member;
 mod summaries;

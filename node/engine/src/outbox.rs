@@ -1,9 +1,7 @@
 //! Collects the effects of a turn. All frames for one link, and all mail for one core, become one
 //! output, so that a turn encrypts and sends only once for each connection.
 
-#[doc(hidden)]
 pub mod effect;
-#[doc(hidden)]
 pub mod mail;
 
 use std::collections::VecDeque;

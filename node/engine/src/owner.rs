@@ -68,7 +68,6 @@ use self::eviction::Evictor;
 use self::forming::Forming;
 use self::memberships::Memberships;
 use self::queries::Queries;
-#[doc(hidden)]
 pub use self::reads::ReadCounts;
 use self::replies::Replies;
 use self::room::Room;
@@ -216,7 +215,7 @@ impl Located {
 }
 
 impl Owner {
-    /// An owner with an empty shard. [`Owner::recover_with`] reads the log.
+    /// An owner with an empty shard. [`Owner::recover`] reads the log.
     #[must_use]
     pub fn new(config: OwnerConfig, mut replica: Replica) -> Self {
         replica.set_doubt_rules(DoubtRules::standard(config.log.is_some()));
@@ -274,12 +273,12 @@ impl Owner {
 
     /// Begins to read the log, if the configuration asks for one. `files` are the files in the
     /// folder of this core's shard.
-    pub fn recover_with(&mut self, files: &[FoundFile], encryption: Option<Encryption>) {
+    pub fn recover(&mut self, files: &[FoundFile], encryption: Option<Encryption>) {
         if let Some(log) = self.config.log {
             if files.is_empty() {
                 self.memberships.handle_empty_log();
             }
-            self.shard = Shard::with_encrypted_log(self.config.shard, log, encryption, files);
+            self.shard = Shard::with_log(self.config.shard, log, encryption, files);
             self.shard.set_eviction(self.evictor.policy);
             self.join_pool(self.lender.clone());
         }
@@ -380,7 +379,7 @@ impl Owner {
     }
 
     /// Whether this core serves a slot, which a node that is alone does not compute.
-    pub(super) fn serves(&self, slot: impl FnOnce() -> Slot) -> bool {
+    pub(crate) fn serves(&self, slot: impl FnOnce() -> Slot) -> bool {
         self.is_alone || self.replica.is_serving(slot())
     }
 
@@ -501,7 +500,7 @@ impl Owner {
 
     /// Call this at the time given by [`Owner::poll_timeout`]. Returns the hosts that have missed a
     /// deadline of progress.
-    pub(crate) fn run_timers(&mut self, now: Now) -> BTreeSet<NodeName> {
+    pub fn run_timers(&mut self, now: Now) -> BTreeSet<NodeName> {
         self.drops = Slice::DROP;
         self.shard.sweep(now, |key| {
             self.counters.expired +=

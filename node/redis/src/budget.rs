@@ -27,7 +27,6 @@ pub struct Budget {
 }
 
 impl Budget {
-    #[doc(hidden)]
     pub fn new(stopwatch: Option<Stopwatch>, limit: Duration) -> Self {
         Self {
             stopwatch,

@@ -10,7 +10,6 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 /// Like [`matches()`], and adds its work to `steps`. A step takes a few nanoseconds.
-#[doc(hidden)]
 pub fn matches_counting(pattern: &[u8], text: &[u8], steps: &mut usize) -> bool {
     let steps_max = match text.len() {
         ..SHORT_BYTES => usize::MAX,

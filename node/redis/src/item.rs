@@ -60,7 +60,6 @@ impl<'a> Seen<'a> {
 
 /// A write of a program; a delete if it has no value.
 pub struct Write {
-    #[doc(hidden)]
     pub name: Option<Vec<u8>>,
     pub value: Option<(Kind, Vec<u8>)>,
     pub expiry_ms: u64,

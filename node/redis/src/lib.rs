@@ -33,9 +33,6 @@
 //! # Ok::<(), String>(())
 //! ```
 
-#![doc(hidden)]
-#![warn(missing_docs)]
-
 pub mod abort;
 pub mod args;
 mod bits;
@@ -46,7 +43,6 @@ pub mod change;
 pub mod channels;
 pub(crate) mod collection;
 mod combination;
-mod compat;
 mod edited;
 pub mod glob;
 mod hashes;

@@ -22,7 +22,6 @@ use super::bulks;
 
 /// The type of a value, as `TYPE` names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Type {
     /// Any bytes.
     String,
@@ -53,7 +52,6 @@ impl Type {
         }
     }
 
-    #[doc(hidden)]
     pub const fn payload(self) -> Payload {
         match self {
             Self::String => Payload::String,

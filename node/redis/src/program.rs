@@ -44,7 +44,6 @@ impl Program {
     /// The request of a program with only this command. It equals that of [`Program::request_within`], and takes
     /// one allocation.
     #[inline]
-    #[doc(hidden)]
     pub fn of_command(
         (mode, words): (Mode, &[&[u8]]),
         key: Key,
@@ -117,7 +116,6 @@ pub fn ask_copies(key: Key, upto: Option<u64>) -> Request<Vec<u8>> {
 }
 
 /// The name of the first command in an encoded program.
-#[doc(hidden)]
 pub fn first_command(program: &[u8]) -> &'static str {
     let [_, _, _, words] = Bulks(program).array();
     match Bulks(words).next() {
@@ -128,7 +126,6 @@ pub fn first_command(program: &[u8]) -> &'static str {
 
 /// The mode and the words of the command in an encoded program that has nothing else. The mode allows no write.
 #[inline]
-#[doc(hidden)]
 pub fn only_command(program: &[u8]) -> Option<(Mode, Bulks<'_>)> {
     let mut command = Bulks(program.strip_prefix(NO_WATCHES_OR_SCRIPTS)?);
     let (mode, words) = (command.next()?, command.next()?);
@@ -140,7 +137,6 @@ pub fn only_command(program: &[u8]) -> Option<(Mode, Bulks<'_>)> {
 
 /// The meaning of a request that [`Request::call`] has made.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum Call<'a> {
     /// Run this encoded [`Program`].
     Program(&'a [u8]),
@@ -181,14 +177,12 @@ pub enum Outcome {
 
 impl Outcome {
     /// Whether these bytes encode [`Outcome::Conflict`].
-    #[doc(hidden)]
     pub fn is_conflict(bytes: &[u8]) -> bool {
         Bulks(bytes).next() == Some(b"conflict")
     }
 
     /// The answer that carries an encoded outcome, or the result of another call.
     #[inline]
-    #[doc(hidden)]
     pub fn answer<V>(bytes: V) -> Answer<V> {
         Answer::Changed(Changed {
             is_applied: true,
@@ -233,7 +227,6 @@ impl Outcome {
 
     /// The replies in an encoded outcome, if the program has run and has no messages to publish.
     #[inline]
-    #[doc(hidden)]
     pub fn plain_replies(bytes: &[u8]) -> Option<Bulks<'_>> {
         let [messages, replies] = Bulks(bytes.strip_prefix(DONE)?).array();
         let is_plain = Bulks(messages).all(<[u8]>::is_empty);
@@ -242,7 +235,6 @@ impl Outcome {
 
     /// Adds the encoded outcome of a program whose only command has this reply, and no messages.
     #[inline]
-    #[doc(hidden)]
     pub fn encode_reply(reply: &[u8], out: &mut Vec<u8>) {
         out.extend_from_slice(DONE);
         bulks::nest(out, &[&[]]);
@@ -263,7 +255,6 @@ impl Outcome {
 
     /// Visits the text of each error in an encoded outcome, without copying its replies.
     #[inline]
-    #[doc(hidden)]
     pub fn visit_errors(bytes: &[u8], mut visit: impl FnMut(&[u8])) {
         match Bulks(bytes).array() {
             [b"failed", text, _] => visit(text),
@@ -274,7 +265,6 @@ impl Outcome {
         }
     }
 
-    #[doc(hidden)]
     pub fn encode_elsewhere(key: &Key) -> Vec<u8> {
         bulks::pack([b"failed", CROSS_SLOT.as_bytes(), key.as_bytes()])
     }
@@ -286,7 +276,6 @@ impl Outcome {
         out
     }
 
-    #[doc(hidden)]
     pub fn encode(&self) -> Vec<u8> {
         match self {
             Self::Done { replies, messages } => Self::encode_done(replies, messages),

@@ -47,7 +47,6 @@ impl KeyCommand {
 
     /// Whether it is one read or one change of its key.
     #[must_use]
-    #[doc(hidden)]
     pub const fn is_simple(&self) -> bool {
         matches!(self.handler, Handler::Simple(_))
     }

@@ -33,7 +33,6 @@ pub struct View<'s> {
     /// Whether it is for the fast path, which gives up on long values, and builds no index to keep.
     pub(super) is_query: bool,
     /// A key of the slot that the caller has prepared.
-    #[doc(hidden)]
     pub prepared: Option<(Key, Probe)>,
     /// Whether the ring takes deltas and the types of format 5.
     pub has_format_5: bool,
@@ -49,12 +48,10 @@ pub struct View<'s> {
     index_bytes: usize,
     index_steps: usize,
     /// Reads of absent and of present keys.
-    #[doc(hidden)]
     pub reads: [u64; 2],
     /// Whether the program has listed keys, and so depends on all writes of the slot.
     pub has_listed: bool,
     /// Whether it has moved a value or a member to another key, which a full store allows.
-    #[doc(hidden)]
     pub has_moved: bool,
 }
 
@@ -63,7 +60,6 @@ pub struct View<'s> {
 pub struct Indexes {
     pub recent: IndexCache,
     /// The keys that the last query has read.
-    #[doc(hidden)]
     pub queried: Vec<(Key, Probe)>,
     /// The number of random choices so far.
     draws: u64,
@@ -72,9 +68,7 @@ pub struct Indexes {
 /// A key that a program has used.
 pub struct Used {
     pub key: Key,
-    #[doc(hidden)]
     pub probe: Probe,
-    #[doc(hidden)]
     pub write: Option<Write>,
 }
 
@@ -84,7 +78,6 @@ pub(super) struct ReplyLimit(usize);
 
 impl<'s> View<'s> {
     #[inline(always)]
-    #[doc(hidden)]
     pub fn new(
         (shard, indexes): (&'s Shard, &'s mut Indexes),
         slot: Slot,

@@ -406,8 +406,8 @@ impl Leadership {
         let may_wait = self.is_named && !std::mem::take(&mut self.is_successor);
         // A host that knows no other one goes on to ask those in its membership, so it needs their credit.
         let group_hosts = own
-            .standing
-            .mark
+            .hard_state
+            .membership
             .iter()
             .filter(|_| hosts.is_empty())
             .flat_map(|membership| membership.group.iter());
@@ -426,7 +426,7 @@ impl Leadership {
         let counter = self
             .seen
             .max(self.term.counter)
-            .max(own.standing.term.counter);
+            .max(own.hard_state.term.counter);
         if let Some(term) = host.rules.term(counter.saturating_add(1)) {
             self.term = term;
             self.start_stamp = if host.protocol().bounds_stamps() {

@@ -78,7 +78,7 @@ pub(crate) struct Host {
     pub(crate) is_merging: bool,
     pub(crate) departure: Departure,
     /// The ticket of the last hard state or rank that was logged. Tickets ascend, and the disk has all up to
-    /// [`Copies::standings_synced`]. An answer that promises a term or a membership waits for its ticket.
+    /// [`Copies::hard_states_synced`]. An answer that promises a term or a membership waits for its ticket.
     pub(crate) ticket: u64,
     /// This count and the next one are those of [`crate::DoubtReport`].
     pub(crate) presumed: u64,

@@ -29,7 +29,7 @@
 //! use proto::message::{ReplyTo, RequestId};
 //! use proto::peer::{NodeName, Peer, RingParams};
 //! use proto::{key::Key, time::Now, version::Version};
-//! use replication::{Copies, Output, Replica, ReplicaConfig};
+//! use replication::{Output, Replica, ReplicaConfig};
 //! use storage::shard::{Shard, ShardConfig};
 //! use storage::store::record::Record;
 //!
@@ -65,7 +65,7 @@
 //! // each request, and remembers its exchange id for the answer.
 //! let mut exchanges = Vec::new();
 //! let mut deliver = |hosts: &mut [(Replica, Shard); 2]| loop {
-//!     let (at, output) = (0..2).find_map(|at| Some((at, hosts[at].0.pop_output()?)))?;
+//!     let (at, output) = (0..2).find_map(|at| Some((at, hosts[at].0.poll_output()?)))?;
 //!     let (from, (replica, shard)) = (peers[at].name(), &mut hosts[1 - at]);
 //!     match output {
 //!         Output::Request { exchange, request, .. } => {
@@ -85,19 +85,15 @@
 //! let (owner, shard) = &mut hosts[0];
 //! assert!(owner.is_serving(slot));
 //! let record = Record::new(key, Version { stamp: 1, source: 1 }, 0, b"value");
-//! Copies::apply(shard, &record, slot, now).unwrap();
+//! shard.apply(&record, Some(slot), now).unwrap();
 //! let lsn = shard.appended();
 //! owner.write(slot, &record, lsn, shard, now);
 //! assert_eq!(deliver(&mut hosts), None);
-//! assert_eq!(hosts[0].0.pop_stored(), Some((lsn, 2)));
+//! assert_eq!(hosts[0].0.poll_stored(), Some((lsn, 2)));
 //! assert_eq!(hosts[1].1.store().record(&key), Some(record));
 //! ```
 
-#![doc(hidden)]
-#![warn(missing_docs)]
-
 mod claim;
-mod compat;
 mod config;
 mod copies;
 mod fallback;
@@ -114,18 +110,15 @@ mod stream;
 mod unhashed;
 pub mod wire;
 
-pub use self::compat::{Effect, ReplicaOutput};
 pub use self::config::ReplicaConfig;
 pub use self::copies::Copies;
 pub use self::host::hang::DiskState;
 pub use self::host::placement::{Placement, choose_hosts};
-#[doc(hidden)]
 pub use self::host::probation::PROBATION;
 pub use self::host::rate::{Booker, Booking, Ledger};
 pub use self::output::Output;
 pub use self::replica::Replica;
 pub use self::report::{CopiesReport, DoubtReport};
-#[doc(hidden)]
 pub use self::report::{Tenure, WorkCounts};
 pub use self::rounds::Question;
 pub use self::rules::Protocol;

@@ -33,7 +33,6 @@ use storage::store::KeyRange;
 /// - `source` is the rank of the receiver's copy, if the sender is a claimant that mirrors it. The request fails if the
 ///   copy has changed since.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[expect(missing_docs, reason = "the enum explains the fields")]
 pub enum Request {
     /// Follow the sender, which has seen stamps up to `clock`. Answered by `Held`. The sender `wants_rank` if its
     /// protocol has ranks, and a receiver that differs in this refuses the claim.
@@ -115,7 +114,6 @@ pub enum Request {
 
 /// The answer to a [`Request`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum Response {
     /// The host follows the claimant, has this copy, and has seen stamps up to `clock`.
     Held { copy: CopyInfo, clock: u64 },
@@ -165,21 +163,21 @@ pub enum Response {
 /// The right of an owner or claimant to change or compare another host's copy.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Authority {
-    pub(crate) vnode: u16,
+    pub vnode: u16,
     /// `None` if the sender's protocol checks no terms.
-    pub(crate) owner_term: Option<OwnerTerm>,
+    pub owner_term: Option<OwnerTerm>,
     /// The rank that the copy should have, if the slot has ranks. It is whole if the sender counts the copy as in sync.
-    pub(crate) expected: Option<Rank>,
+    pub expected: Option<Rank>,
 }
 
 /// A host's account of its copy.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct CopyInfo {
     /// The digest of the copy, its hard state, and whether it is complete.
-    pub(crate) holding: Box<Holding>,
+    pub holding: Box<Holding>,
     /// Whether `holding` has more than the digest. A host without memberships tells nothing else.
-    pub(crate) has_hard_state: bool,
-    pub(crate) rank: Option<Rank>,
+    pub has_hard_state: bool,
+    pub rank: Option<Rank>,
 }
 
 /// The number of the session or offer that a request belongs to. The answer repeats it, so that the sender can ignore
@@ -203,7 +201,7 @@ impl Request {
     }
 
     /// Whether only a host with memberships can answer.
-    pub(crate) const fn needs_memberships(&self) -> bool {
+    pub const fn needs_memberships(&self) -> bool {
         match self {
             Self::Offer { copy, .. } => copy.has_hard_state,
             Self::CompareRange { .. }
@@ -216,7 +214,7 @@ impl Request {
     }
 
     /// Makes this a request without a term, for a receiver whose protocol checks none.
-    pub(crate) const fn remove_term(&mut self) {
+    pub const fn remove_term(&mut self) {
         match self {
             Self::Claim { owner_term, .. } => *owner_term = None,
             Self::Store { authority, .. } | Self::Compare { authority, .. } => {
@@ -229,7 +227,7 @@ impl Request {
 
 impl CopyInfo {
     /// The account of a host without memberships.
-    pub(crate) fn of_digest(digest: u64) -> Self {
+    pub fn of_digest(digest: u64) -> Self {
         let holding = Box::new(Holding {
             digest,
             ..Holding::default()

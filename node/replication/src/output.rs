@@ -15,7 +15,6 @@ use crate::message::{ExchangeId, Request, Response};
 
 /// An effect. Each message names the method of [`crate::Replica`] that takes it on the other host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum Output {
     /// Send a request, for `handle_request`. The driver passes `slot` and `exchange` to `handle_response` with the
     /// answer. The box keeps the frequent outputs small.

@@ -496,10 +496,9 @@ impl Repair {
         let mut stored = 0;
         let outcome = change.iter().try_for_each(|record| {
             cx.copies.observe(record.version.stamp);
-            let applied = match is_beyond_cap {
-                true => cx.copies.apply_beyond_cap(record, cx.slot, cx.now),
-                false => cx.copies.apply(record, cx.slot, cx.now),
-            };
+            let applied = cx
+                .copies
+                .apply(&[*record], None, cx.slot, is_beyond_cap, cx.now);
             applied.inspect_err(|_| mirror::end_refused_change(cx))?;
             self.taken = Some(cx.copies.appended());
             stored += 1;
@@ -527,7 +526,7 @@ impl Repair {
             && self.session(from).is_some_and(|it| !it.is_outdated)
             && records.iter().map(|it| record_of(it)).all(|record| {
                 let mut has_value = record.value.is_some();
-                cx.copies.find(cx.slot, &record.key, &mut |own| {
+                cx.copies.find(&record.key, &mut |own| {
                     has_value |= own.value.is_some();
                 });
                 !has_value && record.version.stamp <= cx.copies.dropped_stamp(cx.slot)

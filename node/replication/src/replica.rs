@@ -53,7 +53,7 @@ use crate::stream::receipts::Receipts;
 
 /// The copies of a core's slots.
 ///
-/// After the calls of a turn that take `&mut self`, call [`Replica::pop_output`] and [`Replica::pop_stored`] until
+/// After the calls of a turn that take `&mut self`, call [`Replica::poll_output`] and [`Replica::poll_stored`] until
 /// they return `None`, and then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Replica {
@@ -113,7 +113,6 @@ impl Replica {
 
     /// Keeps memberships from now on. `tie` is a random number of this core and process. The slots that this host
     /// serves get their first memberships, and all slots if it `founds` the ring.
-    #[doc(hidden)]
     pub fn begin_memberships(
         &mut self,
         tie: u64,
@@ -159,7 +158,7 @@ impl Replica {
     pub fn distrust(&mut self, copies: &mut impl Copies, now: Now) {
         self.step_each(self.slots.all(), copies, now, |_, cx| {
             if cx.protocol().ranks_copies()
-                && (cx.hard_state().mark.is_some() || cx.copies.has_records(cx.slot))
+                && (cx.hard_state().membership.is_some() || cx.copies.has_records(cx.slot))
             {
                 cx.log_rank(Some(Rank::default()));
             }
@@ -167,7 +166,6 @@ impl Replica {
     }
 
     /// Ends the memberships, because the ring has given way to one with old nodes.
-    #[doc(hidden)]
     pub fn end_memberships(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.rules.set_memberships(None);
         self.step_each(self.slots.all(), copies, now, SlotState::end_memberships);
@@ -260,7 +258,6 @@ impl Replica {
     }
 
     /// Notes the number of copies that a host asks for.
-    #[doc(hidden)]
     pub fn note_copies_wanted(
         &mut self,
         host: &NodeName,
@@ -275,7 +272,6 @@ impl Replica {
     }
 
     /// Notes all hosts that are gone for good. Other hosts get their copies without `repair_delay`.
-    #[doc(hidden)]
     pub fn handle_gone(&mut self, hosts: BTreeSet<NodeName>, copies: &mut impl Copies, now: Now) {
         if self.host.placement.set_forgotten(hosts) {
             self.advance_all(copies, now);
@@ -283,7 +279,6 @@ impl Replica {
     }
 
     /// Handles a request of another host about a slot.
-    #[doc(hidden)]
     pub fn handle_request(
         &mut self,
         from: &NodeName,
@@ -323,7 +318,6 @@ impl Replica {
     }
 
     /// Handles the answer of a host to a request of this exchange.
-    #[doc(hidden)]
     pub fn handle_response(
         &mut self,
         from: &NodeName,
@@ -405,19 +399,16 @@ impl Replica {
     }
 
     /// Stretches the deadlines of progress, because this core or a peer is short of processor time.
-    #[doc(hidden)]
     pub const fn set_slack(&mut self, slack: Duration) {
         self.host.reach.slack.0 = slack;
     }
 
     /// The core has had requests of clients, so background work has to leave time for the next ones.
-    #[doc(hidden)]
     pub fn note_clients(&mut self, now: Now) {
         self.host.scheduler.pace.0.note_clients(now.mono);
     }
 
     /// A host has a path again.
-    #[doc(hidden)]
     pub fn handle_up(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         if self.host.reach.hear(host) {
             self.advance_all(copies, now);
@@ -426,7 +417,6 @@ impl Replica {
 
     /// A partition has healed. The other side has probably served the slots that are in doubt here, or
     /// all if this host was alone. Returns whether there are any: they wait for [`Replica::end_merge`].
-    #[doc(hidden)]
     pub fn begin_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
         let was_alone = self.lacks_hosts() && self.protocol().catches_up_first();
         // A lone host also has slots that are between two claims. These give way too, which makes them forget their
@@ -442,7 +432,6 @@ impl Replica {
 
     /// This host is alone after a pause, in which the others have probably served all slots. Returns
     /// whether the slots wait for [`Replica::end_merge`].
-    #[doc(hidden)]
     pub fn expect_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
         if !self.has_partners() || !self.protocol().catches_up_first() {
             return false;
@@ -454,7 +443,6 @@ impl Replica {
     }
 
     /// The rings of both sides have become one.
-    #[doc(hidden)]
     pub fn end_merge(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.is_merging = false;
         self.claim_all(copies, now);
@@ -462,7 +450,6 @@ impl Replica {
 
     /// Further hosts are about to join, so slots would move to places that they leave seconds later. All
     /// background work waits for [`Replica::end_forming`], and only requests claim their slots.
-    #[doc(hidden)]
     pub fn begin_forming(&mut self, joiners: &Joiners, copies: &mut impl Copies, now: Now) {
         self.host.scheduler.pace.0.is_held = true;
         if let Some(founder) = &joiners.founder {
@@ -482,7 +469,6 @@ impl Replica {
         );
     }
 
-    #[doc(hidden)]
     pub fn end_forming(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.scheduler.pace.0.is_held = false;
         self.host.reach.expect_claims(now.mono);
@@ -490,12 +476,10 @@ impl Replica {
     }
 
     /// From now on this host serves only slots whose majority needs another host. Call this before the first view.
-    #[doc(hidden)]
     pub const fn begin_seconding(&mut self) {
         self.host.lacks_second_host = true;
     }
 
-    #[doc(hidden)]
     pub fn end_seconding(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.lacks_second_host = false;
         // The hold shows only in the indexes of the table, so a step without an input ends it.
@@ -506,7 +490,6 @@ impl Replica {
     }
 
     /// A client waits for a slot, so its next step needs no credit.
-    #[doc(hidden)]
     pub fn hurry(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
         if self.host.scheduler.is_waiting(slot) && !self.is_serving(slot) {
             self.step_hurried(slot, copies, now);
@@ -514,7 +497,6 @@ impl Replica {
     }
 
     /// Whether a slot has become known since the last call.
-    #[doc(hidden)]
     pub fn take_opened(&mut self) -> bool {
         std::mem::take(&mut self.slots.has_opened.0)
     }
@@ -552,7 +534,6 @@ impl Replica {
     }
 
     /// Other hosts have taken this one for down, and may have begun serving its slots.
-    #[doc(hidden)]
     pub fn handle_given_up(&mut self, copies: &mut impl Copies, now: Now) {
         // Before this process has joined, the notice means an earlier one.
         if self.protocol().delegates_when_full() && self.places().is_member() {
@@ -595,7 +576,7 @@ impl Replica {
         if !self.slots.waiting.is_empty() {
             // If the disk will not get there, the slots have to refuse the requests that wait for it.
             let is_hopeless = copies.is_stuck() || self.host.hang.is_aside();
-            let (lsn, ticket) = (copies.committed(), copies.standings_synced());
+            let (lsn, ticket) = (copies.committed(), copies.hard_states_synced());
             let mut slots = Vec::new();
             self.slots.waiting.retain(|slot, wait| {
                 let has_ended = is_hopeless || wait.lsn <= lsn && wait.ticket <= ticket;
@@ -637,7 +618,6 @@ impl Replica {
     /// This host has refused a claim without reading it. The other copies may have accepted it, so an owner
     /// compares with them `reach_timeout` after the last attempt. Otherwise only its next write would find out
     /// that it is deposed, and would have an unknown outcome.
-    #[doc(hidden)]
     pub fn handle_refused_claim(&mut self, slot: Slot, now: Now) {
         if self
             .slots
@@ -673,18 +653,16 @@ impl Replica {
         self.unconfirmed.remove(host);
     }
 
-    /// Whether [`Replica::pop_output`] may return anything.
+    /// Whether [`Replica::poll_output`] may return anything.
     #[inline]
-    #[doc(hidden)]
     pub fn has_output(&self) -> bool {
         !self.host.outbox.outputs.is_empty() || self.host.outbox.senders.has_frames()
     }
 
-    /// The next effect. A ring with ranks also has [`Replica::pop_question`] and
+    /// The next effect. A ring with ranks also has [`Replica::poll_question`] and
     /// [`Replica::poll_verdict`].
     #[inline]
-    #[doc(hidden)]
-    pub fn pop_output(&mut self) -> Option<Output> {
+    pub fn poll_output(&mut self) -> Option<Output> {
         let outbox = &mut self.host.outbox;
         outbox.senders.end_turn(&mut outbox.outputs);
         self.settle_reads();

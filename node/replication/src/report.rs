@@ -51,7 +51,6 @@ pub struct DoubtReport {
 
 /// The work of a core on its slots since the start, without that for reads and writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[doc(hidden)]
 pub struct WorkCounts {
     pub steps: u64,
     /// The requests and responses about single slots that the core has sent.
@@ -64,7 +63,6 @@ pub struct WorkCounts {
 
 /// One term in which a host serves a slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct Tenure {
     pub term: Term,
     /// The term of the last owner before this one: no host has served the slot between the two. It is `None` if the

@@ -728,7 +728,7 @@ impl SlotState {
         self.step_down(host, now);
         self.leadership.set_named(false, now);
         self.follower.unfollow();
-        let is_member = host.protocol().logs_memberships() && copies.standing(slot).is_member();
+        let is_member = host.protocol().logs_memberships() && copies.hard_state(slot).is_member();
         // A record on its way to the disk may belong to this slot, and the next owner may need a membership even
         // without records.
         let is_needed =

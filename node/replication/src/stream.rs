@@ -147,7 +147,7 @@ impl Stream {
         let streamed = Streamed {
             slot,
             member: route.vnode,
-            mandate: owner_term,
+            owner_term,
             entry: entry_of(record),
             expiry_ms: record.expiry_ms,
             value: record.value,

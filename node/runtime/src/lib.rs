@@ -7,8 +7,6 @@
 //! ports and joins the ring (`node::start`). Stop: the node answers the requests it has, leaves the
 //! ring, flushes its logs, closes all connections and ends the workers (`node::stop`).
 
-#![doc(hidden)]
-
 mod admin;
 mod admission;
 mod aside;

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use files::config::Config;
 use monoio::time;
-use proto::lifetimes::Lifetimes;
 use proto::link::{Link, LinkConfig};
 use proto::peer::NodeName;
 
@@ -46,8 +45,6 @@ mod spare;
 pub(crate) struct Links {
     shell: Rc<Shell>,
     config: RefCell<Arc<LinkConfig>>,
-    /// The lifetimes for clients of protocol 1 that connect from now on.
-    pub(crate) lifetimes: Cell<Lifetimes>,
     /// The links that others have dialled. Their numbers ascend, and are never reused.
     accepted: RefCell<BTreeMap<u64, Rc<PeerLink>>>,
     next_number: Cell<u64>,
@@ -102,7 +99,6 @@ impl Links {
     ) -> Self {
         Self {
             homes,
-            lifetimes: Cell::new(settings.lifetimes()),
             delays: Delays::of(settings),
             spare: Spare::of(settings, shell.connections_max.dialled),
             shell,
@@ -447,9 +443,8 @@ impl Acceptor for Links {
     }
 
     fn take(self: &Rc<Self>, stream: TcpStream, from: SocketAddr) {
-        let mut machine = Link::accept(&self.config.borrow())
-            .with_lifetimes(self.lifetimes.get())
-            .with_founding(self.shell.founding.for_link());
+        let mut machine =
+            Link::accept(&self.config.borrow()).with_founding(self.shell.founding.for_link());
         if self.offers_shard_links() {
             machine = machine.with_shard_links();
         }

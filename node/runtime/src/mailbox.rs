@@ -16,12 +16,9 @@ use std::task::{Context, Poll, Waker};
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
-/// The mailboxes of a node.
-pub struct Mailboxes;
-
 /// One core's access to all mailboxes. It belongs to the core's thread. Each item is the mail of
 /// one turn.
-pub struct MailPort<M = engine::mail::Parcel> {
+pub struct MailPort<M> {
     core: u8,
     /// The channel to each core, and whether it has got mail since the last flush.
     outboxes: Vec<(Sender<M>, Cell<bool>)>,
@@ -51,36 +48,33 @@ struct SleepState {
     waker: Mutex<Option<Waker>>,
 }
 
-impl Mailboxes {
-    /// The ports of the cores, in their order.
-    #[must_use]
-    #[expect(clippy::new_ret_no_self, reason = "the ports are the mailboxes")]
-    pub fn new<M: Send>(cores: u8) -> Vec<MailPort<M>> {
-        Self::with_usual(cores, USUAL_MAILS)
-    }
+/// The ports of a node's cores, in their order.
+#[must_use]
+pub fn ports<M: Send>(cores: u8) -> Vec<MailPort<M>> {
+    with_usual(cores, USUAL_MAILS)
+}
 
-    fn with_usual<M: Send>(cores: u8, usual: usize) -> Vec<MailPort<M>> {
-        let sleep_states: Arc<[SleepState]> = (0..cores).map(|_| SleepState::default()).collect();
-        let mut ports = Vec::from_iter((0..cores).map(|core| MailPort {
-            core,
-            outboxes: Vec::new(),
-            inboxes: Vec::new(),
-            turn: Cell::new(0),
-            usual,
-            sleep_states: Arc::clone(&sleep_states),
-            streak: Cell::new(0),
-            sent: Cell::new(0),
-            wakes: Cell::new(0),
-        }));
-        for from in 0..ports.len() {
-            for to in 0..ports.len() {
-                let (sender, receiver) = unbounded();
-                ports[from].outboxes.push((sender, Cell::new(false)));
-                ports[to].inboxes.push(receiver);
-            }
+fn with_usual<M: Send>(cores: u8, usual: usize) -> Vec<MailPort<M>> {
+    let sleep_states: Arc<[SleepState]> = (0..cores).map(|_| SleepState::default()).collect();
+    let mut ports = Vec::from_iter((0..cores).map(|core| MailPort {
+        core,
+        outboxes: Vec::new(),
+        inboxes: Vec::new(),
+        turn: Cell::new(0),
+        usual,
+        sleep_states: Arc::clone(&sleep_states),
+        streak: Cell::new(0),
+        sent: Cell::new(0),
+        wakes: Cell::new(0),
+    }));
+    for from in 0..ports.len() {
+        for to in 0..ports.len() {
+            let (sender, receiver) = unbounded();
+            ports[from].outboxes.push((sender, Cell::new(false)));
+            ports[to].inboxes.push(receiver);
         }
-        ports
     }
+    ports
 }
 
 impl<M> MailPort<M> {
@@ -242,7 +236,7 @@ mod tests {
     }
 
     fn pair(usual: usize) -> (MailPort<u32>, MailPort<u32>) {
-        let mut ports = Mailboxes::with_usual(2, usual);
+        let mut ports = with_usual(2, usual);
         let second = ports.pop().unwrap();
         (ports.pop().unwrap(), second)
     }
@@ -313,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_flood_lets_others_have_their_turn() {
-        let mut ports = Mailboxes::with_usual(3, 1024);
+        let mut ports = with_usual(3, 1024);
         for mail in 0..1000 {
             ports[1].send(0, (1, mail)).unwrap();
             ports[2].send(0, (2, mail)).unwrap();
@@ -338,7 +332,7 @@ mod tests {
     #[test]
     fn nothing_is_lost_between_runtimes_that_sleep_and_wake() {
         let (done, all_done) = mpsc::channel();
-        for port in Mailboxes::with_usual(3, 4) {
+        for port in with_usual(3, 4) {
             let done = done.clone();
             thread::spawn(move || {
                 run(exchange(&port));

@@ -36,7 +36,7 @@ use super::founding::SharedFounding;
 use super::front::resp::question::Question;
 use super::limits::{ADMIN_DEADLINE, CONTROL_QUEUE, OPERATIONS_BYTES_MAX};
 use super::link::home::Homes;
-use super::mailbox::Mailboxes;
+use super::mailbox;
 use super::mode::OtherMode;
 use super::shell::Ports;
 use super::shell::pulses::Pulses;
@@ -174,7 +174,7 @@ impl Node {
         let (mut cores, mut workers, mut go) = (Vec::new(), Vec::new(), Vec::new());
         let plans = core_plans(config)?;
         let (recovered_sender, recovered) = flume::unbounded();
-        let mails = Mailboxes::new(config.shards);
+        let mails = mailbox::ports(config.shards);
         let rate_limits = RateLimits::new(config);
         let pulses = Pulses::new(config.shards);
         let founding = SharedFounding::new(data.as_ref(), config)

@@ -25,7 +25,7 @@
 //! };
 //! let get = |shard: &Shard| Some(shard.read(shard.prepare(&key), &key, now)?.value.to_vec());
 //!
-//! let mut shard = Shard::with_log(config, log, &disk.files());
+//! let mut shard = Shard::with_log(config, log, None, &disk.files());
 //! run_jobs(&mut shard, &mut disk);
 //! shard.apply(&Record::new(key, Version { stamp: 1, source: 7 }, 0, b"blue"), None, now)?;
 //! assert_eq!(get(&shard), None, "the write is not on the disk yet");
@@ -33,22 +33,16 @@
 //! assert_eq!(get(&shard).unwrap(), b"blue");
 //!
 //! // After a crash, a new shard recovers the value from the log.
-//! let mut shard = Shard::with_log(config, log, &disk.files());
+//! let mut shard = Shard::with_log(config, log, None, &disk.files());
 //! run_jobs(&mut shard, &mut disk);
 //! assert_eq!(get(&shard).unwrap(), b"blue");
 //! # Ok::<(), storage::shard::WriteError>(())
 //! ```
 
-#![doc(hidden)]
-#![warn(missing_docs)]
-
-mod compat;
 pub mod patched;
-#[doc(hidden)]
 pub mod pool;
 pub mod rewind;
 pub mod shard;
-#[doc(hidden)]
 pub mod slice;
 pub mod store;
 pub mod wal;

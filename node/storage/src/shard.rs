@@ -15,7 +15,6 @@ mod limit;
 mod mirror;
 mod pending;
 mod replay;
-#[doc(hidden)]
 pub mod replay_limit;
 #[cfg(test)]
 mod tests;
@@ -31,18 +30,14 @@ use thiserror::Error;
 use self::hard_states::HardStates;
 use self::in_flight::InFlight;
 use self::limit::Cause;
-#[doc(hidden)]
 pub use self::limit::Intake;
-#[doc(hidden)]
 pub use self::pending::Found;
 use self::pending::Pending;
 pub use self::replay::{end_replay, restore};
-#[doc(hidden)]
 pub use self::replay_limit::extended;
 use super::pool::Lender;
 use super::slice::Slice;
 use super::store::record::RecordRef;
-#[doc(hidden)]
 pub use super::store::replay::second_pass;
 use super::store::{Eviction, Probe, PutError, Segments, Store, StoreLimits, Swept, flushes};
 use super::wal::cipher::Encryption;
@@ -216,15 +211,10 @@ impl Shard {
     /// when [`Shard::is_serving`] returns true.
     ///
     /// Drain rule: call [`Shard::poll_job`] until it returns `None`, carry out the jobs in any
-    /// order, and pass each result to [`Shard::handle_disk`]. After every call that takes `&mut
-    /// self`, look at [`Shard::committed`], [`Shard::poll_dropped`] and [`Shard::poll_timeout`].
+    /// order, and pass each result to [`Shard::handle_disk`]. After every call that takes
+    /// `&mut self`, look at [`Shard::committed`], [`Shard::poll_dropped`] and [`Shard::poll_timeout`].
     #[must_use]
-    pub fn with_log(config: ShardConfig, log: LogConfig, files: &[FoundFile]) -> Self {
-        Self::with_encrypted_log(config, log, None, files)
-    }
-
-    #[doc(hidden)]
-    pub fn with_encrypted_log(
+    pub fn with_log(
         config: ShardConfig,
         log: LogConfig,
         encryption: Option<Encryption>,
@@ -261,7 +251,6 @@ impl Shard {
 
     /// The shard as it will be after its writes in flight.
     #[inline(always)]
-    #[doc(hidden)]
     pub const fn pending(&self) -> Pending<'_> {
         Pending { shard: self }
     }
@@ -288,7 +277,6 @@ impl Shard {
     }
 
     /// The same, and tells the key of each expired value.
-    #[doc(hidden)]
     pub fn sweep(&mut self, now: Now, on_expired: impl FnMut(&Key)) -> Swept {
         let in_flight = &self.in_flight;
         // Keep the record of a key that has a write in flight: that write will reuse the record's
@@ -421,24 +409,20 @@ impl Shard {
 
     /// Notes a version stamp that was given elsewhere.
     #[inline]
-    #[doc(hidden)]
     pub fn observe(&mut self, stamp: u64) {
         self.stamp = self.stamp.max(stamp);
     }
 
     /// Keeps values that look expired, in memory and in the log, because the clock may be ahead.
-    #[doc(hidden)]
     pub const fn keep_expired(&mut self, keeps: bool) {
         self.keeps_expired = keeps;
     }
 
-    #[doc(hidden)]
     pub fn set_eviction(&mut self, policy: Eviction) {
         self.store.set_eviction(policy);
     }
 
     /// The disk has much room, so the open log of a small store may be compacted late.
-    #[doc(hidden)]
     pub fn note_disk_room(&mut self) {
         if let Backing::Open(log) = &mut self.backing {
             log.has_disk_room = true;
@@ -447,7 +431,6 @@ impl Shard {
 
     /// The demands of the log on the host's disk.
     #[inline]
-    #[doc(hidden)]
     pub fn disk_use(&self) -> DiskUse {
         match &self.backing {
             Backing::Open(log) => log.disk_use(),
@@ -457,7 +440,6 @@ impl Shard {
 
     /// Tells the log its share of the disk. Returns whether it has got or lost the place for background writes.
     #[inline]
-    #[doc(hidden)]
     pub fn share_disk(&mut self, share: DiskShare) -> bool {
         let Backing::Open(log) = &mut self.backing else {
             return false;
@@ -466,7 +448,6 @@ impl Shard {
     }
 
     /// Whether the shard serves, and a write would not have to wait for the log's first segment.
-    #[doc(hidden)]
     pub fn can_commit(&self) -> bool {
         match &self.backing {
             Backing::Open(log) => log.can_commit(),
@@ -475,7 +456,6 @@ impl Shard {
     }
 
     /// Makes the memory cap of a new shard its equal part of a pool, from which it may borrow more.
-    #[doc(hidden)]
     pub fn join_pool(&mut self, shard: u8, lender: Lender, value_max: u32) {
         let is_recovering = matches!(self.backing, Backing::Recovering(_));
         self.store
@@ -484,13 +464,11 @@ impl Shard {
 
     /// See [`Store::tend_loan`].
     #[inline]
-    #[doc(hidden)]
     pub fn tend_loan(&mut self, index_bytes: u64, now: Now) {
         self.store.tend_loan(index_bytes, now.mono);
     }
 
     /// Changes the memory cap. It removes no records.
-    #[doc(hidden)]
     pub fn set_memory_max(&mut self, memory_max: u64) {
         self.store.set_memory_max(memory_max);
     }
@@ -536,21 +514,18 @@ impl Shard {
 
     /// Whether a write with a value of this length has to wait: see [`Log::is_backed_up`].
     #[inline]
-    #[doc(hidden)]
     pub fn is_backed_up(&self, value_bytes: usize) -> bool {
         matches!(&self.backing, Backing::Open(log) if log.is_backed_up(value_bytes))
     }
 
     /// Whether a client's write has to wait until the log has more room.
     #[inline]
-    #[doc(hidden)]
     pub fn holds_up(&self, may_delete: bool) -> bool {
         matches!(&self.backing, Backing::Open(log) if log.holds_up(may_delete))
     }
 
     /// Whether the log refuses writes because its disk is full.
     #[inline]
-    #[doc(hidden)]
     pub fn is_full(&self) -> bool {
         matches!(&self.backing, Backing::Open(log) if log.lacks_room())
     }
@@ -562,7 +537,6 @@ impl Shard {
     }
 
     /// Like [`Shard::refusal`], for a delete that fits into the log's reserve or for a value.
-    #[doc(hidden)]
     #[must_use]
     pub fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
         self.refusal_of_log(0, Urgency::of(is_delete))
@@ -601,7 +575,6 @@ impl Shard {
     }
 
     /// Whether a write of a key in this slot waits for the disk.
-    #[doc(hidden)]
     pub fn is_storing(&self, slot: Slot) -> bool {
         self.in_flight.has_slot(slot)
     }

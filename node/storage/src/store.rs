@@ -4,9 +4,7 @@
 //! wheels find those that have expired, and lists connect the records of each slot. `filing` keeps
 //! the four consistent. A record that does not fit is refused and changes nothing.
 
-#[doc(hidden)]
 pub mod copied;
-#[doc(hidden)]
 pub mod delta;
 mod digest;
 mod filing;
@@ -118,7 +116,6 @@ pub struct Store {
     tombstone_times: TombstoneTimes,
     /// Only a cache with a volatile policy has them. They do not count towards the cap.
     pins: Option<Box<Pins>>,
-    #[doc(hidden)]
     pub flushes: Flushes,
     /// Only a store that is being read from a log has this.
     replay: Option<Box<Replay>>,
@@ -188,7 +185,6 @@ impl Probe {
 
     /// The key's hash, seeded with the store's secret.
     #[inline]
-    #[doc(hidden)]
     pub const fn hash(self) -> u64 {
         self.hash
     }
@@ -365,7 +361,6 @@ impl Store {
 
     /// Hashes a key without prefetching anything.
     #[inline]
-    #[doc(hidden)]
     pub fn probe(&self, key: &Key) -> Probe {
         Probe::of(self.hash(key.as_bytes()))
     }
@@ -751,7 +746,6 @@ impl Store {
     }
 
     /// The secret seed for hashes of clients' bytes.
-    #[doc(hidden)]
     pub const fn seed(&self) -> u64 {
         self.seed
     }

@@ -11,24 +11,18 @@ pub mod batch;
 pub mod buffer;
 pub mod cipher;
 mod compaction;
-mod compat;
 pub mod disk;
 pub mod entry;
 mod flight;
-#[doc(hidden)]
 pub mod hard_state;
 pub mod header;
 pub mod log;
 mod maker;
-#[doc(hidden)]
 pub mod memory_disk;
 pub mod names;
 pub mod reader;
 pub mod recovery;
 pub mod report;
 pub mod settings;
-#[doc(hidden)]
 pub mod sharing;
 mod syncs;
-
-pub use self::compat::standing;

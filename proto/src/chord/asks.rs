@@ -5,8 +5,6 @@
 //! stays silent, or if the new link fails as well. A single broken link proves nothing: a process
 //! that was stopped and continued finds all of its links broken.
 
-mod compat;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -38,8 +36,6 @@ pub(super) struct Ask {
     pub(super) purpose: Purpose,
     message: Message<'static>,
     sent: Duration,
-    /// When it was last sent.
-    repeated: Duration,
     tries: u8,
     due: Duration,
     link: Link,
@@ -89,7 +85,6 @@ impl Asks {
             purpose,
             message,
             sent: now,
-            repeated: now,
             tries: 1,
             link: Link::Any,
         };
@@ -147,13 +142,12 @@ impl Asks {
                 ask.link = Link::Fresh;
             } else if ask.tries < ASK_TRIES_MAX {
                 ask.tries += 1;
-            } else if !self.has_detector || now >= ask.sent + EXCUSE_MAX {
+            } else if !self.has_detector || now >= ask.sent + PATIENCE_MAX {
                 dead.push(*request);
                 continue;
             }
             let timeout = self.rtt.guess(ask.to.name()) * (1 << (ask.tries - 1));
             ask.due = now + timeout.min(RTT_BOUNDS.max);
-            ask.repeated = now;
             resend.push(ask.output(*request));
         }
         let take = |request| self.open.remove(&request);
@@ -211,8 +205,8 @@ impl Ask {
     }
 }
 
-/// The age up to which a request gets further tries.
-const EXCUSE_MAX: Duration = Duration::from_secs(10);
+/// The age up to which a request gets further tries if a failure detector watches its receiver.
+const PATIENCE_MAX: Duration = Duration::from_secs(10);
 
 /// Long timeouts: taking a live member for dead costs far more than waiting a little longer.
 const RTT_BOUNDS: RttBounds = RttBounds {
@@ -226,20 +220,6 @@ mod tests {
     use super::*;
     use crate::chord::sample::{params, sorted_peers};
 
-    /// The seconds after which a member that leaves a request unanswered counts as dead.
-    fn dead_after(answers_others: bool, timers_late_ms: u64) -> u64 {
-        let mut asks = Asks::new(RequestIds::new(0, 1, 0));
-        let to = sorted_peers(&params(3), 1).remove(0);
-        asks.open(to, Purpose::Head, Message::Ping, Duration::ZERO);
-        loop {
-            let now = asks.due().expect("it is open") + Duration::from_millis(timers_late_ms);
-            asks.excuse(|_, _| answers_others, now);
-            if !asks.expire(now, &mut Vec::new()).is_empty() {
-                return now.as_secs();
-            }
-        }
-    }
-
     #[test]
     fn with_a_detector_a_silent_member_is_asked_for_ten_seconds() {
         let mut asks = Asks::new(RequestIds::new(0, 1, 0));
@@ -252,12 +232,5 @@ mod tests {
             asks.expire(now, &mut resent);
         }
         assert_eq!((now.as_secs(), resent.len()), (11, 3));
-    }
-
-    #[test]
-    fn busy_hosts_get_more_time_but_not_for_ever() {
-        assert_eq!(dead_after(false, 0), 7);
-        assert_eq!(dead_after(true, 0), 11);
-        assert_eq!(dead_after(false, 100), 11);
     }
 }

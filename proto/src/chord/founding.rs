@@ -74,7 +74,6 @@ impl fmt::Display for Waiting {
 /// When a blank host founds a ring (`bootstrap_expect`). No rule lets it do so while a member
 /// answers, or while a host refuses its links.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum FoundingRule {
     /// So many bootstrappers have met, this host included.
     Votes(usize),
@@ -88,7 +87,6 @@ pub enum FoundingRule {
 
 /// The hosts that were looking for a ring too, at the moment when this one became a member.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct Joiners {
     pub hosts: BTreeSet<NodeName>,
     /// The host that had this one's vote, and so has probably founded the ring.
@@ -97,7 +95,6 @@ pub struct Joiners {
 
 /// Whether a founder that others have voted for waits for a second host of its slots.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-#[doc(hidden)]
 pub enum Seconding {
     /// The host is no such founder.
     #[default]

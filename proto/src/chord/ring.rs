@@ -185,7 +185,6 @@ impl Ring {
     }
 
     /// Stops looking for another ring through a host that is gone for good, unless it is a bootstrapper.
-    #[doc(hidden)]
     pub fn forget_host(&mut self, host: &NodeName) {
         for member in &mut self.members {
             member.cache.forget(host);
@@ -392,7 +391,6 @@ impl Ring {
 
     /// Leaves the verdicts on hosts to the caller, who tells them with [`Ring::handle_down`]. Requests are
     /// then repeated for 10 s, and a virtual node that stays silent for so long is dropped without its host.
-    #[doc(hidden)]
     pub fn use_detector(&mut self) {
         for member in &mut self.members {
             member.asks.has_detector = true;
@@ -479,7 +477,6 @@ impl Ring {
     }
 
     /// The hosts that are about to join, if this one has just become a member. Call this after `poll_view`.
-    #[doc(hidden)]
     pub fn take_joiners(&mut self) -> Option<Joiners> {
         self.view
             .is_serving()
@@ -487,7 +484,6 @@ impl Ring {
     }
 
     /// Whether this host has founded a ring with the votes of others.
-    #[doc(hidden)]
     #[must_use]
     pub const fn was_voted(&self) -> bool {
         self.founding.was_voted

@@ -121,7 +121,6 @@ pub struct Router {
     pub(super) owed: BTreeSet<(NodeName, RequestId)>,
     pub(super) timers: BTreeSet<(Duration, RequestId)>,
     outputs: VecDeque<RouterOutput>,
-    pub(super) stray_answers: u64,
 }
 
 impl Router {
@@ -151,7 +150,6 @@ impl Router {
             owed: BTreeSet::new(),
             timers: BTreeSet::new(),
             outputs: VecDeque::new(),
-            stray_answers: 0,
             config,
         }
     }
@@ -190,7 +188,6 @@ impl Router {
 
     /// Stretches the timeouts of hops, because this core is short of processor time. A hop that times out
     /// may still arrive, so false timeouts would double the lookups at each hop of an overloaded ring.
-    #[doc(hidden)]
     pub const fn set_lateness(&mut self, lateness: Duration) {
         self.lateness = lateness;
     }
@@ -341,7 +338,7 @@ impl Router {
     ) -> Result<(), Misbehaviour> {
         super::misbehaviour::speaks_for(from, "Found", &found.owner)?;
         let Some(search) = self.searches.get(&found.lookup) else {
-            self.stray_answers += 1;
+            // The lookup has ended, or an earlier process of this node has started it.
             return Ok(());
         };
         if !found.arc().contains(&search.target) {
@@ -452,7 +449,6 @@ impl Router {
 
     /// Whether [`Router::poll_output`] or [`Router::poll_converged`] may return anything.
     #[inline]
-    #[doc(hidden)]
     pub fn has_output(&self) -> bool {
         !self.outputs.is_empty() || self.kademlia().is_some()
     }

@@ -136,7 +136,6 @@ impl RoutingView {
 
     /// The member that would own `target` without the hosts that are `aside`, if one of them seems to own it.
     /// It may be a member of this node.
-    #[doc(hidden)]
     #[must_use]
     pub fn deputy_of(&self, target: &Id, aside: &BTreeSet<NodeName>) -> Option<&Peer> {
         let is_aside = |peer: &Peer| aside.contains(peer.name());
@@ -153,7 +152,6 @@ impl RoutingView {
     }
 
     /// The own slots, and those for which [`RoutingView::deputy_of`] names a member of this node.
-    #[doc(hidden)]
     #[must_use]
     pub fn slots_without(&self, aside: &BTreeSet<NodeName>) -> SlotSet {
         if aside.is_empty() {

@@ -23,7 +23,6 @@ pub const FOLLOWS: u16 = 2;
 
 /// The flag of a GET whose client needs only the type of a collection. The owner may then cut the
 /// collection off after its first byte.
-#[doc(hidden)]
 pub const TYPE_SUFFICES: u16 = 4;
 
 /// The most requests in a batch.
@@ -33,7 +32,6 @@ pub const REQUESTS_MAX: usize = 128;
 pub const BYTES_FULL: usize = 256 * 1024;
 
 /// No batch is longer.
-#[doc(hidden)]
 pub const BYTES_MAX: usize = 3 * BYTES_FULL;
 
 /// Appends an empty batch to `out`, and returns its place.
@@ -72,14 +70,12 @@ pub const fn malformed(body: &[u8]) -> DecodeError {
 }
 
 /// The room for the long answers to a batch.
-#[doc(hidden)]
 #[must_use]
 pub fn room_of(header: &Header) -> Option<usize> {
     usize::from(header.flags.checked_sub(1)?).checked_mul(ROOM_UNIT_BYTES)
 }
 
 /// Sets the room of the batch at the start of `frame`.
-#[doc(hidden)]
 pub fn set_room(frame: &mut [u8], room: usize) {
     let units = u16::try_from(room / ROOM_UNIT_BYTES).unwrap_or(u16::MAX);
     let flags = frame.get_mut(16..18).expect("the batch has its header");

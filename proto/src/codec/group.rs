@@ -109,11 +109,11 @@ fn membership(membership: &Membership) -> wire::Membership {
 }
 
 fn holding(holding: &Holding) -> wire::Holding {
-    let hard_state = &holding.standing;
+    let hard_state = &holding.hard_state;
     wire::Holding {
         digest: holding.digest,
         term: term(hard_state.term),
-        membership: hard_state.mark.as_ref().map(membership),
+        membership: hard_state.membership.as_ref().map(membership),
         name: hard_state.name.as_ref().map(|name| name.as_str().into()),
         is_void: hard_state.is_void,
         is_stale: hard_state.is_stale,
@@ -265,7 +265,7 @@ fn read_holding(holding: &wire::ArchivedHolding, known: Option<&Decoder>) -> Opt
     };
     let hard_state = HardState {
         term: read_term(&holding.term),
-        mark: membership,
+        membership,
         name,
         is_void: holding.is_void,
         is_stale: holding.is_stale,
@@ -273,7 +273,7 @@ fn read_holding(holding: &wire::ArchivedHolding, known: Option<&Decoder>) -> Opt
     };
     Some(Box::new(Holding {
         digest: holding.digest.to_native(),
-        standing: hard_state,
+        hard_state,
         is_live: holding.is_live,
     }))
 }

@@ -200,19 +200,13 @@ pub const DELTA_LEVEL: u8 = 117;
 /// A part of a long frame. Only the link sees it.
 pub const CHUNK: u8 = 118;
 /// The `Report` with which a node answers while its disk hangs.
-#[doc(hidden)]
 pub const HANG_REPORT: u8 = 119;
 /// [`crate::message::round::RoundProbe`].
-#[doc(hidden)]
 pub const ROUND_PROBE: u8 = 120;
 /// [`crate::message::round::RoundAnswer`].
-#[doc(hidden)]
 pub const ROUND_ANSWER: u8 = 121;
 /// Requests on keys, which [`super::request_batch::entries`] reads.
-#[doc(hidden)]
 pub const REQUEST_BATCH: u8 = 123;
-#[doc(hidden)]
-pub use super::compat::RUN;
 
 /// The kind of a message.
 #[inline]

@@ -32,7 +32,6 @@ pub fn encode_report(request: RequestId, report: &Report) -> Vec<u8> {
 }
 
 /// Reads the body of a frame of the kind [`kind::HANG_REPORT`].
-#[doc(hidden)]
 pub fn decode_hang_report(body: &[u8]) -> Result<Report, DecodeError> {
     let mut report = decode_report(body)?;
     report.vitals.is_disk_hung = true;

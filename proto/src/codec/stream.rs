@@ -62,7 +62,6 @@ impl AppendFrame {
     /// Adds a record with the result of [`Streamed::head`], and with the rank that the receiver's copy should
     /// have before it.
     #[inline]
-    #[doc(hidden)]
     pub fn push_record(
         &mut self,
         before: Option<Rank>,
@@ -127,12 +126,11 @@ impl AppendFrame {
 impl Streamed<'_> {
     /// The encoded fields of fixed length.
     #[inline]
-    #[doc(hidden)]
     pub fn head(&self) -> [u8; HEAD_BYTES] {
         let head = wire::StreamedHead {
             slot: self.slot.number(),
             member: self.member,
-            owner_term: self.mandate.as_ref().map(owner_term),
+            owner_term: self.owner_term.as_ref().map(owner_term),
             has_label: label::is_needed(self.kind, self.name.is_some()),
             is_continued: self.is_continued,
             record: wire::CopiedHead {
@@ -184,7 +182,6 @@ pub(super) const fn read_span(span: &wire::ArchivedSpan) -> Span {
 }
 
 /// Checks the body of an `Append` or a `RankedAppend`, and finds its records.
-#[doc(hidden)]
 pub fn split_append(kind: u8, body: &[u8]) -> Result<(Span, Vec<Appended<'_>>), DecodeError> {
     let (append, records) = read_append(body, kind == kind::RANKED_APPEND)
         .ok_or_else(|| DecodeError::malformed(kind, body))?;
@@ -217,7 +214,6 @@ pub(super) fn read_append(body: &[u8], is_ranked: bool) -> Option<(Append<'_>, V
 
 /// A valid record in the frame of a stream.
 #[derive(Clone, Copy)]
-#[doc(hidden)]
 pub struct Appended<'a> {
     rank: &'a [u8; RANK_BYTES],
     head: &'a wire::ArchivedStreamedHead,
@@ -251,7 +247,7 @@ impl<'a> Appended<'a> {
         let record = Streamed {
             slot: self.slot(),
             member: head.member.to_native(),
-            mandate: owner_term,
+            owner_term,
             entry: read_entry(&head.record.entry),
             expiry_ms: head.record.expiry_ms.to_native(),
             value,

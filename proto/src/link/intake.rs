@@ -3,7 +3,7 @@
 //! its body has arrived.
 
 use super::{Inbox, Link, LinkError, PeerIdentity, Records, Side, Stage, hello};
-use crate::codec::{self, kind, protocol_1};
+use crate::codec::{self, kind};
 use crate::founding_id::Told;
 use crate::frame::{FrameError, Header};
 use crate::limits::{
@@ -87,7 +87,7 @@ impl Link {
 
     /// Checks the header of each frame as soon as it arrives. Hello and Refuse are handled here.
     fn take_frames(&mut self) -> Result<(), LinkError> {
-        while let Some(header) = self.next_header()? {
+        while let Some(header) = self.inbox.next_header(self.config.version)? {
             self.check_wire(&header)?;
             let Some(frame) = self.inbox.next_frame(header) else {
                 return Ok(());
@@ -145,48 +145,10 @@ impl Link {
             let (got, max) = (header.body_len, FRAME_BODY_BYTES_MAX);
             return Err(LinkError::Frame(FrameError::TooLong { got, max }));
         }
-        if header.kind == kind::CHUNK && self.peer.is_some() && !self.is_protocol_1 {
+        if header.kind == kind::CHUNK && self.peer.is_some() {
             return Ok(());
         }
         self.check_kind(header)
-    }
-
-    /// The header of the next frame that is not checked yet, in today's protocol.
-    #[inline]
-    fn next_header(&mut self) -> Result<Option<Header>, LinkError> {
-        if self.is_protocol_1 {
-            return self.translate_next();
-        }
-        match self.inbox.next_header(self.config.version) {
-            Err(error @ FrameError::Version { theirs, .. })
-                if theirs == protocol_1::VERSION
-                    && self.side == Side::Accepted
-                    && !self.is_ready() =>
-            {
-                // A node is refused, but in its own protocol, so that it can show the reason.
-                self.is_protocol_1 = true;
-                match self.certified.as_ref().map(|peer| peer.role) {
-                    Some(Role::Client) => self.translate_next(),
-                    _ => Err(error.into()),
-                }
-            }
-            header => Ok(header?),
-        }
-    }
-
-    /// Translates the next frame from protocol 1 once it is whole, and returns its new header.
-    #[cold]
-    fn translate_next(&mut self) -> Result<Option<Header>, LinkError> {
-        let Some(header) = self.inbox.next_header(protocol_1::VERSION)? else {
-            return Ok(None);
-        };
-        self.check_wire(&header)?;
-        let Some(frame) = self.inbox.next_frame(header) else {
-            return Ok(None);
-        };
-        let frame = protocol_1::upgrade(&frame, self.lifetimes)?;
-        self.inbox.replace(header, frame);
-        Ok(self.inbox.next_header(self.config.version)?)
     }
 
     /// Checks whether the peer may send this kind of message now. The body need not have arrived.

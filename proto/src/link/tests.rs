@@ -3,7 +3,6 @@
 pub(crate) mod authority;
 mod flow;
 mod foundings;
-mod old_clients;
 mod open_ring;
 mod refusals;
 

@@ -4,13 +4,10 @@
 use crate::key::Key;
 use crate::membership::{HardState, Membership, Term};
 
-#[doc(hidden)]
-pub use self::Mandate as OwnerTerm;
-
 /// The term of a host that claims or serves a slot, with a bound on stamps and an origin. Only the
 /// term fences.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Mandate {
+pub struct OwnerTerm {
     /// The term of its claim.
     pub term: Term,
     /// A version stamp that later claimants have to exceed.
@@ -26,7 +23,7 @@ pub enum GroupAsk {
     Mark {
         /// The membership.
         mark: Membership,
-        /// See [`Mandate::clock`].
+        /// See [`OwnerTerm::clock`].
         clock: u64,
         /// The state of the receiver's copy.
         copy: CopyState,
@@ -95,7 +92,7 @@ pub struct Holding {
     /// The digest of the records.
     pub digest: u64,
     /// Its hard state.
-    pub standing: HardState,
+    pub hard_state: HardState,
     /// Whether it has had all records, and has been sent every write since.
     pub is_live: bool,
 }

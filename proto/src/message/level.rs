@@ -19,7 +19,6 @@ pub const FEATURE_FORMAT_3: u64 = 1;
 pub const FEATURE_MAJORITY: u64 = 2;
 
 /// Whether a node with these features may evict values that have no lifetime. Two bits tell its `eviction`.
-#[doc(hidden)]
 #[must_use]
 pub const fn evicts_all_keys(features: u64) -> bool {
     (features >> 3) & 3 == 1
@@ -37,12 +36,9 @@ pub const FEATURE_FORMAT_5: u64 = 1 << 22;
 /// The bit with which a node tells a client that its ring has never had data of format 1.
 pub const FEATURE_NO_FORMAT_1: u64 = 1 << 40;
 
-#[doc(hidden)]
-pub use self::Level as FormatLevel;
-
 /// The format level of its ring, as a node knows it. It only ever rises.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub enum Level {
+pub enum FormatLevel {
     /// The node is new, and has not met a ring yet.
     #[default]
     Joining,

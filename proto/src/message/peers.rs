@@ -10,11 +10,9 @@ use crate::peer::NodeName;
 pub const FEATURE_PEERS: u64 = 1 << 17;
 
 /// The bit of a node that takes [`Finding::OnProbation`].
-#[doc(hidden)]
 pub const FEATURE_PROBATION: u64 = 1 << 28;
 
 /// The bit of a node whose shards share its memory, so that it can keep the copies of a shard above its equal part.
-#[doc(hidden)]
 pub const FEATURE_LOANS: u64 = 1 << 30;
 
 /// News about a host. It is the request and the answer.
@@ -28,7 +26,6 @@ pub struct Rumour {
 
 /// The finding of a node about a host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Finding {
     /// The host does not answer. The receiver tries it, and answers with its own finding.
     Suspect,
@@ -40,13 +37,11 @@ pub enum Finding {
     /// was so until now.
     Unreached,
     /// The host is the sender, and leaves its slots to deputies for so long.
-    #[doc(hidden)]
     OnProbation(Duration),
 }
 
 /// Frames on their way through a third node, the *witness*.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Tunnel<'a> {
     /// Origin to witness: begin a tunnel to this host. The request id names the tunnel.
     Open(NodeName),

@@ -10,12 +10,10 @@ use crate::peer::NodeName;
 pub const FEATURE_REPORTS: u64 = 1 << 16;
 
 /// The bit of a node that takes answers with [`Vitals::is_disk_hung`].
-#[doc(hidden)]
 pub const FEATURE_HANG_REPORTS: u64 = 1 << 23;
 
 /// The report of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Report {
     /// The facts that its summary lacks.
     pub vitals: Vitals,
@@ -27,7 +25,6 @@ pub struct Report {
 
 /// The settings and limits of a node that an operator has to watch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Vitals {
     /// Its own setting `replication`.
     pub replication: u8,
@@ -38,6 +35,5 @@ pub struct Vitals {
     /// The first end among its certificates, in seconds since 1970.
     pub certificate_end_s: u64,
     /// Whether its disk hangs.
-    #[doc(hidden)]
     pub is_disk_hung: bool,
 }

@@ -59,7 +59,6 @@ pub struct Scan {
 
 /// The values that a scan lists. Its bytes are the fields `database` and `kind` of a [`Scan`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub struct ScanFilter {
     pub database: u8,
     /// The only type that is listed: its kind, and its number among the types of that kind.

@@ -24,7 +24,6 @@ pub const fn streams_of(features: u64) -> u8 {
 pub(crate) const FEATURE_SHARD_LINKS: u64 = 1 << 29;
 
 /// The number of a node's cores, if it invites a client to dial each of them.
-#[doc(hidden)]
 #[must_use]
 pub fn offered_shards(features: u64) -> Option<u8> {
     Some(streams_of(features)).filter(|it| *it > 0 && features & FEATURE_SHARD_LINKS != 0)
@@ -36,7 +35,6 @@ pub(crate) const fn feature_core(core: u8) -> u64 {
 }
 
 /// The core that has dialled with these features, if they name it.
-#[doc(hidden)]
 #[must_use]
 pub const fn dialling_core(features: u64) -> Option<u8> {
     ((features >> DIALLER_SHIFT) as u8).checked_sub(1)
@@ -92,7 +90,7 @@ pub struct Streamed<'a> {
     /// The sender's virtual node that is nearest to the slot.
     pub member: u16,
     /// The owner's term, if the ring keeps memberships.
-    pub mandate: Option<OwnerTerm>,
+    pub owner_term: Option<OwnerTerm>,
     /// Its key, version and end.
     pub entry: Entry,
     /// Time of expiry in milliseconds since 1970; 0 means never.

@@ -10,7 +10,6 @@ mod http_api;
 mod http_semantics;
 mod long_values;
 mod native_api;
-mod old_client;
 mod page;
 mod shards;
 mod slow_readers;

@@ -42,7 +42,6 @@ impl Circle {
 
     /// Waits until all copies are there: those that node `index` has, and those of its values on
     /// other nodes.
-    #[doc(hidden)]
     pub fn wait_in_sync(&self, index: usize, limit: Duration) {
         self.nodes[index].wait_in_sync(limit);
     }

@@ -20,7 +20,6 @@ pub struct Clients(Arc<Shared>);
 
 /// The outcome of one increment.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Outcome {
     Counted(u64),
     /// A good answer of a server that tells no count.
@@ -32,7 +31,6 @@ pub enum Outcome {
 }
 
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Tally {
     /// For each good answer: the time of the first attempt, and how long the client has waited.
     pub waits: Vec<(Instant, Duration)>,

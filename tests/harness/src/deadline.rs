@@ -19,7 +19,6 @@ pub fn within<T>(limit: Duration, condition: impl FnMut() -> Option<T>) -> Optio
 
 /// Like `within`, with longer pauses: for conditions that cost the nodes much processor time, such as
 /// a report on all slots.
-#[doc(hidden)]
 pub fn slowly<T>(limit: Duration, condition: impl FnMut() -> Option<T>) -> Option<T> {
     poll(limit, SLOW_PAUSE_MAX, condition)
 }

@@ -32,25 +32,21 @@ pub struct Node {
 
 impl Node {
     /// Gets a page of the admin API, with any status. Panics if the node does not answer.
-    #[doc(hidden)]
     pub fn page(&self, path: &str) -> http::Reply {
         admin::page(self.admin, path)
     }
 
     /// The sum of a metric over its labels, rounded down. Panics if the node lacks it.
-    #[doc(hidden)]
     pub fn metric(&self, name: &str) -> u64 {
         admin::metric(self.admin, name)
     }
 
     /// Runs a command of `chordite` against the admin API.
-    #[doc(hidden)]
     pub fn command(&self, args: &[&str]) -> Finished {
         admin::command(self.admin, args)
     }
 
     /// Kills the node with SIGKILL, and waits until it is gone.
-    #[doc(hidden)]
     pub fn kill(&self) {
         process::signal(self.pid, Signal::KILL);
         self.wait_end(secs(20));
@@ -58,7 +54,6 @@ impl Node {
 
     /// Starts the node after its end, with its own configuration, as an operator would. It runs until
     /// the result is dropped.
-    #[doc(hidden)]
     #[must_use]
     pub fn restart(&mut self) -> Process {
         self.wait_ports();
@@ -82,7 +77,6 @@ impl Node {
     }
 
     /// Waits until the node calls its copies complete.
-    #[doc(hidden)]
     pub fn wait_in_sync(&self, limit: Duration) {
         let ask = || http::get(self.admin, "/readyz?level=1&verbose=1", secs(5));
         let level = deadline::slowly(limit, || ask().ok().filter(|it| it.status == 200));
@@ -95,7 +89,6 @@ impl Node {
     }
 
     /// The number of virtual nodes that the node lists, if it answers.
-    #[doc(hidden)]
     #[must_use]
     pub fn member_count(&self) -> Option<usize> {
         let reply = http::get(self.admin, "/ring", secs(5))

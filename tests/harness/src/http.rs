@@ -17,7 +17,6 @@ pub struct Reply {
 
 impl Reply {
     /// The sum of the samples of a metric, if this is the page of metrics.
-    #[doc(hidden)]
     #[must_use]
     pub fn metric(&self, name: &str) -> Option<f64> {
         let values = self.body.lines().filter_map(|line| {

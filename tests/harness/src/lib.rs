@@ -14,32 +14,25 @@ pub mod acknowledged;
 mod admin;
 pub mod binaries;
 pub mod browser;
-#[doc(hidden)]
 pub mod builder;
 pub mod certs;
 pub mod circle;
-mod compat;
 pub mod counting;
 pub mod deadline;
 pub mod deployed;
 pub mod dht;
-#[doc(hidden)]
 pub mod disk_ring;
 pub mod durable;
-#[doc(hidden)]
 pub mod endpoint;
 pub mod fuse;
 mod handle;
-#[doc(hidden)]
 pub mod hosts;
 pub mod http;
 pub mod machine;
 pub mod mounts;
 pub mod namespace;
 pub mod native;
-#[doc(hidden)]
 pub mod open_files;
-#[doc(hidden)]
 pub mod partitions;
 pub mod pass_through;
 pub mod payload;
@@ -56,13 +49,9 @@ pub mod serve;
 pub mod skip;
 pub mod socket;
 pub mod test_slots;
-#[doc(hidden)]
 pub mod tracer;
 pub mod usage;
 pub mod valkey;
-#[doc(hidden)]
 pub mod volume;
 pub mod workdir;
 pub mod writer;
-
-pub use compat::ring_of_hosts;

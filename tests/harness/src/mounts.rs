@@ -211,7 +211,6 @@ impl Disk {
     }
 
     /// Lets all writes hang until the result is dropped. Drop it before the processes that use the disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn freeze(&self) -> Frozen<'_> {
         // Any other folder would freeze the file system that contains it.
@@ -238,7 +237,6 @@ impl Disk {
 }
 
 /// A frozen [`Disk`].
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Frozen<'a> {
     /// Thaws the disk at the end of its input, and so even if the test program is killed.

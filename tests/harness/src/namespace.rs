@@ -139,7 +139,6 @@ impl Switch {
     }
 
     /// Runs `work` in all namespaces at the same time, and returns the results in their order.
-    #[doc(hidden)]
     pub fn everywhere<T: Send>(&self, work: impl Fn(usize) -> T + Sync) -> Vec<T> {
         thread::scope(|scope| {
             let work = &work;
@@ -151,7 +150,6 @@ impl Switch {
     }
 
     /// Cuts or mends both directions between two sets of namespaces, with `mute` or `unmute`.
-    #[doc(hidden)]
     pub fn between(&self, these: &[usize], those: &[usize], change: fn(&Self, usize, usize)) {
         for one in these {
             for other in those {

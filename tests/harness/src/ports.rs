@@ -81,7 +81,6 @@ pub(crate) fn wait_free(ports: [u16; 5]) {
 }
 
 /// Frees the port of a listener at once, also if a child has a copy of its socket.
-#[doc(hidden)]
 pub fn release(listener: TcpListener) {
     net::shutdown(listener, Shutdown::Read).expect("the socket listens");
 }

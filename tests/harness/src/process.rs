@@ -218,7 +218,6 @@ pub fn runs(pid: u32) -> bool {
 }
 
 /// Whether `pid` runs, and all its threads wait for an event.
-#[doc(hidden)]
 #[must_use]
 pub fn is_idle(pid: u32) -> bool {
     are_all_threads_in(pid, 'S')

@@ -22,7 +22,6 @@ pub struct Client {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Reply {
     /// A status or a value.
     Text(String),
@@ -62,7 +61,6 @@ impl Client {
     }
 }
 
-#[doc(hidden)]
 impl Client {
     /// Like `new`, for a node that may demand TLS.
     #[must_use]
@@ -170,13 +168,11 @@ impl Client {
 
 /// Commands and their right replies.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Pipeline {
     pub commands: Vec<u8>,
     pub replies: Vec<u8>,
 }
 
-#[doc(hidden)]
 impl Pipeline {
     pub fn add(&mut self, words: &[&str], reply: &str) {
         self.commands
@@ -188,13 +184,11 @@ impl Pipeline {
     }
 }
 
-#[doc(hidden)]
 #[must_use]
 pub fn bulk(text: &str) -> String {
     format!("${}\r\n{text}\r\n", text.len())
 }
 
-#[doc(hidden)]
 pub const OK: &str = "+OK\r\n";
 
 fn decode(stream: &mut impl BufRead) -> io::Result<Reply> {

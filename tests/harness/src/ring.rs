@@ -2,7 +2,6 @@
 //!
 //! The correct pointers of the ring are in [`crate::circle`].
 
-#[doc(hidden)]
 pub mod crowd;
 
 use std::fs;

@@ -26,7 +26,6 @@ pub fn count(ordinary: u64) -> u64 {
 }
 
 /// The size of a sweep: `quick` in the quick tier, and `full` in the long one, which has the release profile.
-#[doc(hidden)]
 pub const fn sweep<T: Copy>(quick: T, full: T) -> T {
     if cfg!(debug_assertions) { quick } else { full }
 }

@@ -172,7 +172,6 @@ impl Plan {
 
     /// Shifts the node's wall clock, as in `+3h`. The first call has to come before [`Self::start`],
     /// which then needs the program `faketime`.
-    #[doc(hidden)]
     pub fn set_clock(&self, shift: &str) {
         let [new, path] = ["clock.new", "clock"].map(|name| self.dir.join(name));
         fs::write(&new, shift)
@@ -181,7 +180,6 @@ impl Plan {
     }
 
     /// Like `start`, and waits until the node is ready.
-    #[doc(hidden)]
     pub fn start_ready(&self) -> Serve {
         let mut node = self.clone().start();
         node.wait_ready();
@@ -243,7 +241,6 @@ impl Serve {
     }
 
     /// The addresses and the process of the node, as number `index` of a ring.
-    #[doc(hidden)]
     #[must_use]
     pub fn node(&self, index: usize) -> Node {
         Node {
@@ -259,13 +256,11 @@ impl Serve {
     }
 
     /// The handle of a node that needs no number.
-    #[doc(hidden)]
     pub fn handle(&self) -> Node {
         self.node(0)
     }
 
     /// Ends the node, and returns the plan for its next start. Only SIGKILL excuses an unclean exit.
-    #[doc(hidden)]
     pub fn end(self, signal: Signal) -> Plan {
         let plan = self.plan.clone();
         self.process.signal(signal);

@@ -52,5 +52,4 @@ pub fn has_module(name: &str) -> bool {
 }
 
 /// The first Python on `PATH` may be another one, which lacks the modules of Debian's packages.
-#[doc(hidden)]
 pub const SYSTEM_PYTHON: &str = "/usr/bin/python3";

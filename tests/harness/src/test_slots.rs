@@ -89,7 +89,6 @@ fn queue() -> MutexGuard<'static, Queue> {
 static CHANGED: Condvar = Condvar::new();
 
 /// The units of a test that keeps one core busy.
-#[doc(hidden)]
 pub const UNITS_PER_CORE: usize = 8;
 /// The cores have time to spare while they are busy for less than this share of it.
 const QUIET_BELOW: f64 = 0.8;

@@ -46,7 +46,6 @@ impl Cpu {
 }
 
 /// The number of times that the living threads of a process have slept, and were woken.
-#[doc(hidden)]
 pub fn wakes(pid: u32) -> io::Result<u64> {
     let of_thread = |thread: fs::DirEntry| {
         let status = fs::read_to_string(thread.path().join("status")).ok()?;

@@ -13,7 +13,6 @@ pub fn start() -> Option<(Process, SocketAddr)> {
 }
 
 /// Starts one with these lines of configuration, in a folder of its own.
-#[doc(hidden)]
 pub fn start_with(settings: &str) -> Option<(Process, SocketAddr)> {
     let (program, port) = (skip::find("valkey-server")?, ports::reserve(2));
     let (address, dir) = (

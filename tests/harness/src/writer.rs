@@ -80,7 +80,6 @@ pub fn under_load<T>(
 }
 
 /// Like [`under_load`], but `blow` can set a pause that each writer makes after each answer.
-#[doc(hidden)]
 pub fn under_paced_load<T>(
     writers: &mut [Writer],
     clients: Vec<Native>,
@@ -243,7 +242,6 @@ impl Writer {
     }
 
     /// For a linearizable ring: neither a doubt nor a write on few hosts excuses a wrong answer.
-    #[doc(hidden)]
     pub const fn judge_all_answers(&mut self) {
         self.has_excuses = false;
     }

@@ -5,7 +5,6 @@
 
 pub mod churn;
 pub mod commands;
-mod compat;
 pub mod copies;
 pub mod disk;
 pub mod fuzz;

@@ -11,15 +11,12 @@ mod checks;
 mod clients;
 mod clock;
 mod clock_history;
-#[doc(hidden)]
 pub mod coverage;
 mod drive;
 mod entries;
 pub mod failover;
 mod faults;
-#[doc(hidden)]
 pub mod filling;
-#[doc(hidden)]
 pub mod founding;
 mod held;
 pub mod history;
@@ -51,7 +48,6 @@ pub mod swarm;
 mod tags;
 pub mod tally;
 mod turn;
-#[doc(hidden)]
 pub mod visits;
 mod volume;
 pub mod watch;
@@ -71,5 +67,3 @@ pub use self::world::World;
 
 #[cfg(test)]
 mod tests;
-
-pub use crate::compat::marks;

@@ -114,7 +114,6 @@ impl Plan {
 
 /// The settings that a [`Plan`] does not have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
 pub struct Variant {
     /// Hosts choose their fingers or contacts by round trips.
     pub has_proximity: bool,

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use engine::operators::layout::Layout;
-use engine::operators::member::{HostStatus, MemberName, RingMember, advise_safely};
+use engine::operators::member::{HostStatus, MemberName, RingMember, advise_on_doubt};
 use files::exit::Exit;
 
 pub(crate) use check::{check, is_inside};
@@ -110,7 +110,7 @@ fn render(members: &[RingMember], reports: &Reports) -> String {
     if slots > 0 {
         text += &format!(
             "\n{}\n",
-            advise_safely(
+            advise_on_doubt(
                 slots,
                 awaited,
                 reports.exclusion(),

@@ -43,7 +43,7 @@ impl<'a> Coverage<'a> {
     pub(super) fn of(slot: Slot, sources: &'a [Source], rules: Rules) -> Self {
         let newest = sources
             .iter()
-            .filter_map(|it| it.hard_states.get(slot)?.mark.as_ref())
+            .filter_map(|it| it.hard_states.get(slot)?.membership.as_ref())
             .max();
         Self {
             slot,
@@ -88,7 +88,7 @@ impl<'a> Coverage<'a> {
         let membership = source
             .hard_states
             .get(self.slot)
-            .and_then(|it| it.mark.as_ref());
+            .and_then(|it| it.membership.as_ref());
         ptr::eq(source, chosen)
             || membership.is_some_and(|it| !self.is_related(it))
             || source
@@ -109,7 +109,7 @@ impl<'a> Coverage<'a> {
         let membership = source
             .hard_states
             .get(self.slot)
-            .and_then(|it| it.mark.as_ref());
+            .and_then(|it| it.membership.as_ref());
         self.is_stale(source)
             && self.chosen().is_none()
             && membership.is_none_or(|it| self.is_related(it))
@@ -143,7 +143,7 @@ impl<'a> Coverage<'a> {
     fn has_membership(&self, source: &Source) -> bool {
         let hard_state = source.hard_states.get(self.slot).filter(|it| !it.is_void);
         hard_state
-            .and_then(|it| it.mark.as_ref())
+            .and_then(|it| it.membership.as_ref())
             .is_some_and(|it| self.is_related(it))
     }
 

@@ -121,7 +121,7 @@ impl Source {
                 }
             }
             Entry::DroppedSlot(_) => records.apply(entry),
-            Entry::Record(_) | Entry::Commit(_) | Entry::Standing(_) => Ok(()),
+            Entry::Record(_) | Entry::Commit(_) | Entry::HardState(_) => Ok(()),
         })?;
         records.end_log().map_err(|error| {
             ExportError::Log(self.dir.clone(), RewriteError::Recovery { shard: 0, error })

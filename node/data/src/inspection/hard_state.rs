@@ -45,7 +45,7 @@ impl HardStateReport {
         Self {
             slots: entry.slots().iter().map(|slot| slot.number()).collect(),
             term: show(hard_state.term),
-            membership: hard_state.mark.map(|membership| MembershipReport {
+            membership: hard_state.membership.map(|membership| MembershipReport {
                 term: show(membership.term),
                 step: membership.step,
                 origin: format!("{:016x}", membership.origin),
@@ -134,7 +134,7 @@ mod tests {
         });
         let hard_state = HardState {
             term,
-            mark: membership,
+            membership,
             is_void: true,
             ..HardState::default()
         };

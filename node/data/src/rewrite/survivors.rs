@@ -67,7 +67,7 @@ impl Survivors {
                 self.observe(commit.stamp);
                 return Ok(());
             }
-            Entry::Standing(_) => 0..shards,
+            Entry::HardState(_) => 0..shards,
             Entry::Record(record) => only(record.key.slot()),
             Entry::DroppedSlot(slot) => only(*slot),
         };

@@ -182,7 +182,7 @@ fn read_all(dir: &Path) -> Result<(Seen, Buried), RecoveryError> {
                         seen.retain(|key, _| key.slot() != *slot);
                         buried.retain(|key, _| key.slot() != *slot);
                     }
-                    Entry::Commit(_) | Entry::Standing(_) => {}
+                    Entry::Commit(_) | Entry::HardState(_) => {}
                 }
                 Ok(())
             },
@@ -490,7 +490,7 @@ fn ranks_survive_other_shards_without_the_records_at_their_positions() {
         ranked(partial, &[repaired]),
         EncodedHardState::of_positions(&[(moved, 6), (key.slot(), 6), (repaired, 6)]),
     ] {
-        writer.append(&Entry::Standing(encoded.entry())).unwrap();
+        writer.append(&Entry::HardState(encoded.entry())).unwrap();
     }
     let expired = Record::new(
         key,
@@ -535,7 +535,7 @@ fn the_last_hard_states_survive_other_shards_and_a_bad_byte() {
         hard_state.term.counter = step as u64;
         let slots: Vec<_> = Slot::all().step_by(step).collect();
         let encoded = EncodedHardState::new(&hard_state, &slots);
-        writer.append(&Entry::Standing(encoded.entry())).unwrap();
+        writer.append(&Entry::HardState(encoded.entry())).unwrap();
         wanted.extend(slots.into_iter().map(|slot| (slot, hard_state.clone())));
     }
     writer.finish().unwrap();
@@ -548,7 +548,7 @@ fn the_last_hard_states_survive_other_shards_and_a_bad_byte() {
     for (shard, path) in Generation::new(dir.path(), 2, 3).shards() {
         let config = layout(3).recovery(shard, false);
         let read = reading::read_shard(&path, config, &mut watch, |entry| {
-            let Entry::Standing(entry) = entry else {
+            let Entry::HardState(entry) = entry else {
                 panic!("{entry:?}")
             };
             for slot in entry.slots() {

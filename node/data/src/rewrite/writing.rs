@@ -44,7 +44,7 @@ pub(super) fn write_shard(
         written?;
     }
     for hard_state in hard_states {
-        writer.append(&Entry::Standing(hard_state.entry()))?;
+        writer.append(&Entry::HardState(hard_state.entry()))?;
     }
     writer.finish()
 }
@@ -95,7 +95,7 @@ impl<'a, 'b> Writer<'a, 'b> {
         }
         appended.map_err(|error| self.refused(error))?;
         self.records += 1;
-        if !matches!(entry, Entry::Standing(_)) {
+        if !matches!(entry, Entry::HardState(_)) {
             self.watch.wrote_record();
         }
         self.pending_bytes += entry.padded_bytes();

@@ -108,7 +108,6 @@ impl Roster {
     }
 
     /// The missing hosts that do not count as down, such as a bootstrapper that is about to join.
-    #[doc(hidden)]
     pub fn undecided(&self) -> impl Iterator<Item = &NodeName> {
         let missing = self.missing.iter();
         missing.filter_map(|(host, it)| it.fault().is_none().then_some(host))
@@ -121,14 +120,12 @@ impl Roster {
     }
 
     /// Whether a host has left for good, or was forgotten.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_gone(&self, host: &NodeName) -> bool {
         self.remembered.gone.contains_key(host)
     }
 
     /// Whether a host should answer. The ring also dials former members, in case they have formed another ring.
-    #[doc(hidden)]
     #[must_use]
     pub fn expects(&self, host: &NodeName) -> bool {
         let is_listed = self.listed.as_ref().is_none_or(|it| it.contains(host));
@@ -163,7 +160,6 @@ impl Roster {
     }
 
     /// The report for a host that has asked for it, which may be this one.
-    #[doc(hidden)]
     #[must_use]
     pub fn answer_to(&self, host: &NodeName) -> Report {
         self.describe(*host == self.name || self.hang_readers.contains(host))

@@ -56,7 +56,6 @@ impl Core {
 
     /// The first pass for a key outside of a batch: see [`Owner::prepare`].
     #[inline]
-    #[doc(hidden)]
     pub fn locate(&self, key: &Key) -> Located {
         self.owner.locate(key)
     }
@@ -69,8 +68,7 @@ impl Core {
 
     /// The fast path of a read whose key was located in this turn.
     #[inline(always)]
-    #[doc(hidden)]
-    pub fn read_located(&mut self, located: &Located, key: &Key, now: Now) -> LocalRead<'_> {
+    pub fn read_local(&mut self, located: &Located, key: &Key, now: Now) -> LocalRead<'_> {
         if located.probe().is_some() && self.gateway.may_hold_own(now) {
             // An earlier write of this client may have to be served first.
             return LocalRead::Pending;
@@ -78,14 +76,13 @@ impl Core {
         self.now = now;
         self.owner
             .without_effects()
-            .read_located(located, key, None, now)
+            .read_local(located, key, None, now)
     }
 
     /// The fast path of a query, one of whose keys was located in this turn. Returns its reply, unless it has to
     /// run as a program.
     #[inline]
-    #[doc(hidden)]
-    pub fn query_located(
+    pub fn query_local(
         &mut self,
         located: &Located,
         key: &Key,
@@ -98,7 +95,7 @@ impl Core {
         self.now = now;
         self.owner
             .without_effects()
-            .query_located(located, key, query, now)
+            .query_local(located, key, query, now)
     }
 
     /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
@@ -115,7 +112,6 @@ impl Core {
 
     /// Like [`Core::handle_request`], with the probe of a key that was located in this turn.
     #[inline(always)]
-    #[doc(hidden)]
     pub fn handle_probed(
         &mut self,
         ticket: Ticket,
@@ -150,7 +146,6 @@ impl Core {
     }
 
     /// The reason why this node names no owners now, for lookups that do not pass the gateway.
-    #[doc(hidden)]
     pub fn refusal_of_lookups(&mut self, now: Now) -> Option<proto::message::Failed> {
         let majority = &mut self.gateway.majority;
         let is_outnumbered = majority.is_outnumbered(&self.config.name, &self.owner, now.mono);

@@ -21,7 +21,6 @@ pub struct Builder {
     /// The levels in the data folder.
     pub stored: StoredLevels,
     /// The state of a founder's wait in the data folder.
-    #[doc(hidden)]
     pub seconding: Seconding,
     /// Routes by buckets instead of fingers.
     pub kademlia: Option<KademliaConfig>,
@@ -55,7 +54,6 @@ pub struct Builder {
     /// The number of other hosts that the successor lists should have.
     pub hosts_wanted: Option<usize>,
     /// Lets the replicas of a busy core take turns.
-    #[doc(hidden)]
     pub staggers_frames: bool,
 }
 
@@ -115,15 +113,16 @@ impl Builder {
     #[must_use]
     pub fn build(self) -> Core {
         let (mut core, stored) = (Core::new(self.config), self.stored);
-        core.restore(Format::Names, stored.names);
-        core.restore(Format::Ranks, stored.ranks);
-        core.restore(Format::Deltas, stored.deltas);
+        core.steer_formats(|it| it.restore(Format::Names, stored.names));
+        core.owner.handle_level(stored.names, core.now);
+        core.steer_formats(|it| it.restore(Format::Ranks, stored.ranks));
+        core.steer_formats(|it| it.restore(Format::Deltas, stored.deltas));
         if stored.is_founder {
             core.owner.handle_level(FormatLevel::Founding, core.now);
         }
-        core.choose_routing(self.kademlia, self.has_proximity);
-        core.choose_open(self.is_open);
-        core.choose_doubt_rules(self.doubt_rules);
+        core.set_routing(self.kademlia, self.has_proximity);
+        core.set_open(self.is_open);
+        core.set_doubt_rules(self.doubt_rules);
         if self.seconding == Seconding::Awaited {
             core.begin_seconding();
         }
@@ -158,16 +157,13 @@ impl Builder {
     }
 }
 
-/// The steps that the released setters share with the builder.
 impl Core {
-    pub(super) fn restore(&mut self, format: Format, level: FormatLevel) {
-        self.steer_formats(|it| it.restore(format, level));
-        if format == Format::Names {
-            self.owner.handle_level(level, self.now);
-        }
+    /// Limits scripts by this measure of processor time from now on.
+    pub fn set_stopwatch(&mut self, stopwatch: Stopwatch) {
+        self.owner.programs.stopwatch = Some(stopwatch);
     }
 
-    pub(super) fn choose_routing(&mut self, kademlia: Option<KademliaConfig>, has_proximity: bool) {
+    fn set_routing(&mut self, kademlia: Option<KademliaConfig>, has_proximity: bool) {
         if let Some(config) = kademlia {
             let seed = !self.config.seed ^ u64::from(self.config.core);
             self.router.use_kademlia(config, seed);
@@ -179,13 +175,13 @@ impl Core {
         }
     }
 
-    pub(super) const fn choose_open(&mut self, is_open: bool) {
+    const fn set_open(&mut self, is_open: bool) {
         self.formats.set_open(is_open);
         self.peers.is_open = is_open;
         self.gateway.majority.is_open = is_open;
     }
 
-    pub(super) fn choose_doubt_rules(&mut self, rules: DoubtRules) {
+    fn set_doubt_rules(&mut self, rules: DoubtRules) {
         self.owner.replica.set_doubt_rules(rules);
         self.steer_formats(|it| it.doubt_rules = rules);
         // The gateway acts before the ring has its last format.

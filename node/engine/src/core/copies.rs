@@ -163,7 +163,7 @@ impl Core {
         let replica = &mut self.owner.without_effects().replica;
         replica.begin_round(|host| self.outbox.has_frames_to(host));
         let id = |slot| RequestId::of(self.config.core, TAG_COPIES, slot, NO_EXCHANGE);
-        while let Some((to, question)) = replica.pop_question() {
+        while let Some((to, question)) = replica.poll_question() {
             let frames = self.outbox.frames_to(to);
             match question {
                 // The slot with the number of a core is on that core.

@@ -89,7 +89,7 @@ impl Core {
             return self.settle();
         }
         self.owner.note_settled();
-        while let Some(()) = self.owner.without_effects().pass_answer(
+        while let Some(()) = self.owner.without_effects().poll_answer(
             now,
             #[inline(always)]
             |asker, answer| self.outbox.answer(asker, &answer),
@@ -335,7 +335,7 @@ impl Core {
                         Seeker::Scan(id) => self.scans.handle_found(id, result, now),
                         Seeker::Gateway(id) => {
                             let rpcs = result.as_ref().map_or(0, |it| it.route.rpcs);
-                            self.client_lookup_rpcs += u64::from(rpcs);
+                            self.counters.lookup_client_rpcs += u64::from(rpcs);
                             self.steer_gateway(|it, cx| it.handle_found(id, result, cx));
                         }
                         Seeker::Ring(ticket) => {

@@ -35,7 +35,6 @@ impl Core {
 
     /// The protocol that follows from the ring's formats. After a start, this core's replica follows it only
     /// once it knows the time, and clients may send commands before that.
-    #[doc(hidden)]
     #[inline]
     #[must_use]
     pub fn protocol(&self) -> Protocol {

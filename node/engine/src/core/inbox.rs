@@ -18,7 +18,6 @@ use crate::values::Values;
 
 impl Core {
     /// Handles the mail of another core's turn.
-    #[doc(hidden)]
     pub fn handle_parcel(&mut self, parcel: Parcel, now: Now) {
         self.now = now;
         self.note_parcel(&parcel);
@@ -148,7 +147,6 @@ impl Core {
     /// Handles mail that another core's mailbox had no room for. Refuses requests, and drops
     /// frames, as a broken link would. Returns other mail, which must not be lost: a client
     /// waits for an answer.
-    #[doc(hidden)]
     pub fn handle_returned_parcel(&mut self, mut parcel: Parcel, now: Now) -> Option<Parcel> {
         self.now = now;
         parcel.mail.retain_mut(|mail| match mail {

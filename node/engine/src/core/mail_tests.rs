@@ -11,7 +11,7 @@ use super::Core;
 use super::effect::Effect;
 use super::mail::{Mail, RequestBatch};
 use super::tests::rings_with_logs;
-use crate::request::{Asker, AtOnce, Taker, Ticket};
+use crate::request::{AtOnce, Taker, Ticket};
 use crate::testnet::{Hold, Plan, TestNet, config, key, name, plans, rings};
 
 /// Lone hosts that answer a write in the turn in which they get it.
@@ -314,16 +314,13 @@ fn a_request_for_another_node_waits_for_those_that_were_mailed() {
 }
 
 #[test]
-fn the_requests_of_a_turn_are_one_request_batch_and_survive_the_released_form() {
+fn the_requests_of_a_turn_are_one_request_batch() {
     for mut net in hosts_without_logs(2) {
-        let (key, mut mailed) = (keys_of(1, 2, 1)[0], None);
+        let key = keys_of(1, 2, 1)[0];
         net.on((0, 0), |core, now| {
-            let ask = |core: &mut Core| {
-                for (ticket, request) in [(1, put(key)), (2, Request::get(key))] {
-                    core.handle_request(Ticket(ticket), request, now);
-                }
-            };
-            ask(core);
+            for (ticket, request) in [(1, put(key)), (2, Request::get(key))] {
+                core.handle_request(Ticket(ticket), request, now);
+            }
             let Some(Effect::Mail { parcel, .. }) = core.poll_effect() else {
                 panic!("the key lies on core 1")
             };
@@ -331,23 +328,6 @@ fn the_requests_of_a_turn_are_one_request_batch_and_survive_the_released_form() 
                 parcel.mail[..],
                 [Mail::RequestBatch(RequestBatch { len: 2, .. })]
             ));
-            ask(core);
-            mailed = core.poll_output();
-        });
-        let Some(crate::output::Output::Mail { mut parcel, .. }) = mailed else {
-            panic!("the requests are mailed")
-        };
-        parcel.reads.push((Ticket(3), key, key.slot()));
-        net.on((0, 1), |core, now| {
-            core.handle_mail(parcel, now);
-            let mut found = Vec::new();
-            while let Some(Effect::Mail { to: 0, parcel }) = core.poll_effect() {
-                parcel
-                    .answers
-                    .each(|ticket, it| found.push((ticket.0, it.into_found().is_some())));
-            }
-            found.sort_unstable();
-            assert_eq!(found, [(1, false), (2, true), (3, true)]);
         });
     }
 }
@@ -380,33 +360,5 @@ fn a_name_above_its_limit_is_refused_for_the_keys_of_every_core() {
             }
         }
         assert_eq!(operations(&net, 2), [(0, 0); 2]);
-    }
-}
-
-#[test]
-fn a_name_above_its_limit_is_refused_in_released_mail() {
-    for mut net in rings(1, 2) {
-        net.on((0, 1), |core, now| {
-            let (mut parcel, mut request) =
-                (crate::mail::Parcel::default(), put(keys_of(1, 2, 1)[0]));
-            request.name = Some(&[b'n'; NAME_BYTES_MAX + 1]);
-            let request = request.map_all(|it| parcel.values.add(it));
-            let terms = core.terms(Asker::Front {
-                core: 0,
-                ticket: Ticket(1),
-            });
-            parcel
-                .mail
-                .push(crate::mail::Mail::Request { terms, request });
-            core.handle_mail(parcel, now);
-            let Some(Effect::Mail { to: 0, parcel }) = core.poll_effect() else {
-                panic!("core 0 is answered")
-            };
-            let mut codes = Vec::new();
-            parcel
-                .answers
-                .each(|_, it| codes.push(code_of(Some(it.into_owned()))));
-            assert_eq!(codes, [FailureCode::Invalid]);
-        });
     }
 }

@@ -15,7 +15,6 @@ use super::mail::Mail;
 
 impl Core {
     /// The hosts that leave their slots to deputies after repeated stalls. This one may be among them.
-    #[doc(hidden)]
     #[must_use]
     pub fn hosts_on_probation(&self) -> BTreeSet<NodeName> {
         let own = self.replica().probation_end().map(|_| &self.config.name);

@@ -95,7 +95,7 @@ impl Ring {
             words: &Vec::from_iter(words.iter().map(String::as_bytes)),
         };
         self.net.on(OWNER, |core, now| {
-            let done = core.query_located(&core.locate(&key), &key, &query, now);
+            let done = core.query_local(&core.locate(&key), &key, &query, now);
             reply = done.map(|(reply, _)| reply.escape_ascii().to_string());
         });
         reply

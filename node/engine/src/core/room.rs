@@ -18,7 +18,6 @@ use crate::owner::Serving;
 pub use crate::owner::room::SHORT_ANSWER_BYTES;
 use crate::request::{Taker, Terms};
 
-#[doc(hidden)]
 impl Core {
     /// The long answers of the next turn may take so many bytes. Before the first call there is no
     /// limit, and so no demand.

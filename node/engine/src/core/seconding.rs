@@ -32,7 +32,6 @@ impl Wait {
     }
 }
 
-#[doc(hidden)]
 impl Core {
     /// The state to store with each [`Effect::Level`], unless a later one is stored.
     #[must_use]
@@ -106,7 +105,7 @@ impl Core {
             let hard_state = shard.hard_state(slot);
             hard_state.is_member()
                 && hard_state
-                    .mark
+                    .membership
                     .as_ref()
                     .is_some_and(|it| it.group.len() == 1)
         };

@@ -74,7 +74,6 @@ impl Visit {
 impl Core {
     /// Serves the reads of a `visit` from the drained core to which their `parcel` is addressed, and removes
     /// them from the parcel. Returns whether it has. Call this right after the parcel was polled.
-    #[doc(hidden)]
     pub fn visit(
         &mut self,
         owner: &mut Self,

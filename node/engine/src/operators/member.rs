@@ -1,8 +1,6 @@
 //! Members of the ring as operators see them: in `/status`, `/ring` and the commands that show
 //! these.
 
-mod compat;
-
 use std::collections::BTreeMap;
 
 use proto::message::health::{ClockState, Doubt};
@@ -10,8 +8,6 @@ use proto::message::report::Report;
 use proto::message::{LATENCY_BOUNDS_US, Summary};
 use proto::peer::Peer;
 use serde::{Deserialize, Serialize};
-
-pub use self::compat::{advise_on_doubt, explain_doubt};
 
 /// The ring as this node's own members see it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -102,7 +98,6 @@ pub struct HostStatus {
 
 /// The fields of `host` in `/ring` that come from a node's report. Older versions send none.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HostReport {
     /// Its own setting.
     pub replication: u8,
@@ -117,13 +112,11 @@ pub struct HostReport {
     /// Why running hosts may serve without it. Only the asked node tells that.
     pub exclusion: Option<String>,
     /// The facts about the hosts in `down`. Only the asked node tells them.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub missed: BTreeMap<String, MissedHost>,
 }
 
 /// A host that is down, as the asked node knows it.
-#[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MissedHost {
     pub zone: Option<String>,
@@ -164,9 +157,8 @@ impl HostStatus {
 
 /// Tells an operator about slots in doubt. It names only safe steps, unless the data `may_be_lost` and
 /// no running hosts exclude this one.
-#[doc(hidden)]
 #[must_use]
-pub fn advise_safely(
+pub fn advise_on_doubt(
     slots: u64,
     awaited: impl IntoIterator<Item = impl ToString>,
     exclusion: Option<&str>,

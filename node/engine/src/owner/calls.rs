@@ -77,13 +77,11 @@ pub(crate) struct NotNow;
 
 impl Owner {
     /// The first command of a slow program that has run since the last call, and its start.
-    #[doc(hidden)]
     pub fn take_slowest_command(&mut self) -> Option<(&'static str, Duration)> {
         self.programs.slowest.take().map(|(name, at, _)| (name, at))
     }
 
     /// The memory of the indexes of collections.
-    #[doc(hidden)]
     pub const fn index_bytes(&self) -> usize {
         self.programs.indexes.recent.bytes()
     }

@@ -261,7 +261,7 @@ impl Owner {
         let mut hosts = BTreeSet::new();
         hosts.extend(
             hard_states
-                .flat_map(|it| &it.mark)
+                .flat_map(|it| &it.membership)
                 .flat_map(|membership| membership.group.iter()),
         );
         hosts.into_iter().cloned().collect()
@@ -408,7 +408,7 @@ impl Owner {
     /// The next message to another host about copies.
     pub(crate) fn poll_copy_output(&mut self) -> Option<Output> {
         loop {
-            let output = self.replica.pop_output()?;
+            let output = self.replica.poll_output()?;
             match output {
                 Output::Unknown { lsn } => self.take_unknown(lsn),
                 Output::Drop { slot } => self.shard.take_step(slot, &mut self.drops, |_| {}),

@@ -36,9 +36,9 @@ pub(crate) fn program_in<'a>(entry: &Entry<'a>) -> Option<&'a [u8]> {
 
 impl Owner {
     /// The reply to the query of a client of this core, unless it has to wait. `key` is one of its keys. Like
-    /// [`Owner::read_located`], it has no effect but that a round may become due.
+    /// [`Owner::read_local`], it has no effect but that a round may become due.
     #[inline]
-    pub(crate) fn query_located(
+    pub(crate) fn query_local(
         &mut self,
         located: &Located,
         key: &Key,

@@ -34,7 +34,7 @@ impl Owner {
     /// Its only effect is that a round may become due. The read of another core or node has `terms`, and
     /// succeeds only if its answer needs no room.
     #[inline(always)]
-    pub(crate) fn read_located(
+    pub(crate) fn read_local(
         &mut self,
         located: &Located,
         key: &Key,
@@ -77,7 +77,7 @@ impl Owner {
         key: &Key,
         now: Now,
     ) -> Option<Option<RecordRef<'_>>> {
-        match self.read_located(located, key, Some(terms), now) {
+        match self.read_local(located, key, Some(terms), now) {
             LocalRead::Value(record) => Some(Some(record)),
             LocalRead::Absent => Some(None),
             LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => None,

@@ -271,15 +271,15 @@ impl Replies {
         place
     }
 
-    /// The place of the next request whose wait for a write or in a queue is over. `pop_stored` returns the next write that
+    /// The place of the next request whose wait for a write or in a queue is over. `poll_stored` returns the next write that
     /// enough hosts have, and their number.
     #[inline]
     pub(super) fn pop(
         &mut self,
         committed: Lsn,
-        mut pop_stored: impl FnMut() -> Option<(Lsn, usize)>,
+        mut poll_stored: impl FnMut() -> Option<(Lsn, usize)>,
     ) -> Option<usize> {
-        while let Some(stored @ (lsn, count)) = self.stored.take().or_else(&mut pop_stored) {
+        while let Some(stored @ (lsn, count)) = self.stored.take().or_else(&mut poll_stored) {
             let Some(place) = self.pop_unconfirmed(lsn) else {
                 continue;
             };

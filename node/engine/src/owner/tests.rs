@@ -74,7 +74,7 @@ impl Rig {
     /// Starts an owner on the files of a disk and lets it open its log.
     fn start(disk: MemoryDisk, config: OwnerConfig, now: Now) -> Self {
         let mut owner = Owner::new(config, replica());
-        owner.recover(&disk.files());
+        owner.recover(&disk.files(), None);
         let mut rig = Self {
             owner,
             disk,
@@ -134,7 +134,7 @@ impl Rig {
             if due > self.now.mono {
                 self.pass_ms(u64::try_from((due - self.now.mono).as_millis()).unwrap() + 1);
             }
-            self.owner.handle_timeout(self.now);
+            self.owner.run_timers(self.now);
             self.collect();
         }
     }
@@ -178,9 +178,16 @@ impl Rig {
         Ticket(self.asked)
     }
 
+    fn can_change(&mut self, request: &Request<&[u8]>) -> bool {
+        let probe = self.owner.shard().prepare(&request.key);
+        self.owner.can_run(request, probe, self.now)
+    }
+
     fn collect(&mut self) {
-        while let Some((asker, answer)) = self.owner.poll_answer(self.now) {
-            let answer = answer.into_owned();
+        while let Some((asker, answer)) = self
+            .owner
+            .poll_answer(self.now, |to, it| (to, it.into_owned()))
+        {
             self.note(asker, answer);
         }
     }

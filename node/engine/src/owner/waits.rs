@@ -14,7 +14,7 @@ use crate::request::{Asker, Terms};
 impl Owner {
     /// Gives `take` the next answer that had to wait, and where it goes.
     #[inline(always)]
-    pub(crate) fn pass_answer<'a, T>(
+    pub fn poll_answer<'a, T>(
         &'a mut self,
         now: Now,
         take: impl FnOnce(Asker, Answer<&'a [u8]>) -> T,
@@ -26,7 +26,7 @@ impl Owner {
             let committed = self.shard.committed();
             let place = match self.replica.poll_verdict() {
                 Some((ticket, is_confirmed)) => self.replies.judge(ticket, is_confirmed),
-                None => self.replies.pop(committed, || self.replica.pop_stored())?,
+                None => self.replies.pop(committed, || self.replica.poll_stored())?,
             };
             loop {
                 let waiter = self.replies.get(place);

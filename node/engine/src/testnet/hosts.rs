@@ -156,7 +156,7 @@ impl TestNet {
     /// Lets a core read its log. Nothing else arrives meanwhile, because a node listens only afterwards.
     fn recover(&mut self, place: Place) {
         let files = self.disk(place).files();
-        self.on(place, |core, now| core.recover_with(&files, None, now));
+        self.on(place, |core, now| core.recover(&files, None, now));
         let is_own_job = |event: &Event| matches!(event, Event::Disk { of, .. } if *of == place);
         while let Some(index) = self.events.iter().position(is_own_job) {
             let job = self.events.remove(index).expect("the job was just found");

@@ -3,7 +3,7 @@
 //! records.
 //!
 //! - A *respondent* is a host that the claim has asked.
-//! - A *holding* is its answer. The `standing` in it is the host's hard state, and the `mark` its newest membership.
+//! - A *holding* is its answer. It has the host's hard state.
 //! - The *group* is that of the newest membership in any answer, so it can change with each answer.
 //! - A *keeper* is a host of the group whose membership has the group's origin, and which has not dropped its records.
 //! - A *live* host has had all records, and has been sent every write since.
@@ -57,8 +57,8 @@ impl Evidence {
     }
 
     pub(crate) fn add(&mut self, host: &NodeName, holding: Holding) {
-        if holding.standing.mark > self.newest {
-            self.newest.clone_from(&holding.standing.mark);
+        if holding.hard_state.membership > self.newest {
+            self.newest.clone_from(&holding.hard_state.membership);
         }
         self.asked(host).answer = Some(holding);
     }
@@ -93,7 +93,14 @@ impl Evidence {
     pub(crate) fn lacks_copy(&self, host: &NodeName, offer: &CopyInfo) -> bool {
         let origin = |holding: &Holding, rank: Option<Rank>| {
             let is_whole = has_copy(holding) && rank.is_none_or(|it| it.state != RankState::Lost);
-            Some(holding.standing.mark.as_ref().filter(|_| is_whole)?.origin)
+            Some(
+                holding
+                    .hard_state
+                    .membership
+                    .as_ref()
+                    .filter(|_| is_whole)?
+                    .origin,
+            )
         };
         let offered = origin(&offer.holding, offer.rank);
         let answered = self.answer(host).and_then(|it| origin(it, self.rank(host)));
@@ -127,13 +134,15 @@ impl Evidence {
 
     /// Whether a host has the records of another origin, and they are recent enough to be merged.
     pub(crate) fn has_foreign_records(&self, host: &NodeName) -> bool {
-        let is_recent = |it: &Holding| has_copy(it) && !it.standing.is_stale;
+        let is_recent = |it: &Holding| has_copy(it) && !it.hard_state.is_stale;
         self.is_foreign(host) && self.answer(host).is_some_and(is_recent)
     }
 
     /// Whether a host's copy does not stem from this origin.
     pub(crate) fn is_foreign_to(&self, origin: Option<u64>, host: &NodeName) -> bool {
-        let membership = self.answer(host).and_then(|it| it.standing.mark.as_ref());
+        let membership = self
+            .answer(host)
+            .and_then(|it| it.hard_state.membership.as_ref());
         membership.is_some_and(|it| Some(it.origin) != origin)
             || self
                 .rank(host)
@@ -209,7 +218,7 @@ impl Evidence {
     pub(crate) fn unasked(&self) -> BTreeSet<NodeName> {
         let live = self.answers().map(|(_, it)| it).filter(|it| it.is_live);
         let others = live
-            .flat_map(|it| &it.standing.mark)
+            .flat_map(|it| &it.hard_state.membership)
             .flat_map(|membership| membership.group.iter());
         let named = self.group().chain(others);
         named
@@ -261,11 +270,11 @@ impl Evidence {
     /// Whether an answer has a membership of the group's origin, and its host has not dropped the records.
     fn has_membership(&self, holding: &Holding) -> bool {
         let origin = holding
-            .standing
-            .mark
+            .hard_state
+            .membership
             .as_ref()
             .map(|membership| membership.origin);
-        origin.is_some() && origin == self.origin() && !holding.standing.is_void
+        origin.is_some() && origin == self.origin() && !holding.hard_state.is_void
     }
 
     /// The verdict on the copies that the claimant has taken.
@@ -278,11 +287,11 @@ impl Evidence {
     pub(crate) fn unwanted(&self, criteria: Criteria) -> Vec<NodeName> {
         let stale = self
             .answers()
-            .filter(|(host, it)| it.standing.is_stale && !self.is_skipped(host));
+            .filter(|(host, it)| it.hard_state.is_stale && !self.is_skipped(host));
         let unwanted = stale.filter(|(host, holding)| {
-            let mut memberships = holding.standing.mark.iter();
+            let mut memberships = holding.hard_state.membership.iter();
             let is_related = memberships.all(|membership| Some(membership.origin) == self.origin());
-            let without = self.judge(criteria, |_, it| !it.standing.is_stale);
+            let without = self.judge(criteria, |_, it| !it.hard_state.is_stale);
             match self.verdict(criteria) {
                 // A later claim may reach enough hosts to do without the copy, but no merge can be undone.
                 Verdict::InDoubt => true,
@@ -314,5 +323,5 @@ impl Evidence {
 
 /// Whether the host has once had all records of some origin, and has not dropped them.
 const fn has_copy(holding: &Holding) -> bool {
-    holding.standing.mark.is_some() && !holding.standing.is_void
+    holding.hard_state.membership.is_some() && !holding.hard_state.is_void
 }

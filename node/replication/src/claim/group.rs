@@ -106,7 +106,7 @@ impl Group {
         let is_guess = verdict == Verdict::Presumed
             && evidence
                 .answers()
-                .any(|(host, it)| it.standing.is_stale && evidence.is_keeper(host));
+                .any(|(host, it)| it.hard_state.is_stale && evidence.is_keeper(host));
         let origin = evidence.origin().filter(|_| !is_lost && !is_guess);
         let mut group = Self::new(term, origin.unwrap_or(term.tie ^ term.counter), hosts, cx);
         // An owner serves only once enough hosts have its membership, and the claim of a known slot has reached one of
@@ -116,8 +116,8 @@ impl Group {
         // The hosts of the group get the membership, and so do those that only believe to be in it. A host without a
         // membership gets its first one when it is in sync.
         for (host, holding) in evidence.answers() {
-            let hard_state = &holding.standing;
-            let is_named = hard_state.mark.is_some() && group.membership.names(host);
+            let hard_state = &holding.hard_state;
+            let is_named = hard_state.membership.is_some() && group.membership.names(host);
             if *host != me && (is_named || hard_state.is_member()) {
                 group.member(host).copy = match evidence.is_skipped(host) {
                     true => CopyState::Unseen,
@@ -290,7 +290,7 @@ impl Group {
         let replicas = cx.replicas();
         loop {
             self.ticket
-                .take_if(|ticket| *ticket <= cx.copies.standings_synced());
+                .take_if(|ticket| *ticket <= cx.copies.hard_states_synced());
             // No other host gets a membership before this host's disk has it, because this host counts itself among
             // those that have logged it. Without majorities, a host whose log is stuck may still send its first one and
             // serve, so that it can hand its records over. But it begins no change, which a restart would forget.
@@ -312,8 +312,8 @@ impl Group {
                 }
             }
             self.send_memberships(clock, position, cx);
-            self.is_open |=
-                planted::is(Bug::ServesBeforeMark) || planted::takes(Shortcut::ServesBeforeSync);
+            self.is_open |= planted::is(Bug::ServesBeforeMembership)
+                || planted::takes(Shortcut::ServesBeforeSync);
             if !self.is_confirmed(cx.host) {
                 return;
             }

@@ -112,7 +112,7 @@ impl Context<'_> {
     /// The slot's hard state. It is blank while the ring keeps no memberships, whatever the log has from an earlier
     /// ring.
     pub(crate) fn hard_state(&self) -> &HardState {
-        let hard_state = self.copies.standing(self.slot);
+        let hard_state = self.copies.hard_state(self.slot);
         if self.protocol().logs_memberships() {
             hard_state
         } else {
@@ -128,7 +128,7 @@ impl Context<'_> {
             assert!(hard_state.term >= self.hard_state().term, "terms ascend");
             // This comes first, because it needs the term that is being replaced.
             self.contest(hard_state.term);
-            self.host.ticket = self.copies.set_standing(self.slot, hard_state);
+            self.host.ticket = self.copies.set_hard_state(self.slot, hard_state);
         }
     }
 
@@ -160,7 +160,7 @@ impl Context<'_> {
         let name = self.host.name().clone();
         self.log(|hard_state| {
             hard_state.term = hard_state.term.max(membership.term);
-            hard_state.mark = Some(membership.clone());
+            hard_state.membership = Some(membership.clone());
             hard_state.name = Some(name);
             hard_state.is_void &= !is_complete;
             hard_state.is_stale &= !is_complete;
@@ -197,7 +197,7 @@ impl Context<'_> {
     /// Whether the hard state with this ticket is on the disk. In a ring that needs no majorities, a stuck log counts
     /// too, because its host must still hand over its records.
     pub(crate) fn is_logged(&self, ticket: u64) -> bool {
-        ticket <= self.copies.standings_synced()
+        ticket <= self.copies.hard_states_synced()
             || self.protocol().trusts_unlogged_memberships() && self.copies.is_stuck()
     }
 
@@ -207,7 +207,7 @@ impl Context<'_> {
         let hard_state = self.hard_state();
         let is_needed = hard_state.is_member() && !self.protocol().changes_need_majority();
         let membership = hard_state
-            .mark
+            .membership
             .clone()
             .filter(|it| is_needed && !it.names(owner) && it.group.len() < GROUP_HOSTS_MAX);
         if let Some(mut membership) = membership {

@@ -33,7 +33,7 @@ impl Floors {
     pub(crate) fn log(&mut self, slots: Vec<Slot>, live: SlotSet, copies: &mut impl Copies) {
         let mut unlogged = Vec::new();
         for slot in slots {
-            let (floor, hard_state) = (copies.dropped_stamp(slot), copies.standing(slot));
+            let (floor, hard_state) = (copies.dropped_stamp(slot), copies.hard_state(slot));
             // The store does not tell when it has dropped a tombstone, so a copy counts if it was live at this call or
             // at the last one. The first call has no earlier one, and trusts the logged membership.
             let is_complete = || {
@@ -53,11 +53,11 @@ impl Floors {
         }
         // The bound is final only now, so a second pass gives all these slots the same floor.
         for slot in unlogged {
-            copies.set_standing(
+            copies.set_hard_state(
                 slot,
                 HardState {
                     floor: self.bound,
-                    ..copies.standing(slot).clone()
+                    ..copies.hard_state(slot).clone()
                 },
             );
         }

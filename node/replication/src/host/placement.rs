@@ -26,7 +26,6 @@ use crate::SharedView;
 /// The place of this host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Placement {
-    #[doc(hidden)]
     pub name: NodeName,
     params: RingParams,
     view: SharedView,
@@ -358,7 +357,6 @@ impl Placement {
     }
 
     /// Whether the ring has lost a virtual node of this host within `repair_delay`.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_lost(&self, host: &NodeName) -> bool {
         self.lost().any(|peer| peer.name() == host)

@@ -65,8 +65,7 @@ pub(crate) fn has_forgotten(record: &Record<'_>, cx: &Context<'_>) -> bool {
     own(cx).is_some_and(|floor| {
         // `find` does not see a record that is on its way to the disk.
         let mut has_any = cx.copies.is_writing(&record.key);
-        cx.copies
-            .find(cx.slot, &record.key, &mut |_| has_any = true);
+        cx.copies.find(&record.key, &mut |_| has_any = true);
         !has_any
             && record.version.stamp <= floor
             && cx.host.floors.0.eviction.may_evict(record.expiry_ms)
@@ -87,7 +86,7 @@ pub(crate) fn forgotten_by(
             && own.version.stamp <= floor
             && listed.binary_search_by_key(&own.key, |it| it.key).is_err()
     }) {
-        cx.copies.find(cx.slot, &entry.key, &mut |record| {
+        cx.copies.find(&entry.key, &mut |record| {
             if cx.host.floors.0.eviction.may_evict(record.expiry_ms) {
                 tombstones.extend(tombstone_of(record));
             }

@@ -57,7 +57,7 @@ pub(crate) fn begin_change(
     }
     // The log takes hard states at the end of the turn, behind the records. Without this flush, a crash could leave
     // changed records under a whole rank.
-    if !cx.copies.flush_standings() {
+    if !cx.copies.flush_hard_states() {
         end_refused_change(cx);
         return Err(AppendError::Busy.into());
     }
@@ -97,8 +97,7 @@ pub(crate) fn changes_value(record: &Record<'_>, cx: &Context<'_>) -> bool {
         lives.then_some(it.version)
     };
     let mut own = None;
-    cx.copies
-        .find(cx.slot, &record.key, &mut |it| own = shown(it));
+    cx.copies.find(&record.key, &mut |it| own = shown(it));
     own != shown(record)
 }
 
@@ -116,7 +115,7 @@ pub(crate) fn replace(
     for record in records {
         // The old value is copied before it is replaced, but set aside only if the replacement succeeds.
         let mut diverged = None;
-        cx.copies.find(cx.slot, &record.key, &mut |own| {
+        cx.copies.find(&record.key, &mut |own| {
             let is_diverged =
                 ranked::is_set_aside(own, record, cx.now.wall_ms) && !cx.copies.is_flushed(own);
             diverged = (is_diverged && !is_cache).then(|| copy_of(own));

@@ -68,15 +68,10 @@ pub(crate) fn list(slot: Slot, after: Option<Key>, at_ms: u64, copies: &dyn Copi
 }
 
 /// This host's entries for the listed keys. They suffice in place of a page if this host only takes newer records.
-pub(crate) fn counterparts(
-    slot: Slot,
-    listed: &[Entry],
-    at_ms: u64,
-    copies: &dyn Copies,
-) -> Vec<Entry> {
+pub(crate) fn counterparts(listed: &[Entry], at_ms: u64, copies: &dyn Copies) -> Vec<Entry> {
     let mut entries = Vec::new();
     for entry in listed {
-        copies.find(slot, &entry.key, &mut |record| {
+        copies.find(&entry.key, &mut |record| {
             entries.push(entry_of(record));
         });
     }
@@ -87,7 +82,6 @@ pub(crate) fn counterparts(
 /// The records of the first keys, as many as one message may have, but at least one. Also returns
 /// the number of keys that this covers. `absent` may give a record for a key that has none.
 pub(crate) fn fetch(
-    slot: Slot,
     keys: &[Key],
     absent: fn(Key) -> Option<Copied>,
     copies: &dyn Copies,
@@ -95,7 +89,7 @@ pub(crate) fn fetch(
     let (mut records, mut bytes) = (Vec::new(), 0);
     for (used, key) in keys.iter().enumerate() {
         let mut found = None;
-        copies.find(slot, key, &mut |record| found = Some(copy_of(record)));
+        copies.find(key, &mut |record| found = Some(copy_of(record)));
         let Some(copied) = found.or_else(|| absent(*key)) else {
             continue;
         };

@@ -266,14 +266,9 @@ impl SyncSession {
             self.owed.retain(|key| {
                 !cx.copies.is_writing(key) || planted::takes(Shortcut::ForgetsNewWrites)
             });
-            records::fetch(
-                cx.slot,
-                &self.owed,
-                |key| Some(mirror::forget(key)),
-                cx.copies,
-            )
+            records::fetch(&self.owed, |key| Some(mirror::forget(key)), cx.copies)
         } else if self.to_send.is_empty() {
-            records::fetch(cx.slot, &self.owed, |_| None, cx.copies)
+            records::fetch(&self.owed, |_| None, cx.copies)
         } else {
             (std::mem::take(&mut self.to_send), 0)
         };
@@ -359,10 +354,7 @@ impl SyncSession {
         // the listed keys is enough.
         let (own, last) = match self.pushes || self.floor > 0 || self.way != Way::Merge {
             true => records::page(cx.slot, (self.range.0, last), self.at_ms, cx.copies),
-            false => (
-                records::counterparts(cx.slot, listed, self.at_ms, cx.copies),
-                last,
-            ),
+            false => (records::counterparts(listed, self.at_ms, cx.copies), last),
         };
         // The own page may end first. Both lists have to cover the same keys, so the rest is left to the next page.
         let listed = &listed[..listed.partition_point(|it| last.is_none_or(|last| it.key <= last))];

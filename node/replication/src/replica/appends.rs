@@ -9,6 +9,7 @@
 //! (`node/replication/src/stream/receipts.rs`).
 
 use std::ops::Range;
+use std::slice;
 
 use proto::message::ReplyTo;
 use proto::message::stream::{Ack, Span, Streamed};
@@ -33,7 +34,6 @@ type Incoming<'a> = (Streamed<'a>, Option<Rank>, Option<Probe>);
 
 impl Replica {
     /// Stores the records of a span. `read` returns the record with an index, which counts from 0.
-    #[doc(hidden)]
     pub fn handle_stream<'a, C: Copies>(
         &mut self,
         (from, to): (&NodeName, ReplyTo),
@@ -101,7 +101,6 @@ impl Replica {
     }
 
     /// Refuses records of a stream for which this core's mailbox had no room. `slots` has the slot of each.
-    #[doc(hidden)]
     pub fn handle_missed(
         &mut self,
         to: ReplyTo,
@@ -156,7 +155,7 @@ impl Replica {
     ) -> Option<bool> {
         let first @ (streamed, expected, _) = self.checked(first);
         let inlet = self.slots.inlet(streamed.slot)?;
-        let term = streamed.mandate.map(|it| it.term).unwrap_or_default();
+        let term = streamed.owner_term.map(|it| it.term).unwrap_or_default();
         if inlet.admitted.0 != Some((peer, term)) || expected.is_some_and(|it| !inlet.tip.is_at(it))
         {
             return None;
@@ -184,7 +183,7 @@ impl Replica {
             Streamed {
                 slot,
                 member,
-                mandate: owner_term,
+                owner_term,
                 mut is_continued,
                 ..
             },
@@ -245,7 +244,7 @@ impl Replica {
     fn checked<'a>(&self, mut record: Incoming<'a>) -> Incoming<'a> {
         record
             .0
-            .mandate
+            .owner_term
             .take_if(|_| !self.protocol().checks_terms());
         record
     }
@@ -260,22 +259,21 @@ fn apply(
     now: Now,
 ) -> Option<u64> {
     let Streamed {
-        slot,
-        mandate: owner_term,
-        ..
+        slot, owner_term, ..
     } = streamed;
     let (mut first, stamp) = (unstreamed(&streamed), streamed.entry.version.stamp);
     // The owner takes the acknowledgement as proof that this host has logged `clock`, the bound of its stamps. So the
     // shard has to see the bound before it appends the record.
     copies.observe(stamp.max(owner_term.map_or(0, |it| it.clock)));
     if others.is_empty() {
-        // A ring without terms may have hosts of a release that stores no names of keys.
+        // A ring without terms writes format 2, which stores no names of keys.
         first.name = owner_term.and(first.name);
-        copies.apply_probed(&first, probe, slot, now).ok()?;
-    } else {
         copies
-            .apply_all([&[first], others].concat(), slot, now)
+            .apply(slice::from_ref(&first), probe, slot, false, now)
             .ok()?;
+    } else {
+        let records = [&[first], others].concat();
+        copies.apply(&records, probe, slot, false, now).ok()?;
     }
     Some(
         others

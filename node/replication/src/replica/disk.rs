@@ -25,7 +25,6 @@ use crate::host::hang::DiskState;
 use crate::host::reach::RECHECK_PAUSE;
 use crate::message::Request;
 
-#[doc(hidden)]
 impl Replica {
     /// The time without progress after which a disk hangs.
     #[must_use]

@@ -34,7 +34,6 @@ impl Replica {
     }
 
     /// The term in which this host serves a slot, if it does.
-    #[doc(hidden)]
     pub fn tenure(&self, slot: Slot) -> Option<Tenure> {
         let leadership = &self
             .slots
@@ -48,7 +47,6 @@ impl Replica {
     }
 
     /// The hosts that are likely to serve a slot next, now that this one has stopped.
-    #[doc(hidden)]
     pub fn successors(&self, slot: Slot) -> Vec<NodeName> {
         let (state, places) = (self.slots.get(slot), self.places());
         // A replica's refusal can stop an owner before the claimant's own request arrives.
@@ -76,7 +74,6 @@ impl Replica {
 
     /// Whether a slot is in doubt, and no new claim that may end the doubt waits in the backlog.
     #[inline]
-    #[doc(hidden)]
     pub fn stays_in_doubt(&self, mut slot: impl FnMut() -> Slot) -> bool {
         self.is_in_doubt(&mut slot) && !self.will_reclaim(slot())
     }
@@ -92,26 +89,22 @@ impl Replica {
     }
 
     /// Until when this host leaves its slots to deputies, because it has stalled repeatedly.
-    #[doc(hidden)]
     pub const fn probation_end(&self) -> Option<Duration> {
         self.host.probation.until()
     }
 
     /// Whether this host has joined a running ring, whose hosts serve its slots until it has claimed them. A ring that
     /// is still forming does not count.
-    #[doc(hidden)]
     pub const fn is_newcomer(&self) -> bool {
         self.host.is_new && !self.host.scheduler.pace.0.is_held
     }
 
     /// Whether the last claim of any slot has ended in doubt.
-    #[doc(hidden)]
     pub const fn has_doubts(&self) -> bool {
         !self.slots.doubtful.is_empty()
     }
 
     /// Whether any doubt has lasted so long that clients hear of it.
-    #[doc(hidden)]
     pub const fn has_lasting_doubts(&self) -> bool {
         !self.slots.in_doubt.is_empty()
     }
@@ -126,7 +119,6 @@ impl Replica {
     }
 
     /// The refusal of a request on a slot in doubt.
-    #[doc(hidden)]
     pub fn doubt_error(&self, slot: Slot) -> Failed {
         let hosts = match self.awaited(slot) {
             [] => "the hosts that keep it".to_owned(),
@@ -147,14 +139,12 @@ impl Replica {
         self.host.work.0.steps
     }
 
-    #[doc(hidden)]
     #[must_use]
     pub const fn work(&self) -> WorkCounts {
         self.host.work.0
     }
 
-    /// The ticket of the last hard state or rank that was logged: see [`Copies::standings_synced`].
-    #[doc(hidden)]
+    /// The ticket of the last hard state or rank that was logged: see [`Copies::hard_states_synced`].
     pub const fn ticket(&self) -> u64 {
         self.host.ticket
     }
@@ -167,7 +157,6 @@ impl Replica {
 
     /// The protocol that the ring runs now.
     #[inline]
-    #[doc(hidden)]
     pub const fn protocol(&self) -> Protocol {
         self.host.protocol()
     }
@@ -202,19 +191,16 @@ impl Replica {
     }
 
     /// Whether [`Replica::begin_seconding`] is in force.
-    #[doc(hidden)]
     pub const fn lacks_second_host(&self) -> bool {
         self.host.lacks_second_host
     }
 
-    #[doc(hidden)]
     pub fn has_neighbours(&self) -> bool {
         self.places().neighbours().next().is_some()
     }
 
     /// Whether this host answers for all slots that the ring names it for.
     #[must_use]
-    #[doc(hidden)]
     pub const fn serves_all_slots(&self) -> bool {
         self.slots.unserved.is_empty()
     }
@@ -247,7 +233,6 @@ impl Replica {
         !is_shared && (self.host.placement.copies < 2 || self.places().replicas(slot).is_empty())
     }
 
-    #[doc(hidden)]
     pub fn is_in_sync(&self, slot: Slot, host: &NodeName) -> bool {
         self.slots
             .get(slot)
@@ -274,7 +259,6 @@ impl Replica {
     }
 
     /// The last write of a slot that not enough hosts have confirmed.
-    #[doc(hidden)]
     pub fn last_unconfirmed(&self, slot: Slot) -> Option<Lsn> {
         self.slots.last_write(slot, |_| true)
     }
@@ -320,7 +304,6 @@ impl Replica {
     /// Whether the next write of a slot has to wait until a majority has confirmed earlier ones: its
     /// stamps have run out, or it could leave a majority of the copies partial.
     #[inline(always)]
-    #[doc(hidden)]
     pub fn holds_up_writes(&self, slot: Slot) -> bool {
         let Some(stream) = self.slots.stream(slot).filter(|it| it.has_writes()) else {
             return false;
@@ -337,7 +320,6 @@ impl Replica {
 
     /// The host that probably serves a slot until this one claims it: the one that it follows, or else the `next` one
     /// on the ring. `None` once this host catches up, claims, or has had a claim refused.
-    #[doc(hidden)]
     pub fn server<'a>(&'a self, slot: Slot, next: Option<&'a NodeName>) -> Option<&'a NodeName> {
         let state = self
             .slots
@@ -348,7 +330,6 @@ impl Replica {
     }
 
     /// The virtual nodes that the ring has lost lately, if their hosts may have served a slot meanwhile.
-    #[doc(hidden)]
     pub fn returning(&self, slot: Slot) -> impl Iterator<Item = &Peer> {
         let has_rival = self.share(slot).is_some_and(|it| it.leadership.has_rival);
         let reach = &self.host.reach;
@@ -363,7 +344,6 @@ impl Replica {
 
     /// The next host on a detour around a broken link (`node/replication/src/fallback.rs`). A claimant passes the
     /// slot's requests to a replica that has refused its claims, and that replica passes them to the owner.
-    #[doc(hidden)]
     pub fn detour(&self, slot: Slot, now: Duration) -> Option<&NodeName> {
         let (host, state) = (
             self.host.reach.detours.0.get(slot, now)?,
@@ -379,13 +359,11 @@ impl Replica {
     }
 
     /// The hosts that have told this one that they leave the ring, and still run.
-    #[doc(hidden)]
     pub fn leavers(&self) -> impl Iterator<Item = &NodeName> {
         self.host.reach.left.iter()
     }
 
     /// The hosts that owe answers. Some come twice.
-    #[doc(hidden)]
     pub fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
         let streams = self.host.outbox.senders.waiting().map(|(host, _)| host);
         let outbox = &self.host.outbox;
@@ -444,7 +422,6 @@ impl Replica {
     }
 
     /// Whether the report counts a slot as unserved or incomplete.
-    #[doc(hidden)]
     pub fn is_incomplete(&self, slot: Slot, copies: &impl Copies) -> bool {
         let state = self.slots.get(slot).map(|it| (slot, it));
         let report = self.report_on(state.into_iter(), copies);

@@ -29,21 +29,18 @@ impl Replica {
     /// Makes promises to the owners that ask for them, and reads from leases if it `uses_leases`. Call
     /// this before any input. The monotonic time of each input then has to count suspension, and to be
     /// read after the input was received.
-    #[doc(hidden)]
     pub const fn trust_clock(&mut self, uses_leases: bool) {
         self.host.promises.is_allowed = true;
         self.host.rounds.uses_leases = uses_leases;
     }
 
     #[inline]
-    #[doc(hidden)]
     pub const fn uses_leases(&self) -> bool {
         self.host.rounds.uses_leases
     }
 
     /// Whether a lease covers a read of a slot, which then needs no round. This may make a round due.
     #[inline(always)]
-    #[doc(hidden)]
     pub fn use_lease(&mut self, slot: Slot, now: Now) -> bool {
         self.uses_leases() && self.is_serving(slot) && {
             self.settle_reads();
@@ -55,7 +52,6 @@ impl Replica {
     /// Whether [`Replica::use_lease`] would succeed, and change nothing. A visit from another core needs this, because
     /// it cannot send the probe that renews a lease.
     #[inline]
-    #[doc(hidden)]
     pub fn has_fresh_lease(&self, slot: Slot, now: Now) -> bool {
         let (rounds, row) = (&self.host.rounds, self.slots.stream(slot));
         let route = row.and_then(|it| it.route_in(self.host.reach.route_version.0));
@@ -68,7 +64,6 @@ impl Replica {
     /// Makes a request on a slot that this host serves wait for a majority, or for a lease if it
     /// `may_use_lease`. It ends with the same `ticket` in [`Replica::poll_verdict`].
     #[inline]
-    #[doc(hidden)]
     pub fn join_round(&mut self, slot: Slot, ticket: u32, may_use_lease: bool, now: Now) {
         self.settle_reads();
         let stream = self.slots.routed(slot, &mut self.host);
@@ -84,7 +79,6 @@ impl Replica {
     /// Call this after [`Replica::join_round`]. If too few hosts count for a majority, their
     /// comparisons must not wait for the pace or for credit.
     #[inline]
-    #[doc(hidden)]
     pub fn hurry_read(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
         if self.host.scheduler.is_waiting(slot)
             && !self
@@ -107,14 +101,12 @@ impl Replica {
 
     /// Whether the turn has to end with [`Replica::begin_round`].
     #[inline]
-    #[doc(hidden)]
     pub fn wants_round(&self) -> bool {
         self.host.rounds.is_wanted()
     }
 
     /// Asks enough hosts for all reads so far, and prefers those that get a frame anyway. Call
-    /// [`Replica::pop_question`] afterwards until it returns `None`.  A drained replica stays drained.
-    #[doc(hidden)]
+    /// [`Replica::poll_question`] afterwards until it returns `None`.  A drained replica stays drained.
     pub fn begin_round(&mut self, gets_frame: impl Fn(&NodeName) -> bool) {
         self.settle_reads();
         let gets_frame = |peer| gets_frame(self.host.outbox.senders.name(peer));
@@ -128,15 +120,13 @@ impl Replica {
         self.host.rounds.send(gets_frame, term);
     }
 
-    #[doc(hidden)]
-    pub fn pop_question(&mut self) -> Option<(&NodeName, Question)> {
+    pub fn poll_question(&mut self) -> Option<(&NodeName, Question)> {
         let (peer, question) = self.host.rounds.questions.pop_front()?;
         Some((self.host.outbox.senders.name(peer), question))
     }
 
     /// Answers the probe of an owner on this one of so many cores. There are outputs or a new timeout
     /// only if [`Replica::delays_claims`].
-    #[doc(hidden)]
     pub fn handle_round(
         &mut self,
         probe: &RoundProbe,
@@ -154,9 +144,7 @@ impl Replica {
             true => Some(0),
             false => self.host.rules.term(0).map(|it| it.tie.swap_bytes()),
         };
-        let mut epoch = first
-            .zip(copies.epoch(probe.tie))
-            .map(|(first, it)| first.wrapping_add(it));
+        let mut epoch = first.map(|it| it.wrapping_add(copies.epoch(probe.tie)));
         if planted::takes(Shortcut::OwnClaimKeepsEpoch) && !self.slots.serving.is_empty() {
             epoch = probe.epoch;
         }
@@ -174,13 +162,11 @@ impl Replica {
     }
 
     /// Whether claims wait for the end of a promise.
-    #[doc(hidden)]
     pub const fn delays_claims(&self) -> bool {
         self.host.promises.due.is_some()
     }
 
     /// Handles the result of [`Replica::handle_round`] on another host.
-    #[doc(hidden)]
     pub fn handle_round_answer(
         &mut self,
         from: &NodeName,
@@ -222,7 +208,7 @@ impl Replica {
     ) -> Confirmed {
         let mut slots = Vec::with_capacity(probes.slots.len());
         for &(slot, term) in &probes.slots {
-            let own = copies.standing(slot).term;
+            let own = copies.hard_state(slot).term;
             if own == term {
                 slots.push(slot);
             } else if own > term {

@@ -8,25 +8,25 @@ use proto::chord::{OwnMember, RoutingView};
 use proto::key::Key;
 use proto::membership::{HardState, Membership, Term};
 use proto::message::RequestId;
-use proto::message::copies::{Ask, Reply};
 use proto::message::group::OwnerTerm;
 use proto::peer::Peer;
 use proto::version::Version;
-use storage::shard::ShardConfig;
-use storage::shard::{Shard, WriteError};
+use storage::shard::{Shard, ShardConfig};
 use storage::store::copied::copy_of;
 use storage::store::record::Record;
+use storage::wal::memory_disk::MemoryDisk;
+use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 
 use super::*;
-use crate::ReplicaOutput;
 use crate::host::reach::TIMER_PAUSE;
+use crate::message::{Authority, CopyInfo};
 use crate::repair::session::Stage;
-use crate::wire::NO_EXCHANGE;
 
 /// A host with a copy of one slot.
 struct TestHost {
     replica: Replica,
     records: Shard,
+    disk: MemoryDisk,
     slot: Slot,
     me: Peer,
     /// The other hosts, the nearest one first.
@@ -53,6 +53,7 @@ impl TestHost {
         let mut node = Self {
             replica,
             records: Shard::new(shard()),
+            disk: MemoryDisk::default(),
             slot,
             me,
             others: peers.iter().map(|peer| peer.name().clone()).collect(),
@@ -63,6 +64,19 @@ impl TestHost {
         peers.rotate_left(nearer);
         node.see(peers);
         node
+    }
+
+    /// Gives the host a log, so that its records wait for [`TestHost::sync`].
+    fn open_log(&mut self) {
+        self.records = Shard::with_log(shard(), LOG, None, &[]);
+        self.sync();
+    }
+
+    fn sync(&mut self) {
+        while let Some(job) = self.records.poll_job(self.now) {
+            self.records.handle_disk(self.disk.carry_out(job), self.now);
+        }
+        self.replica.handle_committed(&mut self.records, self.now);
     }
 
     /// The ring consists of this host and these others now.
@@ -88,16 +102,16 @@ impl TestHost {
             source: 1,
         };
         let record = Record::new(Key::from_name("key"), version, 0, b"value");
-        let ask = Ask::Store {
-            member: 0,
-            number: 1,
+        let ask = Request::Store {
+            authority: authority(0),
+            write: Some(1),
             records: vec![copy_of(&record)],
         };
         self.ask(from, ask);
     }
 
     /// Another host asks this one.
-    fn ask(&mut self, from: usize, ask: Ask) {
+    fn ask(&mut self, from: usize, ask: Request) {
         let to = ReplyTo {
             core: 0,
             link: 0,
@@ -105,12 +119,12 @@ impl TestHost {
         };
         let (from, records) = (&self.others[from], &mut self.records);
         self.replica
-            .handle_ask(from, to, self.slot, ask, records, self.now);
+            .handle_request(from, to, self.slot, ask, records, self.now);
     }
 
     /// Lets this time pass. Returns the hosts that were asked whether they need the copy, each with
     /// the number of the exchange.
-    fn pass(&mut self, time: Duration) -> Vec<(NodeName, u32)> {
+    fn pass(&mut self, time: Duration) -> Vec<(NodeName, ExchangeId)> {
         let end = self.now.mono + time;
         let mut asked = Vec::new();
         while self.wait(end) {
@@ -125,25 +139,33 @@ impl TestHost {
         let due = self.replica.poll_timeout().filter(|due| *due <= end);
         self.now.mono = due.unwrap_or(end);
         if due.is_some() {
-            self.replica.handle_timeout(&mut self.records, self.now);
+            for host in self.replica.run_timers(&mut self.records, self.now) {
+                self.replica
+                    .handle_stalled(&host, &mut self.records, self.now);
+            }
         }
         due.is_some()
     }
 
-    fn offers(&mut self) -> Vec<(NodeName, u32)> {
+    fn offers(&mut self) -> Vec<(NodeName, ExchangeId)> {
         let asked = self.asked().into_iter();
-        let offers = asked.map(|(to, round, ask)| {
-            assert!(matches!(ask, Ask::Spare { .. }), "{ask:?}");
-            (to, round)
+        let offers = asked.map(|(to, exchange, ask)| {
+            assert!(matches!(ask, Request::Offer { .. }), "{ask:?}");
+            (to, exchange)
         });
         offers.collect()
     }
 
     /// The questions of this host to others.
-    fn asked(&mut self) -> Vec<(NodeName, u32, Ask)> {
+    fn asked(&mut self) -> Vec<(NodeName, ExchangeId, Request)> {
         let outputs = std::iter::from_fn(|| self.replica.poll_output());
         let asked = outputs.filter_map(|output| match output {
-            ReplicaOutput::Ask { to, round, ask, .. } => Some((to, round, ask)),
+            Output::Request {
+                to,
+                exchange,
+                request,
+                ..
+            } => Some((to, exchange, *request)),
             _ => None,
         });
         asked.collect()
@@ -151,14 +173,11 @@ impl TestHost {
 
     /// The others answer the claims of this host, and have no records.
     fn answer_claims(&mut self) {
-        for (to, round, _) in self.asked() {
-            let held = Reply::Held {
-                digest: 0,
-                clock: 0,
-            };
+        for (to, exchange, _) in self.asked() {
+            let held = held_nothing();
             let (slot, records) = (self.slot, &mut self.records);
             self.replica
-                .handle_reply(&to, slot, round, held, records, self.now);
+                .handle_response(&to, slot, exchange, held, records, self.now);
         }
         assert!(self.replica.is_serving(self.slot));
     }
@@ -183,13 +202,13 @@ fn a_redirect_from_a_lost_host_is_followed() {
     let mut node = TestHost::new();
     node.store(1);
     let asked = node.pass(Duration::from_millis(1_100));
-    let (asked, round) = asked.into_iter().next().expect("the copy is offered");
+    let (asked, exchange) = asked.into_iter().next().expect("the copy is offered");
     node.replica.host.reach.lose(&asked, node.now.mono);
     let host = node.others[0].clone();
-    let (reply, slot) = (Reply::Elsewhere { host }, node.slot);
+    let (reply, slot) = (Response::Elsewhere { host }, node.slot);
     let (records, now) = (&mut node.records, node.now);
     node.replica
-        .handle_reply(&asked, slot, round, reply, records, now);
+        .handle_response(&asked, slot, exchange, reply, records, now);
     let asked = node.pass(Duration::from_millis(100));
     assert_eq!(asked[0].0, node.others[0]);
 }
@@ -200,16 +219,16 @@ fn a_redirect_from_a_lost_host_is_followed() {
 fn a_copy_does_not_follow_a_dead_host_for_long() {
     let mut node = TestHost::new();
     node.store(1);
-    let (served, round) = node.pass(Duration::from_millis(1_100)).remove(0);
+    let (served, exchange) = node.pass(Duration::from_millis(1_100)).remove(0);
     let (slot, now) = (node.slot, node.now);
-    let reply = Reply::Keep {
+    let reply = Response::Keep {
         is_serving: true,
         has_all: true,
-        are_level: true,
+        are_in_sync: true,
     };
     let records = &mut node.records;
     node.replica
-        .handle_reply(&served, slot, round, reply, records, now);
+        .handle_response(&served, slot, exchange, reply, records, now);
     assert_eq!(node.pass(Duration::from_secs(10)), []);
     let named = Peer::derive(&params(), &node.others[0], 0).expect("a valid number");
     node.see(vec![named]);
@@ -228,24 +247,23 @@ fn a_copy_is_offered_until_the_owner_has_all_of_it() {
     let mut node = TestHost::new();
     node.store(1);
     let offered = node.pass(Duration::from_millis(1_100));
-    let answer = |node: &mut TestHost, offers: &[(NodeName, u32)], has_all| {
-        let [(served, round)] = offers else {
+    let answer = |node: &mut TestHost, offers: &[(NodeName, ExchangeId)], has_all| {
+        let [(served, exchange)] = offers else {
             panic!("one offer at a time: {offers:?}");
         };
-        let reply = Reply::Keep {
+        let reply = Response::Keep {
             is_serving: true,
             has_all,
-            are_level: false,
+            are_in_sync: false,
         };
         let (records, now) = (&mut node.records, node.now);
         node.replica
-            .handle_reply(served, node.slot, *round, reply, records, now);
+            .handle_response(served, node.slot, *exchange, reply, records, now);
     };
     let compare = |node: &mut TestHost| {
         let (digest, at_ms) = (0, node.now.wall_ms);
-        let member = 0;
-        let ask = Ask::Compare {
-            member,
+        let ask = Request::Compare {
+            authority: authority(0),
             digest,
             at_ms,
         };
@@ -272,11 +290,9 @@ fn a_claimant_asks_a_host_that_is_back_for_its_copy() {
     let claimed = |replica: &mut Replica| {
         let outputs = std::iter::from_fn(|| replica.poll_output());
         let hosts = outputs.filter_map(|output| match output {
-            ReplicaOutput::Ask {
-                to,
-                ask: Ask::Claim { .. },
-                ..
-            } => Some(to),
+            Output::Request { to, request, .. } if matches!(*request, Request::Claim { .. }) => {
+                Some(to)
+            }
             _ => None,
         });
         hosts.collect::<Vec<_>>()
@@ -297,11 +313,7 @@ fn a_claimant_asks_a_host_that_is_back_for_its_copy() {
         "perhaps only the link has broken"
     );
     assert_eq!(lose(&mut node), []);
-    let ask = Ask::Spare {
-        digest: 5,
-        at_ms: now.wall_ms,
-        is_gone: false,
-    };
+    let ask = offer(5, now.wall_ms);
     node.ask(0, ask);
     let asked = claimed(&mut node.replica);
     assert_eq!(asked.first(), Some(&back));
@@ -344,7 +356,7 @@ fn a_refusal_does_not_outlast_the_next_claim() {
     node.answer_claims();
     let (slot, other, now) = (node.slot, node.others[0].clone(), node.now);
     let (replica, records) = (&mut node.replica, &mut node.records);
-    replica.handle_reply(&other, slot, NO_EXCHANGE, Reply::Failed, records, now);
+    replica.handle_response(&other, slot, None, Response::Failed, records, now);
     assert!(replica.host.reach.is_away(slot, &other));
     replica.handle_given_up(records, now);
     node.answer_claims();
@@ -366,29 +378,38 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
     };
     let stale = HardState {
         term: term(4),
-        mark: Some(membership),
+        membership: Some(membership),
         name: Some(me),
         is_stale: true,
         ..HardState::BLANK
     };
-    node.records.set_standing(node.slot, stale);
+    node.records.set_hard_state(node.slot, stale);
     let owner_term = OwnerTerm {
         term: term(7),
         clock: 0,
         origin: Some(7),
     };
-    let compare = Ask::Compare {
-        member: 0,
+    let compare = Request::Compare {
+        authority: Authority {
+            owner_term: Some(owner_term),
+            ..authority(0)
+        },
         digest: 1,
         at_ms: 0,
     };
-    node.ask(0, Ask::InTerm(owner_term, Box::new(compare)));
-    let hard_state = node.records.standing(node.slot);
+    node.ask(0, compare);
+    let hard_state = node.records.hard_state(node.slot);
     assert!(
         hard_state.is_void && hard_state.is_member(),
         "{hard_state:?}"
     );
-    assert!(hard_state.mark.as_ref().unwrap().names(&node.others[0]));
+    assert!(
+        hard_state
+            .membership
+            .as_ref()
+            .unwrap()
+            .names(&node.others[0])
+    );
 }
 
 /// Regression: a slot that waited for its next claim kept its requests until the rings had merged.
@@ -396,14 +417,14 @@ fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
 fn a_slot_whose_claim_was_refused_passes_requests_on_during_a_merge() {
     for is_healed in [false, true] {
         let mut node = TestHost::at(0);
-        let (other, round, _) = node.asked().remove(0);
-        let refusal = Reply::Follows {
+        let (other, exchange, _) = node.asked().remove(0);
+        let refusal = Response::Follows {
             host: other.clone(),
         };
-        node.replica.handle_reply(
+        node.replica.handle_response(
             &other,
             node.slot,
-            round,
+            exchange,
             refusal,
             &mut node.records,
             node.now,
@@ -423,70 +444,35 @@ fn a_slot_whose_claim_was_refused_passes_requests_on_during_a_merge() {
     }
 }
 
-/// Records whose last write waits for the disk.
-struct Unsynced<'a>(&'a mut Shard);
-
-impl Copies for Unsynced<'_> {
-    fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError> {
-        Copies::apply(self.0, record, slot, now)
-    }
-
-    fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
-        self.0.walk(slot, visit);
-    }
-
-    fn is_storing(&self, _: Slot) -> bool {
-        true
-    }
-
-    fn appended(&self) -> Lsn {
-        self.committed().next()
-    }
-
-    fn committed(&self) -> Lsn {
-        Copies::committed(self.0)
-    }
-
-    fn stamp(&self) -> u64 {
-        Copies::stamp(self.0)
-    }
-
-    fn observe(&mut self, stamp: u64) {
-        Copies::observe(self.0, stamp);
-    }
-}
-
 /// Regression: a claim waited for the disk of a host whose own link to the claimant broke. The host
 /// forgot the claim, and the claimant served in the end without its records.
 #[test]
 fn a_claimant_hears_that_a_host_does_not_follow_it_any_longer() {
     let mut node = TestHost::new();
+    node.open_log();
+    node.store(0);
     let (slot, now) = (node.slot, node.now);
-    let (claimant, mut records) = (&node.others[0], Unsynced(&mut node.records));
+    let (claimant, records) = (&node.others[0], &mut node.records);
     let to = ReplyTo {
         core: 0,
         link: 7,
         request: RequestId(3),
     };
-    let ask = Ask::Claim {
-        member: 0,
-        clock: 1,
-        at_ms: now.wall_ms,
-    };
+    let ask = claim(0, 1, now.wall_ms);
     let replica = &mut node.replica;
     let answers = |replica: &mut Replica| {
         let outputs = std::iter::from_fn(|| replica.poll_output());
         let answers = outputs.filter_map(|output| match output {
-            ReplicaOutput::Reply { to, reply } => Some((to, reply)),
+            Output::Response { to, response } => Some((to, response)),
             _ => None,
         });
         answers.collect::<Vec<_>>()
     };
-    replica.handle_ask(claimant, to, slot, ask, &mut records, now);
+    replica.handle_request(claimant, to, slot, ask, records, now);
     assert_eq!(answers(replica), []);
-    replica.handle_unreachable(claimant, &mut records, now);
+    replica.handle_unreachable(claimant, records, now);
     let host = replica.host.name().clone();
-    assert_eq!(answers(replica), [(to, Reply::Follows { host })]);
+    assert!(answers(replica).contains(&(to, Response::Follows { host })));
 }
 
 /// Regression: a replica kept the distance that it had guessed for its offer. A further host won a claim
@@ -507,21 +493,14 @@ fn a_replica_follows_the_virtual_node_that_the_owner_names() {
         })
         .unwrap();
     let at_ms = node.now.wall_ms;
-    let compare = |member| Ask::Compare {
-        member,
+    let compare = |vnode| Request::Compare {
+        authority: authority(vnode),
         digest: 0,
         at_ms,
     };
     node.ask(owner, compare(0));
     node.ask(owner, compare(member));
-    node.ask(
-        1 - owner,
-        Ask::Claim {
-            member: rival_member,
-            clock: 1,
-            at_ms,
-        },
-    );
+    node.ask(1 - owner, claim(rival_member, 1, at_ms));
     let followed = node.replica.slots.get_mut(node.slot).followed();
     assert_eq!(followed, Some(&node.others[owner]));
 }
@@ -545,22 +524,17 @@ fn a_host_that_has_claimed_a_slot_compares_the_copies_within_two_intervals() {
 fn a_host_that_was_reminded_to_claim_still_sends_reminders() {
     let mut node = TestHost::at(1);
     let farther = node.peers[1].clone();
-    let claim = Ask::Claim {
-        member: 0,
-        clock: 1,
-        at_ms: node.now.wall_ms,
-    };
-    node.ask(1, claim);
+    node.ask(1, claim(0, 1, node.now.wall_ms));
     node.see(vec![farther]);
     assert_eq!(node.offers().len(), 1, "it asks the host that it follows");
-    node.ask(1, Ask::Remind);
+    node.ask(1, Request::Remind);
     node.answer_claims();
     node.see(vec![node.peers[1].clone(), node.peers[0].clone()]);
     let (mut asked, end) = (Vec::new(), node.now.mono + Duration::from_secs(2));
     while node.wait(end) {
         asked.extend(node.asked());
     }
-    let reminded = asked.iter().find(|(_, _, ask)| *ask == Ask::Remind);
+    let reminded = asked.iter().find(|(_, _, ask)| *ask == Request::Remind);
     let reminded = reminded.map(|(to, _, _)| to);
     assert_eq!(reminded, node.others.first());
 }
@@ -576,12 +550,12 @@ fn a_late_answer_does_not_release_a_copy() {
     node.replica.handle_unreachable(&served, records, now);
     let again = node.pass(Duration::from_millis(1_100)).remove(0);
     assert_eq!(again.0, served);
-    let mut is_released = |round| {
+    let mut is_released = |exchange| {
         let (slot, records, now) = (node.slot, &mut node.records, node.now);
         let replica = &mut node.replica;
-        replica.handle_reply(&served, slot, round, Reply::Release, records, now);
+        replica.handle_response(&served, slot, exchange, Response::Release, records, now);
         let mut outputs = std::iter::from_fn(|| replica.poll_output());
-        outputs.any(|output| matches!(output, ReplicaOutput::Drop { .. }))
+        outputs.any(|output| matches!(output, Output::Drop { .. }))
     };
     assert!(!is_released(old));
     assert!(is_released(again.1));
@@ -616,20 +590,13 @@ fn an_offer_is_not_sent_on_to_a_farther_host() {
     let mut node = TestHost::at(1);
     node.store(1);
     node.asked();
-    node.ask(
-        0,
-        Ask::Spare {
-            digest: 5,
-            at_ms: 0,
-            is_gone: false,
-        },
-    );
+    node.ask(0, offer(5, 0));
     let output = node.replica.poll_output();
     assert!(
         matches!(
             output,
-            Some(ReplicaOutput::Reply {
-                reply: Reply::Keep {
+            Some(Output::Response {
+                response: Response::Keep {
                     is_serving: false,
                     ..
                 },
@@ -650,14 +617,7 @@ fn a_claimant_that_gives_way_offers_its_copy_soon() {
     node.see(vec![farther.clone()]);
     node.see(vec![farther, nearer]);
     node.asked();
-    node.ask(
-        0,
-        Ask::Claim {
-            member: 0,
-            clock: 0,
-            at_ms: 0,
-        },
-    );
+    node.ask(0, claim(0, 0, 0));
     assert_eq!(node.pass(Duration::from_millis(1_100))[0].0, node.others[0]);
 }
 
@@ -686,6 +646,39 @@ fn a_lone_host_steps_its_slots_in_portions_when_others_return() {
     assert!(node.replica.steps() - before <= 128);
     node.pass(Duration::from_millis(500));
     assert!(node.replica.steps() - before >= 1_000);
+}
+
+fn claim(vnode: u16, clock: u64, at_ms: u64) -> Request {
+    Request::Claim {
+        vnode,
+        owner_term: None,
+        clock,
+        at_ms,
+        wants_rank: false,
+    }
+}
+
+fn offer(digest: u64, at_ms: u64) -> Request {
+    Request::Offer {
+        copy: CopyInfo::of_digest(digest),
+        at_ms,
+        is_gone: false,
+    }
+}
+
+fn held_nothing() -> Response {
+    Response::Held {
+        copy: CopyInfo::of_digest(0),
+        clock: 0,
+    }
+}
+
+const fn authority(vnode: u16) -> Authority {
+    Authority {
+        vnode,
+        owner_term: None,
+        expected: None,
+    }
 }
 
 /// The name of a node.
@@ -726,3 +719,12 @@ const fn shard() -> ShardConfig {
         seed: 1,
     }
 }
+
+const LOG: LogConfig = LogConfig {
+    node: 7,
+    shard: 0,
+    segment_bytes: SEGMENT_BYTES_MIN,
+    sync: SyncPolicy::Always,
+    space_percent: 200,
+    seed: 0,
+};

@@ -24,7 +24,6 @@ use crate::slot::{Loss, SlotState};
 impl Replica {
     /// Call this at the time given by [`Replica::poll_timeout`]. Returns the hosts that have missed a
     /// deadline of progress, for the failure detector.
-    #[doc(hidden)]
     #[must_use]
     pub fn run_timers(&mut self, copies: &mut impl Copies, now: Now) -> BTreeSet<NodeName> {
         // The backlog, staggered frames and reads have their own times, which `TIMER_PAUSE` must not delay. So they
@@ -74,7 +73,6 @@ impl Replica {
 
     /// The failure detector has found that a host makes no progress. The copies go on without it until it
     /// sends anything.
-    #[doc(hidden)]
     pub fn handle_stalled(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         self.lose(host, Loss::Stall, copies, now);
         self.after_answers(copies, now);

@@ -2,7 +2,7 @@
 //!
 //! This is the fast path, so it uses the slot's cached route, and the slot's machines take no step unless a replica
 //! misses a write. The *targets* of a slot are the hosts that get its writes. Each write gets the next *number* of this
-//! core, across all slots. A write is *released* when it moves to [`Replica::pop_stored`].
+//! core, across all slots. A write is *released* when it moves to [`Replica::poll_stored`].
 //!
 //! A stream's watermark also passes the writes that a replica has refused. So each such write has to be marked as
 //! missed before the next release, or it would count as stored.
@@ -28,7 +28,6 @@ impl Replica {
     /// Whether a host that gets the writes of a slot has too many bytes left to acknowledge. A host that has made no
     /// progress for twice `reach_timeout` is stuck, and holds up no write: its link ends, or its log refuses further
     /// records.
-    #[doc(hidden)]
     pub fn is_backlogged(&mut self, slot: Slot, now: Now) -> bool {
         let since = now.mono.saturating_sub(self.host.config.reach_timeout * 2);
         let targets = self.targets(slot);
@@ -38,14 +37,12 @@ impl Replica {
     }
 
     /// Whether the next delta of a key has to follow [`Replica::send_base`].
-    #[doc(hidden)]
     pub fn needs_base(&mut self, slot: Slot, key: &Key) -> bool {
         !self.lacking_base(slot, key).is_empty()
     }
 
     /// Sends the newest value of a key to the hosts that may lack it. They take it as a part of their
     /// repair, so it has no place in the stream.
-    #[doc(hidden)]
     pub fn send_base(&mut self, slot: Slot, base: &Record<'_>, now: Now) {
         for peer in self.lacking_base(slot, &base.key) {
             let (state, stream, _) = self.slots.parts(slot);
@@ -101,7 +98,6 @@ impl Replica {
     }
 
     /// The number of other hosts that have all writes of a slot up to [`Replica::last_sent`] `upto`.
-    #[doc(hidden)]
     pub fn count_caught_up(&mut self, slot: Slot, upto: u64) -> usize {
         // The caller may be waiting for all replicas, so no staggered frame may wait for a later write.
         self.host.outbox.flush();
@@ -127,7 +123,6 @@ impl Replica {
 
     /// This core's path to a host is up. The host takes one stream for each of its `cores`. With 0, it gets each write
     /// as a `Store`. It `has_rounds` if its release confirms reads by rounds.
-    #[doc(hidden)]
     pub fn handle_link(&mut self, host: &NodeName, cores: u8, has_rounds: bool) {
         let outbox = &mut self.host.outbox;
         let peer = outbox.senders.id(host);
@@ -141,7 +136,6 @@ impl Replica {
 
     /// Whether this host answers for a slot, and its writes concern other hosts.
     #[inline(always)]
-    #[doc(hidden)]
     pub fn is_replicated(&mut self, slot: Slot) -> bool {
         (self.is_serving(slot) || self.is_in_doubt(|| slot))
             && (self.protocol().writes_need_majority()
@@ -149,7 +143,7 @@ impl Replica {
     }
 
     /// Sends a write to the replicas. This host serves the slot, and has appended the record with
-    /// this lsn. It ends in [`Replica::pop_stored`] or [`crate::Output::Unknown`].
+    /// this lsn. It ends in [`Replica::poll_stored`] or [`crate::Output::Unknown`].
     #[inline(always)]
     pub fn write(
         &mut self,
@@ -180,8 +174,7 @@ impl Replica {
 
     /// The next write that may be acknowledged, and the number of hosts that have it on their disks.
     #[inline]
-    #[doc(hidden)]
-    pub fn pop_stored(&mut self) -> Option<(Lsn, usize)> {
+    pub fn poll_stored(&mut self) -> Option<(Lsn, usize)> {
         storage::rewind::pop_and_rewind(&mut self.host.outbox.stored)
     }
 
@@ -222,18 +215,15 @@ impl Replica {
     }
 
     /// Lets the frame for one replica wait for the next write while this core is busy.
-    #[doc(hidden)]
     pub const fn stagger_frames(&mut self) {
         self.host.outbox.senders.stagger.is_on = true;
     }
 
-    #[doc(hidden)]
     pub const fn set_eviction(&mut self, eviction: storage::store::Eviction) {
         self.host.floors.0.eviction = eviction;
     }
 
     /// Logs the floors of a cache that have risen since the last call.
-    #[doc(hidden)]
     pub fn log_floors(&mut self, copies: &mut impl Copies) {
         let live = self.slots.iter().filter(|(_, it)| it.is_live());
         let live = live.map(|(slot, _)| slot).collect();
@@ -241,20 +231,17 @@ impl Replica {
     }
 
     /// The number of cores of another host, or 1 if this core has had no link to it.
-    #[doc(hidden)]
     pub fn cores_of(&self, host: &NodeName) -> u8 {
         let senders = &self.host.outbox.senders;
         senders.find(host).map_or(0, |it| senders.cores(it)).max(1)
     }
 
     /// The number of the last write that was sent to replicas.
-    #[doc(hidden)]
     pub const fn last_sent(&self) -> u64 {
         self.host.outbox.number
     }
 
     /// Whether a host has yet to acknowledge a write up to this number.
-    #[doc(hidden)]
     pub fn is_lagging(&self, host: &NodeName, upto: u64) -> bool {
         self.host.outbox.senders.is_lagging(host, upto)
     }

@@ -50,7 +50,7 @@ pub fn rank_of(
     logged: Option<Rank>,
     has_records: impl FnOnce() -> bool,
 ) -> Rank {
-    let (term, state) = match (logged, &hard_state.mark) {
+    let (term, state) = match (logged, &hard_state.membership) {
         // The host has dropped the records, so its copy is lost, whatever rank it has logged.
         _ if hard_state.is_void => return Rank::default(),
         (Some(rank), _) => return rank,

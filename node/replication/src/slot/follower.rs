@@ -191,7 +191,7 @@ impl Follower {
     pub(crate) fn holding(&self, digest: u64, cx: &Context<'_>) -> Holding {
         Holding {
             digest,
-            standing: cx.hard_state().clone(),
+            hard_state: cx.hard_state().clone(),
             is_live: self.is_live,
         }
     }
@@ -263,12 +263,15 @@ impl Follower {
         for copied in records {
             cx.copies.observe(copied.entry.version.stamp);
             if is_stored || copied.value.is_none() {
-                is_stored &= cx.copies.apply(&record_of(copied), cx.slot, cx.now).is_ok();
+                let applied = cx
+                    .copies
+                    .apply(&[record_of(copied)], None, cx.slot, false, cx.now);
+                is_stored &= applied.is_ok();
             }
         }
         if !is_stored {
-            if planted::is(Bug::RefusalCostsMark) {
-                cx.log(|hard_state| hard_state.mark = None);
+            if planted::is(Bug::RefusalCostsMembership) {
+                cx.log(|hard_state| hard_state.membership = None);
             }
             mirror::end_refused_change(cx);
             self.lapse(cx.tip);
@@ -296,7 +299,7 @@ impl Follower {
             // the rank of old records, so their present rank is logged first.
             cx.log_rank(cx.rank());
         }
-        if planted::takes(Shortcut::RankByMark) && cx.rank().is_some_and(|it| it.is_whole()) {
+        if planted::takes(Shortcut::RankByMembership) && cx.rank().is_some_and(|it| it.is_whole()) {
             cx.log_rank(Some(Rank::whole(membership.term, 0)));
         }
         if copy == CopyState::InSync && !has_shown {
@@ -309,7 +312,7 @@ impl Follower {
         self.has_led &= copy == CopyState::Unseen || !has_shown;
         if cx
             .hard_state()
-            .mark
+            .membership
             .as_ref()
             .map_or(is_in_sync, |own| *own <= membership)
         {
@@ -591,7 +594,7 @@ impl Follower {
     fn has_needed_membership(&self, cx: &Context<'_>) -> bool {
         let hard_state = cx.hard_state();
         hard_state.is_member()
-            || self.has_led && hard_state.mark.is_some() && !cx.host.departure.is_leaving
+            || self.has_led && hard_state.membership.is_some() && !cx.host.departure.is_leaving
     }
 
     /// Plans the next offer, unless there is one in time.
@@ -671,8 +674,10 @@ impl Follower {
                 cx.tip.lose();
                 cx.log_rank(cx.copies.rank(cx.slot).map(|_| Rank::default()));
                 cx.log(|hard_state| {
-                    hard_state.mark.take_if(|_| planted::is(Bug::MarkDropped));
-                    hard_state.is_void = hard_state.mark.is_some();
+                    hard_state
+                        .membership
+                        .take_if(|_| planted::is(Bug::MembershipDropped));
+                    hard_state.is_void = hard_state.membership.is_some();
                     hard_state.floor = 0;
                 });
                 cx.host.floors.0.exact.remove(&cx.slot);

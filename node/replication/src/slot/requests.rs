@@ -89,7 +89,7 @@ impl SlotState {
                 cx.reply(to, records::list(cx.slot, after, at_ms, cx.copies));
             }
             Request::Fetch { keys, .. } => {
-                let (records, _) = records::fetch(cx.slot, &keys, |_| None, cx.copies);
+                let (records, _) = records::fetch(&keys, |_| None, cx.copies);
                 cx.reply(to, Response::Fetched { records });
             }
             Request::Remind => self.take_reminder(requester, cx),
@@ -172,7 +172,7 @@ impl SlotState {
         }
         // A host that cannot log its membership counts for no majority, however equal its copy is.
         let is_useless = !cx.protocol().trusts_unlogged_memberships() && cx.copies.is_stuck();
-        let origin = cx.hard_state().mark.as_ref().map(|it| it.origin);
+        let origin = cx.hard_state().membership.as_ref().map(|it| it.origin);
         let is_foreign = origin.is_some() && origin != owner_term.and_then(|it| it.origin);
         // A mirror brings back no deleted value, so a stale copy may stay.
         if is_useless || expected.is_none() && !clear_stale(requester.0, owner_term, cx) {
@@ -477,7 +477,7 @@ impl SlotState {
             return Response::Elsewhere { host };
         }
         let holding = &copy.holding;
-        let (term, own) = (holding.standing.term, self.leadership.term);
+        let (term, own) = (holding.hard_state.term, self.leadership.term);
         // Within one term a copy gets records only from this host, so a merged one stays merged whatever its digest.
         let digest = (!cx.protocol().checks_terms() || term != own).then_some(holding.digest);
         self.leadership.note_term(term);
@@ -503,7 +503,7 @@ impl SlotState {
         // A claim in progress, perhaps one that has just begun, asks for the copy unless it has done so.
         if let Some(evidence) = self.leadership.evidence() {
             let has_answered = evidence.has_answered(from);
-            let is_news = holding.standing.mark.is_some() && !has_answered;
+            let is_news = holding.hard_state.membership.is_some() && !has_answered;
             // With ranks, the claim weighs the answer itself, and takes the records only if it chooses that copy.
             is_merged |= has_answered && self.leadership.protocol.mirrors();
             if (is_news || !is_merged) && self.repair.session(from).is_none() {
@@ -529,7 +529,7 @@ impl SlotState {
     /// this one has, or that never counted. A copy of another origin has to be merged in a claim.
     fn is_superseded(&self, from: &NodeName, copy: &CopyInfo) -> bool {
         self.leadership.group().is_some_and(|group| {
-            let membership = copy.holding.standing.mark.as_ref();
+            let membership = copy.holding.hard_state.membership.as_ref();
             let is_foreign = copy.rank.is_some_and(|it| it.state == RankState::Foreign)
                 || membership.is_some_and(|it| it.origin != group.membership.origin);
             !is_foreign || self.repair.has_merged_foreign(from)
@@ -568,17 +568,17 @@ impl SlotState {
             // so that no write, and no release of another host's copy, relies on it.
             if is_member
                 && !holding.is_live
-                && holding.standing.mark.as_ref() == Some(&group.membership)
+                && holding.hard_state.membership.as_ref() == Some(&group.membership)
                 && group.counts(from)
             {
                 group.distrust(from);
                 self.repair.distrust(from);
             }
-            if has_all && (is_member || holding.standing.is_member()) {
+            if has_all && (is_member || holding.hard_state.is_member()) {
                 group.inform(from, is_gone);
             }
             is_surplus &=
-                !is_member && !holding.standing.is_member() && group.is_settled(&replicas);
+                !is_member && !holding.hard_state.is_member() && group.is_settled(&replicas);
         }
         let is_in_sync = |it: &NodeName| {
             self.repair.is_in_sync(it)
@@ -590,7 +590,7 @@ impl SlotState {
         // The offered copy must have no write that is still on its way to the replicas. If its host has left the group
         // by a membership, it has only writes that were sent before that. The replicas of a settled group have these.
         let is_drained = cx.stream.is_empty()
-            || host.protocol().logs_memberships() && holding.standing.mark.is_some();
+            || host.protocol().logs_memberships() && holding.hard_state.membership.is_some();
         let are_in_sync = is_surplus && has_all && is_drained && replicas.iter().all(is_in_sync);
         let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
         if (are_in_sync || is_early) && replicas.len() + 1 == host.placement.copies {
@@ -686,7 +686,7 @@ fn clear_stale(from: &NodeName, owner_term: Option<OwnerTerm>, cx: &mut Context<
     };
     if cx
         .hard_state()
-        .mark
+        .membership
         .iter()
         .all(|membership| membership.origin == origin)
     {
@@ -711,7 +711,7 @@ fn has_better_copy(other: &NodeName, cx: &Context<'_>) -> bool {
     let hard_state = cx.hard_state();
     hard_state.is_member()
         && hard_state
-            .mark
+            .membership
             .as_ref()
             .is_some_and(|it| !it.group.contains(other))
 }

@@ -226,7 +226,7 @@ impl SlotState {
         let holding = &copy.holding;
         // Even a late answer in this term spares the further claim that `may_have_voted` asks for.
         let is_lost = copy.rank.is_some_and(|it| it.state == RankState::Lost);
-        if is_lost && holding.standing.term == self.leadership.term {
+        if is_lost && holding.hard_state.term == self.leadership.term {
             self.repair.note_lost(from);
         }
         let evidence = self.leadership.evidence().or(self.leadership.doubtful());

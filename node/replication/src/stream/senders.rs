@@ -453,7 +453,7 @@ impl Peer {
         let request = Box::new(Request::Store {
             authority: Authority {
                 vnode: record.member,
-                owner_term: record.mandate,
+                owner_term: record.owner_term,
                 expected,
             },
             write: Some(sent.number),

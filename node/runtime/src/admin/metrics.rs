@@ -438,7 +438,7 @@ fn counters() -> [Row; 70] {
         ("lookups_ring", "Lookups to maintain the ring", None, |c| c.counters.lookups_ring),
         ("lookups_failed", "Lookups that found no owner", None, |c| c.counters.lookups_failed),
         ("lookup_rpcs", "RPCs of lookups that succeeded", None, |c| c.counters.lookup_rpcs),
-        ("lookup_client_rpcs", "RPCs of the lookups for requests", None, |c| c.client_lookup_rpcs),
+        ("lookup_client_rpcs", "RPCs of the lookups for requests", None, |c| c.counters.lookup_client_rpcs),
         ("lookup_timeouts", "Dead nodes that lookups met", None, |c| c.counters.lookup_timeouts),
         ("lookups_relayed", "Lookups served for other nodes", None, |c| c.counters.lookups_relayed),
         ("lookup_hedges", "Extra hops sent because one was late", None, |c| c.hedges),

@@ -118,7 +118,7 @@ fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> 
     if queue.must_read_wait(key) {
         return Err(Served::Paused);
     }
-    match core.read_located(located, key, slice.now) {
+    match core.read_local(located, key, slice.now) {
         LocalRead::Value(found) => {
             queue.answer_now(|out| write_value(out, key, found.value));
             bump(&slice.connections.counts.hits, 1);

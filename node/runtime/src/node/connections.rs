@@ -66,7 +66,6 @@ impl Connections {
     pub(crate) fn renew(&self, Current { config, identity }: &Current) {
         self.api.renew(config, client_tls(identity));
         self.links.renew(&identity.links);
-        self.links.lifetimes.set(config.lifetimes());
         self.shell.admission.renew(config);
         self.shell.input(|core, _| {
             core.renew(&renewal(config));

@@ -11,7 +11,7 @@ use engine::core::Core;
 use engine::counters::Counters;
 use engine::latency::Histogram;
 use engine::operators::inquiries::Inquiry;
-use engine::operators::member::advise_safely;
+use engine::operators::member::advise_on_doubt;
 use engine::operators::{AdminAnswer, AdminRequest};
 use engine::owner::ReadCounts;
 use engine::scan::ScanRequest;
@@ -193,7 +193,6 @@ pub(crate) struct CoreReport {
     pub(crate) peers_given_up: u64,
     /// By how much the core's timers were late in the last seconds.
     pub(crate) lateness: Duration,
-    pub(crate) client_lookup_rpcs: u64,
     /// The extra hops of lookups, and the round trips measured for proximity.
     pub(crate) hedges: u64,
     pub(crate) probes: u64,
@@ -301,7 +300,6 @@ impl CoreReport {
                 peers: Vec::from_iter(core.peers().states().map(|(it, state)| (it.clone(), state))),
                 peers_given_up: core.peers().given_up(),
                 lateness: core.peers().lateness(shell.last_turn()),
-                client_lookup_rpcs: core.client_lookup_rpcs(),
                 hedges: core.router().hedges(),
                 probes: core.ring().map_or(0, Ring::probes) + kademlia.map_or(0, Kademlia::probes),
                 kademlia: kademlia.map(Kademlia::counts).unwrap_or_default(),
@@ -332,7 +330,7 @@ pub(crate) fn doubt_advice(cores: &[CoreReport]) -> Option<String> {
     let exclusion = cores.first()?.exclusion.as_deref();
     let may_be_lost = !cores.first()?.misses_running_host;
     (doubt.in_doubt > 0)
-        .then(|| advise_safely(doubt.in_doubt, &doubt.awaited, exclusion, may_be_lost))
+        .then(|| advise_on_doubt(doubt.in_doubt, &doubt.awaited, exclusion, may_be_lost))
 }
 
 pub(crate) fn total_doubt<'a>(cores: impl IntoIterator<Item = &'a DoubtReport>) -> DoubtReport {

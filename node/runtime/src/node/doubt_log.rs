@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use engine::operators::member::advise_safely;
+use engine::operators::member::advise_on_doubt;
 use replication::DoubtReport;
 
 #[derive(Default)]
@@ -44,7 +44,7 @@ impl DoubtLog {
         // A moment of doubt is usual while hosts start.
         if report.in_doubt > 0 && last.in_doubt > 0 && is_due(&mut self.doubt_told_at) {
             // The cause may not be known yet, and the line stays in the log. So it names only safe steps.
-            let advice = advise_safely(report.in_doubt, &report.awaited, exclusion, false);
+            let advice = advise_on_doubt(report.in_doubt, &report.awaited, exclusion, false);
             tracing::warn!("{advice}");
         }
         if report.in_doubt == 0 && self.doubt_told_at.take().is_some() {

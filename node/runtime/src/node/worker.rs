@@ -296,7 +296,7 @@ async fn recover(
     disk_room: Option<DiskRoom>,
     recovered: flume::Sender<Recovered>,
 ) {
-    shell.input(|core, now| core.recover_with(&files, encryption, now));
+    shell.input(|core, now| core.recover(&files, encryption, now));
     let Some(outcome) = await_disk(&shell, outcome).await else {
         return;
     };

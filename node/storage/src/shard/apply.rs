@@ -27,7 +27,6 @@ use crate::wal::names::Lsn;
 impl Shard {
     /// Keeps the value of the record that was just appended for readers of the newest value.
     #[inline]
-    #[doc(hidden)]
     pub fn keep_value(&mut self, record: &Record<'_>) {
         if let Some(value) = record.value.filter(|_| !record.is_delta()) {
             self.in_flight
@@ -36,7 +35,6 @@ impl Shard {
     }
 
     /// The same for a delta.
-    #[doc(hidden)]
     pub fn keep_draft(&mut self, record: &Record<'_>, delta: &Delta<'_>) {
         if self.has_log() {
             self.in_flight.keep_draft(&self.store, record, delta);
@@ -60,7 +58,6 @@ impl Shard {
     /// Like [`Shard::apply`], for a key that was searched already. `expired` counts a value that the
     /// record replaces between its expiry and the sweep. `end_ms` gets the end of the record, if that changes.
     #[inline(always)]
-    #[doc(hidden)]
     pub fn apply_found(
         &mut self,
         found: &Found,
@@ -95,41 +92,22 @@ impl Shard {
         applied
     }
 
-    /// Applies a copy of another host's record. It may take more memory than a client's
-    /// write: refusing it would leave its slot without a copy, or without a host that serves it.
+    /// Applies a copy of another host's record. It may take more memory than a client's write: refusing it would leave
+    /// its slot without a copy, or without a host that serves it. If `is_beyond_cap`, it goes up to about twice the cap also for a
+    /// slot that is new here. The next start reads that much from a log with memberships.
     pub fn apply_copy(
-        &mut self,
-        record: &Record<'_>,
-        slot: Slot,
-        now: Now,
-    ) -> Result<Applied, WriteError> {
-        self.apply_probed_copy(self.store.probe(&record.key), record, slot, now)
-    }
-
-    /// Applies a copy whose key was hashed already.
-    #[doc(hidden)]
-    pub fn apply_probed_copy(
         &mut self,
         probe: Probe,
         record: &Record<'_>,
         slot: Slot,
+        is_beyond_cap: bool,
         now: Now,
-    ) -> Result<Applied, WriteError> {
+    ) -> Result<(), WriteError> {
         let found = self.pending().find(probe, &record.key);
-        self.with_cause(Cause::Streamed(slot), |it| {
+        self.with_cause(Cause::of_copy(slot, is_beyond_cap), |it| {
             it.apply_found(&found, record, Some(slot), now, (&mut 0, &mut 0))
+                .map(drop)
         })
-    }
-
-    /// Like [`Shard::apply_copy`], up to about twice the memory cap also for a slot that is new here. The next
-    /// start reads that much from a log with memberships.
-    pub fn apply_beyond_cap(
-        &mut self,
-        record: &Record<'_>,
-        slot: Slot,
-        now: Now,
-    ) -> Result<Applied, WriteError> {
-        self.with_cause(Cause::Repair, |it| it.apply(record, Some(slot), now))
     }
 
     /// Applies records of different keys as one entry of the log: all of them, or none. Returns the
@@ -177,15 +155,15 @@ impl Shard {
     }
 
     /// The same for copies: see [`Shard::apply_copy`].
-    #[doc(hidden)]
     pub fn apply_copied_group(
         &mut self,
-        mut records: Vec<Record<'_>>,
+        records: &[Record<'_>],
         slot: Slot,
+        is_beyond_cap: bool,
         now: Now,
     ) -> Result<(), WriteError> {
-        self.with_cause(Cause::Streamed(slot), |it| {
-            it.apply_group(&mut records, slot, now).map(drop)
+        self.with_cause(Cause::of_copy(slot, is_beyond_cap), |it| {
+            it.apply_group(&mut records.to_vec(), slot, now).map(drop)
         })
     }
 
@@ -254,7 +232,6 @@ impl Shard {
     }
 
     /// Whether the newest record of a key is a value that has expired and waits for the sweep.
-    #[doc(hidden)]
     pub fn has_expired(&self, key: &Key, now: Now) -> bool {
         let probe = self.store.probe(key);
         self.store.has_expired(&self.store.place(probe, key), now)
@@ -485,7 +462,7 @@ impl Shard {
         self.hard_states.renew_demands(log);
         let wall_ms = if self.keeps_expired { 0 } else { now.wall_ms };
         let now = Now { wall_ms, ..now };
-        let repeated = log.compact_with(&mut self.store, now, |store, record| {
+        let repeated = log.compact(&mut self.store, now, |store, record| {
             match planted::is(Bug::TombstoneOvertaken) {
                 true => Fate::Live,
                 false => pending::fate(&self.in_flight, store, record),
@@ -525,7 +502,7 @@ impl Shard {
             .handle_disk_grouped(done, |segment, entries| {
                 for entry in entries {
                     match entry {
-                        Entry::Standing(entry) => self.hard_states.restore(*entry, segment),
+                        Entry::HardState(entry) => self.hard_states.restore(*entry, segment),
                         Entry::Record(record) => {
                             self.hard_states
                                 .restore_record(record, record.key.slot(), segment);

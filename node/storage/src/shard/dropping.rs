@@ -26,19 +26,7 @@ impl Shard {
 
     /// Visits and removes as many records of a slot as the slice allows. The log forgets each of them,
     /// because the drop ends halfway if the copy is needed again. No comparison would then see them.
-    #[doc(hidden)]
-    pub fn take_step(&mut self, slot: Slot, slice: &mut Slice, visit: impl FnMut(&Record<'_>)) {
-        self.take_forgetting(slot, slice, 0, visit);
-    }
-
-    /// The same, but the log forgets only the records whose values have at least `bytes_min`.
-    pub(crate) fn take_forgetting(
-        &mut self,
-        slot: Slot,
-        slice: &mut Slice,
-        bytes_min: usize,
-        mut visit: impl FnMut(&Record<'_>),
-    ) {
+    pub fn take_step(&mut self, slot: Slot, slice: &mut Slice, mut visit: impl FnMut(&Record<'_>)) {
         if slice.is_spent() {
             return;
         }
@@ -56,7 +44,7 @@ impl Shard {
             && let Some(record) = self.store.first_in(slot)
         {
             let (key, bytes) = (record.key, record.value.map_or(0, <[u8]>::len));
-            if self.has_log() && bytes >= bytes_min {
+            if self.has_log() {
                 let (probe, forget) = (self.store.probe(&key), Record::forget(key, self.stamp));
                 if self.append(probe, &forget, Some(slot), None).is_err() {
                     return;
@@ -68,7 +56,6 @@ impl Shard {
     }
 
     /// Whether a slot is small enough to go in one step.
-    #[doc(hidden)]
     pub fn is_small(&self, slot: Slot) -> bool {
         let mut slice = Slice::DROP;
         self.store.records_in(slot) <= slice.records() && {

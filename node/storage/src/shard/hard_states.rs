@@ -27,7 +27,6 @@ impl Shard {
     /// The last hard state that was set for a slot, durable or not; the default if there is none.
     #[inline]
     #[must_use]
-    #[doc(hidden)]
     pub fn hard_state(&self, slot: Slot) -> &HardState {
         &self.hard_states.table.get(slot).0
     }
@@ -44,7 +43,6 @@ impl Shard {
     }
 
     /// The greatest stamp that a slot with a rank has committed, or was given as its position.
-    #[doc(hidden)]
     pub fn position(&self, slot: Slot) -> u64 {
         self.hard_states.positions.get(slot)
     }
@@ -63,7 +61,6 @@ impl Shard {
 
     /// Appends all hard states now, so that they precede the next record in the log. Returns whether the
     /// log has taken them.
-    #[doc(hidden)]
     pub fn flush_hard_states(&mut self) -> bool {
         if let Backing::Open(log) = &mut self.backing {
             self.hard_states.append(log, self.stamp);
@@ -73,14 +70,12 @@ impl Shard {
 
     /// The slots with a membership whose highest term has this tie, if there are any, and a number above 0
     /// that changes whenever they do.
-    #[doc(hidden)]
     pub fn tied_slots(&self, tie: u64) -> Option<(u64, &SlotSet)> {
         self.hard_states.table.ties.get(tie)
     }
 
     /// Whether any slot has a membership.
     #[must_use]
-    #[doc(hidden)]
     pub const fn has_memberships(&self) -> bool {
         self.hard_states.has_memberships()
     }
@@ -88,7 +83,6 @@ impl Shard {
     /// Sets the hard state of a slot, and returns a ticket for [`Shard::hard_states_synced`]. The log
     /// gets it at the end of the turn, even if it is unchanged. Slots that get equal hard states in one
     /// turn survive a crash together or not at all.
-    #[doc(hidden)]
     pub fn set_hard_state(&mut self, slot: Slot, hard_state: HardState) -> u64 {
         self.set_ranked(slot, (hard_state, self.hard_states.table.get(slot).1))
     }
@@ -110,7 +104,6 @@ impl Shard {
     /// All hard states up to this ticket are durable, and so are the records before them that the log
     /// has not dropped.
     #[must_use]
-    #[doc(hidden)]
     pub const fn hard_states_synced(&self) -> u64 {
         self.hard_states.synced
     }
@@ -359,6 +352,6 @@ impl HardStates {
 
 impl Ready {
     fn entry(&self) -> Entry<'_> {
-        Entry::Standing(self.encoded.entry())
+        Entry::HardState(self.encoded.entry())
     }
 }

@@ -31,9 +31,18 @@ pub(super) enum Cause {
     Repair,
 }
 
+impl Cause {
+    pub(super) const fn of_copy(slot: Slot, is_beyond_cap: bool) -> Self {
+        if is_beyond_cap {
+            Self::Repair
+        } else {
+            Self::Streamed(slot)
+        }
+    }
+}
+
 /// The ways in which the records of another host come to a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(hidden)]
 pub enum Intake {
     /// As they are written.
     Stream,
@@ -45,13 +54,11 @@ pub enum Intake {
 
 impl Shard {
     /// Says whether the next writes may move values or members to other keys, and so add a name or a head.
-    #[doc(hidden)]
     pub const fn set_moving(&mut self, is_moving: bool) {
         self.cause = if is_moving { Cause::Move } else { Cause::Write };
     }
 
     /// The owner of a slot says that its group has this host. A new disk has no membership that would show it.
-    #[doc(hidden)]
     pub fn note_in_group(&mut self, slot: Slot) {
         if !self.is_in_group(slot) && !planted::takes(Shortcut::NewDiskGetsLess) {
             self.lost_memberships.insert(slot);
@@ -60,7 +67,6 @@ impl Shard {
 
     /// Whether the values exceed `memory_max`, so that other owners must add no data. A cache has them evict instead.
     #[inline]
-    #[doc(hidden)]
     pub fn is_overfull(&self) -> bool {
         let store = &self.store;
         store.host_value_bytes() > store.for_host(store.memory_max())
@@ -69,13 +75,11 @@ impl Shard {
     }
 
     /// Whether a client's records add to the values, other than by a move.
-    #[doc(hidden)]
     pub fn adds_data(&self, records: &[Record<'_>]) -> bool {
         self.cause == Cause::Write && self.added_bytes(records) > 0
     }
 
     /// Whether the values are so near their limit that the writes of other owners should stop.
-    #[doc(hidden)]
     pub fn lacks_memory(&self) -> bool {
         self.store.host_value_bytes() > self.store.for_host(self.values_max(Cause::Stream) / 8 * 7)
     }

@@ -14,7 +14,6 @@ use crate::wal::log::{AppendError, Urgency};
 
 impl Shard {
     /// The reason why the memory or the log would not take all of these records of another host, if there is one.
-    #[doc(hidden)]
     pub fn refusal_for(
         &self,
         slot: Slot,
@@ -33,7 +32,6 @@ impl Shard {
 
     /// Makes `record` the record of its key. A [`Record::forget`] leaves the key without a record.
     /// If it `is_beyond_cap`, it takes memory like [`Shard::apply_beyond_cap`].
-    #[doc(hidden)]
     pub fn replace_record(
         &mut self,
         record: &Record<'_>,

@@ -21,7 +21,6 @@ pub struct Pending<'a> {
 
 /// The result of the search for a key. It is valid until the shard changes.
 #[derive(Clone, Copy)]
-#[doc(hidden)]
 pub struct Found {
     /// It finds the committed record again without a search.
     pub probe: Probe,

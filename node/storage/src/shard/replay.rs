@@ -49,7 +49,7 @@ pub(super) fn restore_keeping(
         } else if let Entry::DroppedSlot(slot) = entry {
             store.drop_slot(*slot);
             replay::drop_orphans(store, *slot, |_, _| true);
-        } else if let Entry::Standing(entry) = entry {
+        } else if let Entry::HardState(entry) = entry {
             replay::note_hard_state(store, &entry.hard_state(), entry.slots());
         }
     }

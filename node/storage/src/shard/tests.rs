@@ -70,8 +70,24 @@ fn run(shard: &mut Shard, disk: &mut MemoryDisk, now: Now) {
 }
 
 /// A shard that has read the log on this disk.
+fn copy(
+    shard: &mut Shard,
+    record: &Record<'_>,
+    slot: Slot,
+    is_beyond_cap: bool,
+    now: Now,
+) -> Result<(), WriteError> {
+    shard.apply_copy(
+        shard.store.probe(&record.key),
+        record,
+        slot,
+        is_beyond_cap,
+        now,
+    )
+}
+
 fn started(disk: &mut MemoryDisk, ms: u64) -> Shard {
-    let mut shard = Shard::with_log(CONFIG, LOG, &disk.files());
+    let mut shard = Shard::with_log(CONFIG, LOG, None, &disk.files());
     assert!(!shard.is_serving());
     run(&mut shard, disk, Now::at_ms(ms));
     assert!(shard.is_serving(), "{:?}", shard.phase());
@@ -231,7 +247,7 @@ fn a_recovery_prepares_for_all_records_of_the_log_and_frees_what_they_do_not_nee
     let (mut disk, now) = (MemoryDisk::default(), Now::at_ms(1_000));
     let (mut config, mut log) = (CONFIG, LOG);
     (config.memory_max, log.space_percent) = (64 << 20, u32::MAX);
-    let mut writer = Shard::with_log(config, log, &[]);
+    let mut writer = Shard::with_log(config, log, None, &[]);
     for write in 0..20_000 {
         if write % 100 == 0 {
             run(&mut writer, &mut disk, now);
@@ -240,7 +256,7 @@ fn a_recovery_prepares_for_all_records_of_the_log_and_frees_what_they_do_not_nee
         writer.apply(&record, None, now).unwrap();
     }
     run(&mut writer, &mut disk, now);
-    let (mut shard, mut most) = (Shard::with_log(config, log, &disk.files()), 0);
+    let (mut shard, mut most) = (Shard::with_log(config, log, None, &disk.files()), 0);
     while let Some(job) = shard.poll_job(now) {
         shard.handle_disk(disk.carry_out(job), now);
         most = most.max(shard.store.bytes_used());
@@ -264,7 +280,7 @@ fn batches_across_the_reads_of_a_recovery_are_found_with_and_without_a_key() {
         let (mut config, mut log) = (CONFIG, LOG);
         (config.memory_max, log.segment_bytes) = (32 << 20, 2 << 20);
         let values = [100_000, 200_000, 1, 900_000, 250_000, 700_000, 5_000].map(|it| vec![7; it]);
-        let mut shard = Shard::with_encrypted_log(config, log, encryption.clone(), &[]);
+        let mut shard = Shard::with_log(config, log, encryption.clone(), &[]);
         run(&mut shard, &mut disk, now);
         for (tag, value) in (0..).zip(&values) {
             shard
@@ -276,7 +292,7 @@ fn batches_across_the_reads_of_a_recovery_are_found_with_and_without_a_key() {
                 .unwrap();
             run(&mut shard, &mut disk, now);
         }
-        let mut shard = Shard::with_encrypted_log(config, log, encryption, &disk.files());
+        let mut shard = Shard::with_log(config, log, encryption, &disk.files());
         while let Phase::Recovering(_) = shard.phase() {
             let jobs = Vec::from_iter(std::iter::from_fn(|| shard.poll_job(now)));
             let done = Vec::from_iter(jobs.into_iter().map(|it| disk.carry_out(it)));
@@ -385,7 +401,7 @@ fn compaction_keeps_one_record_of_a_slot_that_was_dropped_and_is_back() {
     let record = value(1, version(1, 1), 0);
     // Each round takes two blocks, so that the first segment is sealed.
     for _ in 0..10 {
-        shard.drop_slot(key(1).slot());
+        shard.take_slot(key(1).slot(), |_| {});
         run(&mut shard, &mut disk, now);
         shard.apply(&record, None, now).unwrap();
         run(&mut shard, &mut disk, now);

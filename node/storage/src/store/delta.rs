@@ -66,7 +66,6 @@ impl<'a> Delta<'a> {
         (delta.len <= LONG_VALUE_BYTES_MAX).then_some(delta)
     }
 
-    #[doc(hidden)]
     pub fn encode(
         base: Version,
         (kind, len): (Kind, usize),

@@ -303,12 +303,10 @@ impl Store {
         }
     }
 
-    #[doc(hidden)]
     pub const fn moves(&self) -> u32 {
         self.moves
     }
 
-    #[doc(hidden)]
     pub fn dropped_stamp(&self, slot: Slot) -> u64 {
         self.dropped_stamps
             .get(usize::from(slot.number()))

@@ -22,7 +22,6 @@ pub(super) struct Loan {
 
 impl Store {
     /// Makes `memory_max` this shard's equal part of a pool.
-    #[doc(hidden)]
     pub fn join_pool(&mut self, shard: u8, lender: Lender, value_max: u32, is_recovering: bool) {
         self.loan = Some(Box::new(Loan {
             lender,
@@ -70,7 +69,6 @@ impl Store {
     /// Returns free memory to the pool, and learns the needs of the other shards. Call this in each turn.
     /// `index_bytes` is memory beside the store that has to shrink when they grow.
     #[inline]
-    #[doc(hidden)]
     pub fn tend_loan(&mut self, index_bytes: u64, now: Duration) {
         if self.loan.is_some() {
             self.review_loan(index_bytes, now);
@@ -166,13 +164,11 @@ impl Store {
 
     /// The limit by which a cache evicts: that of the host, divided fairly.
     #[inline]
-    #[doc(hidden)]
     pub const fn cache_limit(&self) -> u64 {
         self.terms.cache_limit
     }
 
     /// The host's limit, divided in proportion to the memory that the shards hold.
-    #[doc(hidden)]
     pub fn proportional_limit(&self) -> u64 {
         if self.terms.shards == 1 {
             return self.memory_max;

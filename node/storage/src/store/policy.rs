@@ -46,7 +46,6 @@ impl Eviction {
         Self::WORDS[(features >> FEATURES_SHIFT) as usize % Self::WORDS.len()]
     }
 
-    #[doc(hidden)]
     pub const fn may_evict(self, expiry_ms: u64) -> bool {
         match self {
             Self::None => false,

@@ -13,7 +13,6 @@ pub fn prefetch<T>(place: &T) {
 
 /// Loads all cache lines of `value`, which may begin anywhere in the first one.
 #[inline]
-#[doc(hidden)]
 pub fn prefetch_whole<T>(value: &T) {
     let start: *const i8 = std::ptr::from_ref(value).cast();
     for at in (0..size_of::<T>() + LINE_BYTES - 1).step_by(LINE_BYTES) {
@@ -42,7 +41,6 @@ fn prefetch_line(address: *const i8) {
 /// Loads the first cache lines of a list. The processor loads later ones by itself when it notices
 /// that the list is read in order.
 #[inline]
-#[doc(hidden)]
 pub fn prefetch_start<T>(list: &[T]) {
     let step = (LINE_BYTES / size_of::<T>()).max(1);
     list.iter().step_by(step).take(LINES_MAX).for_each(prefetch);

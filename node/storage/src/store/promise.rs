@@ -206,7 +206,6 @@ impl Store {
     }
 
     /// The most memory that all promised records may add, in bytes.
-    #[doc(hidden)]
     pub fn promised_growth(&self) -> u64 {
         self.slab.promised_growth() + self.index.growth_of_many(self.promised_entries)
     }

@@ -138,7 +138,6 @@ impl<'a> Record<'a> {
 
     /// The type of its value; `None` for a tombstone.
     #[inline]
-    #[doc(hidden)]
     pub fn payload(&self) -> Option<Payload> {
         self.value.map(|value| Payload::of(self.kind, value))
     }
@@ -153,7 +152,6 @@ impl<'a> Record<'a> {
 
     /// Bytes of the value and the label.
     #[inline(always)]
-    #[doc(hidden)]
     pub fn content_bytes(&self) -> usize {
         self.value.map_or(0, <[u8]>::len) + self.label_bytes()
     }
@@ -549,7 +547,6 @@ fn u64_at(head: &[u8; HEAD_BYTES], at: usize) -> u64 {
 }
 
 /// Bytes of a record before its value.
-#[doc(hidden)]
 pub const HEAD_BYTES: usize = 74;
 
 /// Offsets of the links of the timing wheel, and of the links of the slot's records.

@@ -61,7 +61,7 @@ pub(crate) fn end(store: &mut Store, stamp: u64, now: Now) -> Option<(Key, u64)>
 /// says that the copy does not count.
 pub(crate) fn note_hard_state(store: &mut Store, hard_state: &HardState, slots: Vec<Slot>) {
     let is_incomplete =
-        hard_state.is_void || hard_state.mark.is_none() && hard_state.term != Term::default();
+        hard_state.is_void || hard_state.membership.is_none() && hard_state.term != Term::default();
     for slot in slots {
         if is_incomplete {
             store.replay.get_or_insert_default().incomplete.insert(slot);

@@ -203,7 +203,7 @@ mod tests {
         let address = buffer.as_bytes().as_ptr();
         assert_eq!(address.align_offset(BLOCK_BYTES), 0);
         buffer.extend(&[7; BLOCK_BYTES + 1]);
-        buffer.pad();
+        buffer.resize(2 * BLOCK_BYTES);
         assert_eq!(
             (buffer.len(), buffer.room()),
             (2 * BLOCK_BYTES, BLOCK_BYTES)

@@ -65,7 +65,7 @@ pub enum Entry<'a> {
     /// ```
     DroppedSlot(Slot),
     /// The hard state of some slots. It replaces their earlier ones.
-    Standing(HardStateEntry<'a>),
+    HardState(HardStateEntry<'a>),
 }
 
 /// The fields of an [`Entry::Commit`].
@@ -144,7 +144,7 @@ impl<'a> Entry<'a> {
             [KIND_DROPPED_SLOT, 0, 0, 0] if length == FORMAT_1_DELETE_BYTES => {
                 Self::Record(record_at(TOMBSTONE, body)?)
             }
-            [KIND_HARD_STATE, 0, 0, 0] => Self::Standing(HardStateEntry::decode(body)?),
+            [KIND_HARD_STATE, 0, 0, 0] => Self::HardState(HardStateEntry::decode(body)?),
             _ => return None,
         };
         Some(Placed {
@@ -173,7 +173,7 @@ impl<'a> Entry<'a> {
                 entry[HEAD_BYTES..HEAD_BYTES + 2].copy_from_slice(&slot.number().to_le_bytes());
                 return out.extend(&entry);
             }
-            Self::Standing(hard_state) => {
+            Self::HardState(hard_state) => {
                 let end = out.len() + self.padded_bytes();
                 out.extend(&entry_head([KIND_HARD_STATE, 0], self.length(), lsn));
                 out.extend(hard_state.as_bytes());
@@ -221,7 +221,7 @@ impl<'a> Entry<'a> {
         match self {
             Self::Record(record) => record.value.is_none(),
             Self::DroppedSlot(_) => true,
-            Self::Commit(_) | Self::Standing(_) => false,
+            Self::Commit(_) | Self::HardState(_) => false,
         }
     }
 
@@ -231,7 +231,7 @@ impl<'a> Entry<'a> {
             Self::Commit(_) => COMMIT_BYTES,
             Self::Record(record) => RECORD_BYTES + record.body_bytes(),
             Self::DroppedSlot(_) => DROPPED_SLOT_BYTES,
-            Self::Standing(hard_state) => HEAD_BYTES + hard_state.as_bytes().len(),
+            Self::HardState(hard_state) => HEAD_BYTES + hard_state.as_bytes().len(),
         }
     }
 }

@@ -42,7 +42,6 @@ impl<'a> HardStateEntry<'a> {
 
     /// The hard state of its slots.
     #[must_use]
-    #[doc(hidden)]
     pub fn hard_state(self) -> HardState {
         hard_state_in(self.0).expect("the entry was checked").0
     }
@@ -107,7 +106,7 @@ impl EncodedHardState {
     #[must_use]
     pub fn ranked(hard_state: &HardState, rank: Option<Rank>, slots: &[Slot]) -> Self {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
-        let flags = flag(hard_state.mark.is_some(), HAS_MEMBERSHIP)
+        let flags = flag(hard_state.membership.is_some(), HAS_MEMBERSHIP)
             | flag(hard_state.name.is_some(), HAS_NAME)
             | flag(hard_state.is_void, VOID)
             | flag(hard_state.is_stale, STALE)
@@ -121,7 +120,7 @@ impl EncodedHardState {
         }
         out.0.extend(rank.into_iter().flat_map(Rank::to_bytes));
         hard_state.name.iter().for_each(|name| out.put_name(name));
-        if let Some(membership) = &hard_state.mark {
+        if let Some(membership) = &hard_state.membership {
             out.put_term(membership.term);
             out.0.extend(membership.step.to_le_bytes());
             out.0.extend(membership.origin.to_le_bytes());
@@ -188,7 +187,7 @@ fn hard_state_in(bytes: &[u8]) -> Option<Content<'_>> {
         hard_state.name = Some(fields.name()?);
     }
     if flags & HAS_MEMBERSHIP != 0 {
-        hard_state.mark = Some(fields.membership()?);
+        hard_state.membership = Some(fields.membership()?);
     }
     let (positions, rest) = match flags {
         HAS_POSITIONS => fields.0.as_chunks(),

@@ -477,7 +477,7 @@ impl Log {
     /// Does a bounded amount of compaction if the log is too large for the records in `store`, which has
     /// all committed ones. Returns the lsn and the slot of each record that it has appended like a
     /// caller: if the deltas in such a record are dropped, it is too.
-    pub(crate) fn compact_with(
+    pub(crate) fn compact(
         &mut self,
         store: &mut Store,
         now: Now,

@@ -11,14 +11,14 @@ pub(super) fn samples() -> Vec<Message<'static>> {
     let hard_state = HardState {
         floor: 0,
         term: TERM,
-        mark: Some(membership(7501..7503)),
+        membership: Some(membership(7501..7503)),
         name: Some(peer(7501, 0).name().clone()),
         is_void: false,
         is_stale: true,
     };
     let holding = Box::new(Holding {
         digest,
-        standing: hard_state,
+        hard_state,
         is_live: true,
     });
     let asks = [

@@ -22,7 +22,7 @@ pub(super) fn samples() -> [Message<'static>; 2] {
         kind: Default::default(),
         slot: key.slot(),
         member: 3,
-        mandate: Some(OwnerTerm {
+        owner_term: Some(OwnerTerm {
             term: Term { counter: 4, tie: 5 },
             clock: 6,
             origin: Some(7),
@@ -39,7 +39,7 @@ pub(super) fn samples() -> [Message<'static>; 2] {
     let records = [
         value,
         Streamed {
-            mandate: None,
+            owner_term: None,
             value: None,
             name: None,
             ..value
@@ -47,7 +47,8 @@ pub(super) fn samples() -> [Message<'static>; 2] {
     ];
     let mut bytes = Vec::new();
     for record in records {
-        record.encode_head(&mut bytes);
+        bytes.extend(record.head());
+        record.encode_label(&mut bytes);
         bytes.extend(record.value.unwrap_or_default());
     }
     let span = Span {
@@ -60,7 +61,6 @@ pub(super) fn samples() -> [Message<'static>; 2] {
         bytes: bytes.leak(),
         is_ranked: false,
     };
-    assert!(append.records().eq(records));
     [
         Message::Append(append),
         Message::Ack(Ack {

@@ -41,7 +41,7 @@ fn the_dialler_is_not_ready_before_the_acceptor_has_spoken() {
     carry(&mut pair.dialler, &mut pair.acceptor, 9999, none);
     assert!(pair.acceptor.is_ready() && !pair.dialler.is_ready());
     assert!(pair.acceptor.poll_frame().is_none(), "a frame before ready");
-    assert!(pair.dialler.outgoing_bytes() > 0);
+    assert!(!pair.dialler.outbox.is_empty());
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn frames_of_all_sizes_arrive_in_order_with_every_chunking() {
         }
         assert_eq!(pair.run(chunk), (None, None));
         assert_eq!(polled(&mut pair.acceptor), sent);
-        assert_eq!(pair.acceptor.incoming_bytes(), 0);
+        assert_eq!(pair.acceptor.inbox.len(), 0);
     }
 }
 
@@ -190,7 +190,9 @@ fn a_farewell_is_no_error_and_a_broken_connection_is_one() {
     assert_eq!(pair.acceptor.receive_end(), Ok(()));
     pair.dialler.write_frames(&frame(2, &Message::Ping));
     codec::encode(pair.dialler.outbox(), RequestId(3), &Message::Ping);
-    assert!(!pair.dialler.wants_transmit(), "a closed link still sends");
+    let mut sent = Vec::new();
+    pair.dialler.transmit(&mut sent);
+    assert_eq!(sent, [], "a closed link still sends");
 
     let mut pair = Pair::new(&a, &b, B).ready(5000);
     assert_eq!(pair.acceptor.receive_end(), Err(LinkError::BrokenOff));

@@ -39,10 +39,10 @@ fn simulation_of_many_seeds() {
         RarePath::P3Applied,
         RarePath::P4Applied,
     ] {
-        let seeds = totals.marks.of(promise);
+        let seeds = totals.coverage.of(promise);
         assert!(seeds >= count / 20, "{promise:?} in only {seeds} seeds");
     }
-    let pipelines = totals.marks.pipelines();
+    let pipelines = totals.coverage.pipelines();
     let rare = [
         pipelines.exact,
         pipelines.past_refusal,

@@ -367,7 +367,7 @@ fn hand(records: &mut Vec<Handed>, at: usize, entry: &Entry<'_>) {
             bytes.push(u8::from(record.value.is_some()));
             bytes.extend_from_slice(record.value.unwrap_or_default());
         }
-        Entry::Standing(_) => panic!("the shard sets no standing"),
+        Entry::HardState(_) => panic!("the shard sets no standing"),
         Entry::DroppedSlot(_) => panic!("the shard drops no slot"),
         Entry::Commit(_) => panic!("recovery returns no commit records"),
     }

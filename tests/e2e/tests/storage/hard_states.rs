@@ -83,7 +83,7 @@ pub(super) fn start(image: &DiskImage, sync: SyncPolicy, seed: u64) -> (Shard, S
         space_percent: 200,
         seed,
     };
-    let mut shard = Shard::with_log(config, log, &image.files());
+    let mut shard = Shard::with_log(config, log, None, &image.files());
     let mut disk = SimDisk::from_image(image.clone(), seed);
     while !shard.is_serving() {
         assert!(

@@ -36,9 +36,9 @@ pub(super) struct Copies {
     late_news: bool,
     /// Explore the triples in a ring with memberships, and with this value of `minority`.
     #[arg(long, value_parser = ["serve", "refuse"])]
-    marks: Option<String>,
+    memberships: Option<String>,
     /// Take only the walks with ranks, and explore the triples with ranks. A retry is a read then.
-    #[arg(long, conflicts_with = "marks")]
+    #[arg(long, conflicts_with = "memberships")]
     ranks: bool,
     /// Number of triples that are explored at the same time.
     #[arg(long, default_value_t = 2)]
@@ -79,8 +79,8 @@ impl Copies {
             states_max: self.states as usize,
             has_late_news: self.late_news,
         };
-        let marks = self
-            .marks
+        let memberships = self
+            .memberships
             .as_ref()
             .map(|it| if it == "serve" { SERVE } else { REFUSE });
         explore_plans(
@@ -88,7 +88,7 @@ impl Copies {
             |triple| match self.ranks {
                 true => triple.ranked_plan(self.ticks),
                 false => Plan {
-                    marks,
+                    memberships,
                     ..triple.plan(self.ticks)
                 },
             },

@@ -85,7 +85,9 @@ impl Many {
             "injected less than {least} times: {rare:?}"
         );
         let missed = RarePath::ALL.into_iter();
-        let missed: Vec<_> = missed.filter(|path| totals.marks.of(*path) == 0).collect();
+        let missed: Vec<_> = missed
+            .filter(|path| totals.coverage.of(*path) == 0)
+            .collect();
         anyhow::ensure!(missed.is_empty(), "no seed hits these marks: {missed:?}");
         Ok(())
     }
@@ -107,7 +109,7 @@ fn print(totals: &Totals) {
     );
     println!("{:?}", totals.history);
     println!("{}", totals.judged);
-    println!("{}", totals.marks.pipelines());
+    println!("{}", totals.coverage.pipelines());
     println!("\nfaults");
     for kind in FaultKind::ALL {
         println!(
@@ -118,7 +120,11 @@ fn print(totals: &Totals) {
     }
     println!("\nmarks, in seeds");
     for path in RarePath::ALL {
-        println!("  {:<22} {:>8}", format!("{path:?}"), totals.marks.of(path));
+        println!(
+            "  {:<22} {:>8}",
+            format!("{path:?}"),
+            totals.coverage.of(path)
+        );
     }
     for failure in &totals.failures {
         println!("\n{}\n  {}", failure.command(), failure.why);
@@ -131,7 +137,7 @@ fn write(file: &Path, campaign: &Campaign, totals: &Totals) -> anyhow::Result<()
         .map(|kind| (format!("{kind:?}"), json!(totals.faults.of(kind))));
     let coverage = RarePath::ALL
         .into_iter()
-        .map(|path| (format!("{path:?}"), json!(totals.marks.of(path))));
+        .map(|path| (format!("{path:?}"), json!(totals.coverage.of(path))));
     let failures = totals.failures.iter().map(
         |failure| json!({ "seed": failure.seed, "why": failure.why, "command": failure.command() }),
     );
@@ -147,7 +153,7 @@ fn write(file: &Path, campaign: &Campaign, totals: &Totals) -> anyhow::Result<()
         "events": totals.events,
         "history": totals.history,
         "judged": totals.judged,
-        "pipelines": totals.marks.pipelines(),
+        "pipelines": totals.coverage.pipelines(),
         "faults": faults.collect::<Map<String, Value>>(),
         "marks_in_seeds": coverage.collect::<Map<String, Value>>(),
         "failures": failures.collect::<Vec<Value>>(),

@@ -53,7 +53,7 @@ impl Seed {
             outcome.hash.unwrap_or_default()
         );
         println!("{}", outcome.judged);
-        println!("{}", outcome.marks.pipelines());
+        println!("{}", outcome.coverage.pipelines());
         outcome.verdict.map_err(anyhow::Error::msg)
     }
 

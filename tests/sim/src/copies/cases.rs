@@ -11,11 +11,14 @@ use super::story::Story;
 
 pub const CASES: [(Bug, fn() -> Outcome); 10] = [
     (Bug::TermNotLogged, a_forgotten_claim_wins_no_tie),
-    (Bug::MarkDropped, a_released_host_points_to_the_new_group),
+    (
+        Bug::MembershipDropped,
+        a_released_host_points_to_the_new_group,
+    ),
     (Bug::HalfAtOnce, a_majority_waits_for_the_last_host_to_stop),
     (Bug::HalfNever, half_of_a_group_serves_after_the_wait),
     (
-        Bug::ServesBeforeMark,
+        Bug::ServesBeforeMembership,
         a_claimant_waits_for_its_first_membership,
     ),
     (
@@ -23,7 +26,10 @@ pub const CASES: [(Bug, fn() -> Outcome); 10] = [
         a_first_membership_names_the_absent_hosts,
     ),
     (Bug::NoDismiss, a_removed_host_is_not_live),
-    (Bug::RefusalCostsMark, full_hosts_keep_their_memberships),
+    (
+        Bug::RefusalCostsMembership,
+        full_hosts_keep_their_memberships,
+    ),
     (Bug::ChangeUnconfirmed, a_change_waits_for_a_majority),
     (
         Bug::StampsUnbounded,
@@ -116,8 +122,12 @@ fn full_hosts_keep_their_memberships() -> Outcome {
 fn a_change_waits_for_a_majority() -> Outcome {
     let mut story = Story::new(3, 3, &[], REFUSE);
     story.take(&[Cut(0, 1), Crash(0), Notice(2, 0)])?;
-    let before = story.world.hosts[1].log.durable_standing().mark.clone();
-    story.run_until(|it| it.world.hosts[1].log.durable_standing().mark > before)?;
+    let before = story.world.hosts[1]
+        .log
+        .durable_hard_state()
+        .membership
+        .clone();
+    story.run_until(|it| it.world.hosts[1].log.durable_hard_state().membership > before)?;
     story.take(&[Cut(1, 2), Notice(2, 1)])?;
     story.pass(1)?;
     story.try_write(1)?;

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::chord::{OwnMember, RoutingView};
-use proto::codec::decode;
+use proto::codec::split_append;
 use proto::copy_rules::Zone;
 use proto::frame::Frame;
 use proto::key::Key;
-use proto::message::copies::{Ask, Reply};
-use proto::message::{Message, ReplyTo, RequestId};
+use proto::message::{ReplyTo, RequestId};
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{VersionClock, WriteId};
-use replication::{Copies as _, Effect, Replica, ReplicaConfig, ReplicaOutput, SlotState};
+use replication::message::{Request, Response};
+use replication::wire::NO_EXCHANGE;
+use replication::{Copies as _, Output, Replica, ReplicaConfig, SlotState};
 use storage::store::copied::record_of;
 use storage::store::record::Record;
 use storage::wal::names::Lsn;
@@ -42,7 +43,7 @@ pub struct Cast {
 impl Cast {
     #[must_use]
     pub fn new(plan: Plan) -> Self {
-        Self::with_reads(plan, Reads::BySlot)
+        Self::with_reads(plan, Reads::Confirmed)
     }
 
     pub(super) fn with_reads(plan: Plan, reads: Reads) -> Self {
@@ -136,7 +137,9 @@ impl Cast {
     }
 
     fn begin_memberships(&self, world: &mut World, number: Number, founds: bool) {
-        let Some(rules) = self.plan.marks else { return };
+        let Some(rules) = self.plan.memberships else {
+            return;
+        };
         let tie = self.tie(world, number);
         let host = &mut *world.hosts[number];
         let (knows_ranks, is_salvaged) = (host.knows_ranks, std::mem::take(&mut host.is_salvaged));
@@ -182,10 +185,11 @@ impl Cast {
         let mut awaited = Vec::new();
         for (&(from, to), packets) in world.links.iter() {
             awaited.extend(packets.iter().map(|packet| match packet.content {
-                Content::Ask(..) | Content::Append(_) | Content::Probes(_) | Content::Round(..) => {
-                    is_awaited(from, to, packet.request)
-                }
-                Content::Reply(..)
+                Content::Request(_)
+                | Content::Append(_)
+                | Content::Probes(_)
+                | Content::Round(..) => is_awaited(from, to, packet.request),
+                Content::Response(_)
                 | Content::Ack(_)
                 | Content::Confirmed(_)
                 | Content::RoundAnswer(_) => is_awaited(to, from, packet.request),
@@ -416,7 +420,9 @@ impl Cast {
         let clock = &mut world.hosts[number].clock;
         *clock = (*clock).max(due.unwrap_or_default());
         self.on(world, number, |machine, log, now| {
-            machine.handle_timeout(log, now);
+            for host in machine.run_timers(log, now) {
+                machine.handle_stalled(&host, log, now);
+            }
         });
     }
 
@@ -490,7 +496,8 @@ impl Cast {
         let life_ms = self.plan.lives_ms[count % self.plan.lives_ms.len()];
         let expiry_ms = if life_ms == 0 { 0 } else { wall_ms + life_ms };
         let record = Record::new(self.key, version, expiry_ms, &value);
-        log.apply(&record, self.slot, now).expect("a log takes all");
+        log.append_newer(&[record], false, now)
+            .expect("a log takes all");
         // The record may be needed for longer, because of the one that it has replaced.
         let copied = log.newest(&self.key).cloned().expect("it was appended");
         let lsn = log.appended();
@@ -519,19 +526,19 @@ impl Cast {
         };
         let (slot, name) = (self.slot, self.peers[from].name());
         let is_leaving = packet.content == Content::Leaving;
-        if matches!(&packet.content, Content::Reply(reply, _) if rules::is_held(reply)) {
+        if matches!(packet.content, Content::Response(Response::Held { .. })) {
             world.hosts[to].partners[from] = !packet.is_late;
         }
-        if packet.content == Content::Reply(Reply::Failed, None) {
+        if packet.content == Content::Response(Response::Failed) {
             world.hosts[to].partners[from] = false;
         }
         let is_store = match &packet.content {
-            Content::Ask(ask, _) => matches!(ask.bare(), Ask::Store { .. }),
+            Content::Request(request) => matches!(**request, Request::Store { .. }),
             content => matches!(content, Content::Append(_)),
         };
         let is_fenced = is_store && !rules::may_store(self, world, to, from);
         let appended = world.hosts[to].log.appended();
-        let hard_state = world.hosts[to].log.standing(slot);
+        let hard_state = world.hosts[to].log.hard_state(slot);
         let outsider_term = (!hard_state.is_member()).then_some(hard_state.term);
         let (request, mut confirmed) = (packet.request, None);
         let asker = ReplyTo {
@@ -546,35 +553,23 @@ impl Cast {
         self.on(world, to, |machine, log, now| match packet.content {
             Content::Round(..) => unreachable!("it is answered"),
             Content::RoundAnswer(answer) => machine.handle_round_answer(name, answer, log, now),
-            Content::Ask(ask, rank) => {
-                machine.handle_ranked_ask(name, asker, slot, (ask, rank), log, now);
+            Content::Request(request) => {
+                machine.handle_request(name, asker, slot, *request, log, now)
             }
-            Content::Reply(reply, rank) => {
-                machine.handle_ranked_reply(
-                    name,
-                    slot,
-                    request.sequence(),
-                    (reply, rank),
-                    log,
-                    now,
-                );
+            Content::Response(response) => {
+                let exchange = Some(request.sequence()).filter(|it| *it != NO_EXCHANGE);
+                machine.handle_response(name, slot, exchange, response, log, now);
             }
             Content::Append(frame) => {
                 let bytes = frame.finish(request);
                 let frame = Frame::split(&bytes).ok().flatten().expect("a whole frame");
-                let Ok(Message::Append(append)) =
-                    decode(&self.params, frame.header.kind, frame.body)
-                else {
-                    unreachable!("a stream has only such frames");
+                let (span, records) =
+                    split_append(frame.header.kind, frame.body).expect("a valid frame");
+                let read = |at: usize, _: &Log| {
+                    let (record, rank) = records[at].read();
+                    (record, rank, None)
                 };
-                let (records, ranks): (Vec<_>, Vec<_>) = append.ranked_records().unzip();
-                machine.handle_ranked_append(
-                    (name, asker),
-                    append.span,
-                    (&records, &ranks),
-                    log,
-                    now,
-                );
+                machine.handle_stream((name, asker), span, read, log, now);
             }
             Content::Ack(ack) => machine.handle_ack(name, &ack, log, now),
             Content::Probes(probes) => confirmed = Some(machine.handle_probes(asker, &probes, log)),
@@ -586,7 +581,7 @@ impl Cast {
         }
         let has_stored = world.hosts[to].log.appended() > appended;
         // A claim need not reach a host outside the group, which follows a later term at once.
-        let term = world.hosts[to].log.standing(slot).term;
+        let term = world.hosts[to].log.hard_state(slot).term;
         let is_fenced = is_fenced && outsider_term.is_none_or(|it| it == term);
         let action = "a host has stored a record for one that it does not follow";
         world.check(!is_fenced || !has_stored, action);
@@ -671,8 +666,14 @@ impl Cast {
             wall_ms,
         };
         call(&mut host.machine, &mut host.log, now);
-        while let Some(effect) = world.hosts[number].machine.poll_effect() {
-            self.put_out(world, number, effect, now);
+        while let Some(output) = world.hosts[number].machine.poll_output() {
+            self.put_out(world, number, output, now);
+        }
+        while let Some((lsn, hosts)) = world.hosts[number].machine.poll_stored() {
+            match self.plan.ranks {
+                Some(_) => world.history.acknowledge(number, lsn),
+                None => self.answer(world, number, lsn, hosts),
+            }
         }
         while let Some((to, content)) =
             rounds::poll_question(self, &mut world.hosts[number].machine)
@@ -687,42 +688,35 @@ impl Cast {
         history::watch(self, world, number);
     }
 
-    fn put_out(&self, world: &mut World, number: Number, effect: Effect, now: Now) {
-        let (rank, has_ranks) = (effect.rank, self.plan.ranks.is_some());
-        match effect.output {
-            ReplicaOutput::Ask {
+    fn put_out(&self, world: &mut World, number: Number, output: Output, now: Now) {
+        match output {
+            Output::Request {
                 to,
-                round,
-                ask: request,
+                exchange,
+                request,
                 ..
             } => {
-                promises::note_sent(world, self.number(&to), &request);
-                ask(
-                    world,
-                    (number, self.number(&to)),
-                    round,
-                    Content::Ask(request, rank),
-                );
+                let (to, exchange) = (self.number(&to), exchange.unwrap_or(NO_EXCHANGE));
+                promises::note_sent(world, to, &request);
+                ask(world, (number, to), exchange, Content::Request(request));
             }
-            ReplicaOutput::Reply { to, reply: answer } => {
-                let may_reply = rules::may_reply(self, world, number, &answer);
+            Output::Response { to, response } => {
+                let may_reply = rules::may_reply(self, world, number, &response);
                 world.check(may_reply, "a host has answered a claim before its disk");
-                reply(world, number, to, Content::Reply(answer, rank));
+                reply(world, number, to, Content::Response(response));
             }
-            ReplicaOutput::Append { to, frame, .. } => {
+            Output::Append { to, frame, .. } => {
                 ask(world, (number, self.number(&to)), 0, Content::Append(frame));
             }
-            ReplicaOutput::Ack { to, ack } => reply(world, number, to, Content::Ack(ack)),
-            ReplicaOutput::Leaving { to } => {
+            Output::Ack { to, ack } => reply(world, number, to, Content::Ack(ack)),
+            Output::Leaving { to } => {
                 let to = self.number(&to);
                 world.send(number, to, RequestId::default(), Content::Leaving);
             }
-            ReplicaOutput::Stored { lsn, .. } if has_ranks => {
-                world.history.acknowledge(number, lsn);
+            Output::Drop { .. } if self.plan.ranks.is_some() => {
+                world.hosts[number].log.begin_drop()
             }
-            ReplicaOutput::Stored { lsn, hosts } => self.answer(world, number, lsn, hosts),
-            ReplicaOutput::Drop { .. } if has_ranks => world.hosts[number].log.begin_drop(),
-            ReplicaOutput::Drop { .. } => {
+            Output::Drop { .. } => {
                 let may_drop = rules::may_drop(self, world, number);
                 world.check(
                     may_drop,
@@ -732,13 +726,13 @@ impl Cast {
                 let host = &mut *world.hosts[number];
                 host.machine.handle_committed(&mut host.log, now);
             }
-            ReplicaOutput::Unknown { .. } | ReplicaOutput::SetAside { .. } => {}
+            Output::Unknown { .. } | Output::SetAside { .. } => {}
         }
     }
 }
 
-fn ask(world: &mut World, (from, to): (Number, Number), round: u32, content: Content) {
-    let request = RequestId::of(world.crashes[from], 0, 0, round);
+fn ask(world: &mut World, (from, to): (Number, Number), exchange: u32, content: Content) {
+    let request = RequestId::of(world.crashes[from], 0, 0, exchange);
     world.send(from, to, request, content);
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use proto::message::copies::Reply;
-use proto::message::group::{GroupReply, Progress};
+use proto::message::group::Progress;
+use replication::message::Response;
 
 use super::plan::Step::{Deliver, Free, Stall, Start, Sync, Tick};
 use super::plan::{Change, Reads, Step};
@@ -37,7 +37,7 @@ fn a_host_that_has_said_it_is_full_ignores_an_earlier_call_to_claim() {
 
 /// Host 0 has caught up, and the call to claim is on its way.
 fn called() -> Story {
-    let mut story = Story::reading(Reads::BySlot, &[0]);
+    let mut story = Story::reading(Reads::Confirmed, &[0]);
     story.take(&[Start(0)]).unwrap();
     story.run_until(|it| calls(it) == 1).unwrap();
     story
@@ -54,7 +54,7 @@ fn calls(story: &Story) -> usize {
     let is_call = |content: &Content| {
         matches!(
             content,
-            Content::Reply(Reply::Group(GroupReply::Progress(_, Progress::Ready)), _)
+            Content::Response(Response::Progress(_, Progress::Ready))
         )
     };
     packets.filter(|it| is_call(&it.content)).count()

@@ -76,7 +76,7 @@ impl History {
     /// A host has appended records of these keys, which end at the lsn of its log.
     pub(super) fn note_write(&mut self, cast: &Cast, host: Number, log: &Log, keys: &[usize]) {
         let records = records_of(cast, |key| log.newest(key));
-        let term = log.standing(cast.slot).term;
+        let term = log.hard_state(cast.slot).term;
         let reign = self.reigns[host].as_mut().filter(|it| it.term == term);
         let state = reign.map(|reign| {
             let before = Some(std::mem::replace(&mut reign.tip, self.states.len()));
@@ -222,7 +222,7 @@ impl History {
 /// Notes that a host has begun to serve by ranks, if it has.
 pub(super) fn watch(cast: &Cast, world: &mut World, number: Number) {
     let host = &world.hosts[number];
-    let term = host.log.standing(cast.slot).term;
+    let term = host.log.hard_state(cast.slot).term;
     let rank = host.log.rank(cast.slot);
     let is_ranked = rank.is_some_and(|it| it.is_whole() && it.term == term);
     if is_ranked && host.machine.is_serving(cast.slot) && !world.history.reigns(number, term) {
@@ -248,7 +248,7 @@ pub(super) fn holds(cast: &Cast, world: &World) -> Result<(), String> {
         return Err("the upgrade has lost an acknowledged write".into());
     }
     for (number, host) in world.hosts.iter().enumerate() {
-        let term = host.log.standing(cast.slot).term;
+        let term = host.log.hard_state(cast.slot).term;
         let Some(reign) = history.reigns[number].filter(|it| it.term == term) else {
             continue;
         };

@@ -312,15 +312,15 @@ fn check_rest(cast: &Cast, world: &World) -> Result<(), String> {
     let kept = lasting(cast, world, first);
     let (replicas, others) = members.split_at(members.len().min(cast.plan.copies));
     let host = &world.hosts[first];
-    if cast.plan.marks.is_some() && host.machine.report(&host.log).lacking > 0 {
+    if cast.plan.memberships.is_some() && host.machine.report(&host.log).lacking > 0 {
         return Err(format!("{first} does not report the slot as in sync"));
     }
-    for number in members.iter().filter(|_| cast.plan.marks.is_some()) {
+    for number in members.iter().filter(|_| cast.plan.memberships.is_some()) {
         let is_live = world.hosts[*number]
             .machine
             .share(cast.slot)
             .is_some_and(replication::SlotState::is_live);
-        let is_member = world.hosts[*number].log.durable_standing().is_member();
+        let is_member = world.hosts[*number].log.durable_hard_state().is_member();
         if [is_live, is_member] != [replicas.contains(number); 2] {
             return Err(format!(
                 "the replicas are {replicas:?}; {number} is live: {is_live}, in its group: {is_member}"

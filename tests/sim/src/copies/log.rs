@@ -8,15 +8,16 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::key::Key;
 use proto::membership::HardState;
 use proto::message::copies::Copied;
+use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
-use proto::slot::Slot;
+use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use proto::version::Version;
 use replication::Copies;
-use storage::shard::WriteError;
+use storage::shard::{Intake, WriteError};
 use storage::store::copied::{copy_of, record_of};
-use storage::store::record::{Record, is_forgotten};
-use storage::store::{Newest, PutError};
+use storage::store::record::{Record, is_expired, is_forgotten};
+use storage::store::{KeyRange, Newest, Probe, PutError, digest_of};
 use storage::wal::log::AppendError;
 use storage::wal::names::Lsn;
 
@@ -57,7 +58,7 @@ struct State {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Entry {
     Records(Vec<Copied>),
-    Standing(HardState, Option<Rank>),
+    HardState(HardState, Option<Rank>),
     Position(u64),
     Drop,
 }
@@ -77,7 +78,7 @@ impl Log {
             self.append(Entry::Position(self.memory.position));
         }
         if std::mem::take(&mut self.is_changed) {
-            self.append(Entry::Standing(
+            self.append(Entry::HardState(
                 self.memory.hard_state.clone(),
                 self.memory.rank,
             ));
@@ -90,7 +91,7 @@ impl Log {
             return;
         };
         self.committed.0 += entry.lsns();
-        self.hard_states_synced += u64::from(matches!(entry, Entry::Standing(..)));
+        self.hard_states_synced += u64::from(matches!(entry, Entry::HardState(..)));
         for copied in entry.records() {
             // A restart lets the higher version win, and the memory may have dropped that one.
             if self.memory.records.remove(&copied.entry.key).is_some() {
@@ -130,7 +131,7 @@ impl Log {
     }
 
     #[must_use]
-    pub const fn durable_standing(&self) -> &HardState {
+    pub const fn durable_hard_state(&self) -> &HardState {
         &self.disk.hard_state
     }
 
@@ -154,7 +155,7 @@ impl Log {
 
     /// Removes all records from the memory, if the log allows it. A crash may bring them back.
     pub(super) fn begin_drop(&mut self) {
-        if !self.has_writes() && self.flush_standings() {
+        if !self.has_writes() && self.flush_hard_states() {
             self.memory.records.clear();
             self.append(Entry::Drop);
         }
@@ -241,13 +242,13 @@ impl Log {
     }
 
     /// Appends the records that are newer than those of their keys, as one entry.
-    fn append_newer(
+    pub(super) fn append_newer(
         &mut self,
         records: &[Record<'_>],
-        is_bound: bool,
+        is_beyond_cap: bool,
         now: Now,
     ) -> Result<(), WriteError> {
-        self.check_room(records, is_bound)?;
+        self.check_room(records, is_beyond_cap)?;
         let newer = Vec::from_iter(records.iter().filter_map(|record| {
             let old = self.newest(&record.key).map(|it| it.entry);
             let Some(old) = old.filter(|it| !is_forgotten(it.end_ms, now.wall_ms)) else {
@@ -264,11 +265,11 @@ impl Log {
         Ok(())
     }
 
-    fn check_room(&self, records: &[Record<'_>], is_bound: bool) -> Result<(), WriteError> {
+    fn check_room(&self, records: &[Record<'_>], is_beyond_cap: bool) -> Result<(), WriteError> {
         if let Some(error) = self.refusal_of(false) {
             return Err(error.into());
         }
-        if self.is_full && !is_bound && records.iter().any(|it| it.value.is_some()) {
+        if self.is_full && !is_beyond_cap && records.iter().any(|it| it.value.is_some()) {
             return Err(PutError::Full {
                 bytes_used: 0,
                 needed: 1,
@@ -283,7 +284,7 @@ impl Log {
     fn change(&mut self) -> u64 {
         self.is_changed = true;
         let entries = self.in_flight.iter();
-        let hard_states = entries.filter(|(entry, _)| matches!(entry, Entry::Standing(..)));
+        let hard_states = entries.filter(|(entry, _)| matches!(entry, Entry::HardState(..)));
         self.hard_states_synced + hard_states.count() as u64 + 1
     }
 }
@@ -310,7 +311,7 @@ impl State {
         self.stamp = self.stamp.max(stamp);
         match entry {
             Entry::Records(records) => records.iter().for_each(|it| self.put(it)),
-            Entry::Standing(hard_state, rank) => (self.hard_state, self.rank) = (hard_state, rank),
+            Entry::HardState(hard_state, rank) => (self.hard_state, self.rank) = (hard_state, rank),
             Entry::Position(position) => self.position = self.position.max(position),
             Entry::Drop => self.records.clear(),
         }
@@ -334,31 +335,25 @@ impl Entry {
 const TOMBSTONE_AGE_MS: u64 = 86_400_000;
 
 impl Copies for Log {
-    fn apply(&mut self, record: &Record<'_>, _: Slot, now: Now) -> Result<(), WriteError> {
-        self.append_newer(&[*record], false, now)
-    }
-
-    fn apply_all(&mut self, records: Vec<Record<'_>>, _: Slot, now: Now) -> Result<(), WriteError> {
-        self.append_newer(&records, false, now)
-    }
-
-    fn apply_beyond_cap(
+    fn apply(
         &mut self,
-        record: &Record<'_>,
+        records: &[Record<'_>],
+        _: Option<Probe>,
         _: Slot,
+        is_beyond_cap: bool,
         now: Now,
     ) -> Result<(), WriteError> {
-        self.append_newer(&[*record], true, now)
+        self.append_newer(records, is_beyond_cap, now)
     }
 
     fn replace(
         &mut self,
         record: &Record<'_>,
         _: Slot,
-        is_bound: bool,
+        is_beyond_cap: bool,
         _: Now,
     ) -> Result<(), WriteError> {
-        self.check_room(&[*record], is_bound)?;
+        self.check_room(&[*record], is_beyond_cap)?;
         let mut records = vec![copy_of(&Record::forget(record.key, self.stamp()))];
         records.extend((!record.is_forget()).then(|| copy_of(record)));
         self.observe(record.version.stamp);
@@ -377,6 +372,55 @@ impl Copies for Log {
             .for_each(|it| visit(&record_of(it)));
     }
 
+    fn walk_from(
+        &self,
+        slot: Slot,
+        after: Option<Key>,
+        visit: &mut dyn FnMut(&Record<'_>),
+    ) -> Option<Key> {
+        self.walk(slot, &mut |record| {
+            if Some(record.key) > after {
+                visit(record);
+            }
+        });
+        None
+    }
+
+    fn bound(&self, _: Slot, _: Option<Key>, _: usize) -> Option<Key> {
+        None
+    }
+
+    fn find(&self, key: &Key, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.memory
+            .records
+            .get(key)
+            .inspect(|it| visit(&record_of(it)));
+    }
+
+    fn has_records(&self, _: Slot) -> bool {
+        !self.memory.records.is_empty()
+    }
+
+    fn digest(&self, _: Slot, (after, last): KeyRange, at_ms: u64) -> u64 {
+        let records = self.memory.records.values().map(record_of);
+        records
+            .filter(|it| Some(it.key) > after && last.is_none_or(|last| it.key <= last))
+            .filter(|it| !is_expired(it.end_ms, at_ms))
+            .fold(0, |sum, it| sum.wrapping_add(digest_of(&it)))
+    }
+
+    fn dropped_stamp(&self, _: Slot) -> u64 {
+        0
+    }
+
+    fn is_flushed(&self, _: &Record<'_>) -> bool {
+        false
+    }
+
+    fn is_small(&self, _: Slot) -> bool {
+        true
+    }
+
     fn is_storing(&self, _: Slot) -> bool {
         self.has_writes()
     }
@@ -386,19 +430,30 @@ impl Copies for Log {
         self.drop_all();
     }
 
-    fn standing(&self, _: Slot) -> &HardState {
+    fn hard_state(&self, _: Slot) -> &HardState {
         &self.memory.hard_state
     }
 
-    fn set_standing(&mut self, _: Slot, hard_state: HardState) -> u64 {
-        let tie = |it: &HardState| it.mark.as_ref().map(|_| it.term.tie);
+    fn set_hard_state(&mut self, _: Slot, hard_state: HardState) -> u64 {
+        let tie = |it: &HardState| it.membership.as_ref().map(|_| it.term.tie);
         self.epoch += u64::from(tie(&hard_state) != tie(&self.memory.hard_state));
         self.memory.hard_state = hard_state;
         self.change()
     }
 
-    fn epoch(&self, _: u64) -> Option<u64> {
-        Some(self.epoch)
+    fn tied_slots(&self, tie: u64, slots: &[Slot]) -> SlotSet {
+        let HardState {
+            term, membership, ..
+        } = &self.memory.hard_state;
+        let is_tied = match membership {
+            Some(_) => term.tie == tie,
+            None => planted::takes(Shortcut::EmptyDiskConfirms),
+        };
+        slots.iter().copied().filter(|_| is_tied).collect()
+    }
+
+    fn epoch(&self, _: u64) -> u64 {
+        self.epoch
     }
 
     fn rank(&self, _: Slot) -> Option<Rank> {
@@ -423,7 +478,7 @@ impl Copies for Log {
         self.memory.position
     }
 
-    fn flush_standings(&mut self) -> bool {
+    fn flush_hard_states(&mut self) -> bool {
         if self.is_stalled {
             return self.in_flight.is_empty() && !self.is_changed;
         }
@@ -431,7 +486,7 @@ impl Copies for Log {
         true
     }
 
-    fn standings_synced(&self) -> u64 {
+    fn hard_states_synced(&self) -> u64 {
         self.hard_states_synced
     }
 
@@ -443,6 +498,20 @@ impl Copies for Log {
         let reason = String::new();
         self.is_stalled.then_some(AppendError::Full { reason })
     }
+
+    fn refusal_for(&self, _: Slot, _: &[Record<'_>], _: Intake) -> Option<WriteError> {
+        self.refusal_of(false).map(Into::into)
+    }
+
+    fn lacks_memory(&self) -> bool {
+        false
+    }
+
+    fn is_overfull(&self) -> bool {
+        false
+    }
+
+    fn note_in_group(&mut self, _: Slot) {}
 
     fn is_stuck(&self) -> bool {
         self.is_stalled

@@ -19,7 +19,7 @@ pub struct Plan {
     pub start: Start,
     pub left: Budget,
     /// The rules for known slots, if the ring keeps memberships.
-    pub marks: Option<DoubtRules>,
+    pub memberships: Option<DoubtRules>,
     /// The use of ranks, which need [`REFUSE`].
     pub ranks: Option<Ranks>,
 }
@@ -38,8 +38,6 @@ pub struct Ranks {
 /// The way in which the reads of a ring with ranks are confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reads {
-    /// By the released probes, which name their slots.
-    BySlot,
     /// By rounds. The hosts have different numbers of cores, which only their answers tell.
     Confirmed,
     /// By rounds and leases. All clocks advance together, at different rates.

@@ -1,7 +1,7 @@
 //! The promises of known slots (docs/GUARANTEES.md, docs/MODES.md), each with its conditions.
 
-use proto::message::copies::Ask;
 use proto::version::Version;
+use replication::message::Request;
 
 use super::cast::Cast;
 use super::judge::is_over;
@@ -10,7 +10,7 @@ use super::world::{Number, World, Written};
 
 /// Checks the promises that hold in every state.
 pub(super) fn hold(cast: &Cast, world: &World) -> Result<(), String> {
-    let Some(rules) = cast.plan.marks else {
+    let Some(rules) = cast.plan.memberships else {
         return Ok(());
     };
     let answered = || {
@@ -53,7 +53,7 @@ pub(super) fn hold(cast: &Cast, world: &World) -> Result<(), String> {
 
 /// Whether a ring with `minority = serve` has neither a cut nor a lost disk.
 pub(super) fn is_uncut(plan: &Plan) -> bool {
-    plan.marks.is_some_and(|it| !it.needs_majority) && plan.left.cuts + plan.left.wipes == 0
+    plan.memberships.is_some_and(|it| !it.needs_majority) && plan.left.cuts + plan.left.wipes == 0
 }
 
 /// Whether a slot may need `accept-loss` although all members are back.
@@ -61,9 +61,8 @@ pub(super) const fn may_stay_in_doubt(plan: &Plan) -> bool {
     plan.ranks.is_none() && (plan.left.wipes > 0 || plan.left.leaves > 0 && plan.left.cuts > 0)
 }
 
-pub(super) fn note_sent(world: &mut World, to: Number, ask: &Ask) {
-    if matches!(ask, Ask::InTerm(..))
-        && matches!(ask.bare(), Ask::Store { number: 1.., .. })
+pub(super) fn note_sent(world: &mut World, to: Number, request: &Request) {
+    if matches!(request, Request::Store { authority, write: Some(_), .. } if authority.owner_term.is_some())
         && let Some(write) = world.writes.last_mut()
     {
         write.sent.push(to);

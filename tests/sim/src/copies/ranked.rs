@@ -8,7 +8,7 @@ use storage::store::copied::record_of;
 use storage::store::record::Record;
 
 use super::cast::Cast;
-use super::plan::{Change, Ranks, Reads, Step};
+use super::plan::{Change, Ranks, Step};
 use super::world::{Content, Number, World};
 
 /// Adds the events that are possible at a host that runs.
@@ -21,7 +21,7 @@ pub(super) fn list(
 ) {
     let (host, left, slot) = (&world.hosts[number], &world.left, cast.slot);
     let (log, is_serving) = (&host.log, host.machine.is_serving(slot));
-    let reigns = world.history.reigns(number, log.standing(slot).term);
+    let reigns = world.history.reigns(number, log.hard_state(slot).term);
     let events = [
         (Step::EndTurn(number), log.is_in_turn()),
         (Step::SyncFirst(number), log.has_backlog()),
@@ -81,7 +81,8 @@ pub(super) fn change(cast: &Cast, world: &mut World, number: Number, change: Cha
             false => Record::new(key, version, expiry_ms, b"v"),
         });
     }
-    log.apply_all(records, slot, now).expect("the log has room");
+    log.append_newer(&records, false, now)
+        .expect("the log has room");
     // The log has computed how long the records are needed.
     let keys = change.keys().iter().map(|at| &cast.keys[*at]);
     let appended = keys.map(|key| log.newest(key).cloned().zip(log.in_flight(key)));
@@ -119,8 +120,7 @@ pub(super) fn open_streams(cast: &Cast, world: &mut World, number: Number) {
         {
             let host = &mut *world.hosts[number];
             host.linked[other] = true;
-            host.machine
-                .handle_link(peer.name(), 1, cast.reads != Reads::BySlot);
+            host.machine.handle_link(peer.name(), 1, true);
         }
     }
 }

@@ -139,7 +139,7 @@ fn a_promise_outlasts_its_process() -> Outcome {
 fn a_second_claim_waits_too() -> Outcome {
     let mut story = leased_from(2)?;
     story.take(&CUT_OFF)?;
-    let term = |it: &Story| it.world.hosts[2].log.standing(it.cast.slot).term;
+    let term = |it: &Story| it.world.hosts[2].log.hard_state(it.cast.slot).term;
     let first = term(&story);
     story.wait(&UNAWARE, |it| term(it) > first)?;
     // Host 2 loses host 1 for a moment, and begins a claim of its own.

@@ -61,7 +61,7 @@ struct Host {
 impl Host {
     fn new() -> Self {
         let mut host = Self {
-            shard: Shard::with_log(SHARD, LOG, &[]),
+            shard: Shard::with_log(SHARD, LOG, None, &[]),
             disk: SimDisk::new(1),
             now: Now::at_ms(START_MS),
         };
@@ -71,7 +71,7 @@ impl Host {
 
     fn restart(&mut self) {
         let seed = self.disk.submitted();
-        self.shard = Shard::with_log(SHARD, LogConfig { seed, ..LOG }, &self.disk.files());
+        self.shard = Shard::with_log(SHARD, LogConfig { seed, ..LOG }, None, &self.disk.files());
         self.run();
     }
 

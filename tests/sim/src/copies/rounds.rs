@@ -8,7 +8,7 @@ use proto::time::Now;
 use replication::{Question, Replica};
 
 use super::cast::Cast;
-use super::plan::{Reads, Step};
+use super::plan::Step;
 use super::world::{Content, Number, Packet, World};
 
 /// An event of a random walk.
@@ -46,12 +46,10 @@ impl Cast {
 /// A read arrives at a serving host.
 pub(super) fn read(cast: &Cast, world: &mut World, number: Number) {
     let (ticket, mut is_leased) = (world.history.note_read(number), false);
-    cast.on(world, number, |machine, log, now| {
+    cast.on(world, number, |machine, _, now| {
         is_leased = machine.use_lease(cast.slot, now);
-        if !cast.has_leases() {
-            machine.confirm_read(cast.slot, ticket, log, now);
-        } else if !is_leased {
-            machine.join_round(cast.slot, ticket, true, now);
+        if !is_leased {
+            machine.join_round(cast.slot, ticket, cast.has_leases(), now);
         }
     });
     if is_leased {
@@ -61,14 +59,10 @@ pub(super) fn read(cast: &Cast, world: &mut World, number: Number) {
 
 /// The next probe of a machine, and the host that gets it.
 pub(super) fn poll_question(cast: &Cast, machine: &mut Replica) -> Option<(Number, Content)> {
-    if cast.reads == Reads::BySlot {
-        let (to, probes) = machine.poll_probes()?;
-        return Some((cast.number(to), Content::Probes(probes)));
-    }
     if machine.wants_round() {
         machine.begin_round(|_| false);
     }
-    let (to, question) = machine.pop_question()?;
+    let (to, question) = machine.poll_question()?;
     let content = match question {
         Question::Round(core, probe) => Content::Round(core, probe),
         Question::Slots(probes) => Content::Probes(probes),

@@ -1,9 +1,8 @@
 //! The rules for single actions of a host. A host that breaks one of them loses a value only if
 //! further faults follow, and it takes far more events to find that loss.
 
-use proto::message::copies::Reply;
-use proto::message::group::GroupReply;
 use proto::version::Version;
+use replication::message::Response;
 use replication::{Copies as _, SlotState};
 use storage::store::record::is_expired;
 
@@ -29,16 +28,11 @@ pub(super) fn may_count(cast: &Cast, world: &World, write: &Written, hosts: usiz
 }
 
 /// Whether a host may send this answer. It answers a claim only when its disk has all records.
-pub(super) fn may_reply(cast: &Cast, world: &World, number: Number, reply: &Reply) -> bool {
+pub(super) fn may_reply(cast: &Cast, world: &World, number: Number, response: &Response) -> bool {
     // With ranks the disk writes end one by one, so records that came after the claim may be left.
-    cast.plan.ranks.is_some() || !is_held(reply) || !world.hosts[number].log.is_storing(cast.slot)
-}
-
-pub(super) const fn is_held(reply: &Reply) -> bool {
-    matches!(
-        reply,
-        Reply::Held { .. } | Reply::Group(GroupReply::Held { .. })
-    )
+    cast.plan.ranks.is_some()
+        || !matches!(response, Response::Held { .. })
+        || !world.hosts[number].log.is_storing(cast.slot)
 }
 
 /// Whether a host may drop its copy: as many others have it as there should be copies, or a newer

@@ -10,8 +10,6 @@ use super::plan::{Budget, Plan, RANKS, REFUSE, Ranks, Reads, SERVE, Start, Step}
 use super::rounds::Move;
 use super::world::{Number, World};
 
-pub use crate::compat::trial_with_marks;
-
 /// A state that breaks a property, and the way there.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Found {
@@ -75,13 +73,12 @@ pub fn trial(seed: u64) -> Result<(), Found> {
     let plans = PLANS.len() as u64;
     walk(
         PLANS[usize::try_from(seed % plans).unwrap_or(0)],
-        Reads::BySlot,
+        Reads::Confirmed,
         seed,
     )
 }
 
 /// Takes the random walk of a seed in a ring that keeps memberships. One walk in three has `minority = refuse`.
-#[doc(hidden)]
 pub fn trial_with_memberships(seed: u64) -> Result<(), Found> {
     let plans = [&PLANS[..], &OUTAGES].concat();
     let plan = plans[(seed / 3 % plans.len() as u64) as usize];
@@ -92,10 +89,10 @@ pub fn trial_with_memberships(seed: u64) -> Result<(), Found> {
     });
     walk(
         Plan {
-            marks: memberships,
+            memberships,
             ..plan
         },
-        Reads::BySlot,
+        Reads::Confirmed,
         seed,
     )
 }
@@ -108,8 +105,7 @@ pub fn trial_with_ranks(seed: u64) -> Result<(), Found> {
     let reads;
     (ranks.has_streams, reads) = match seed / plans % 8 {
         0..4 => (true, Reads::Leased),
-        4 | 5 => (true, Reads::Confirmed),
-        kind => (kind == 6, Reads::BySlot),
+        kind => (kind < 7, Reads::Confirmed),
     };
     walk(plan, reads, seed)
 }
@@ -334,7 +330,7 @@ const RANKED: [Plan; 20] = [
 ];
 
 const fn ranked(mut plan: Plan, [skips, stalls, sheds]: [u8; 3]) -> Plan {
-    (plan.marks, plan.ranks) = (Some(REFUSE), Some(RANKS));
+    (plan.memberships, plan.ranks) = (Some(REFUSE), Some(RANKS));
     plan.left = Budget {
         writes: 8,
         retries: 0,
@@ -375,7 +371,7 @@ const fn plan(
         copies,
         write_quorum: if copies > 1 { 2 } else { 1 },
         lives_ms: [0; 3],
-        marks: None,
+        memberships: None,
         ranks: None,
         start: Start::Quiet,
         left: Budget {

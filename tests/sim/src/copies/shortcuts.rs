@@ -3,9 +3,9 @@
 //!
 //! Each story begins with three hosts in sync, of which host 0 serves. Both keys have a value.
 
-use proto::message::copies::Ask;
 use proto::planted::Shortcut;
 use replication::Copies as _;
+use replication::message::Request;
 
 use super::plan::Change::{self, SetBoth, SetFirst, SetSecond};
 use super::plan::Step::{
@@ -26,7 +26,10 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 16] = [
         Shortcut::RankByStamp,
         a_write_that_readers_have_missed_stays_out,
     ),
-    (Shortcut::RankByMark, a_membership_alone_raises_no_rank),
+    (
+        Shortcut::RankByMembership,
+        a_membership_alone_raises_no_rank,
+    ),
     (
         Shortcut::PartialHasNoRank,
         a_partial_copy_stands_for_its_writes,
@@ -120,10 +123,14 @@ fn a_membership_alone_raises_no_rank() -> Outcome {
     let mut story = Story::ranked();
     story.take(&[Crash(2)])?;
     write(&mut story, 0, SetFirst)?;
-    let old = story.world.hosts[2].log.durable_standing().mark.clone();
+    let old = story.world.hosts[2]
+        .log
+        .durable_hard_state()
+        .membership
+        .clone();
     story.take(&[Crash(0), Start(2)])?;
     story.wait(&[], |it| {
-        it.world.hosts[2].log.durable_standing().mark > old
+        it.world.hosts[2].log.durable_hard_state().membership > old
     })?;
     story.take(&[Crash(1), Notice(2, 1), Start(0)])?;
     story.expect_service(0)
@@ -249,7 +256,11 @@ fn a_lost_disk_revives_no_replaced_owner() -> Outcome {
 fn an_owner_that_loses_its_last_write_leaves_a_whole_copy() -> Outcome {
     let mut story = Story::ranked();
     let try_write = |story: &mut Story| {
-        if story.serves(0) && !story.world.hosts[0].machine.lacks_stamps(story.cast.slot) {
+        if story.serves(0)
+            && !story.world.hosts[0]
+                .machine
+                .holds_up_writes(story.cast.slot)
+        {
             story.take(&[Step::Change(0, SetFirst)])?;
         }
         let until = story.world.hosts[0].clock + std::time::Duration::from_millis(100);
@@ -293,5 +304,7 @@ fn write_alone(story: &mut Story, change: Change) -> Outcome {
 /// Whether a digest is on its way from host 0 to host 1.
 pub(super) fn is_comparing(story: &Story) -> bool {
     let mut packets = story.world.links.get(&(0, 1)).into_iter().flatten();
-    packets.any(|it| matches!(&it.content, Content::Ask(ask, _) if matches!(ask.bare(), Ask::Compare { .. })))
+    packets.any(
+        |it| matches!(&it.content, Content::Request(it) if matches!(**it, Request::Compare { .. })),
+    )
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::doubt::DoubtRules;
-use proto::message::copies::Ask;
+use replication::message::Request;
 
 use super::cast::Cast;
 use super::plan::Step::{Free, Heal, Start, Write};
@@ -32,7 +32,7 @@ impl Story {
 
     /// Three hosts with ranks.
     pub(super) fn ranked() -> Self {
-        Self::begin(3, 3, &[], REFUSE, Some(Reads::BySlot))
+        Self::begin(3, 3, &[], REFUSE, Some(Reads::Confirmed))
     }
 
     /// Three hosts with ranks, and a fourth one if it joins.
@@ -70,10 +70,10 @@ impl Story {
             lives_ms: [0; 3],
             start: plan::Start::Quiet,
             left,
-            marks: Some(rules),
+            memberships: Some(rules),
             ranks,
         };
-        let cast = Cast::with_reads(plan, reads.unwrap_or(Reads::BySlot));
+        let cast = Cast::with_reads(plan, reads.unwrap_or(Reads::Confirmed));
         Self {
             world: cast.start(),
             cast,
@@ -203,12 +203,16 @@ impl Story {
             .links
             .iter()
             .filter(|((from, _), _)| *from == number);
-        links.flat_map(|(_, packets)| packets).any(|it| matches!(&it.content, Content::Ask(ask, _) if matches!(ask.bare(), Ask::Claim { .. })))
+        links.flat_map(|(_, packets)| packets).any(|it| matches!(&it.content, Content::Request(it) if matches!(**it, Request::Claim { .. })))
     }
 
     /// The group of the membership on a host's disk.
     pub(super) fn group(&self, number: Number) -> Vec<Number> {
-        let memberships = self.world.hosts[number].log.durable_standing().mark.iter();
+        let memberships = self.world.hosts[number]
+            .log
+            .durable_hard_state()
+            .membership
+            .iter();
         let mut group: Vec<_> = memberships
             .flat_map(|membership| membership.group.iter())
             .map(|name| self.cast.number(name))

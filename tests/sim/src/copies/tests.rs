@@ -22,7 +22,7 @@ fn a_write_reaches_all_copies_in_every_order_of_messages() {
         copies: 3,
         write_quorum: 2,
         lives_ms: [0; 3],
-        marks: None,
+        memberships: None,
         ranks: None,
         start: plan::Start::Fresh,
         left: Budget {
@@ -171,9 +171,9 @@ fn a_refused_probe_is_not_sent_again() {
     let mut story = Story::ranked();
     // Host 2 has answered a later claim, and host 0 has not heard of it.
     let log = &mut story.world.hosts[2].log;
-    let mut hard_state = log.standing(story.cast.slot).clone();
+    let mut hard_state = log.hard_state(story.cast.slot).clone();
     hard_state.term.counter += 1;
-    log.set_standing(story.cast.slot, hard_state);
+    log.set_hard_state(story.cast.slot, hard_state);
     let is_probing = |it: &Story| {
         let mut packets = it.world.links.get(&(0, 2)).into_iter().flatten();
         packets.any(|it| matches!(it.content, Content::Probes(_)))
@@ -188,7 +188,7 @@ fn a_refused_probe_is_not_sent_again() {
 /// Regression: host 1 held its requests for a `reach_timeout`, although host 0 had said that it would not claim.
 #[test]
 fn an_owner_serves_again_at_once_when_its_successor_declines() {
-    let mut story = Story::reading(plan::Reads::BySlot, &[0]);
+    let mut story = Story::reading(plan::Reads::Confirmed, &[0]);
     story.take(&[Start(0)]).unwrap();
     story.run_until(|it| !it.serves(1)).unwrap();
     // Host 0 finds its disk full before it hears that it may claim.

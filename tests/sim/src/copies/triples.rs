@@ -67,7 +67,7 @@ impl Triple {
             copies: if left.joins > 0 { 2 } else { 3 },
             write_quorum: 2,
             lives_ms: [0; 3],
-            marks: None,
+            memberships: None,
             ranks: None,
             start: if left.retries > 0 && left.writes == 0 {
                 Start::Writing
@@ -85,7 +85,7 @@ impl Triple {
         let mut plan = self.plan(ticks);
         plan.left.reads = std::mem::take(&mut plan.left.retries);
         let changes = &[Change::SetBoth];
-        (plan.marks, plan.ranks) = (Some(REFUSE), Some(Ranks { changes, ..RANKS }));
+        (plan.memberships, plan.ranks) = (Some(REFUSE), Some(Ranks { changes, ..RANKS }));
         plan
     }
 }

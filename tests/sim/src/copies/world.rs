@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use proto::codec::AppendFrame;
 use proto::message::RequestId;
-use proto::message::copies::{Ask, Reply};
 use proto::message::probe::{Confirmed, Probes};
 use proto::message::round::{RoundAnswer, RoundProbe};
 use proto::message::stream::Ack;
-use proto::rank::Rank;
 use proto::version::{Version, WriteId};
 use replication::Replica;
+use replication::message::{Request, Response};
 use storage::wal::names::Lsn;
 
 use super::history::History;
@@ -115,8 +114,8 @@ impl Hash for Packet {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Content {
-    Ask(Ask, Option<Rank>),
-    Reply(Reply, Option<Rank>),
+    Request(Box<Request>),
+    Response(Response),
     Append(AppendFrame),
     Ack(Ack),
     /// A probe for the core with this number.

@@ -207,7 +207,7 @@ impl File {
         });
         commit.encode(Lsn(first), self.header.salt, &mut batch);
         batch.extend(body.as_bytes());
-        batch.pad();
+        batch.resize(batch.len().next_multiple_of(BLOCK_BYTES));
         self.write(at, batch.as_bytes());
         at + bytes
     }
@@ -348,7 +348,7 @@ fn version(lsn: u64) -> Version {
 fn lsn_of(entry: &Entry<'_>) -> u64 {
     match entry {
         Entry::Record(record) => record.version.stamp,
-        Entry::Standing(entry) => entry.hard_state().term.counter,
+        Entry::HardState(entry) => entry.hard_state().term.counter,
         Entry::DroppedSlot(slot) => u64::from(slot.number()),
         Entry::Commit(_) => panic!("a recovery keeps commit records for itself: {entry:?}"),
     }

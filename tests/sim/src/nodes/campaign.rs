@@ -35,7 +35,7 @@ pub struct Totals {
     pub failures: Vec<Failure>,
     pub faults: Tally,
     /// The coverage: the number of seeds that hit each rare path.
-    pub marks: Coverage,
+    pub coverage: Coverage,
     /// Counts of what clients were told and what hosts held.
     pub history: history::Tally,
     /// Counts of the histories that were checked for linearizability.
@@ -131,7 +131,7 @@ impl Totals {
             self.failures.push(Failure { seed, why });
         }
         self.faults += outcome.faults;
-        self.marks += outcome.marks;
+        self.coverage += outcome.coverage;
         self.history += outcome.history;
         self.judged += outcome.judged;
         self.events += outcome.events;

@@ -97,7 +97,7 @@ fn ask_prepared(
     let mut located = core.locate(&request.key);
     core.warm(&mut located.prepared);
     if request.action == Action::Get {
-        match core.read_located(&located, &request.key, now) {
+        match core.read_local(&located, &request.key, now) {
             LocalRead::Value(record) => {
                 return Some(Answer::Value(Value {
                     version: record.version,
@@ -118,7 +118,7 @@ fn ask_prepared(
     {
         let words = &mut Words::new();
         let query = Query::decode(operand, words);
-        let done = query.and_then(|it| core.query_located(&located, &request.key, &it, now));
+        let done = query.and_then(|it| core.query_local(&located, &request.key, &it, now));
         let Some((reply, _)) = done else {
             core.handle_probed(ticket, &mut request, located.probe(), now);
             return None;

@@ -2,7 +2,6 @@
 //! that take time for their work. Clients count all the while. A seed chooses the size of the ring,
 //! its `minority`, and the order of the events.
 
-#[doc(hidden)]
 pub mod changes;
 mod counting;
 
@@ -19,19 +18,16 @@ use proto::slot::Slot;
 use storage::wal::settings::SyncPolicy;
 
 use self::counting::{Clients, Results};
-#[doc(hidden)]
 pub use super::work::Cost;
 use super::{DiskMood, LogSetup, NodeEvent, NodeState, Setup, World};
 
 /// The load and the faults that clients have met during one event.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Outcome {
     pub event: &'static str,
     /// The longest wait on a connection that has had no write with an unknown outcome.
     pub longest_wait: Duration,
     /// The longest time from a write with an unknown outcome to the answer of its connection's next one.
-    #[doc(hidden)]
     pub longest_unknown_wait: Duration,
     /// The errors of clients, each with its time since the event and its node.
     pub errors: Vec<String>,
@@ -41,13 +37,10 @@ pub struct Outcome {
     pub steps: u64,
     /// How often a core gave up a host that ran and was in reach.
     pub live_given_up: u64,
-    #[doc(hidden)]
     pub cost: Cost,
     /// The sum of the waits that clients have noticed.
-    #[doc(hidden)]
     pub waited: Duration,
     /// The simulated time that the event has taken.
-    #[doc(hidden)]
     pub time: Duration,
     /// The promise that the ring has broken, if any.
     pub failure: Option<String>,

@@ -148,7 +148,7 @@ impl World {
                 if self.setup.compares_clocks {
                     seat.core.handle_clock(now, now.mono);
                 }
-                seat.core.recover(&files, now);
+                seat.core.recover(&files, None, now);
             }
             self.wake(place);
         }

@@ -29,7 +29,7 @@ pub(super) fn check_order(
                     checked = newest.take(record, latest_ms);
                 }
                 Entry::DroppedSlot(slot) => newest.0.retain(|key, _| key.slot() != *slot),
-                Entry::Record(_) | Entry::Commit(_) | Entry::Standing(_) => {}
+                Entry::Record(_) | Entry::Commit(_) | Entry::HardState(_) => {}
             }
             Ok(())
         });

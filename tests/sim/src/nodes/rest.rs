@@ -89,7 +89,7 @@ fn find_surplus(world: &World) -> Option<Finding> {
         }
         let shard = |node: usize| core_of(world, node, slot).map(Core::shard);
         let has_records = |node: usize| shard(node).is_some_and(|it| it.store().has_records(slot));
-        let membership = shard(hosts[0])?.hard_state(slot).mark.iter();
+        let membership = shard(hosts[0])?.hard_state(slot).membership.iter();
         let mut voters = membership.flat_map(|it| it.group.iter().map(Setup::node_of));
         let fault = match running(world).find(|it| !hosts.contains(it) && has_records(*it)) {
             Some(node) => format!("node {node} keeps a copy"),

@@ -53,7 +53,7 @@ pub struct Outcome {
     pub verdict: Result<(), String>,
     pub faults: Tally,
     /// The coverage of this seed.
-    pub marks: Coverage,
+    pub coverage: Coverage,
     /// Counts of what clients were told and what hosts held.
     pub history: history::Tally,
     /// Counts of the history that was checked for linearizability.
@@ -685,7 +685,7 @@ impl Run {
         Outcome {
             verdict,
             faults: *self.world.tally(),
-            marks: coverage,
+            coverage,
             history: tally,
             judged: self.workload.tally,
             events: self.world.steps(),

@@ -48,7 +48,6 @@ impl World {
                 self.agenda.plan(at, Event::Pulse { to });
             }
         }
-        // The released kinds cannot grow, and this fault excuses no more than a pause.
         self.tally.count(FaultKind::Pause);
         self.note(node, Some(core), || "stands still");
         true

@@ -133,7 +133,6 @@ pub const FULL_SCALE_ISOLATING_SEEDS: u64 = 290_000_000;
 pub const MOUNTING_SEEDS: u64 = 300_000_000;
 
 /// The rings of a hundred million seeds from this one on become full.
-#[doc(hidden)]
 pub const FILLING_SEEDS: u64 = 400_000_000;
 
 /// The seeds from this one on route with Kademlia.

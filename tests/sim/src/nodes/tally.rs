@@ -21,7 +21,7 @@ pub enum FaultKind {
     Duplicate,
     /// A message overtook an earlier one between the same hosts.
     Reordered,
-    /// A process was paused for a while (SIGSTOP).
+    /// A process or one of its threads was paused for a while (SIGSTOP).
     Pause,
     /// A core did not get the CPU for a while.
     Stall,

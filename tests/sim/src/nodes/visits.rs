@@ -55,7 +55,7 @@ impl World {
     }
 }
 
-pub const STORIES: [(Shortcut, fn() -> Outcome); 3] = [
+pub const STORIES: [(Shortcut, fn() -> Outcome); 4] = [
     (Shortcut::VisitOvertakesMail, a_read_sees_its_mailed_write),
     (
         Shortcut::VisitByOldClock,
@@ -65,14 +65,11 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 3] = [
         Shortcut::VisitSkipsPause,
         a_replaced_core_is_not_visited_after_its_pause,
     ),
+    (
+        Shortcut::QueryChecksFirstKey,
+        a_query_waits_for_the_write_of_each_key,
+    ),
 ];
-
-/// The story of the fast path of queries. The length of [`STORIES`] is part of its released type.
-#[doc(hidden)]
-pub const QUERY_STORIES: [(Shortcut, fn() -> Outcome); 1] = [(
-    Shortcut::QueryChecksFirstKey,
-    a_query_waits_for_the_write_of_each_key,
-)];
 
 type Outcome = Result<(), String>;
 
@@ -277,7 +274,7 @@ mod tests {
 
     #[test]
     fn no_visit_reads_an_outdated_value() {
-        for (shortcut, story) in super::STORIES.into_iter().chain(super::QUERY_STORIES) {
+        for (shortcut, story) in super::STORIES {
             assert_eq!(story(), Ok(()), "the story of {shortcut:?}");
         }
     }

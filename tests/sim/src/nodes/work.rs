@@ -17,7 +17,6 @@ pub(super) struct Work {
 
 /// The work of all cores together.
 #[derive(Clone, Copy, Debug, Default)]
-#[doc(hidden)]
 pub struct Cost {
     /// The frames and bytes that nodes have sent to each other.
     pub frames: u64,

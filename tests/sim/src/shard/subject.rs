@@ -79,7 +79,7 @@ impl Subject {
         };
         let name = NodeName::parse("127.0.0.1:1").expect("an address and a port");
         let mut owner = Owner::new(owner, Replica::new(copies, &params, &name, Vec::new()));
-        owner.recover_with(files, encryption);
+        owner.recover(files, encryption);
         let answers = Vec::new();
         Self { owner, answers }
     }
@@ -138,7 +138,7 @@ impl Subject {
 
     /// Handles the passing of time.
     pub fn handle_timeout(&mut self, now: Now) {
-        self.owner.handle_timeout(now);
+        self.owner.run_timers(now);
         self.hear(now);
     }
 
@@ -172,7 +172,7 @@ impl Subject {
     }
 
     fn hear(&mut self, now: Now) {
-        while let Some((asker, answer)) = self.owner.poll_answer(now) {
+        while let Some((asker, answer)) = self.owner.poll_answer(now, |to, it| (to, it)) {
             let Asker::Front { ticket, .. } = asker else {
                 panic!("no other node has asked");
             };

@@ -43,7 +43,6 @@ pub(super) struct Peer {
 
 /// The state of a peer, as operators see it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[non_exhaustive]
 pub enum PeerState {
     /// It answers.
     Alive,

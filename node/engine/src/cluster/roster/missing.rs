@@ -19,7 +19,6 @@ pub(super) struct Missing {
 
 /// Why a host counts as down.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Fault {
     /// It cannot be dialled, or answers no probe.
     Unreachable,
@@ -28,7 +27,6 @@ pub enum Fault {
     /// It runs, but settings or certificates allow no link, for this reason.
     Refused(String),
     /// It sends requests, but this node cannot dial it.
-    #[doc(hidden)]
     OneWay,
 }
 
@@ -108,7 +106,6 @@ impl Missing {
 
 impl Fault {
     /// The words that follow "it runs, but"; `None` if the host shows no sign of life.
-    #[doc(hidden)]
     #[must_use]
     pub fn obstacle(&self) -> Option<&str> {
         match self {

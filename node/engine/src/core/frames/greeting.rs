@@ -41,7 +41,6 @@ impl Core {
 
     /// Notes the setting `replication` of a host that this core has dialled. The largest one holds,
     /// except in an open ring, where a stranger could fill the others with copies.
-    #[doc(hidden)]
     pub fn note_copies_wanted(&mut self, host: &NodeName, replication: u8, now: Now) {
         self.now = now;
         if self.formats.is_open() {

@@ -35,7 +35,7 @@ fn increments_of_one_key_share_a_batch() {
     rig.end_turn();
     assert_eq!(rig.jobs.len(), 1, "one write to the disk");
     // The disk has the last record now, and the core still knows its value.
-    assert!(rig.owner.can_change(&add(1, b"1"), rig.now));
+    assert!(rig.can_change(&add(1, b"1")));
     let more = rig.ask(add(1, b"5"));
     assert!(!rig.is_answered(sums[0]), "the disk does not have it yet");
     rig.run();
@@ -65,11 +65,11 @@ fn a_change_cannot_be_made_while_only_the_disk_has_the_value() {
     let mut rig = Rig::durable();
     rig.put(1, b"41");
     rig.end_turn();
-    assert!(!rig.owner.can_change(&add(1, b"1"), rig.now));
+    assert!(!rig.can_change(&add(1, b"1")));
     // From now on the core keeps the values of this key.
     rig.put(1, b"50");
     rig.end_turn();
-    assert!(rig.owner.can_change(&add(1, b"1"), rig.now));
+    assert!(rig.can_change(&add(1, b"1")));
     let sum = rig.ask(add(1, b"1"));
     rig.run();
     assert_eq!(rig.changed(sum).value.as_deref(), Some(&b"51"[..]));

@@ -280,7 +280,7 @@ fn nothing_is_served_while_the_log_is_read() {
     rig.put(1, b"one");
     rig.run();
     rig.owner = Owner::new(config(Some(log(SyncPolicy::Always))), replica());
-    rig.owner.recover(&rig.disk.files());
+    rig.owner.recover(&rig.disk.files(), None);
     assert!(matches!(rig.owner.shard().phase(), Phase::Recovering(_)));
     for refused in [rig.get(1), rig.delete(1), rig.put(1, b"two")] {
         assert_eq!(rig.code(refused), FailureCode::NotMember);

@@ -37,7 +37,7 @@ impl Rig {
         let request = program.request(name("{t}")).unwrap();
         let (request, terms) = (request.borrowed(), self.terms());
         self.owner.programs.time_max = Duration::from_millis(100);
-        self.owner.can_change(&request, self.now).then_some(())?;
+        self.can_change(&request).then_some(())?;
         let answer = self
             .owner
             .handle_call(&terms, &request, false, self.now)

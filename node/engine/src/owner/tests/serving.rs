@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use proto::chord::{OwnMember, RoutingView};
-use proto::message::copies::{Ask, Reply};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::Peer;
-use replication::{ReplicaConfig, ReplicaOutput};
+use replication::message::{self as copies, Authority, CopyInfo, Response};
+use replication::{Output, ReplicaConfig};
 use storage::store::copied::copy_of;
 use storage::store::record::Record;
 
@@ -67,7 +67,7 @@ fn a_node_serves_its_own_arc_once_it_is_a_member() {
 #[test]
 fn a_member_that_still_reads_its_log_cannot_tell_yet() {
     let mut owner = Owner::new(config(Some(log(SyncPolicy::Always))), replica());
-    owner.recover(&[]);
+    owner.recover(&[], None);
     assert!(!owner.is_recovered());
     owner.handle_view(&view(&[peer(1)], true), Now::default());
     assert!(serving(&owner).iter().all(|it| *it == Serving::NotYet));
@@ -87,7 +87,7 @@ fn a_host_that_has_just_joined_waits_for_its_neighbours() {
     owner.handle_view(&view, Now::default());
     let steps = (1_u64..).step_by(2);
     let waits = steps.take_while(|ms| {
-        owner.handle_timeout(Now::at_ms(*ms));
+        owner.run_timers(Now::at_ms(*ms));
         !owner.replica.is_serving(own)
     });
     let waited_ms = waits.last().expect("it waits");
@@ -110,45 +110,40 @@ fn a_repeated_write_is_sent_to_the_copies_by_the_host_that_takes_over() {
     };
     rig.owner.replica = Replica::new(copies, &params(), &name(0), vec![slot]);
     let version = VersionClock::new(0).next(rig.now.wall_ms, write);
-    let store = Ask::Store {
-        member: 0,
-        number: 1,
+    let store = copies::Request::Store {
+        authority: Authority {
+            vnode: 0,
+            owner_term: None,
+            expected: None,
+        },
+        write: Some(1),
         records: vec![copy_of(&Record::new(key, version, 0, b"x"))],
     };
-    let request = |round| RequestId::of(0, 0, slot.number(), round);
     let to = ReplyTo {
         core: 0,
         link: 0,
-        request: request(1),
+        request: RequestId::of(0, 0, slot.number(), 1),
     };
-    rig.owner.handle_ask(&name(2), to, store, rig.now);
+    rig.owner.handle_copy_request(&name(2), to, store, rig.now);
     rig.owner.handle_unreachable(&name(2), rig.now);
     rig.owner.handle_view(&view, rig.now);
     rig.owner.follow_view(rig.now);
-    let claim = std::iter::from_fn(|| rig.owner.poll_message(rig.now)).last();
-    let Some(ReplicaOutput::Ask { round, .. }) = claim else {
+    let claim = std::iter::from_fn(|| rig.owner.poll_copy_output()).last();
+    let Some(Output::Request { exchange, .. }) = claim else {
         panic!("{claim:?} is no claim");
     };
-    let held = Reply::Held {
-        digest: 0,
+    let held = Response::Held {
+        copy: CopyInfo::of_digest(0),
         clock: 0,
     };
     rig.owner
-        .handle_reply(&name(1), request(round), held, rig.now);
+        .handle_copy_response(&name(1), slot, exchange, held, rig.now);
     assert!(rig.owner.replica.is_serving(slot));
     let mut put = Request::put(key, 0, &b"x"[..]);
     put.set_write_id(write);
     rig.ask(put);
-    let mut sent = std::iter::from_fn(|| rig.owner.poll_message(rig.now));
-    let is_store = |sent: ReplicaOutput| {
-        matches!(
-            sent,
-            ReplicaOutput::Ask {
-                ask: Ask::Store { .. },
-                ..
-            }
-        )
-    };
+    let mut sent = std::iter::from_fn(|| rig.owner.poll_copy_output());
+    let is_store = |sent| matches!(sent, Output::Request { request, .. } if matches!(*request, copies::Request::Store { .. }));
     assert!(sent.any(is_store), "the other host gets the write");
 }
 
@@ -163,9 +158,13 @@ fn a_local_read_says_where_the_key_lies() {
     let (own, near) = (of_core(0).unwrap(), of_core(1).unwrap());
     let now = rig.now;
     let read = |rig: &mut Rig, key: Key| {
-        let mut probe = rig.owner.prepare(&key);
-        rig.owner.warm(&mut probe);
-        format!("{:?}", rig.owner.read_local(probe, &key, now))
+        let mut prepared = rig.owner.prepare(&key);
+        rig.owner.warm(&mut prepared);
+        let located = Located {
+            prepared,
+            slot: None,
+        };
+        format!("{:?}", rig.owner.read_local(&located, &key, None, now))
     };
     let elsewhere = format!("{:?}", LocalRead::Elsewhere(own.slot()));
     assert_eq!(read(&mut rig, own), elsewhere, "the node is no member");

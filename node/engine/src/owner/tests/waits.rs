@@ -85,7 +85,7 @@ fn a_disk_that_is_stuck_ends_a_wait_shortly_before_the_deadline() {
         let due = rig.owner.poll_timeout().expect("a deadline is due");
         assert!(due < deadline, "the client has given up");
         rig.now.mono = rig.now.mono.max(due);
-        rig.owner.handle_timeout(rig.now);
+        rig.owner.run_timers(rig.now);
         rig.collect();
     }
     assert!(deadline - rig.now.mono < Duration::from_millis(100));

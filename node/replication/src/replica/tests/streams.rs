@@ -4,7 +4,6 @@ use std::iter;
 
 use proto::codec;
 use proto::frame::Frame;
-use proto::message::Message;
 use proto::message::stream::{Ack, Span};
 
 use super::*;
@@ -20,23 +19,35 @@ fn owner(cores: u8) -> TestHost {
     host.replica = Replica::new(config, &params(), host.me.name(), vec![host.slot]);
     host.see(host.peers.clone());
     host.answer_claims();
-    for (_, round, _) in host.asked() {
-        host.hear(round, Reply::Compared { is_same: true });
+    for (_, exchange, _) in host.asked() {
+        host.hear(
+            exchange,
+            Response::Compared {
+                is_same: true,
+                rank: None,
+            },
+        );
     }
-    host.replica.handle_streams(&host.others[0], cores);
+    host.replica.handle_link(&host.others[0], cores, true);
     host
 }
 
 impl TestHost {
-    fn outputs(&mut self) -> Vec<ReplicaOutput> {
+    fn outputs(&mut self) -> Vec<Output> {
         iter::from_fn(|| self.replica.poll_output()).collect()
     }
 
-    fn hear(&mut self, round: u32, reply: Reply) {
-        self.replica.handle_reply(
+    /// The writes that are answered, each with its hosts.
+    fn stored(&mut self) -> Vec<(u64, usize)> {
+        let stored = iter::from_fn(|| self.replica.poll_stored());
+        stored.map(|(lsn, hosts)| (lsn.0, hosts)).collect()
+    }
+
+    fn hear(&mut self, exchange: ExchangeId, reply: Response) {
+        self.replica.handle_response(
             &self.others[0],
             self.slot,
-            round,
+            exchange,
             reply,
             &mut self.records,
             self.now,
@@ -44,7 +55,9 @@ impl TestHost {
     }
 
     fn write(&mut self, stamp: u64) {
-        Copies::apply(&mut self.records, &record(stamp), self.slot, self.now).expect("room");
+        self.records
+            .apply(&record(stamp), None, self.now)
+            .expect("room");
         self.replica.write(
             self.slot,
             &record(stamp),
@@ -60,7 +73,7 @@ impl TestHost {
             .outputs()
             .into_iter()
             .filter_map(|output| match output {
-                ReplicaOutput::Append { frame, .. } => Some(frame.finish(RequestId(0))),
+                Output::Append { frame, .. } => Some(frame.finish(RequestId(0))),
                 _ => None,
             });
         let frame = frames.next().expect("a frame");
@@ -68,7 +81,7 @@ impl TestHost {
         frame
     }
 
-    /// Passes on an acknowledgement. Returns the writes that are answered, each with its hosts.
+    /// Passes on an acknowledgement, and returns the writes that are answered.
     fn ack(&mut self, span: Span) -> Vec<(u64, usize)> {
         let ack = Ack {
             span,
@@ -76,17 +89,12 @@ impl TestHost {
         };
         self.replica
             .handle_ack(&self.others[0], &ack, &mut self.records, self.now);
-        self.outputs()
-            .into_iter()
-            .filter_map(|output| match output {
-                ReplicaOutput::Stored { lsn, hosts } => Some((lsn.0, hosts)),
-                _ => None,
-            })
-            .collect()
+        self.outputs();
+        self.stored()
     }
 
-    /// Passes on a frame of the owner, while the disk is behind or not.
-    fn append(&mut self, frame: &[u8], is_synced: bool) {
+    /// Passes on a frame of the owner.
+    fn append(&mut self, frame: &[u8]) {
         let requester = (
             &self.others[0],
             ReplyTo {
@@ -95,29 +103,17 @@ impl TestHost {
                 request: RequestId(0),
             },
         );
-        let (span, records) = (read(frame).span, read(frame).records().collect::<Vec<_>>());
-        match is_synced {
-            true => {
-                self.replica
-                    .handle_append(requester, span, &records, &mut self.records, self.now);
-            }
-            false => self.replica.handle_append(
-                requester,
-                span,
-                &records,
-                &mut Unsynced(&mut self.records),
-                self.now,
-            ),
-        }
+        let (span, records) = split(frame);
+        let read = |at: usize, _: &Shard| (records[at].read().0, None, None);
+        self.replica
+            .handle_stream(requester, span, read, &mut self.records, self.now);
     }
 
     fn acks(&mut self) -> Vec<(u64, u32, bool)> {
         self.outputs()
             .into_iter()
             .filter_map(|output| match output {
-                ReplicaOutput::Ack { ack, .. } => {
-                    Some((ack.span.first, ack.span.count, ack.is_stored))
-                }
+                Output::Ack { ack, .. } => Some((ack.span.first, ack.span.count, ack.is_stored)),
                 _ => None,
             })
             .collect()
@@ -133,12 +129,13 @@ fn record(stamp: u64) -> Record<'static> {
     )
 }
 
-fn read(frame: &[u8]) -> proto::message::stream::Append<'_> {
+fn split(frame: &[u8]) -> (Span, Vec<codec::Appended<'_>>) {
     let frame = Frame::split(frame).expect("valid").expect("whole");
-    match codec::decode(&params(), frame.header.kind, frame.body) {
-        Ok(Message::Append(append)) => append,
-        other => panic!("{other:?}"),
-    }
+    codec::split_append(frame.header.kind, frame.body).expect("valid")
+}
+
+fn span_of(frame: &[u8]) -> Span {
+    split(frame).0
 }
 
 /// One frame for each of so many writes.
@@ -154,8 +151,8 @@ fn a_turn_sends_one_frame_and_a_commit_one_acknowledgement() {
     let (mut owner, mut node) = (owner(4), TestHost::at(1));
     (1..=3).for_each(|stamp| owner.write(stamp));
     let (first, [second]) = (owner.frame(), frames(&mut owner));
-    node.append(&first, true);
-    node.append(&second, true);
+    node.append(&first);
+    node.append(&second);
     assert_eq!(node.acks(), [(0, 4, true)]);
     assert_eq!(
         node.records.store().record(&record(10).key),
@@ -164,7 +161,7 @@ fn a_turn_sends_one_frame_and_a_commit_one_acknowledgement() {
     assert_eq!(
         owner.ack(Span {
             count: 4,
-            ..read(&first).span
+            ..span_of(&first)
         }),
         [(1, 2), (2, 2), (3, 2), (4, 2)]
     );
@@ -190,29 +187,23 @@ fn an_owner_waits_for_a_slow_write_before_it_claims_again_unless_that_is_in_vain
                 state.claim_with(&asked, cx);
             });
         if is_refused {
-            owner.hear(NO_EXCHANGE, Reply::Follows { host: asked });
+            owner.hear(None, Response::Follows { host: asked });
         }
         while owner.wait(now.mono + Duration::from_millis(delay_ms)) {}
-        let answered = owner.ack(read(&frame).span);
+        let answered = owner.ack(span_of(&frame));
         assert_eq!(answered == [(1, 2)], is_stored, "{is_refused} {delay_ms}");
     }
 }
 
 #[test]
-fn a_peer_without_streams_gets_a_store_for_each_write() {
+fn a_peer_whose_link_is_not_up_gets_a_store_for_each_write() {
     let mut owner = owner(0);
     owner.write(1);
-    let [(_, round, Ask::Store { number, .. })] = owner.asked()[..] else {
+    let [(_, exchange, Request::Store { write, .. })] = owner.asked()[..] else {
         panic!("one Store")
     };
-    owner.hear(round, Reply::Stored { number });
-    assert_eq!(
-        owner.outputs(),
-        [ReplicaOutput::Stored {
-            lsn: Lsn(1),
-            hosts: 2
-        }]
-    );
+    owner.hear(exchange, Response::Stored { write });
+    assert_eq!(owner.stored(), [(1, 2)]);
 }
 
 #[test]
@@ -224,15 +215,15 @@ fn after_a_refusal_from_outside_the_group_a_write_needs_its_whole_quorum() {
             .begin_memberships(1, false, &mut owner.records, owner.now);
         let [frame] = frames(&mut owner);
         let (lsn, host) = (owner.records.appended(), owner.others[1].clone());
-        owner.hear(NO_EXCHANGE, Reply::Follows { host });
+        owner.hear(None, Response::Follows { host });
         assert!(!owner.replica.is_serving(owner.slot));
         if is_stored {
-            assert_eq!(owner.ack(read(&frame).span), [(lsn.0, 2)]);
+            assert_eq!(owner.ack(span_of(&frame)), [(lsn.0, 2)]);
         } else {
             owner
                 .replica
                 .handle_unreachable(&owner.others[0], &mut owner.records, owner.now);
-            assert!(owner.outputs().contains(&ReplicaOutput::Unknown { lsn }));
+            assert!(owner.outputs().contains(&Output::Unknown { lsn }));
         }
     }
 }
@@ -252,20 +243,20 @@ fn a_write_goes_on_without_a_replica_that_makes_no_progress() {
 fn an_acknowledgement_does_not_cover_a_lost_frame() {
     let (mut owner, mut node) = (owner(1), TestHost::at(1));
     let [first, _lost, third] = frames(&mut owner);
-    node.append(&first, true);
-    node.append(&third, true);
+    node.append(&first);
+    node.append(&third);
     assert_eq!(node.acks(), [(0, 1, true), (2, 1, true)]);
-    assert_eq!(owner.ack(read(&first).span), [(1, 2)]);
-    assert_eq!(owner.ack(read(&third).span), [(2, 1), (3, 1)]);
+    assert_eq!(owner.ack(span_of(&first)), [(1, 2)]);
+    assert_eq!(owner.ack(span_of(&third)), [(2, 1), (3, 1)]);
     assert_eq!(owner.replica.report(&owner.records).lacking, 1);
 }
 
 #[test]
 fn an_acknowledgement_stops_at_a_refusal() {
     let (mut node, [first, second]) = (TestHost::at(1), frames(&mut owner(1)));
-    node.append(&first, true);
+    node.append(&first);
     node.replica.retire(false, &node.records, node.now);
-    node.append(&second, true);
+    node.append(&second);
     assert_eq!(node.acks(), [(0, 1, true), (1, 1, false)]);
 }
 
@@ -280,8 +271,8 @@ fn the_acknowledgement_of_a_dropped_write_does_not_count_for_the_next_with_its_l
         .replica
         .handle_dropped(Lsn(1), &mut owner.records, owner.now);
     let [next] = frames(&mut owner);
-    assert_eq!(owner.ack(read(&dropped).span), []);
-    assert_eq!(owner.ack(read(&next).span), [(1, 2)]);
+    assert_eq!(owner.ack(span_of(&dropped)), []);
+    assert_eq!(owner.ack(span_of(&next)), [(1, 2)]);
 }
 
 #[test]
@@ -296,12 +287,12 @@ fn a_replica_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
         .replica
         .write(slot, &record(20), Lsn(2), &owner.records, now);
     owner.outputs();
-    owner.replica.handle_streams(&node, 1);
-    assert_eq!(owner.ack(read(&old).span), []);
-    Copies::apply(&mut owner.records, &record(20), slot, now).expect("room");
+    owner.replica.handle_link(&node, 1, true);
+    assert_eq!(owner.ack(span_of(&old)), []);
+    owner.records.apply(&record(20), None, now).expect("room");
     owner.write(21);
     let new = owner.frame();
-    owner.ack(read(&old).span);
+    owner.ack(span_of(&old));
     assert!(
         owner
             .replica
@@ -312,7 +303,7 @@ fn a_replica_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
         "the old link's answer has counted"
     );
     assert_eq!(
-        owner.ack(read(&new).span),
+        owner.ack(span_of(&new)),
         [],
         "the node lacks the write before"
     );
@@ -330,22 +321,17 @@ fn a_replica_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
 fn a_superseded_record_is_acknowledged_only_when_the_newer_one_is_durable() {
     for is_kept in [true, false] {
         let (mut node, [stale, newer]) = (TestHost::at(1), frames(&mut owner(1)));
+        node.open_log();
         node.replica.slots.get_mut(node.slot).follower.is_live = true;
-        node.append(&newer, false);
-        node.append(&stale, false);
+        node.append(&newer);
+        node.append(&stale);
         assert_eq!(node.acks(), []);
-        let TestHost {
-            replica,
-            records,
-            slot,
-            now,
-            ..
-        } = &mut node;
         if is_kept {
-            Copies::apply(records, &record(99), *slot, *now).expect("room");
-            replica.handle_committed(records, *now);
+            node.sync();
         } else {
-            replica.handle_dropped(records.committed().next(), records, *now);
+            let first = node.records.committed().next();
+            node.replica
+                .handle_dropped(first, &mut node.records, node.now);
         }
         assert_eq!(node.acks(), [(1, 1, is_kept), (0, 1, is_kept)]);
         assert_eq!(node.replica.slots.get_mut(node.slot).is_live(), is_kept);
@@ -356,15 +342,14 @@ fn a_superseded_record_is_acknowledged_only_when_the_newer_one_is_durable() {
 fn a_streamed_record_voids_a_late_release() {
     for is_written in [true, false] {
         let (mut node, [first, second]) = (TestHost::at(1), frames(&mut owner(1)));
-        node.append(&first, true);
-        let (_, round) = node.pass(Duration::from_millis(1_100)).remove(0);
+        node.append(&first);
+        let (_, exchange) = node.pass(Duration::from_millis(1_100)).remove(0);
         if is_written {
-            node.append(&second, true);
+            node.append(&second);
         }
-        node.hear(round, Reply::Release);
+        node.hear(exchange, Response::Release);
         assert_eq!(
-            node.outputs()
-                .contains(&ReplicaOutput::Drop { slot: node.slot }),
+            node.outputs().contains(&Output::Drop { slot: node.slot }),
             !is_written
         );
     }
@@ -372,35 +357,15 @@ fn a_streamed_record_voids_a_late_release() {
 
 #[test]
 fn no_other_message_overtakes_a_write() {
-    use ReplicaOutput as Out;
     let mut owner = owner(1);
     owner.write(1);
     owner.replica.compare_all(owner.now);
     owner.wait(owner.now.mono);
     owner.write(2);
-    owner.ask(
-        1,
-        Ask::Spare {
-            digest: 0,
-            at_ms: 0,
-            is_gone: false,
-        },
-    );
+    owner.ask(1, offer(0, 0));
     let outputs = owner.outputs();
     assert!(
-        matches!(
-            outputs[..],
-            [
-                Out::Append { .. },
-                Out::Ask {
-                    ask: Ask::Compare { .. },
-                    ..
-                },
-                Out::Append { .. },
-                Out::Reply { .. },
-                ..
-            ]
-        ),
+        matches!(&outputs[..], [Output::Append { .. }, Output::Request { request, .. }, Output::Append { .. }, Output::Response { .. }, ..] if matches!(**request, Request::Compare { .. })),
         "{outputs:?}"
     );
 }
@@ -417,7 +382,12 @@ fn a_stream_has_the_writes_and_no_other_records_of_the_log() {
     owner.write(3);
     let frame = owner.frame();
     assert_eq!(
-        Vec::from_iter(read(&frame).records().map(|it| it.entry.version.stamp)),
+        Vec::from_iter(
+            split(&frame)
+                .1
+                .iter()
+                .map(|it| it.read().0.entry.version.stamp)
+        ),
         [1, 3]
     );
 }
@@ -437,7 +407,7 @@ fn a_silent_replica_is_given_up_although_no_write_waits_for_it() {
 fn a_truncated_or_overlong_frame_is_malformed() {
     let [frame] = frames(&mut owner(1));
     let body = &frame[proto::frame::HEADER_BYTES..];
-    let is_valid = |body: &[u8]| codec::decode(&params(), codec::kind::APPEND, body).is_ok();
+    let is_valid = |body: &[u8]| codec::split_append(codec::kind::APPEND, body).is_ok();
     assert!(is_valid(body) && !is_valid(&[body, body].concat()));
     assert!((1..=body.len()).all(|cut| !is_valid(&body[cut..])));
 }
@@ -453,17 +423,13 @@ fn dropped_records_are_refused_in_order_and_the_copy_is_no_longer_live() {
             request: RequestId(0),
         },
     );
+    node.open_log();
     node.replica.slots.get_mut(slot).follower.is_live = true;
-    node.append(&first, false);
-    node.replica.handle_missed(
-        to,
-        read(&missed).span,
-        vec![slot],
-        &Unsynced(&mut node.records),
-    );
+    node.append(&first);
+    node.replica
+        .handle_missed(to, span_of(&missed), vec![slot], &node.records);
     assert!(node.acks().is_empty() && !node.replica.slots.get_mut(slot).is_live());
-    Copies::apply(&mut node.records, &record(99), slot, node.now).expect("room");
-    node.replica.handle_committed(&mut node.records, node.now);
+    node.sync();
     assert_eq!(node.acks(), [(0, 1, true), (1, 1, false)]);
 }
 
@@ -471,16 +437,9 @@ fn dropped_records_are_refused_in_order_and_the_copy_is_no_longer_live() {
 fn a_claim_of_another_host_ends_the_admission_of_a_stream() {
     let (mut node, [first, second]) = (TestHost::new(), frames(&mut owner(1)));
     node.others.reverse();
-    node.append(&first, true);
-    node.ask(
-        1,
-        Ask::Claim {
-            member: 0,
-            clock: 0,
-            at_ms: 0,
-        },
-    );
-    node.append(&second, true);
+    node.append(&first);
+    node.ask(1, claim(0, 0, 0));
+    node.append(&second);
     assert_eq!(node.acks(), [(0, 1, true), (1, 1, false)]);
 }
 
@@ -519,7 +478,7 @@ fn a_backlog_lasts_until_it_is_acknowledged_or_the_replica_is_stuck() {
             &owner.records,
             owner.now,
         );
-        read(&owner.frame()).span
+        span_of(&owner.frame())
     }));
     owner.now.mono += owner.replica.host.config.reach_timeout * 3;
     assert!(!is_backlogged(&mut owner));
@@ -535,24 +494,24 @@ fn owner_of_two(cores: u8) -> (TestHost, Slot) {
     let (config, second) = (host.replica.host.config, Slot::new(host.slot.number() + 1));
     host.replica = Replica::new(config, &params(), host.me.name(), vec![host.slot, second]);
     host.see(host.peers.clone());
-    while let Some(ReplicaOutput::Ask {
+    while let Some(Output::Request {
         to,
         slot,
-        round,
-        ask,
+        exchange,
+        request,
     }) = host.replica.poll_output()
     {
-        let reply = match ask {
-            Ask::Claim { .. } => Reply::Held {
-                digest: 0,
-                clock: 0,
+        let reply = match *request {
+            Request::Claim { .. } => held_nothing(),
+            _ => Response::Compared {
+                is_same: true,
+                rank: None,
             },
-            _ => Reply::Compared { is_same: true },
         };
         host.replica
-            .handle_reply(&to, slot, round, reply, &mut host.records, host.now);
+            .handle_response(&to, slot, exchange, reply, &mut host.records, host.now);
     }
-    host.replica.handle_streams(&host.others[0], cores);
+    host.replica.handle_link(&host.others[0], cores, true);
     assert!(host.replica.is_serving(second));
     (host, second)
 }
@@ -562,7 +521,7 @@ fn write_each<const N: usize>(owner: &mut TestHost, slots: [Slot; N]) -> [Span; 
     slots.map(|slot| {
         owner.slot = slot;
         owner.write(owner.records.appended().0 + 1);
-        read(&owner.frame()).span
+        span_of(&owner.frame())
     })
 }
 
@@ -618,7 +577,7 @@ fn an_owner_that_retires_answers_its_writes_and_leaves_then() {
     owner.replica.retire(false, &owner.records, owner.now);
     assert!(!owner.replica.host.departure.is_leaving);
     assert_eq!(
-        owner.ack(read(&frame).span),
+        owner.ack(span_of(&frame)),
         [(owner.records.appended().0, 2)]
     );
     assert!(owner.replica.host.departure.is_leaving);

@@ -47,7 +47,7 @@ fn a_copy_without_a_logged_rank_is_unranked_foreign_or_lost() {
         group: [].into(),
     };
     let with_membership = HardState {
-        mark: Some(membership),
+        membership: Some(membership),
         ..HardState::BLANK
     };
     let void = HardState {

@@ -210,7 +210,7 @@ pub(super) fn exists(turn: &mut Turn<'_>) -> Done {
     }
     each(turn, 1, Shape::Sum, false, |turn, group, index| {
         let ((key, located), may_ask) = (turn.locate(index), turn.may_ask());
-        match turn.core.read_located(&located, &key, turn.now) {
+        match turn.core.read_local(&located, &key, turn.now) {
             LocalRead::Value(_) => turn.queue.groups.count(group, 1),
             LocalRead::Absent => {}
             _ if may_ask => {

@@ -19,7 +19,7 @@ impl Turn<'_> {
     pub(super) fn read(&mut self, index: usize, shape: Shape, is_query: bool) -> Done {
         let (key, located) = self.locate(index);
         let (now, reply) = (self.now, self.reply(shape));
-        let slot = match self.core.read_located(&located, &key, now) {
+        let slot = match self.core.read_local(&located, &key, now) {
             LocalRead::Value(found) => {
                 if reply.has_value() {
                     *self.work += found.value.len() / BYTES_PER_WORK;
@@ -70,7 +70,7 @@ impl Turn<'_> {
             mode: self.mode(false),
             words: &self.all_words(),
         };
-        let Some((reply, cost)) = self.core.query_located(&located, &key, &query, self.now) else {
+        let Some((reply, cost)) = self.core.query_local(&located, &key, &query, self.now) else {
             return false;
         };
         *self.work += cost.steps.max(reply.len()) / BYTES_PER_WORK;

@@ -70,7 +70,7 @@ impl Table {
     }
 
     pub(super) fn set(&mut self, slot: Slot, hard_state: Ranked) {
-        let tie = |(it, _): &Ranked| it.mark.as_ref().map(|_| it.term.tie);
+        let tie = |(it, _): &Ranked| it.membership.as_ref().map(|_| it.term.tie);
         self.ties
             .move_slot(slot, tie(self.get(slot)), tie(&hard_state));
         self.of_slot.resize(usize::from(SLOTS), None);
@@ -100,7 +100,7 @@ impl Table {
         self.shared[usize::from(number)] = Shared {
             hard_state,
             slots: 0,
-            bare_bytes: Entry::Standing(bare.entry()).padded_bytes(),
+            bare_bytes: Entry::HardState(bare.entry()).padded_bytes(),
         };
         number
     }
@@ -109,7 +109,7 @@ impl Table {
         self.log_bytes -= self.log_bytes_of(number);
         let shared = &mut self.shared[usize::from(number)];
         shared.slots = shared.slots.wrapping_add_signed(change);
-        if shared.hard_state.0.mark.is_some() {
+        if shared.hard_state.0.membership.is_some() {
             self.slots_with_membership = self.slots_with_membership.wrapping_add_signed(change);
         }
         if shared.slots == 0 {

@@ -76,7 +76,7 @@ mod tests {
                 Slot::new(1),
                 HardState {
                     term,
-                    mark: membership,
+                    membership,
                     ..HardState::BLANK
                 },
             );

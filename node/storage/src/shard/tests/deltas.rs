@@ -139,7 +139,7 @@ fn a_delta_without_its_base_is_refused_and_in_a_log_is_damage() {
 
     let orphan = Entry::Record(delta(key, third, 9_000, &encoded));
     let mut disk = written(&[orphan]);
-    let mut shard = Shard::with_log(CONFIG, LOG, &disk.files());
+    let mut shard = Shard::with_log(CONFIG, LOG, None, &disk.files());
     run(&mut shard, &mut disk, now);
     assert!(
         matches!(shard.phase(), Phase::Failed(error) if error.to_string().contains("no segment has"))
@@ -176,6 +176,7 @@ fn a_prolonged_value_is_found_in_a_second_pass_if_its_base_had_no_room() {
             space_percent: u32::MAX,
             ..LOG
         },
+        None,
         &[],
     );
     let bases = (0..700).map(|it| Record::new(name(it), first, 2_000, &LONG));
@@ -192,7 +193,7 @@ fn a_prolonged_value_is_found_in_a_second_pass_if_its_base_had_no_room() {
         run(&mut writer, &mut disk, now);
     }
     let (mut shard, now, mut has_second_pass) = (
-        Shard::with_log(CONFIG, LOG, &disk.files()),
+        Shard::with_log(CONFIG, LOG, None, &disk.files()),
         Now::at_ms(5_000),
         false,
     );

@@ -49,14 +49,15 @@ fn a_delta_without_its_base_is_no_damage_in_a_copy_that_was_dropped() {
     .map(|(membership, is_void)| {
         let hard_state = HardState {
             term,
-            mark: membership.cloned(),
+            membership: membership.cloned(),
             is_void,
             ..HardState::BLANK
         };
         EncodedHardState::new(&hard_state, &[key.slot()])
     });
-    let [kept, void, without_membership] =
-        hard_states.each_ref().map(|it| Entry::Standing(it.entry()));
+    let [kept, void, without_membership] = hard_states
+        .each_ref()
+        .map(|it| Entry::HardState(it.entry()));
     let starts = |entries: &[Entry<'_>]| {
         let (mut store, now) = (Shard::new(CONFIG).store, Now::at_ms(1));
         restore(&mut store, &mut 0, SegmentNumber(1), entries, now).unwrap();
@@ -74,7 +75,7 @@ fn a_shard_without_a_log_drops_a_large_slot_of_long_values() {
     let mut slice = Slice::FULL;
     (0..2).for_each(|_| shard.take_step(slot, &mut slice, |_| {}));
     assert_eq!(shard.memory().records, 10_000 - 1_024);
-    (0..2).for_each(|_| shard.drop_step(slot));
+    (0..2).for_each(|_| shard.take_step(slot, &mut { Slice::DROP }, |_| {}));
     assert_eq!(shard.memory().records, 0);
 }
 
@@ -86,7 +87,7 @@ fn a_restart_brings_back_no_value_of_an_interrupted_drop() {
     let (mut shard, slot) = (started(&mut disk, 1_000), name(0).slot());
     for number in 0..9_000 {
         let record = Record::new(name(number), version(1, 1), 0, b"");
-        shard.apply_beyond_cap(&record, slot, now).unwrap();
+        copy(&mut shard, &record, slot, true, now).unwrap();
         if number % 200 == 199 {
             run(&mut shard, &mut disk, now);
         }
@@ -111,7 +112,7 @@ fn a_drop_that_a_full_disk_has_lost_is_logged_again() {
     // The entry of the drop follows these values into a segment for which the disk has no room.
     disk.is_full = true;
     assert!((4..9).any(|tag| shard.apply(&put(tag), None, now).is_err()));
-    shard.drop_slot(key(0).slot());
+    shard.take_slot(key(0).slot(), |_| {});
     run(&mut shard, &mut disk, now);
     assert!(shard.poll_dropped().is_some() && read(&shard, 0, 1_000).is_none());
     disk.is_full = false;
@@ -122,7 +123,7 @@ fn a_drop_that_a_full_disk_has_lost_is_logged_again() {
 #[test]
 fn a_slice_frees_only_a_few_long_values() {
     let mut shard = filled(100, 1 << 20, 0);
-    shard.drop_step(name(0).slot());
+    shard.take_step(name(0).slot(), &mut { Slice::DROP }, |_| {});
     assert_eq!(shard.memory().records, 36);
     for expiry_ms in [0, 1_000] {
         let (mut shard, now) = (filled(40, 1 << 20, expiry_ms), Now::at_ms(5_000));

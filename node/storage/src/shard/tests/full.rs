@@ -31,17 +31,16 @@ fn fill(
 #[test]
 fn the_values_have_a_limit_for_each_cause() {
     let mut shard = Shard::new(CONFIG);
-    let copy =
-        |it: &mut Shard, record: &Record<'_>, slot| it.apply_copy(record, slot, now()).map(drop);
+    let stream = |it: &mut Shard, record: &Record<'_>, slot| copy(it, record, slot, false, now());
     let written = fill(&mut shard, |it, record, _| {
         it.apply(record, None, now()).map(drop)
     });
     assert!(written < 1.0 && shard.memory().bytes_used <= CONFIG.memory_max);
     assert!(!shard.is_overfull());
-    let of_new_slot = fill(&mut shard, copy);
+    let of_new_slot = fill(&mut shard, stream);
     assert!(shard.is_overfull() && !shard.lacks_memory());
     shard.note_in_group(name(0).slot());
-    let streamed = fill(&mut shard, copy);
+    let streamed = fill(&mut shard, stream);
     shard.set_hard_state(name(0).slot(), with_membership(0));
     let repaired = fill(&mut shard, |it, record, slot| {
         it.replace_record(record, slot, false, now())
@@ -62,7 +61,7 @@ fn the_values_have_a_limit_for_each_cause() {
 fn a_repair_is_judged_by_what_it_adds_in_all() {
     let (mut shard, slot) = (Shard::new(CONFIG), name(0).slot());
     fill(&mut shard, |it, record, slot| {
-        it.apply_copy(record, slot, now()).map(drop)
+        copy(it, record, slot, false, now())
     });
     let new = Record::new(name(u64::MAX), version(1, 1), 0, &[0; 100]);
     assert!(shard.refusal_for(slot, &[new], Intake::Repair).is_some());
@@ -79,7 +78,7 @@ fn the_fullest_log_of_a_replica_opens() {
     for number in 0.. {
         let mut record = Record::new(name(number), version(1, 1), 900_000, b"");
         record.end_ms = 990_000;
-        if shard.apply_beyond_cap(&record, slot, now()).is_err() {
+        if copy(&mut shard, &record, slot, true, now()).is_err() {
             break;
         }
         run(&mut shard, &mut disk, now());
@@ -94,7 +93,7 @@ fn the_fullest_log_of_a_replica_opens() {
 fn a_hard_state_follows_a_dropped_record_only_when_its_removal_is_durable() {
     let mut disk = MemoryDisk::default();
     let sync = SyncPolicy::Never;
-    let mut shard = Shard::with_log(CONFIG, LogConfig { sync, ..LOG }, &[]);
+    let mut shard = Shard::with_log(CONFIG, LogConfig { sync, ..LOG }, None, &[]);
     run(&mut shard, &mut disk, now());
     shard
         .apply(&value(1, version(1, 1), 0), None, now())

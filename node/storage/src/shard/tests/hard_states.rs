@@ -14,7 +14,7 @@ pub(super) fn with_membership(counter: u64) -> HardState {
     HardState {
         floor: 0,
         term,
-        mark: Some(Membership {
+        membership: Some(Membership {
             term,
             step: 4,
             origin: 5,
@@ -58,7 +58,8 @@ fn the_longest_hard_state_fits_the_smallest_segment_and_a_stop_writes_it() {
     let host = vec!["h".repeat(63); 4].join(".");
     let name = |port| NodeName::parse(&format!("{host}:{port}")).unwrap();
     let mut longest = with_membership(1);
-    longest.mark.as_mut().unwrap().group = (10_000..).take(GROUP_HOSTS_MAX).map(name).collect();
+    longest.membership.as_mut().unwrap().group =
+        (10_000..).take(GROUP_HOSTS_MAX).map(name).collect();
     for slot in Slot::all() {
         shard.set_hard_state(slot, longest.clone());
     }
@@ -73,7 +74,7 @@ fn the_longest_hard_state_fits_the_smallest_segment_and_a_stop_writes_it() {
 #[test]
 fn an_unchanged_hard_state_is_synced_with_the_stamp_whatever_fsync_says() {
     let (mut disk, now, sync) = (MemoryDisk::default(), Now::at_ms(1_000), SyncPolicy::Never);
-    let mut shard = Shard::with_log(CONFIG, LogConfig { sync, ..LOG }, &[]);
+    let mut shard = Shard::with_log(CONFIG, LogConfig { sync, ..LOG }, None, &[]);
     run(&mut shard, &mut disk, now);
     for stamp in [7, 8] {
         shard.observe(stamp);
@@ -170,12 +171,12 @@ fn a_log_beyond_the_cap_opens_if_it_has_memberships_and_its_slot_goes_in_steps()
     for number in 0..20_000 {
         let key = Key::from_name(format!("{{tag}}{number}"));
         let record = Record::new(key, version(1, 1), 0, b"");
-        shard.apply_beyond_cap(&record, slot, now).unwrap();
+        copy(&mut shard, &record, slot, true, now).unwrap();
         if number % 200 == 199 {
             run(&mut shard, &mut disk, now);
         }
     }
-    let mut without_membership = Shard::with_log(CONFIG, LOG, &disk.files());
+    let mut without_membership = Shard::with_log(CONFIG, LOG, None, &disk.files());
     run(&mut without_membership, &mut disk, now);
     assert!(matches!(
         without_membership.phase(),
@@ -185,7 +186,7 @@ fn a_log_beyond_the_cap_opens_if_it_has_memberships_and_its_slot_goes_in_steps()
     run(&mut shard, &mut disk, now);
     let mut shard = started(&mut disk, 1_000);
     for left in [11_808, 3_616, 0] {
-        shard.drop_step(slot);
+        shard.take_step(slot, &mut { Slice::DROP }, |_| {});
         assert_eq!(shard.store().len(), left);
     }
     run(&mut shard, &mut disk, now);

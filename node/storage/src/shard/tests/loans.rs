@@ -70,7 +70,7 @@ fn logs_whose_shards_have_borrowed_the_same_memory_open_without_all_their_peaks(
     };
     let mut disks: [MemoryDisk; SHARDS] = Default::default();
     let start =
-        |disks: &[MemoryDisk]| host(|it| Shard::with_log(CONFIG, config, &disks[it].files()));
+        |disks: &[MemoryDisk]| host(|it| Shard::with_log(CONFIG, config, None, &disks[it].files()));
     for (shard, disk) in start(&disks).iter_mut().zip(&mut disks).rev() {
         run(shard, disk, Now::at_ms(1));
         (0..100).for_each(|it| assert!(put(shard, it, 60_000).is_ok()));

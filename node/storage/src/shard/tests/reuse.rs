@@ -17,7 +17,7 @@ fn the_torn_batches_in_a_reused_segment_never_come_back() {
                 seed: number.into(),
                 ..LOG
             };
-            let mut shard = Shard::with_encrypted_log(CONFIG, log, encryption, &disk.files());
+            let mut shard = Shard::with_log(CONFIG, log, encryption, &disk.files());
             let mut jobs = Vec::new();
             while !shard.can_commit() {
                 let job = shard.poll_job(now).expect("the log opens");

@@ -114,7 +114,7 @@ impl Rig {
 
     fn poll(&mut self) {
         let now = self.now();
-        self.log.compact(&mut self.store, now, |_, _| false);
+        self.log.compact(&mut self.store, now, |_, _| Fate::Live);
         while let Some(job) = self.log.poll_job(now) {
             self.names.push(job.op.name());
             self.jobs.push(job);
@@ -221,7 +221,7 @@ impl Rig {
                 found.push(match entry {
                     Entry::Commit(commit) => (lsn, 0, Some(commit)),
                     Entry::Record(record) => (lsn, record.key.as_bytes()[0], None),
-                    Entry::DroppedSlot(_) | Entry::Standing(_) => (lsn, u8::MAX, None),
+                    Entry::DroppedSlot(_) | Entry::HardState(_) => (lsn, u8::MAX, None),
                 });
                 at += bytes;
             }

@@ -111,7 +111,7 @@ impl Made {
         };
         Entry::Commit(commit).encode(Lsn(first), self.header.salt, &mut batch);
         batch.extend(body.as_bytes());
-        batch.pad();
+        batch.resize(batch.len().next_multiple_of(BLOCK_BYTES));
         let laid = Laid {
             from: self.at,
             to: self.at + bytes,
@@ -179,7 +179,7 @@ fn origin(entry: &Entry<'_>) -> (u64, u64) {
     let (lsn, segment) = match entry {
         Entry::Record(record) => (record.version.stamp >> 16, record.version.source),
         Entry::DroppedSlot(slot) => (u64::from(slot.number()), 0),
-        Entry::Standing(_) => panic!("no standing was written"),
+        Entry::HardState(_) => panic!("no standing was written"),
         Entry::Commit(_) => panic!("commit records are not handed on"),
     };
     match entry {

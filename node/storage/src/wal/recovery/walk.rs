@@ -246,7 +246,7 @@ impl Walk {
         if matches!(placed.entry, Entry::Commit(_)) {
             return Ok(());
         }
-        self.report.records += u64::from(!matches!(placed.entry, Entry::Standing(_)));
+        self.report.records += u64::from(!matches!(placed.entry, Entry::HardState(_)));
         group.entries.push(placed.entry);
         if group.entries.len() == GROUP_ENTRIES {
             group.hand_on()?;
@@ -262,7 +262,7 @@ impl Walk {
                 commit.stamp
             }
             Entry::Record(record) => record.version.stamp,
-            Entry::DroppedSlot(_) | Entry::Standing(_) => 0,
+            Entry::DroppedSlot(_) | Entry::HardState(_) => 0,
         };
         self.stamp = self.stamp.max(stamp);
     }

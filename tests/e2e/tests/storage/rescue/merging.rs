@@ -133,7 +133,7 @@ fn the_highest_whole_copy_is_taken_alone() {
             state,
         };
         let ranked = EncodedHardState::ranked(&hard_state, Some(rank), &[Slot::of_name(b"t")]);
-        let entries = [&[Entry::Standing(ranked.entry())], entries].concat();
+        let entries = [&[Entry::HardState(ranked.entry())], entries].concat();
         write(dir, host, 3, &hard_state, &entries);
     };
     // The ring went on without a's last writes, and a mirror has taken one of them back on b.
@@ -170,7 +170,7 @@ fn copies_outside_the_group_bring_back_no_deleted_value() {
     let (slot, present) = (Slot::of_name(b"t"), group("abc", 2));
     let write_ranked = |host, hard_state: &HardState, rank, entries: &[Entry<'_>]| {
         let ranked = EncodedHardState::ranked(hard_state, Some(rank), &[slot]);
-        let entries = [&[Entry::Standing(ranked.entry())], entries].concat();
+        let entries = [&[Entry::HardState(ranked.entry())], entries].concat();
         write(dir, host, 3, hard_state, &entries);
     };
     let whole = Rank::whole(present.term, 0);
@@ -180,7 +180,7 @@ fn copies_outside_the_group_bring_back_no_deleted_value() {
             host,
             &present,
             whole,
-            &[kept, Entry::Standing(delete.entry())],
+            &[kept, Entry::HardState(delete.entry())],
         );
     }
     let released = HardState {
@@ -253,7 +253,7 @@ fn write(
         batch_bytes: BLOCK_BYTES as u32,
     };
     let hard_state = EncodedHardState::new(hard_state, &Vec::from_iter(Slot::all()));
-    let first = [Entry::Commit(commit), Entry::Standing(hard_state.entry())];
+    let first = [Entry::Commit(commit), Entry::HardState(hard_state.entry())];
     let mut batch = Buffer::with_capacity(BLOCK_BYTES);
     for (lsn, entry) in (1..).zip(first.iter().chain(entries)) {
         entry.encode(Lsn(lsn), header.salt, &mut batch);
@@ -274,7 +274,7 @@ fn group(hosts: &str, counter: u64) -> HardState {
         .collect();
     HardState {
         term,
-        mark: Some(Membership {
+        membership: Some(Membership {
             term,
             step: 0,
             origin: 1,

@@ -20,14 +20,9 @@ use crate::nodes::node_events::NodeState;
 use crate::nodes::setup::Setup;
 use crate::nodes::world::{Connection, World};
 
-pub const STORIES: [(Shortcut, fn() -> Outcome); 2] = [
+pub const STORIES: [(Shortcut, fn() -> Outcome); 4] = [
     (Shortcut::FollowerRuns, no_write_passes_a_refused_program),
     (Shortcut::OrderByKey, no_write_passes_a_refused_program),
-];
-
-/// The stories of late reads and writes. The length of [`STORIES`] is part of its released type.
-#[doc(hidden)]
-pub const LATE_STORIES: [(Shortcut, fn() -> Outcome); 2] = [
     (Shortcut::ReadTakesLaterValue, reads_do_not_go_back),
     (
         Shortcut::NoWaitForSlowClock,

@@ -8,7 +8,6 @@ use serde::Serialize;
 use super::judge::{End, Promise, Step};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Tally {
     pub judged: u64,
     /// Those in which each answer had to show exactly the writes before it.

@@ -117,7 +117,7 @@ impl SegmentReport {
             Entry::Commit(_) => self.batches += 1,
             Entry::Record(record) if record.value.is_some() => self.puts += 1,
             Entry::Record(_) | Entry::DroppedSlot(_) => self.deletes += 1,
-            Entry::Standing(_) => self.hard_states += 1,
+            Entry::HardState(_) => self.hard_states += 1,
         }
         self.used_bytes += placed.bytes as u64;
         self.first_lsn = self.first_lsn.or(Some(placed.lsn.0));
